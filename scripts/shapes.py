@@ -57,6 +57,7 @@ STRICTER = {
 REQUIRED = {"CreateTableInput": ["AttributeDefinitions", "KeySchema"]}
 # Texts that the service checks later, with errors of their own.
 UNCHECKED = "ListStreamsInput.TableName TableClass TagKeyString TagValueString ResourceArnString ImportNextToken BulkOperationNextToken".split()
+UNCHECKED += "ClientToken S3Bucket S3BucketOwner CsvDelimiter CsvHeader".split()
 # Structures whose required members it checks later.
 OPTIONAL = "Tag TagResourceInput UntagResourceInput ListTagsOfResourceInput GetResourcePolicyInput".split()
 # Members that DynamoDB does not have.

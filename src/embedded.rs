@@ -148,6 +148,23 @@ impl OpenOptions {
         Ok(self)
     }
 
+    /// Sets the folder for backups. By default it is `backups` in the database's directory, and a
+    /// database in memory keeps its backups in memory. With the feature `server`, it can also be a
+    /// bucket, as in `s3://BUCKET/PREFIX`.
+    #[must_use]
+    pub fn backup_store(mut self, url: impl Into<String>) -> Self {
+        self.config.backup_store = Some(url.into());
+        self
+    }
+
+    /// Sets how often tables with point-in-time recovery upload their changes, from 1 s to 5 min.
+    /// The default is 1 min.
+    #[must_use]
+    pub const fn backup_interval(mut self, interval: std::time::Duration) -> Self {
+        self.config.backup_interval = interval;
+        self
+    }
+
     /// Sets the default number of partitions of new tables.
     #[must_use]
     pub const fn table_partitions(mut self, partitions: u32) -> Self {

@@ -6,6 +6,7 @@
 //! - [`records`]: the records, and the items that store them. [`settings`], [`indexes`],
 //!   [`regions`]: parts of a table's record. [`nodes`]: the records of nodes.
 //! - [`security`]: the records of access keys and of revoked certificates.
+//! - [`archives`]: the settings and records for backups.
 //! - [`requests`]: the conditional writes that change records. [`client`]: sends them.
 //! - [`mirror`]: a copy of the table records in memory, which is updated record by record.
 //! - [`placement`]: chooses the nodes for the replicas of a new table.
@@ -14,6 +15,7 @@
 
 #![allow(missing_docs, reason = "an internal crate: most of its names say it all")]
 
+pub mod archives;
 pub mod client;
 pub mod indexes;
 pub mod mirror;

@@ -14,6 +14,7 @@
 //! | `node_state` | the node's id | its [`NodeState`](crate::nodes::NodeState), once it has been drained or removed | the operator's commands, a node that takes over its address |
 //! | `setting` | `copies` | the cluster's number of copies | the operator's commands |
 //! | `setting` | `forgotten` | the highest id of a table whose replicas stay although it has no record | the restoration of the catalog's quorum |
+//! | `archive`, `backup`, `transfer`, `failure` | a folder, an id | a [`Document`](crate::archives::Document) | the operations on backups, the controller |
 //! | `region` | the region's name | [`RegionRecord`](crate::regions::RegionRecord) | the node that connects its cluster to another |
 
 mod schema;
@@ -238,11 +239,12 @@ impl TableRecord {
     }
 
     /// Whether clients can use the table. They cannot during the initial sync from another region,
-    /// or while the table is removed from this region. If the other regions removed this one as
+    /// during a restore, or while the table is removed from this region. If the other regions removed this one as
     /// lost, clients can still use the table here.
     pub fn is_open(&self) -> bool {
         let here = self.settings.regions.as_ref().and_then(|regions| regions.status());
         !matches!(here, Some(ReplicaStatus::Creating | ReplicaStatus::Deleting))
+            && self.settings.filling.is_none()
     }
 
     pub fn describe(&self) -> TableDescription {
@@ -252,6 +254,9 @@ impl TableRecord {
             table_id: self.id,
             status: match (self.status, here) {
                 (TableStatus::Active, Some(ReplicaStatus::Creating)) => TableStatus::Creating,
+                (TableStatus::Active, _) if self.settings.filling.is_some() => {
+                    TableStatus::Creating
+                }
                 (TableStatus::Active, _) if self.lacks_first_index() => TableStatus::Creating,
                 (TableStatus::Active, Some(ReplicaStatus::Deleting)) => TableStatus::Deleting,
                 (TableStatus::Active, _) if self.settings.is_updating() => TableStatus::Updating,

@@ -1,8 +1,8 @@
-//! The settings of a table: its streams, expiry, regions and indexes.
+//! The settings of a table: its streams, expiry, regions, indexes and backups.
 //!
 //! Each change creates a new version. The controller sends it to every partition, and then records
 //! that all have applied it. Until then the table is `UPDATING`, and its settings cannot be changed
-//! again. As in DynamoDB, the table stays `ACTIVE` if only its expiry changes.
+//! again. As in DynamoDB, the table stays `ACTIVE` if only its expiry or its archive changes.
 
 use std::collections::BTreeMap;
 
@@ -15,6 +15,7 @@ use stator_model::{AttributeValue, Result};
 use stator_storage::partition::settings::STREAMS_MAX;
 use stator_storage::partition::{TableSettings, TableStream};
 
+use crate::archives::{ArchiveSetting, Filling};
 use crate::indexes::{IndexOf, IndexRecord};
 use crate::records::{Fields, malformed, number};
 use crate::regions::RegionsRecord;
@@ -39,6 +40,10 @@ pub struct SettingsRecord {
     pub indexes: Vec<IndexRecord>,
     /// For a table with the entries of a global index: the indexed table.
     pub index_of: Option<IndexOf>,
+    pub archive: Option<ArchiveSetting>,
+    /// The version that last began or ended an archive, or a restore.
+    pub archive_version: u64,
+    pub filling: Option<Filling>,
 }
 
 /// The record of a table's change stream, enabled or disabled.
@@ -60,10 +65,11 @@ impl SettingsRecord {
     }
 
     /// Whether the table's status is `UPDATING`: a settings change is pending, and it is not just a
-    /// change of expiry.
-    pub const fn is_updating(&self) -> bool {
-        let is_expiry = self.expiry_version == self.version && self.taken_up + 1 == self.version;
-        self.is_pending() && !is_expiry
+    /// change of expiry or of the archive.
+    pub fn is_updating(&self) -> bool {
+        let quiet = [self.expiry_version, self.archive_version];
+        let quiet = quiet.into_iter().filter(|version| *version > self.taken_up).count();
+        self.version.saturating_sub(self.taken_up) > quiet as u64
     }
 
     /// Returns the same settings, marked as applied by all partitions.
@@ -117,8 +123,31 @@ impl SettingsRecord {
         Self { version: self.version + 1, indexes, ..self.clone() }
     }
 
-    /// The settings in the form that partitions use.
+    /// Returns the settings with another archive. Partitions need only its folder.
+    pub fn with_archive(&self, archive: Option<ArchiveSetting>) -> Self {
+        let new = Self { archive, ..self.clone() };
+        if new.archive.as_ref().map(|it| &it.folder) == self.archive.as_ref().map(|it| &it.folder) {
+            return new;
+        }
+        Self { version: self.version + 1, archive_version: self.version + 1, ..new }
+    }
+
+    /// Returns the next version of the settings, with another state of the job that fills the table.
+    pub fn with_filling(&self, filling: Option<Filling>) -> Self {
+        let version = self.version + 1;
+        Self { version, archive_version: version, filling, ..self.clone() }
+    }
+
+    /// The settings in the form that partitions use. While they are filled, they have only that
+    /// task, and feed their indexes afterwards.
     pub fn for_partitions(&self) -> TableSettings {
+        if let Some(Filling { manifest, .. }) = self.filling.clone() {
+            return TableSettings {
+                version: self.version,
+                restore: manifest,
+                ..Default::default()
+            };
+        }
         let streams = self.streams.iter().map(|stream| TableStream {
             label: stream.begun_ms,
             view: stream.view,
@@ -133,6 +162,8 @@ impl SettingsRecord {
                 None => self.regions.as_ref().and_then(RegionsRecord::for_partitions),
             },
             indexes: self.indexes.iter().filter_map(IndexRecord::for_partitions).collect(),
+            archive: self.archive.as_ref().map(|archive| archive.folder.clone()),
+            restore: None,
         }
     }
 
@@ -171,6 +202,11 @@ impl SettingsRecord {
         }
         map.extend(self.regions.as_ref().map(|it| ("regions".to_owned(), it.to_value())));
         map.extend(self.index_of.map(|it| ("index_of".to_owned(), it.to_value())));
+        map.extend(self.archive.as_ref().map(|it| ("archive".to_owned(), it.to_value())));
+        map.extend(self.filling.as_ref().map(|it| ("filling".to_owned(), it.to_value())));
+        if self.archive_version > 0 {
+            map.insert("archive_version".to_owned(), number(self.archive_version));
+        }
         if !self.indexes.is_empty() {
             let indexes = self.indexes.iter().map(IndexRecord::to_value).collect();
             map.insert("indexes".to_owned(), AttributeValue::L(indexes));
@@ -192,7 +228,12 @@ impl SettingsRecord {
         let regions = fields.optional("regions", Fields::map)?;
         let indexes = fields.optional("indexes", Fields::list)?.unwrap_or_default();
         let index_of = fields.optional("index_of", Fields::map)?;
+        let archive = fields.optional("archive", Fields::map)?;
+        let filling = fields.optional("filling", Fields::map)?;
         Ok(Self {
+            archive: archive.map(|map| ArchiveSetting::from_fields(&Fields(map))).transpose()?,
+            archive_version: fields.optional("archive_version", Fields::number)?.unwrap_or(0),
+            filling: filling.map(|map| Filling::from_fields(&Fields(map))).transpose()?,
             version: fields.number("version")?,
             taken_up: fields.number("taken_up")?,
             streams: streams.collect::<Result<_>>()?,

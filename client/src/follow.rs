@@ -1,25 +1,27 @@
 //! Follows the changes of a table: all shards of its stream as one Rust stream.
 
-use std::collections::BTreeMap;
+mod lineage;
+mod shard;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use futures::stream::{self, BoxStream, Stream, StreamExt as _, TryStreamExt as _};
-use stator_model::api::{Shard, ShardIteratorType, StreamStatus};
+use futures::stream::{BoxStream, Stream, StreamExt as _};
+use stator_model::api::{Shard, StreamStatus};
 use stator_model::error::ErrorKind;
-use stator_model::stream::{SequenceNumber, ShardIterator, StreamArn};
+use stator_model::stream::StreamArn;
 use tokio::time::{Instant, sleep};
 
+use self::lineage::{Event, Lineage};
+pub(crate) use self::shard::ShardReader;
+use self::shard::{END, PAUSE_MIN};
 use crate::Client;
 use crate::error::{Error, Result};
-use crate::request::stream::{ItemChange, Records};
+use crate::request::stream::ItemChange;
 
-/// The initial pause after an empty read. It doubles with each further empty read.
-const PAUSE_MIN: Duration = Duration::from_millis(20);
-/// The longest pause after an empty read.
-const PAUSE_MAX: Duration = Duration::from_millis(500);
 /// How long a stream may take to start in all partitions.
 const BEGIN_MAX: Duration = Duration::from_secs(60);
 /// Reading a shard is abandoned after this many internal server errors in a row.
@@ -76,9 +78,9 @@ impl Client {
                 Since::Now => reader.begin_now().await?,
                 Since::Oldest => reader.begin_oldest().await?,
             }
-            readers.push(reader);
+            readers.push((shard, reader));
         }
-        Ok(Changes::new(stream_arn, readers))
+        Ok(Changes::new(self, stream_arn, readers))
     }
 
     /// Continues to follow a table from the position in a [`Changes::token`].
@@ -104,10 +106,11 @@ impl Client {
         for shard in self.shards(stream_arn).await? {
             let mut reader = ShardReader::new(self, stream_arn, &shard.shard_id);
             reader.begin_at(positions.remove(&*shard.shard_id).map(ToOwned::to_owned));
-            readers.push(reader);
+            readers.push((shard, reader));
         }
-        if positions.is_empty() {
-            Ok(Changes::new(stream_arn.to_owned(), readers))
+        // A shard that was read to its end may have expired.
+        if positions.values().all(|position| *position == END.to_string()) {
+            Ok(Changes::new(self, stream_arn.to_owned(), readers))
         } else {
             Err(invalid_token())
         }
@@ -124,6 +127,15 @@ impl Client {
 
     /// All shards of a stream. Waits for a stream that was just enabled to start in all partitions.
     pub(crate) async fn shards(&self, stream_arn: &str) -> Result<Vec<Shard>> {
+        self.shards_after(stream_arn, &BTreeSet::new()).await
+    }
+
+    /// All shards of a stream, including the children of those that a reader has seen end.
+    pub(crate) async fn shards_after(
+        &self,
+        stream_arn: &str,
+        ended: &BTreeSet<String>,
+    ) -> Result<Vec<Shard>> {
         let mut shards = Vec::new();
         let mut after: Option<String> = None;
         let deadline = Instant::now() + BEGIN_MAX;
@@ -132,7 +144,22 @@ impl Client {
             if let Some(after) = &after {
                 request = request.exclusive_start_shard_id(after);
             }
-            let page = request.send().await?.stream;
+            let page = match request.send().await {
+                Err(error) if error.is_resource_not_found() && !ended.is_empty() => {
+                    return Ok(shards);
+                }
+                answer => answer?.stream,
+            };
+            let seems_open =
+                |it: &Shard| it.ending_sequence_number.is_none() && ended.contains(&it.shard_id);
+            if page.status == StreamStatus::Enabled && page.shards.iter().any(seems_open) {
+                if Instant::now() >= deadline {
+                    let what = "A shard has ended, but the stream does not list its successors yet";
+                    return Err(stator_model::Error::new(ErrorKind::Unavailable, what).into());
+                }
+                sleep(PAUSE_MIN).await;
+                continue;
+            }
             if page.status == StreamStatus::Enabling && Instant::now() < deadline {
                 sleep(PAUSE_MIN).await;
                 continue;
@@ -146,30 +173,24 @@ impl Client {
     }
 }
 
-/// A change, and the sequence number at which to continue in its shard.
-type Change = (ItemChange, Option<String>);
-
 /// The changes of a table, in the order of arrival. See [`Client::follow`].
 pub struct Changes {
     stream_arn: String,
-    /// The shards, each with the sequence number at which to continue. `None` is the oldest
-    /// available change.
-    positions: Vec<(String, Option<String>)>,
-    /// The changes, each with the index of its shard and the position after it.
-    changes: BoxStream<'static, Result<(usize, Change)>>,
+    /// The sequence number at which to continue, by shard. Without one, it is the oldest available
+    /// change.
+    positions: BTreeMap<String, Option<String>>,
+    events: BoxStream<'static, Result<Event>>,
 }
 
 impl Changes {
-    fn new(stream_arn: String, readers: Vec<ShardReader>) -> Self {
-        let position = |reader: &ShardReader| (reader.shard_id.clone(), reader.position());
-        let positions = readers.iter().map(position).collect();
-        let each = readers.into_iter().enumerate().map(|(number, reader)| {
-            reader.changes().map_ok(move |change| (number, change)).boxed()
-        });
-        let until_error = stream::try_unfold(stream::select_all(each), |mut all| async move {
-            Ok(all.try_next().await?.map(|change| (change, all)))
-        });
-        Self { stream_arn, positions, changes: until_error.boxed() }
+    fn new(client: &Client, stream_arn: String, readers: Vec<(Shard, ShardReader)>) -> Self {
+        let positions =
+            readers.iter().map(|(_, it)| (it.shard_id.clone(), it.position())).collect();
+        Self {
+            events: Lineage::events(client, &stream_arn, readers).boxed(),
+            stream_arn,
+            positions,
+        }
     }
 
     /// The position after the last received change, as text. [`Client::follow_from`] continues
@@ -208,12 +229,14 @@ impl Stream for Changes {
     type Item = Result<ItemChange>;
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        let next = ready!(self.changes.poll_next_unpin(cx));
-        Poll::Ready(next.map(|change| {
-            let (shard, (change, position_after)) = change?;
-            self.positions[shard].1 = position_after;
-            Ok(change)
-        }))
+        while let Some((shard_id, change)) = ready!(self.events.poll_next_unpin(cx)).transpose()? {
+            let (change, position) = change.unzip();
+            self.positions.insert(shard_id, position.unwrap_or_else(|| Some(END.to_string())));
+            if let Some(change) = change {
+                return Poll::Ready(Some(Ok(change)));
+            }
+        }
+        Poll::Ready(None)
     }
 }
 
@@ -221,170 +244,6 @@ impl fmt::Debug for Changes {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("Changes").field(&self.token()).finish()
     }
-}
-
-/// Reads the pages of one shard. Requests a new iterator when the current one expires.
-pub(crate) struct ShardReader {
-    client: Client,
-    stream_arn: String,
-    shard_id: String,
-    /// The iterator type and sequence number with which to request an iterator if `iterator` is
-    /// `None`.
-    start: (ShardIteratorType, Option<String>),
-    /// The iterator with which to continue.
-    iterator: Option<String>,
-    /// Whether the shard has ended and was read completely.
-    is_over: bool,
-    /// The maximum number of changes in a page.
-    limit: Option<u32>,
-}
-
-impl ShardReader {
-    pub(crate) fn new(client: &Client, stream_arn: &str, shard_id: &str) -> Self {
-        Self {
-            client: client.clone(),
-            stream_arn: stream_arn.to_owned(),
-            shard_id: shard_id.to_owned(),
-            start: (ShardIteratorType::TrimHorizon, None),
-            iterator: None,
-            is_over: false,
-            limit: None,
-        }
-    }
-
-    /// Sets the maximum number of changes in a page.
-    pub(crate) fn limit(mut self, limit: Option<u32>) -> Self {
-        self.limit = limit;
-        self
-    }
-
-    /// Starts after the newest change.
-    ///
-    /// # Errors
-    /// The errors of GetShardIterator.
-    pub(crate) async fn begin_now(&mut self) -> Result<()> {
-        self.start.0 = ShardIteratorType::Latest;
-        self.iterator = Some(self.new_iterator().await?);
-        Ok(())
-    }
-
-    /// Fixes the start position at the oldest available change, so that reading fails if that
-    /// change is deleted first.
-    ///
-    /// # Errors
-    /// The errors of GetShardIterator and GetRecords.
-    async fn begin_oldest(&mut self) -> Result<()> {
-        let limit = self.limit.replace(1);
-        let first = self.next().await;
-        self.limit = limit;
-        if let Some(first) = first?.unwrap_or_default().first() {
-            self.begin_at(Some(first.sequence_number.clone()));
-        }
-        Ok(())
-    }
-
-    /// Starts at the change with this sequence number, or at the oldest available one.
-    pub(crate) fn begin_at(&mut self, number: Option<String>) {
-        let kind = match number {
-            Some(_) => ShardIteratorType::AtSequenceNumber,
-            None => ShardIteratorType::TrimHorizon,
-        };
-        (self.start, self.iterator, self.is_over) = ((kind, number), None, false);
-    }
-
-    /// The sequence number at which to continue. `None` at the start of the shard.
-    pub(crate) fn position(&self) -> Option<String> {
-        let number = self.iterator.as_deref().and_then(sequence_number_in);
-        number.map(|number| number.to_string()).or_else(|| self.start.1.clone())
-    }
-
-    async fn read(&self, iterator: &str) -> Result<Records> {
-        let mut request = self.client.get_records().shard_iterator(iterator);
-        if let Some(limit) = self.limit {
-            request = request.limit(limit);
-        }
-        request.send().await
-    }
-
-    async fn new_iterator(&self) -> Result<String> {
-        let (kind, number) = &self.start;
-        let mut request = self.client.get_shard_iterator().stream_arn(&self.stream_arn);
-        request = request.shard_id(&self.shard_id).shard_iterator_type(*kind);
-        if let Some(number) = number {
-            request = request.sequence_number(number);
-        }
-        Ok(request.send().await?.shard_iterator)
-    }
-
-    /// Reads the next changes, possibly none. Returns `None` at the end of the shard.
-    ///
-    /// # Errors
-    /// The errors of GetShardIterator and GetRecords. The next call continues at the same position.
-    pub(crate) async fn next(&mut self) -> Result<Option<Vec<ItemChange>>> {
-        if self.is_over {
-            return Ok(None);
-        }
-        let mut iterator = match self.iterator.take() {
-            Some(iterator) => iterator,
-            None => self.new_iterator().await?,
-        };
-        let mut read = self.read(&iterator).await;
-        if let Err(error) = &read
-            && error.kind() == ErrorKind::ExpiredIterator
-            && let Some(number) = sequence_number_in(&iterator)
-        {
-            self.start = (ShardIteratorType::AtSequenceNumber, Some(number.to_string()));
-            iterator = self.new_iterator().await?;
-            read = self.read(&iterator).await;
-        }
-        match read {
-            Ok(Records { records, next_shard_iterator }) => {
-                self.is_over = next_shard_iterator.is_none();
-                if self.is_over {
-                    // Store a position past every possible change, so that a resume token stays
-                    // valid after the shard's changes are deleted.
-                    let end = SequenceNumber { index: u64::MAX, ordinal: u32::MAX };
-                    self.start = (ShardIteratorType::AtSequenceNumber, Some(end.to_string()));
-                }
-                self.iterator = next_shard_iterator;
-                Ok(Some(records))
-            }
-            Err(error) => {
-                self.iterator = Some(iterator);
-                Err(error)
-            }
-        }
-    }
-
-    /// Converts the reader into a stream that polls the shard for changes until the shard ends.
-    fn changes(self) -> impl Stream<Item = Result<Change>> + Send {
-        let pages = stream::try_unfold((self, PAUSE_MIN), |(mut reader, mut pause)| async move {
-            let mut failures = 0;
-            loop {
-                match reader.next().await {
-                    Ok(None) => return Ok(None),
-                    Ok(Some(changes)) if !changes.is_empty() => {
-                        let next = changes[1..].iter().map(|next| next.sequence_number.clone());
-                        let position_after: Vec<_> =
-                            next.map(Some).chain([reader.position()]).collect();
-                        let changes = changes.into_iter().zip(position_after).map(Ok);
-                        return Ok(Some((stream::iter(changes), (reader, PAUSE_MIN))));
-                    }
-                    Ok(Some(_)) => failures = 0,
-                    Err(error) if is_temporary(&error, &mut failures) => {}
-                    Err(error) => return Err(error),
-                }
-                sleep(pause).await;
-                pause = (pause * 2).min(PAUSE_MAX);
-            }
-        });
-        pages.try_flatten()
-    }
-}
-
-/// The sequence number in a shard iterator.
-fn sequence_number_in(iterator: &str) -> Option<SequenceNumber> {
-    iterator.parse::<ShardIterator>().ok().map(|iterator| iterator.next)
 }
 
 /// Whether to retry a failed read of a shard. Unavailable, throttled and uncertain reads are always

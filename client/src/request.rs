@@ -4,6 +4,7 @@
 //! when it is sent. A setter that is named after a list or map adds an element to it. A setter that
 //! starts with `set_` replaces the whole value.
 
+pub mod backup;
 pub mod batch;
 pub mod item;
 pub mod read;

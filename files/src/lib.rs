@@ -87,6 +87,10 @@ pub struct Options {
     /// Whether the caller continues after invalid items. Each [`Invalid`] then contains its row,
     /// and JSON lines are parsed one by one, so that a syntax error affects only its line.
     pub skip_invalid: bool,
+    /// If it is set, the file is a table of text with this separator.
+    pub separator: Option<u8>,
+    /// The names of the columns, for a table with a `separator` and without a header.
+    pub header: Vec<String>,
 }
 
 /// The findings about a file that was read to its end.
@@ -172,6 +176,12 @@ impl Source {
     #[must_use]
     pub fn kind(&self) -> &'static str {
         self.kind.name
+    }
+
+    /// Whether the file is a table of text, such as CSV.
+    #[must_use]
+    pub fn is_table(&self) -> bool {
+        self.kind.name == table::KIND.name
     }
 
     /// The schema of the table, if the file was written by `stator dump`.

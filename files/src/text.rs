@@ -26,7 +26,14 @@ pub(crate) fn open(
     code_page: Option<&'static Encoding>,
     options: &Options,
 ) -> io::Result<(Sample, Text)> {
-    let mut utf8 = Utf8::new(unpack(from)?, code_page, options)?;
+    let mut header = Vec::new();
+    if let (Some(separator), [_, ..]) = (options.separator, &options.header[..]) {
+        csv::WriterBuilder::new()
+            .delimiter(separator)
+            .from_writer(&mut header)
+            .write_record(&options.header)?;
+    }
+    let mut utf8 = Cursor::new(header).chain(Utf8::new(unpack(from)?, code_page, options)?);
     let sample = Sample::take(&mut utf8)?;
     let text = continued(&sample, Box::new(utf8));
     Ok((sample, text))

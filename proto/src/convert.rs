@@ -28,6 +28,7 @@ macro_rules! convert_same_fields {
     )* };
 }
 
+mod backup;
 mod batch;
 mod expiry;
 mod read;

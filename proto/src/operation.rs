@@ -104,7 +104,7 @@ macro_rules! operations {
             pub const fn of_operation(operation: Operation) -> Self {
                 match operation {
                     $($(Operation::$id => Self::of_access(OperationKind::$name.access()),)?)*
-                    Operation::Unspecified | Operation::Transaction => Self::Write,
+                    Operation::Unspecified | Operation::Transaction | Operation::CloseTime => Self::Write,
                 }
             }
         }
@@ -152,7 +152,7 @@ macro_rules! operations {
                     let message = v1::$request::decode(bytes).map_err(|e| malformed(&e))?;
                     Ok(api::$name::try_from(message)?.into())
                 })?)*
-                Operation::Unspecified | Operation::Transaction => {
+                Operation::Unspecified | Operation::Transaction | Operation::CloseTime => {
                     Err(unknown(operation.as_str_name()))
                 }
             }
@@ -191,7 +191,7 @@ macro_rules! operations {
                     })?;
                     Ok(Answer::$name(message.try_into()?))
                 })?)*
-                Operation::Unspecified | Operation::Transaction => {
+                Operation::Unspecified | Operation::Transaction | Operation::CloseTime => {
                     Err(unknown(operation.as_str_name()))
                 }
             }

@@ -26,6 +26,11 @@ pub trait Clock: Send + Sync + 'static {
     /// Milliseconds since 1970 by the wall clock, which may jump forwards or backwards.
     fn wall_ms(&self) -> u64;
 
+    /// The wall time that the nodes agree on. `None` while their clocks differ.
+    fn agreed_ms(&self) -> Option<u64> {
+        Some(self.wall_ms())
+    }
+
     /// Reads both clocks.
     fn now(&self) -> Now {
         Now { monotonic_ns: self.monotonic_ns(), wall_ms: self.wall_ms() }
@@ -65,12 +70,14 @@ impl Clock for RealClock {
 pub struct TestClock {
     monotonic_ns: AtomicU64,
     wall_ms: AtomicU64,
+    /// 0 while it equals the wall clock.
+    agreed_ms: AtomicU64,
 }
 
 impl TestClock {
     #[must_use]
     pub fn new(monotonic_ns: u64, wall_ms: u64) -> Self {
-        Self { monotonic_ns: AtomicU64::new(monotonic_ns), wall_ms: AtomicU64::new(wall_ms) }
+        Self { monotonic_ns: monotonic_ns.into(), wall_ms: wall_ms.into(), agreed_ms: 0.into() }
     }
 
     /// Advances both clocks.
@@ -82,6 +89,11 @@ impl TestClock {
     /// Sets the wall clock, forwards or backwards.
     pub fn set_wall_ms(&self, wall_ms: u64) {
         self.wall_ms.store(wall_ms, Ordering::SeqCst);
+    }
+
+    /// Sets the time that the nodes agree on.
+    pub fn set_agreed_ms(&self, agreed_ms: u64) {
+        self.agreed_ms.store(agreed_ms, Ordering::SeqCst);
     }
 
     /// Sets the monotonic clock. An earlier time is ignored.
@@ -97,5 +109,10 @@ impl Clock for TestClock {
 
     fn wall_ms(&self) -> u64 {
         self.wall_ms.load(Ordering::SeqCst)
+    }
+
+    fn agreed_ms(&self) -> Option<u64> {
+        let agreed_ms = self.agreed_ms.load(Ordering::SeqCst);
+        Some(if agreed_ms == 0 { self.wall_ms() } else { agreed_ms })
     }
 }

@@ -32,6 +32,7 @@
 //!   priority.
 //! - [`feeds`]: fills global indexes and other regions. [`upkeep`]: deletes expired items and old
 //!   changes.
+//! - [`archive`]: uploads partitions to the backup store, and restores them.
 //! - [`wiring`]: connects the loops. [`runtime`]: runs the tasks.
 //! - [`mailbox`], [`clock`], [`component`], [`between_writes`]: drive the loops. [`recorder`]:
 //!   reports what the loops do, for metrics and tests.
@@ -53,6 +54,7 @@
 #![allow(missing_docs, reason = "an internal crate: most of its names say it all")]
 
 pub mod applier;
+pub mod archive;
 pub mod between_writes;
 pub mod bulk;
 pub mod catalog_changes;

@@ -7,6 +7,7 @@ use stator_storage::log::{Log, Record};
 use stator_storage::machine::Committed;
 use stator_storage::partition::PartitionEvaluator;
 
+use crate::archive::ArchiveEvent;
 use crate::host::Token;
 
 /// The result of sending or installing a snapshot.
@@ -64,6 +65,8 @@ pub trait Recorder: Send + Sync + 'static {
 
     /// Reports the total size of the change logs of all replicas on the node.
     fn change_logs(&self, _bytes: u64) {}
+
+    fn archive(&self, _event: ArchiveEvent) {}
 }
 
 /// Records nothing.

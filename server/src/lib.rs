@@ -12,7 +12,7 @@
 //! | the entry of requests | `entry`, `parts`, `signature`, `request_head` |
 //! | background tasks | `recovery`, `controller`, `upkeep`, `feeds` |
 //! | access | `access`, `limits` |
-//! | tables and the cluster | `tables`, `regions`, `membership`, `verify`, `status` |
+//! | tables and the cluster | `transfers`, `backups`, `tables`, `regions`, `membership`, `verify`, `status` |
 //! | items | `serve`, `routing`, `admission` |
 //! | knowledge of the cluster | `snapshots`, `peers`, `catalog`, `liveness`, `disk_pace`, `security`, `audit`, `context`, `wire` |
 //! | the process | `runtime`, `state`, [`telemetry`], [`metrics`], `faults`, [`clock`], [`dir`], [`config`] |
@@ -39,6 +39,7 @@ pub mod admin;
 mod admission;
 #[cfg(feature = "server")]
 mod audit;
+mod backups;
 mod catalog;
 pub mod clock;
 pub mod config;
@@ -95,6 +96,8 @@ pub mod telemetry;
 #[cfg(test)]
 mod testing;
 pub mod text;
+#[cfg(feature = "server")]
+mod transfers;
 mod upkeep;
 mod verify;
 mod wire;

@@ -9,6 +9,7 @@ use stator_replicas::wiring::LoopHandles;
 use tokio::sync::Notify;
 
 use crate::admission::Admission;
+use crate::backups::Backups;
 use crate::catalog::state::Catalog;
 use crate::clock::Clock;
 use crate::clock::cluster::ClusterClock;
@@ -53,6 +54,7 @@ pub(crate) struct NodeParts {
     pub(crate) admission: Arc<Admission>,
     pub(crate) service: Arc<Service>,
     pub(crate) tables: Arc<TableOperations>,
+    pub(crate) backups: Arc<Backups>,
     pub(crate) status: Arc<StatusReader>,
     pub(crate) membership: Arc<Membership>,
     pub(crate) verify: Arc<Verify>,

@@ -16,6 +16,7 @@ use stator_proto::v1::StreamView;
 use stator_replicas::comparison::masked;
 use stator_replicas::lifecycle::MemberChange;
 use stator_storage::item::Region;
+use stator_storage::partition::archive::TEXT_BYTES_MAX;
 use stator_storage::partition::regions::OTHERS_MAX;
 use stator_storage::partition::spec::MEMBERS_MAX;
 use stator_storage::partition::{OtherRegion, Regions, TableIndex, TableSettings, TableStream};
@@ -170,6 +171,8 @@ pub(crate) fn to_table_settings(settings: &TableSettings) -> wire::TableSettings
             others: regions.others.iter().map(to_other_region).collect(),
         }),
         indexes: settings.indexes.iter().map(to_table_index).collect(),
+        archive: settings.archive.clone(),
+        restore: settings.restore.clone(),
     }
 }
 
@@ -203,7 +206,8 @@ fn from_regions(regions: &wire::TableRegions) -> Option<Regions> {
 pub(crate) fn from_table_settings(settings: &wire::TableSettings) -> Option<TableSettings> {
     let is_name =
         |name: &String| (1..=KEY_ATTRIBUTE_NAME_BYTES_MAX).contains(&name.chars().count());
-    if !settings.expires_by.iter().all(is_name) {
+    let mut objects = settings.archive.iter().chain(&settings.restore);
+    if !settings.expires_by.iter().all(is_name) || objects.any(|it| it.len() > TEXT_BYTES_MAX) {
         return None;
     }
     let streams = settings.streams.iter().map(|stream| {
@@ -219,6 +223,8 @@ pub(crate) fn from_table_settings(settings: &wire::TableSettings) -> Option<Tabl
             None => None,
         },
         indexes: settings.indexes.iter().map(from_table_index).collect::<Option<_>>()?,
+        archive: settings.archive.clone(),
+        restore: settings.restore.clone(),
     })
 }
 

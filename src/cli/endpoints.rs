@@ -180,6 +180,12 @@ impl Connection {
         self.failure_with_advice(error.into(), advice)
     }
 
+    /// Converts the error of a backup or a restore to a [`Failure`], with advice.
+    pub(crate) fn backup_failure(&self, error: stator_client::Error) -> Failure {
+        let advice = "It may have begun: check with `stator backup list` and `stator status`.";
+        self.failure_with_advice(error, advice)
+    }
+
     /// Converts the error of a table change to a [`Failure`], with advice.
     pub(crate) fn table_failure(
         &self,

@@ -3,8 +3,9 @@
 //! # Map
 //! - [`serve`] runs a node, [`cluster`] runs several as processes of their own, [`local`] a server
 //!   for tests. [`stop`]: what stops them. [`aws`]: how to reach them with the AWS CLI.
-//! - [`table`], [`region`], [`item`], [`transact`], [`query`], [`changes`], [`dump`], [`status`],
-//!   [`node`], [`key`], [`cert`], [`admin`], [`throughput`]: the commands that use a database.
+//! - [`table`], [`region`], [`item`], [`transact`], [`query`], [`changes`], [`dump`], [`backup`],
+//!   [`restore`], [`status`], [`node`], [`key`], [`cert`], [`admin`], [`throughput`]: the commands
+//!   that use a database.
 //! - [`endpoints`], [`credentials`]: how they reach it. [`values`], [`json_argument`]: items on the
 //!   command line. [`key_advice`]: errors about the keys of items. [`number`]: numbers on the
 //!   command line. [`copies`]: the copies of tables.
@@ -18,11 +19,12 @@
 //! | 2 | the command or a setting is invalid |
 //! | 3 | no node can be reached, or none can serve |
 //! | 4 | a write may have been applied or not |
-//! | 5 | `status --check` found too few copies |
+//! | 5 | `status --check` found too few copies, or late backups |
 //! | 130, 143 | a dump, a load or the wait for a drain was stopped by Ctrl-C or SIGTERM |
 
 mod admin;
 mod aws;
+mod backup;
 mod cert;
 mod changes;
 pub(crate) mod cluster;
@@ -40,6 +42,7 @@ pub(crate) mod number;
 pub(crate) mod output;
 mod query;
 mod region;
+mod restore;
 mod serve;
 mod status;
 pub(crate) mod stop;
@@ -69,8 +72,8 @@ Start with a cluster on this machine, and a table:
 
 Exit codes: 0 success, 1 refused by the database or this machine, 2 the command or a
 setting is invalid, 3 no node can be reached, or none can serve,
-4 a write may have been applied or not, 5 `status --check` found too few copies,
-130 stopped by Ctrl-C.";
+4 a write may have been applied or not, 5 `status --check` found too few copies or
+late backups, 130 stopped by Ctrl-C.";
 
 /// The text of `--version`. It marks test builds, because they can inject faults.
 const VERSION: &str = if stator_server::MADE_FOR_TESTS {
@@ -106,6 +109,8 @@ enum Command {
     Changes(changes::Changes),
     Dump(dump::Dump),
     Load(dump::Load),
+    Backup(backup::Backup),
+    Restore(restore::Restore),
     Status(status::Status),
     Node(node::Node),
     Key(key::Key),
@@ -185,6 +190,8 @@ fn run(command: Command) -> Result<(), Failure> {
             Command::Changes(changes) => changes::run(changes).await,
             Command::Dump(dump) => dump::dump(dump).await,
             Command::Load(load) => dump::load(load).await,
+            Command::Backup(backup) => backup::run(backup).await,
+            Command::Restore(restore) => restore::run(restore).await,
             Command::Status(status) => status::run(status).await,
             Command::Node(node) => node::run(node).await,
             Command::Key(key) => key::run(key).await,

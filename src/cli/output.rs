@@ -4,6 +4,7 @@ use std::fmt;
 use std::io::{self, BufRead, IsTerminal as _, Write};
 use std::process::ExitCode;
 
+use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 use serde_json::Value;
 
 use super::stop::StopSource;
@@ -37,7 +38,7 @@ impl Failure {
         Self { code: 4, text: text.to_string() }
     }
 
-    /// The catalog or a table has fewer copies than it should.
+    /// The catalog or a table has fewer copies than it should, or its backups are late.
     pub(crate) fn under_replicated(text: impl fmt::Display) -> Self {
         Self { code: 5, text: text.to_string() }
     }
@@ -174,6 +175,12 @@ pub(crate) fn print(text: impl fmt::Display) -> Result<(), Failure> {
         io::ErrorKind::BrokenPipe => Failure::closed(),
         _ => Failure::refused(format!("cannot write the answer: {error}")),
     })
+}
+
+/// Gives a progress bar its template. It is drawn only on a terminal, and vanishes at its end.
+pub(crate) fn bar(bar: ProgressBar, template: &str) -> ProgressBar {
+    let style = ProgressStyle::with_template(template).unwrap_or_else(|_| bar.style());
+    bar.with_style(style).with_finish(ProgressFinish::AndClear)
 }
 
 /// Formats milliseconds since the Unix epoch, to the second and in UTC.

@@ -4,6 +4,7 @@
 //! If the catalog has no leader, no request can be served. The exit code is 3 then, whatever else
 //! is printed.
 
+mod backups;
 mod security;
 
 use std::collections::BTreeMap;
@@ -26,7 +27,8 @@ const LAG_MIN: u64 = 100;
 /// Show the nodes of the cluster, the copies of each table, and partitions with problems
 #[derive(Debug, clap::Args)]
 pub(crate) struct Status {
-    /// Exit with 5 if the catalog or a table has fewer copies than it should
+    /// Exit with 5 if the catalog or a table has fewer copies than it should, or cannot be restored
+    /// as far as it should
     #[arg(long)]
     check: bool,
 
@@ -96,7 +98,9 @@ pub(crate) async fn run(status: Status) -> Result<(), Failure> {
         }
         let printed = if is_json { json(cluster, &polled_json) } else { text(cluster) };
         let health = match cluster.catalog_leader_node_id {
-            Some(_) if status.check => copies::check(cluster.copies.as_ref()),
+            Some(_) if status.check => {
+                copies::check(cluster.copies.as_ref()).and(backups::check(cluster))
+            }
             Some(_) => Ok(()),
             None => Err(Failure::unavailable(NO_CATALOG)),
         };
@@ -185,6 +189,8 @@ fn json(cluster: &DescribeClusterResponse, polled: &[serde_json::Value]) -> Resu
         "enforces_throughput": cluster.enforces_throughput,
         "catalog": counted.and_then(|counted| counted.catalog.as_ref()).map(copies::to_json),
         "tables": tables.map(|tables| tables.iter().map(copies::to_json).collect::<Vec<_>>()),
+        "backups": cluster.backups.iter().map(backups::to_json).collect::<Vec<_>>(),
+        "backup_failures": cluster.backup_failures,
         "partition_count": cluster.partition_count,
         "partitions": cluster.partitions.iter().map(partition).collect::<Vec<_>>(),
     }))
@@ -378,6 +384,7 @@ fn text(cluster: &DescribeClusterResponse) -> Result<(), Failure> {
     clocks(cluster).into_iter().try_for_each(print)?;
     security::lines(cluster, stator_machine::wall_ms()).into_iter().try_for_each(print)?;
     transactions(cluster).into_iter().try_for_each(print)?;
+    backups::lines(cluster).into_iter().try_for_each(print)?;
     cluster.partitions.iter().filter_map(difference).try_for_each(print)?;
     // Skip the partition summary: without a catalog leader, the answer lists no tables.
     if cluster.catalog_leader_node_id.is_none() {

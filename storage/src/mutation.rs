@@ -176,6 +176,22 @@ pub enum Mutation {
     TokenNotStored,
     /// R54: the replicas of a deleted table are removed without closing its partitions.
     NotClosed,
+    /// R46: the items of a transaction get a commit time of their own partition.
+    FinishedAtOwnTime,
+    /// R56: an upload has only the last change of each item.
+    OverwrittenChangeSkipped,
+    /// R57: a partition closes a time although a lock was prepared before it.
+    ClosedDespiteLock,
+    /// R58: the changes during the first base have no old items.
+    BaseNotUndone,
+    /// R58: a later base is valid from the start of its copy.
+    BaseValidEarly,
+    /// R59: an upload continues although the change log has lost changes.
+    GapCrossed,
+    /// R60: the cleanup deletes the last base before the window.
+    OldBaseDeleted,
+    /// R62: a restore does not skip the items that it has loaded.
+    LoadedTwice,
 }
 
 impl Mutation {
@@ -259,6 +275,14 @@ impl Mutation {
         Self::CancelledWithoutToken,
         Self::TokenNotStored,
         Self::NotClosed,
+        Self::FinishedAtOwnTime,
+        Self::OverwrittenChangeSkipped,
+        Self::ClosedDespiteLock,
+        Self::BaseNotUndone,
+        Self::BaseValidEarly,
+        Self::GapCrossed,
+        Self::OldBaseDeleted,
+        Self::LoadedTwice,
     ];
 }
 

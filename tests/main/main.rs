@@ -5,6 +5,8 @@
 
 mod api;
 #[cfg(feature = "cli")]
+mod backups;
+#[cfg(feature = "cli")]
 mod bench;
 mod catalog;
 mod checkout;
@@ -46,3 +48,4 @@ mod released;
 #[cfg(feature = "cli")]
 mod security;
 mod soak_growth;
+mod split_shards;

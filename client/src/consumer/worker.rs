@@ -3,8 +3,9 @@
 //! Each shard has a task of its own, which alone writes the shard's lease: to renew it, to store
 //! the position, and to release it. The worker itself decides which shards to take or to request.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
+use std::iter::successors;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -82,9 +83,9 @@ where
             stop,
             handler: handler.clone(),
         });
-        shared.make_leases(since).await?;
+        let continued = shared.make_leases(since).await?;
         let mut tasks = JoinSet::new();
-        let result = shared.take_shards(&mut tasks).await;
+        let result = shared.take_shards(continued, &mut tasks).await;
         // The worker was stopped, has failed or has read the whole stream. Let its tasks finish
         // their batches and release their shards.
         end.send_replace(true);
@@ -104,6 +105,11 @@ fn panicked() -> Error {
     Error::from(stator_model::Error::internal("The handler of a consumer has panicked"))
 }
 
+/// The shards that were processed to their end.
+fn ended(leases: &[Lease]) -> BTreeSet<String> {
+    leases.iter().filter(|lease| lease.is_over).map(|lease| lease.shard_id.clone()).collect()
+}
+
 type Tasks = JoinSet<Result<String>>;
 
 impl<E, F, H> Shared<H>
@@ -112,33 +118,46 @@ where
     F: Future<Output = std::result::Result<(), E>> + Send,
     H: Fn(Vec<ItemChange>) -> F + Send + Sync + 'static,
 {
-    /// Creates missing leases.
-    async fn make_leases(&self, since: Since) -> Result<()> {
-        let known: BTreeSet<String> =
-            self.leases.all().await?.into_iter().map(|lease| lease.shard_id).collect();
-        let client = &self.consumer.client;
-        for shard in client.shards(&self.stream_arn).await? {
-            if known.contains(&shard.shard_id) {
-                continue;
-            }
+    /// Creates missing leases. A shard gets its lease only after its parent was processed to the
+    /// end (R69). Returns the shards that were.
+    async fn make_leases(&self, since: Since) -> Result<BTreeSet<String>> {
+        let (client, leases) = (&self.consumer.client, self.leases.all().await?);
+        let (known, ended): (BTreeSet<_>, _) =
+            (leases.iter().map(|it| &it.shard_id).collect(), ended(&leases));
+        let shards = client.shards_after(&self.stream_arn, &ended).await?;
+        let parents: BTreeMap<_, _> =
+            shards.iter().map(|it| (&it.shard_id, it.parent_shard_id.as_ref())).collect();
+        for shard in shards.iter().filter(|shard| !known.contains(&shard.shard_id)) {
+            let parent = shard.parent_shard_id.as_ref();
+            let ancestors = successors(parent, |id| parents.get(id).copied().flatten());
+            let starts_now =
+                since == Since::Now && !ancestors.take(shards.len()).any(|it| known.contains(it));
+            let is_open = |id: &String| !ended.contains(id) && parents.contains_key(id);
             let mut next = None;
-            if since == Since::Now {
+            if starts_now {
                 let mut reader = ShardReader::new(client, &self.stream_arn, &shard.shard_id);
                 reader.begin_now().await?;
                 next = reader.position();
+            } else if parent.is_some_and(is_open) {
+                continue;
             }
             self.leases.create_lease(&shard.shard_id, next.as_deref()).await?;
         }
-        Ok(())
+        Ok(ended)
     }
 
-    /// Takes shards until the worker is stopped or no changes are left.
-    async fn take_shards(self: &Arc<Self>, tasks: &mut Tasks) -> Result<()> {
+    /// Takes shards until the worker is stopped or no changes are left. The children of the
+    /// shards in `continued` have their leases.
+    async fn take_shards(
+        self: &Arc<Self>,
+        mut continued: BTreeSet<String>,
+        tasks: &mut Tasks,
+    ) -> Result<()> {
         let (mut observer, mut failures) = (LeaseObserver::default(), 0);
         let mut in_progress = BTreeSet::new();
         let mut stop = self.consumer.stop.subscribe();
         while !*stop.borrow_and_update() {
-            match self.take(&mut observer, &mut in_progress, tasks).await {
+            match self.take(&mut observer, [&mut in_progress, &mut continued], tasks).await {
                 Ok(true) => return Ok(()),
                 Ok(false) => failures = 0,
                 // While the database is unavailable, no worker can renew its leases. Reset the
@@ -165,10 +184,14 @@ where
     async fn take(
         self: &Arc<Self>,
         observer: &mut LeaseObserver,
-        in_progress: &mut BTreeSet<String>,
+        [in_progress, continued]: [&mut BTreeSet<String>; 2],
         tasks: &mut Tasks,
     ) -> Result<bool> {
-        let all = self.leases.all().await?;
+        let mut all = self.leases.all().await?;
+        while !ended(&all).is_subset(continued) {
+            *continued = self.make_leases(Since::Oldest).await?;
+            all = self.leases.all().await?;
+        }
         let mut begin = |lease: Lease| {
             if in_progress.insert(lease.shard_id.clone()) {
                 let shared = Arc::clone(self);

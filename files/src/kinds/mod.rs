@@ -53,7 +53,9 @@ pub(crate) fn recognize(sample: &Sample, options: &Options) -> Result<&'static K
     // The header of a CSV dump can start with any name, but not as JSON does: a name with a quote
     // is in quotes.
     let inner = sample.text.trim_start_matches(['[', '{', ' ', '\t', '\r', '\n']);
-    if options.from_dump && !(sample.is_json() && inner.starts_with('"')) {
+    if options.separator.is_some()
+        || options.from_dump && !(sample.is_json() && inner.starts_with('"'))
+    {
         return Ok(&table::KIND);
     }
     if let Some(why) = unsupported::text(sample) {

@@ -21,6 +21,7 @@ pub use decoders::*;
 pub use files::files;
 pub use peers::peers;
 pub use replicas::replicas;
+pub use stator_backup::fuzz_objects as backups;
 pub use stator_proto::access::fuzz_greeting as greetings;
 pub use stator_proto::policy::fuzz_policy as policies;
 
@@ -28,7 +29,7 @@ pub use stator_proto::policy::fuzz_policy as policies;
 pub type Target = fn(&[u8]);
 
 /// All targets, by the name of their binary and corpus folder.
-pub const ALL: [(&str, Target); 32] = [
+pub const ALL: [(&str, Target); 33] = [
     ("items", items),
     ("values", values),
     ("numbers", numbers),
@@ -58,6 +59,7 @@ pub const ALL: [(&str, Target); 32] = [
     ("signatures", signatures),
     ("policies", policies),
     ("greetings", greetings),
+    ("backups", backups),
     ("clients", clients),
     ("peers", peers),
     ("replicas", replicas),

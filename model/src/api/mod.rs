@@ -9,6 +9,7 @@
 //! Items are [`EncodedItem`](crate::EncodedItem)s: bytes that a node stores and returns without
 //! decoding them.
 
+mod backups;
 mod batches;
 mod capacity;
 pub mod expiry;
@@ -29,6 +30,7 @@ use std::collections::BTreeMap;
 
 use crate::value::AttributeValue;
 
+pub use backups::*;
 pub use batches::*;
 pub use capacity::{ConsumedCapacity, ReturnConsumedCapacity};
 pub use expiry::*;

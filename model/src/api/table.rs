@@ -262,6 +262,127 @@ macro_rules! with_operations {
                     messages: TransactGetItemsRequest -> TransactGetItemsResponse,
                     rpc: [transact_get_items], peer_id: [TransactGetItems],
                 }
+                /// Enables or disables point-in-time recovery, or changes its period.
+                UpdateContinuousBackups -> ContinuousBackupsAnswer {
+                    access: ChangeTables, forwarded: false, memory: Message,
+                    tables: { |it| [&it.table_name] },
+                    bytes: { |_| 0 },
+                } {
+                    handler: backups.update_continuous_backups,
+                    messages: UpdateContinuousBackupsRequest -> ContinuousBackupsResponse,
+                    rpc: [update_continuous_backups], peer_id: [],
+                }
+                /// Describes the point-in-time recovery of a table.
+                DescribeContinuousBackups -> ContinuousBackupsAnswer {
+                    access: ReadTables, forwarded: false, memory: Message,
+                    tables: { |it| [&it.table_name] },
+                    bytes: { |_| 0 },
+                } {
+                    handler: backups.describe_continuous_backups,
+                    messages: DescribeContinuousBackupsRequest -> ContinuousBackupsResponse,
+                    rpc: [describe_continuous_backups], peer_id: [],
+                }
+                /// Creates a backup of a table as it is now.
+                CreateBackup -> BackupDescription {
+                    access: ChangeTables, forwarded: false, memory: Message,
+                    tables: { |it| [&it.table_name] },
+                    bytes: { |_| 0 },
+                } {
+                    handler: backups.create_backup,
+                    messages: CreateBackupRequest -> BackupDescription,
+                    rpc: [create_backup], peer_id: [],
+                }
+                /// Describes a backup.
+                DescribeBackup -> BackupDescription {
+                    access: ReadTables, forwarded: false, memory: Message,
+                    tables: { |it| [table_of_backup(&it.backup_arn)] },
+                    bytes: { |_| 0 },
+                } {
+                    handler: backups.describe_backup,
+                    messages: DescribeBackupRequest -> BackupDescription,
+                    rpc: [describe_backup], peer_id: [],
+                }
+                /// Deletes a backup.
+                DeleteBackup -> BackupDescription {
+                    access: ChangeTables, forwarded: false, memory: Message,
+                    tables: { |it| [table_of_backup(&it.backup_arn)] },
+                    bytes: { |_| 0 },
+                } {
+                    handler: backups.delete_backup,
+                    messages: DeleteBackupRequest -> BackupDescription,
+                    rpc: [delete_backup], peer_id: [],
+                }
+                /// Lists backups, the oldest first.
+                ListBackups -> ListBackupsAnswer {
+                    access: ReadTables, forwarded: false, memory: Message,
+                    tables: { |it| it.table_name.as_ref() },
+                    bytes: { |_| 0 },
+                } {
+                    handler: backups.list_backups,
+                    messages: ListBackupsRequest -> ListBackupsResponse,
+                    rpc: [list_backups], peer_id: [],
+                }
+                /// Reads the next objects of a backup, and checks them.
+                VerifyBackup -> VerifyBackupAnswer {
+                    access: ReadTables, forwarded: false, memory: Page,
+                    tables: { |it| [table_of_backup(&it.backup_arn)] },
+                    bytes: { |_| 0 },
+                } {
+                    handler: backups.verify_backup,
+                    messages: VerifyBackupRequest -> VerifyBackupResponse,
+                    rpc: [verify_backup], peer_id: [],
+                }
+                /// Creates a table with the items of a backup.
+                RestoreTableFromBackup -> RestoreDescription {
+                    access: ChangeTables, forwarded: false, memory: Message,
+                    tables: { |it| [table_of_backup(&it.backup_arn), &it.target_table_name] },
+                    bytes: { |_| 0 },
+                } {
+                    handler: backups.restore_table_from_backup,
+                    messages: RestoreTableFromBackupRequest -> RestoreDescription,
+                    rpc: [restore_table_from_backup], peer_id: [],
+                }
+                /// Creates a table with the items that another one had at a moment.
+                RestoreTableToPointInTime -> RestoreDescription {
+                    access: ChangeTables, forwarded: false, memory: Message,
+                    tables: { |it| [&it.source_table_name, &it.target_table_name] },
+                    bytes: { |_| 0 },
+                } {
+                    handler: backups.restore_table_to_point_in_time,
+                    messages: RestoreTableToPointInTimeRequest -> RestoreDescription,
+                    rpc: [restore_table_to_point_in_time], peer_id: [],
+                }
+                /// Describes the restore that creates a table.
+                DescribeRestore -> RestoreDescription {
+                    access: ReadTables, forwarded: false, memory: Message,
+                    tables: { |it| [&it.table_name] },
+                    bytes: { |_| 0 },
+                } {
+                    handler: backups.describe_restore,
+                    messages: DescribeRestoreRequest -> RestoreDescription,
+                    rpc: [describe_restore], peer_id: [],
+                }
+                /// Lists the tables that another cluster has left in the store.
+                ListStoredTables -> ListStoredTablesAnswer {
+                    access: ReadCluster, forwarded: false, memory: Message,
+                    tables: { |_| NO_TABLES },
+                    bytes: { |_| 0 },
+                } {
+                    handler: backups.list_stored_tables,
+                    messages: ListStoredTablesRequest -> ListStoredTablesResponse,
+                    rpc: [list_stored_tables], peer_id: [],
+                }
+                /// Creates a table that another cluster has left in the store, with all its
+                /// settings.
+                RestoreStoredTable -> RestoreDescription {
+                    access: ChangeTables, forwarded: false, memory: Message,
+                    tables: { |it| [&it.target_table_name] },
+                    bytes: { |_| 0 },
+                } {
+                    handler: backups.restore_stored_table,
+                    messages: RestoreStoredTableRequest -> RestoreDescription,
+                    rpc: [restore_stored_table], peer_id: [],
+                }
             }
             others {
                 // Only DynamoDB's API over HTTP has these.
@@ -272,13 +393,18 @@ macro_rules! with_operations {
                 UntagResource: ChangeTables,
                 PutResourcePolicy: ChangeTables,
                 DeleteResourcePolicy: ChangeTables,
+                ExportTableToPointInTime: ChangeTables,
+                ImportTable: ChangeTables,
+                StartBulkPutItems: ChangeTables,
+                CancelBulkOperation: ChangeTables,
+                DescribeExport: ReadTables,
+                DescribeImport: ReadTables,
+                DescribeBulkOperation: ReadTables,
                 ListTagsOfResource: ReadTables,
                 GetResourcePolicy: ReadTables,
-                DescribeContinuousBackups: ReadTables,
                 DescribeContributorInsights: ReadTables,
                 DescribeKinesisStreamingDestination: ReadTables,
                 DescribeTableReplicaAutoScaling: ReadTables,
-                ListBackups: ReadTables,
                 ListBulkOperations: ReadTables,
                 ListContributorInsights: ReadTables,
                 ListExports: ReadTables,

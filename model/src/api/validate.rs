@@ -8,7 +8,7 @@
 //!
 //! - `tables`: operations on tables. `items`: operations on one item. `reads`: Query and Scan.
 //!   `batches`: BatchGetItem and BatchWriteItem. `streams`: operations on streams.
-//!   `transactions`: TransactWriteItems and TransactGetItems.
+//!   `transactions`: TransactWriteItems and TransactGetItems. `backups`: backups and restores.
 //! - `expressions`: checks shared by all operations with expressions. `values`: checks of attribute
 //!   values.
 //! - `first_error`: reports invalid expressions before errors about the table or the keys.
@@ -17,6 +17,7 @@
 //! - The `prepare` methods check what needs the key schema, such as keys and duplicate items in a
 //!   batch. They also check the expressions.
 
+mod backups;
 mod batches;
 mod expressions;
 mod first_error;

@@ -101,6 +101,18 @@ codes! {
     Overloaded,
     /// An update expression uses an attribute that has another type than its operation needs.
     OperandTypeMismatch,
+    /// The node has no backup store, or cannot use it.
+    BackupStoreUnavailable,
+    /// The backup does not exist.
+    BackupNotFound,
+    /// The backup is being created or restored: try again later.
+    BackupInUse,
+    /// An object of the backup is missing or damaged. The message names it.
+    BackupDamaged,
+    /// The table has no point-in-time recovery.
+    RecoveryNotEnabled,
+    /// The moment is outside the period of recovery, or inside a gap.
+    InvalidRestoreTime,
 }
 
 impl ErrorCode {

@@ -27,15 +27,17 @@ const OF_DYNAMODB: [&str; 14] = [
 ];
 
 /// Stator's own actions.
-const OF_STATOR: [&str; 12] = [
+const OF_STATOR: [&str; 14] = [
     "AddRegion",
     "DescribeCluster",
     "ListRegions",
     "ManageCertificates",
     "ManageKeys",
     "ReadMetrics",
+    "ReadStore",
     "RemoveLostNodes",
     "RemoveRegion",
+    "RestoreCluster",
     "SetClusterCopies",
     "SetNodeState",
     "SetThroughputEnforcement",
@@ -63,6 +65,8 @@ pub struct Action(usize);
 impl Action {
     /// Reading the metrics of a node.
     pub const READ_METRICS: Self = Self::named("ReadMetrics");
+    /// Reading files in the backup store, which may be exports of any table.
+    pub const READ_STORE: Self = Self::named("ReadStore");
     /// Asking for the routes of a table. One of [`Action::WITH_ROUTES`] allows it.
     pub(super) const DESCRIBE_ROUTES: Self = Self(COUNT);
     /// The calls between regions, which no policy allows.

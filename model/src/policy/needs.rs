@@ -65,8 +65,12 @@ impl OperationKind {
     #[must_use]
     pub fn need(self, table: Option<&str>) -> Need<'_> {
         let name = table.unwrap_or("*");
-        let (table, stream, cluster) =
-            (Resource::Table(name), Resource::Stream(name), Resource::Cluster);
+        let (table, stream, backup, cluster) = (
+            Resource::Table(name),
+            Resource::Stream(name),
+            Resource::Backup(name),
+            Resource::Cluster,
+        );
         macro_rules! by_name {
             ($($($kind:ident)+ => $resource:ident;)+ @ $($others:tt)*) => {
                 match self {
@@ -83,7 +87,10 @@ impl OperationKind {
             DescribeKinesisStreamingDestination DescribeTableReplicaAutoScaling ListBackups
             ListBulkOperations ListContributorInsights ListExports ListGlobalTables ListImports
             TransactWriteItems TransactGetItems ExecuteStatement BatchExecuteStatement
-            ExecuteTransaction => table;
+            ExecuteTransaction UpdateContinuousBackups CreateBackup RestoreTableToPointInTime
+            ExportTableToPointInTime DescribeExport ImportTable DescribeImport StartBulkPutItems
+            DescribeBulkOperation CancelBulkOperation => table;
+            DescribeBackup DeleteBackup RestoreTableFromBackup => backup;
             ListStreams DescribeStream GetShardIterator GetRecords => stream;
             DescribeEndpoints DescribeLimits DescribeCluster ListRegions VerifyPartition AddRegion
             RemoveRegion SetNodeState RemoveLostNodes SetClusterCopies SetThroughputEnforcement
@@ -92,6 +99,9 @@ impl OperationKind {
             Self::CreateTableWithCopies => (action!(CreateTable), table),
             Self::SetTableCopies => (action!(UpdateTable), table),
             Self::DescribeRoutes => (Action::DESCRIBE_ROUTES, table),
+            Self::VerifyBackup => (action!(DescribeBackup), backup),
+            Self::DescribeRestore => (action!(DescribeTable), table),
+            Self::ListStoredTables | Self::RestoreStoredTable => (action!(RestoreCluster), cluster),
             Self::Watch => (action!(GetRecords), stream),
             Self::CreateKey | Self::ChangeKey | Self::ListKeys => (action!(ManageKeys), cluster),
             Self::RevokeCertificate | Self::RequireTls => (action!(ManageCertificates), cluster),
@@ -132,7 +142,19 @@ impl Request {
             Self::TransactGetItems(it) => it.gets.iter().map(Need::of_get).collect(),
             Self::UpdateTable(it) => [whole].into_iter().chain(replica_need(it)).collect(),
             Self::Watch(it) => [whole].into_iter().chain(scan_need(it)).collect(),
-            Self::CreateTable(_)
+            Self::RestoreTableFromBackup(it) => restore_needs(whole, &it.target_table_name),
+            Self::RestoreTableToPointInTime(it) => restore_needs(whole, &it.target_table_name),
+            Self::UpdateContinuousBackups(_)
+            | Self::DescribeContinuousBackups(_)
+            | Self::CreateBackup(_)
+            | Self::DescribeBackup(_)
+            | Self::DeleteBackup(_)
+            | Self::ListBackups(_)
+            | Self::VerifyBackup(_)
+            | Self::DescribeRestore(_)
+            | Self::ListStoredTables(_)
+            | Self::RestoreStoredTable(_)
+            | Self::CreateTable(_)
             | Self::CreateTableWithCopies(_)
             | Self::DescribeTable(_)
             | Self::ListTables(_)
@@ -158,6 +180,16 @@ impl TransactAction {
         };
         Need::for_keys(action, self.table_name(), keys)
     }
+}
+
+/// As in IAM, a restore needs its action on the new table too, and the actions on all its items.
+fn restore_needs<'a>(source: Need<'a>, target: &'a str) -> Vec<Need<'a>> {
+    let writes =
+        [action!(PutItem), action!(UpdateItem), action!(DeleteItem), action!(BatchWriteItem)];
+    let reads = [action!(GetItem), action!(Query), action!(Scan)];
+    let actions = [source.action].into_iter().chain(writes).chain(reads);
+    let on_target = actions.map(|action| Need::new(action, Resource::Table(target)));
+    [source].into_iter().chain(on_target).collect()
 }
 
 /// Adding a region copies all items there, and removing one deletes them there (S7).

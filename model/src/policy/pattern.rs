@@ -17,6 +17,8 @@ pub enum Resource<'a> {
     Index(&'a str, &'a str),
     /// The streams of a table.
     Stream(&'a str),
+    /// The backups of a table.
+    Backup(&'a str),
 }
 
 impl<'a> Resource<'a> {
@@ -25,7 +27,9 @@ impl<'a> Resource<'a> {
     pub const fn table_name(self) -> Option<&'a str> {
         match self {
             Self::Cluster => None,
-            Self::Table(name) | Self::Index(name, _) | Self::Stream(name) => Some(name),
+            Self::Table(name) | Self::Index(name, _) | Self::Stream(name) | Self::Backup(name) => {
+                Some(name)
+            }
         }
     }
 
@@ -43,6 +47,7 @@ impl<'a> Resource<'a> {
             Self::Table(table) => use_them(&["table", table]),
             Self::Index(table, index) => use_them(&["table", table, "index", index]),
             Self::Stream(table) => use_them(&["table", table, "stream", "*"]),
+            Self::Backup(table) => use_them(&["table", table, "backup", "*"]),
         }
     }
 }
@@ -84,7 +89,9 @@ impl ResourcePattern {
         };
         match path.split('/').collect::<Vec<_>>()[..] {
             ["*"] => {}
-            ["table", table] | ["table", table, "*"] | ["table", table, "stream", "*"]
+            ["table", table]
+            | ["table", table, "*"]
+            | ["table", table, "stream" | "backup", "*"]
                 if is_name(table) => {}
             ["table", table, "index", index] if is_name(table) && is_name(index) => {}
             ["table", _, "stream", label] if label != "*" => {
@@ -94,8 +101,8 @@ impl ResourcePattern {
             }
             _ => {
                 return refused(
-                    "is not supported: expected table/NAME, table/NAME/index/NAME or \
-                     table/NAME/stream/*",
+                    "is not supported: expected table/NAME, table/NAME/index/NAME, \
+                     table/NAME/stream/* or table/NAME/backup/*",
                 );
             }
         }

@@ -560,6 +560,55 @@ static TRANSACT_GET_ITEMS_INPUT: Shape = unbounded(Kind::Structure(&[
     required("TransactItems", &TRANSACT_GET_ITEM_LIST),
     member("ReturnConsumedCapacity", &RETURN_CONSUMED_CAPACITY),
 ]));
+static RECOVERY_PERIOD_IN_DAYS: Shape = bounded(Kind::Integer, 1, 35);
+static POINT_IN_TIME_RECOVERY_SPECIFICATION: Shape = unbounded(Kind::Structure(&[
+    required("PointInTimeRecoveryEnabled", &BOOLEAN),
+    member("RecoveryPeriodInDays", &RECOVERY_PERIOD_IN_DAYS),
+]));
+static UPDATE_CONTINUOUS_BACKUPS_INPUT: Shape = unbounded(Kind::Structure(&[
+    required("TableName", &TABLE_ARN),
+    required("PointInTimeRecoverySpecification", &POINT_IN_TIME_RECOVERY_SPECIFICATION),
+]));
+static CREATE_BACKUP_INPUT: Shape = unbounded(Kind::Structure(&[
+    required("TableName", &TABLE_ARN),
+    required("BackupName", &INDEX_NAME),
+]));
+static DESCRIBE_BACKUP_INPUT: Shape =
+    unbounded(Kind::Structure(&[required("BackupArn", &STREAM_ARN)]));
+static BACKUP_TYPE_FILTER: Shape = unbounded(Kind::Enum(&["USER", "SYSTEM", "AWS_BACKUP", "ALL"]));
+static LIST_BACKUPS_INPUT: Shape = unbounded(Kind::Structure(&[
+    member("TableName", &TABLE_ARN),
+    member("Limit", &LIST_TABLES_INPUT_LIMIT),
+    member("TimeRangeLowerBound", &TIME),
+    member("TimeRangeUpperBound", &TIME),
+    member("ExclusiveStartBackupArn", &STREAM_ARN),
+    member("BackupType", &BACKUP_TYPE_FILTER),
+]));
+static RESTORE_TABLE_FROM_BACKUP_INPUT: Shape = unbounded(Kind::Structure(&[
+    required("TargetTableName", &INDEX_NAME),
+    required("BackupArn", &STREAM_ARN),
+    member("BillingModeOverride", &BILLING_MODE),
+    member("GlobalSecondaryIndexOverride", &GLOBAL_SECONDARY_INDEX_LIST),
+    member("LocalSecondaryIndexOverride", &LOCAL_SECONDARY_INDEX_LIST),
+    member("ProvisionedThroughputOverride", &PROVISIONED_THROUGHPUT),
+    member("OnDemandThroughputOverride", &ON_DEMAND_THROUGHPUT),
+    member("SSESpecificationOverride", &SSESPECIFICATION),
+    member("VectorIndexOverride", &VECTOR_INDEX_LIST),
+]));
+static RESTORE_TABLE_TO_POINT_IN_TIME_INPUT: Shape = unbounded(Kind::Structure(&[
+    member("SourceTableArn", &TABLE_ARN),
+    member("SourceTableName", &INDEX_NAME),
+    required("TargetTableName", &INDEX_NAME),
+    member("UseLatestRestorableTime", &BOOLEAN),
+    member("RestoreDateTime", &TIME),
+    member("BillingModeOverride", &BILLING_MODE),
+    member("GlobalSecondaryIndexOverride", &GLOBAL_SECONDARY_INDEX_LIST),
+    member("LocalSecondaryIndexOverride", &LOCAL_SECONDARY_INDEX_LIST),
+    member("ProvisionedThroughputOverride", &PROVISIONED_THROUGHPUT),
+    member("OnDemandThroughputOverride", &ON_DEMAND_THROUGHPUT),
+    member("SSESpecificationOverride", &SSESPECIFICATION),
+    member("VectorIndexOverride", &VECTOR_INDEX_LIST),
+]));
 static PARTIQL_STATEMENT: Shape = bounded(Kind::Text, 1, 8192);
 static PREPARED_STATEMENT_PARAMETERS: Shape = bounded(Kind::List(&VALUE), 1, i64::MAX);
 static PARTIQL_NEXT_TOKEN: Shape = bounded(Kind::Text, 1, 32768);
@@ -599,6 +648,101 @@ static TAG_RESOURCE_INPUT: Shape =
 static TAG_KEY_LIST: Shape = unbounded(Kind::List(&TEXT));
 static UNTAG_RESOURCE_INPUT: Shape =
     unbounded(Kind::Structure(&[member("ResourceArn", &TEXT), member("TagKeys", &TAG_KEY_LIST)]));
+static S3_PREFIX: Shape = bounded(Kind::Text, i64::MIN, 1024);
+static EXPORT_FORMAT: Shape = unbounded(Kind::Enum(&["DYNAMODB_JSON", "ION"]));
+static EXPORT_TYPE: Shape = unbounded(Kind::Enum(&["FULL_EXPORT", "INCREMENTAL_EXPORT"]));
+static EXPORT_VIEW_TYPE: Shape = unbounded(Kind::Enum(&["NEW_IMAGE", "NEW_AND_OLD_IMAGES"]));
+static INCREMENTAL_EXPORT_SPECIFICATION: Shape = unbounded(Kind::Structure(&[
+    member("ExportFromTime", &TIME),
+    member("ExportToTime", &TIME),
+    member("ExportViewType", &EXPORT_VIEW_TYPE),
+]));
+static FILTER_SPECIFICATION: Shape = unbounded(Kind::Structure(&[
+    member("FilterExpression", &TEXT),
+    member("ProjectionExpression", &TEXT),
+    member("KeyConditionExpression", &TEXT),
+    member("ExpressionAttributeNames", &EXPRESSION_ATTRIBUTE_NAME_MAP),
+    member("ExpressionAttributeValues", &ITEM),
+]));
+static EXPORT_TABLE_TO_POINT_IN_TIME_INPUT: Shape = unbounded(Kind::Structure(&[
+    required("TableArn", &TABLE_ARN),
+    member("ExportTime", &TIME),
+    member("ClientToken", &TEXT),
+    required("S3Bucket", &TEXT),
+    member("S3BucketOwner", &TEXT),
+    member("S3Prefix", &S3_PREFIX),
+    member("S3SseAlgorithm", &SSETYPE),
+    member("S3SseKmsKeyId", &SHARD_ITERATOR),
+    member("ExportFormat", &EXPORT_FORMAT),
+    member("ExportType", &EXPORT_TYPE),
+    member("IncrementalExportSpecification", &INCREMENTAL_EXPORT_SPECIFICATION),
+    member("FilterSpecification", &FILTER_SPECIFICATION),
+]));
+static S3_BUCKET_SOURCE: Shape = unbounded(Kind::Structure(&[
+    member("S3BucketOwner", &TEXT),
+    required("S3Bucket", &TEXT),
+    member("S3KeyPrefix", &S3_PREFIX),
+]));
+static INPUT_FORMAT: Shape = unbounded(Kind::Enum(&["DYNAMODB_JSON", "ION", "CSV"]));
+static CSV_HEADER_LIST: Shape = bounded(Kind::List(&TEXT), 1, 255);
+static CSV_OPTIONS: Shape = unbounded(Kind::Structure(&[
+    member("Delimiter", &TEXT),
+    member("HeaderList", &CSV_HEADER_LIST),
+]));
+static INPUT_FORMAT_OPTIONS: Shape = unbounded(Kind::Structure(&[member("Csv", &CSV_OPTIONS)]));
+static INPUT_COMPRESSION_TYPE: Shape = unbounded(Kind::Enum(&["GZIP", "ZSTD", "NONE"]));
+static TABLE_CREATION_PARAMETERS: Shape = unbounded(Kind::Structure(&[
+    required("TableName", &INDEX_NAME),
+    required("AttributeDefinitions", &ATTRIBUTE_DEFINITIONS),
+    required("KeySchema", &KEY_SCHEMA),
+    member("BillingMode", &BILLING_MODE),
+    member("ProvisionedThroughput", &PROVISIONED_THROUGHPUT),
+    member("OnDemandThroughput", &ON_DEMAND_THROUGHPUT),
+    member("SSESpecification", &SSESPECIFICATION),
+    member("GlobalSecondaryIndexes", &GLOBAL_SECONDARY_INDEX_LIST),
+    member("VectorIndexes", &VECTOR_INDEX_LIST),
+]));
+static IMPORT_TABLE_INPUT: Shape = unbounded(Kind::Structure(&[
+    member("ClientToken", &TEXT),
+    required("S3BucketSource", &S3_BUCKET_SOURCE),
+    required("InputFormat", &INPUT_FORMAT),
+    member("InputFormatOptions", &INPUT_FORMAT_OPTIONS),
+    member("InputCompressionType", &INPUT_COMPRESSION_TYPE),
+    required("TableCreationParameters", &TABLE_CREATION_PARAMETERS),
+]));
+static INPUT_S3_CONFIGURATION: Shape = unbounded(Kind::Structure(&[
+    member("S3BucketOwner", &TEXT),
+    required("S3Bucket", &TEXT),
+    member("S3KeyPrefix", &S3_PREFIX),
+    required("InputFormat", &EXPORT_FORMAT),
+    member("InputCompressionType", &INPUT_COMPRESSION_TYPE),
+]));
+static OUTPUT_TYPE_ENUM: Shape = unbounded(Kind::Enum(&["ERROR", "CONDITION_CHECK_FAILURE"]));
+static OUTPUT_TYPE_LIST: Shape = unbounded(Kind::List(&OUTPUT_TYPE_ENUM));
+static OUTPUT_S3_CONFIGURATION: Shape = unbounded(Kind::Structure(&[
+    member("S3BucketOwner", &TEXT),
+    member("S3Bucket", &TEXT),
+    member("S3KeyPrefix", &S3_PREFIX),
+    member("S3SseAlgorithm", &SSETYPE),
+    member("S3SseKmsKeyId", &SHARD_ITERATOR),
+    required("OutputType", &OUTPUT_TYPE_LIST),
+]));
+static BULK_OPERATION_MAX_WRITE_REQUEST_UNITS: Shape = bounded(Kind::Long, 1024, i64::MAX);
+static BULK_OPERATION_PERFORMANCE_TIER: Shape = unbounded(Kind::Enum(&["STANDARD", "ACCELERATED"]));
+static START_BULK_PUT_ITEMS_INPUT: Shape = unbounded(Kind::Structure(&[
+    member("ClientToken", &TEXT),
+    required("InputS3Configuration", &INPUT_S3_CONFIGURATION),
+    required("OutputS3Configuration", &OUTPUT_S3_CONFIGURATION),
+    required("TableName", &TABLE_ARN),
+    member("MaxWriteRequestUnits", &BULK_OPERATION_MAX_WRITE_REQUEST_UNITS),
+    member("PerformanceTier", &BULK_OPERATION_PERFORMANCE_TIER),
+]));
+static CANCEL_BULK_OPERATION_INPUT: Shape =
+    unbounded(Kind::Structure(&[required("BulkOperationArn", &STREAM_ARN)]));
+static DESCRIBE_EXPORT_INPUT: Shape =
+    unbounded(Kind::Structure(&[required("ExportArn", &STREAM_ARN)]));
+static DESCRIBE_IMPORT_INPUT: Shape =
+    unbounded(Kind::Structure(&[required("ImportArn", &STREAM_ARN)]));
 static LIST_TAGS_OF_RESOURCE_INPUT: Shape =
     unbounded(Kind::Structure(&[member("ResourceArn", &TEXT), member("NextToken", &TEXT)]));
 static GET_RESOURCE_POLICY_INPUT: Shape =
@@ -606,15 +750,6 @@ static GET_RESOURCE_POLICY_INPUT: Shape =
 static DESCRIBE_CONTRIBUTOR_INSIGHTS_INPUT: Shape = unbounded(Kind::Structure(&[
     required("TableName", &TABLE_ARN),
     member("IndexName", &INDEX_NAME),
-]));
-static BACKUP_TYPE_FILTER: Shape = unbounded(Kind::Enum(&["USER", "SYSTEM", "AWS_BACKUP", "ALL"]));
-static LIST_BACKUPS_INPUT: Shape = unbounded(Kind::Structure(&[
-    member("TableName", &TABLE_ARN),
-    member("Limit", &LIST_TABLES_INPUT_LIMIT),
-    member("TimeRangeLowerBound", &TIME),
-    member("TimeRangeUpperBound", &TIME),
-    member("ExclusiveStartBackupArn", &STREAM_ARN),
-    member("BackupType", &BACKUP_TYPE_FILTER),
 ]));
 static LIST_BULK_OPERATIONS_MAX_LIMIT: Shape = bounded(Kind::Integer, 1, 25);
 static LIST_BULK_OPERATIONS_INPUT: Shape = unbounded(Kind::Structure(&[
@@ -668,18 +803,31 @@ pub(super) fn request(operation: &str) -> Option<&'static Shape> {
         "DescribeTimeToLive" => &DESCRIBE_TABLE_INPUT,
         "TransactWriteItems" => &TRANSACT_WRITE_ITEMS_INPUT,
         "TransactGetItems" => &TRANSACT_GET_ITEMS_INPUT,
+        "UpdateContinuousBackups" => &UPDATE_CONTINUOUS_BACKUPS_INPUT,
+        "DescribeContinuousBackups" => &DESCRIBE_TABLE_INPUT,
+        "CreateBackup" => &CREATE_BACKUP_INPUT,
+        "DescribeBackup" => &DESCRIBE_BACKUP_INPUT,
+        "DeleteBackup" => &DESCRIBE_BACKUP_INPUT,
+        "ListBackups" => &LIST_BACKUPS_INPUT,
+        "RestoreTableFromBackup" => &RESTORE_TABLE_FROM_BACKUP_INPUT,
+        "RestoreTableToPointInTime" => &RESTORE_TABLE_TO_POINT_IN_TIME_INPUT,
         "ExecuteStatement" => &EXECUTE_STATEMENT_INPUT,
         "BatchExecuteStatement" => &BATCH_EXECUTE_STATEMENT_INPUT,
         "ExecuteTransaction" => &EXECUTE_TRANSACTION_INPUT,
         "TagResource" => &TAG_RESOURCE_INPUT,
         "UntagResource" => &UNTAG_RESOURCE_INPUT,
+        "ExportTableToPointInTime" => &EXPORT_TABLE_TO_POINT_IN_TIME_INPUT,
+        "ImportTable" => &IMPORT_TABLE_INPUT,
+        "StartBulkPutItems" => &START_BULK_PUT_ITEMS_INPUT,
+        "CancelBulkOperation" => &CANCEL_BULK_OPERATION_INPUT,
+        "DescribeExport" => &DESCRIBE_EXPORT_INPUT,
+        "DescribeImport" => &DESCRIBE_IMPORT_INPUT,
+        "DescribeBulkOperation" => &CANCEL_BULK_OPERATION_INPUT,
         "ListTagsOfResource" => &LIST_TAGS_OF_RESOURCE_INPUT,
         "GetResourcePolicy" => &GET_RESOURCE_POLICY_INPUT,
-        "DescribeContinuousBackups" => &DESCRIBE_TABLE_INPUT,
         "DescribeContributorInsights" => &DESCRIBE_CONTRIBUTOR_INSIGHTS_INPUT,
         "DescribeKinesisStreamingDestination" => &DESCRIBE_TABLE_INPUT,
         "DescribeTableReplicaAutoScaling" => &DESCRIBE_TABLE_INPUT,
-        "ListBackups" => &LIST_BACKUPS_INPUT,
         "ListBulkOperations" => &LIST_BULK_OPERATIONS_INPUT,
         "ListContributorInsights" => &LIST_CONTRIBUTOR_INSIGHTS_INPUT,
         "ListExports" => &LIST_EXPORTS_INPUT,

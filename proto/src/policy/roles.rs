@@ -31,7 +31,8 @@ const STREAM: &str = "DescribeStream GetRecords GetShardIterator ListStreams";
 #[must_use]
 pub fn policy_of_roles(roles: &[Role], tables: &[String]) -> String {
     let arns = |table: &String| {
-        ["", "/index/*", "/stream/*"].map(|it| format!("arn:aws:dynamodb:*:*:table/{table}{it}"))
+        ["", "/index/*", "/stream/*", "/backup/*"]
+            .map(|it| format!("arn:aws:dynamodb:*:*:table/{table}{it}"))
     };
     let resources: Value =
         if tables.is_empty() { "*".into() } else { tables.iter().flat_map(arns).collect() };

@@ -75,7 +75,7 @@ fn what_cannot_be_evaluated_is_refused_by_name() {
         (json!({"Resource": "scores"}), "expected * or arn:"),
         (json!({"Resource": format!("{TABLE}_${{aws:username}}")}), "variable"),
         (json!({"Resource": format!("{TABLE}/stream/2026")}), "label"),
-        (json!({"Resource": format!("{TABLE}/backup/*")}), "/backup/*"),
+        (json!({"Resource": format!("{TABLE}/backup/0179")}), "/backup/*"),
     ] {
         let error = parse(&with(&more)).expect_err(name);
         assert!(error.message().starts_with("Invalid policy: statement 1: "), "{error}");

@@ -111,7 +111,8 @@ impl Lifecycle {
                 let (spec, settings) = (Arc::new(wanted.clone()), settings.clone());
                 let evaluator =
                     PartitionEvaluator::new(engine.clone(), spec.clone(), self.known_items.clone());
-                let empty = move || create_empty(&engine, spec, own, evaluator, settings);
+                let now_ms = self.node.runtime.clock.wall_ms();
+                let empty = move || create_empty(&engine, spec, own, evaluator, settings, now_ms);
                 (wanted, self.node.runtime.run_blocking(empty).await)
             }
         };
@@ -173,11 +174,12 @@ fn create_empty(
     own: Member,
     mut evaluator: PartitionEvaluator,
     settings: TableSettings,
+    now_ms: u64,
 ) -> stator_storage::Result<AppliedMark> {
     let mark = restored_mark(own, spec.added_at());
     initialise(engine.as_ref(), &spec, Some(&mark))?;
     let (index, term) = (mark.index + 1, mark.term);
-    let mut draft = Draft::new(index, term, 0);
+    let mut draft = Draft::new(index, term, now_ms);
     evaluator.begin_leading(term)?;
     evaluator.evaluate(PartitionRequest::Configure(settings), &mut draft)?;
     let entry = Committed { index, term, data: evaluator.seal(draft) };

@@ -81,12 +81,14 @@ impl Lifecycle {
         if let Some(configuration) = &recovered.configuration {
             view.set_configuration(configuration.clone());
         }
+        let clock = self.node.runtime.clock.clone();
         let evaluator = PartitionEvaluator::new(
             self.node.engine.clone(),
             spec.clone(),
             self.known_items.clone(),
         )
-        .with_image_bytes_max(self.image_bytes_max);
+        .with_image_bytes_max(self.image_bytes_max)
+        .with_agreed_ms(move || clock.agreed_ms());
         self.node.replicas.insert(Arc::new(Replica {
             spec,
             view: view.clone(),

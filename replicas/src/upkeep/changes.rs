@@ -1,5 +1,5 @@
-//! Deletes the changes that no stream, region or index needs any more, in the partitions that this
-//! node leads.
+//! Deletes the changes that no stream, region, index or archive needs any more, in the partitions
+//! that this node leads.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -107,16 +107,17 @@ async fn trim_changes(upkeep: &Upkeep, replica: &Arc<Replica>, most: u64) -> boo
         }
         let settings = Settings::read(engine.as_ref(), group)?;
         // Keep changes for the retention period if the table has a stream, and until all other
-        // regions have received them.
+        // regions and the backup store have received them.
         let is_small = log.size_bytes <= most;
         let oldest_ms = if settings.streams.is_empty() && is_small { u64::MAX } else { oldest_ms };
         let others = settings.regions.iter().flat_map(|regions| &regions.others);
         let received = others
             .map(|other| feeds.region_progress(group, other).next_entry.saturating_sub(1))
+            .chain(settings.archive.as_ref().map(|archive| archive.mark.index))
             .min();
         let received = received.unwrap_or(u64::MAX).min(through);
         // If the change log is too large, also delete changes that a region has not received. That
-        // region then needs a new initial sync.
+        // region then needs a new initial sync, and an archive gets a gap (R59).
         let through = if is_small { received } else { through };
         // Never delete changes that an index has not received, because only the change log has the
         // old keys of items. If an index lags too far, pause writes instead.

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
-use stator_storage::partition::PartitionRequest;
+use stator_storage::partition::{PartitionOutcome, PartitionRequest};
 
 use self::changes::ChangeRetention;
 use crate::feeds::{FeedProgress, FeedTransport, sending, tombstones};
@@ -18,9 +18,16 @@ use crate::{Replica, Resources};
 
 /// The services of a node that background work needs.
 pub trait UpkeepService: Send + Sync + 'static {
-    /// Submits a request to a replica on this node, and waits a few seconds. Returns true if the
-    /// request is known to be applied.
-    fn write<'a>(&'a self, replica: &'a Replica, request: PartitionRequest) -> BoxFuture<'a, bool>;
+    /// Submits a request to a replica on this node, and waits a few seconds for its outcome.
+    fn outcome_of<'a>(
+        &'a self,
+        replica: &'a Replica,
+        request: PartitionRequest,
+    ) -> BoxFuture<'a, Option<PartitionOutcome>>;
+    /// Submits a request without a result. Returns true if it is known to be applied.
+    fn write<'a>(&'a self, replica: &'a Replica, request: PartitionRequest) -> BoxFuture<'a, bool> {
+        self.outcome_of(replica, request).map(|it| it == Some(PartitionOutcome::Done)).boxed()
+    }
     /// The wall time that the nodes agree on, in milliseconds. `None` while their clocks differ.
     fn agreed_ms(&self) -> Option<u64>;
     /// Returns a wall time that is at least `age` ago, even if the clocks have jumped. `None` while

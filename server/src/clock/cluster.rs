@@ -116,12 +116,6 @@ impl ClusterClock {
         self.machine.wall_ms()
     }
 
-    /// The cluster's time, in milliseconds since the Unix epoch. While it is `None`, nothing may
-    /// expire.
-    pub(crate) fn agreed_ms(&self) -> Option<u64> {
-        self.is_agreed.load(Ordering::Acquire).then(|| self.wall_ms())
-    }
-
     /// The cutoff time for data older than `age_ms`, if the cluster's time is known. Recent forward
     /// jumps are subtracted, because they make earlier writes look older than they are.
     pub(crate) fn older_than(&self, age_ms: u64) -> Option<u64> {
@@ -193,6 +187,11 @@ impl ClusterClock {
 impl Clock for ClusterClock {
     fn monotonic_ns(&self) -> u64 {
         self.machine.monotonic_ns()
+    }
+
+    /// While it is `None`, nothing may expire.
+    fn agreed_ms(&self) -> Option<u64> {
+        self.is_agreed.load(Ordering::Acquire).then(|| self.wall_ms())
     }
 
     /// The last agreed time, advanced by the monotonic clock. Returns the machine's wall clock if

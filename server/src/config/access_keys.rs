@@ -99,6 +99,11 @@ impl AccessKeys {
         Self([(id, AccessKey { secret, ..AccessKey::default() })].into())
     }
 
+    /// The id and the key, if there is exactly one.
+    pub(crate) fn only(&self) -> Option<(&String, &AccessKey)> {
+        self.0.first_key_value().filter(|_| self.0.len() == 1)
+    }
+
     pub(crate) fn get(&self, id: &str) -> Option<&AccessKey> {
         self.0.get(id)
     }

@@ -184,6 +184,25 @@ pub struct PartialConfig {
     #[cfg_attr(feature = "cli", arg(long, value_name = "SIZE", value_parser = parse::<ByteSize>))]
     pub change_log_budget: Option<ByteSize>,
 
+    /// Keep backups in this folder, or in s3://BUCKET/PREFIX?endpoint=URL&region=NAME [default: on a
+    /// single node, backups in --data-dir]
+    ///
+    /// All nodes of a cluster need the same store.
+    #[cfg_attr(feature = "cli", arg(long, value_name = "URL"))]
+    pub backup_store: Option<String>,
+
+    /// Sign requests to the bucket with the key in this file, or with the machine's `role` [default:
+    /// AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY]
+    ///
+    /// The file has the format of ~/.aws/credentials, with one key.
+    #[cfg_attr(feature = "cli", arg(long, value_name = "FILE|role", value_parser = parse::<PathBuf>))]
+    pub backup_credentials: Option<PathBuf>,
+
+    /// Upload the changes of tables with point-in-time recovery this often; from 1s to 5m [default:
+    /// 1m]
+    #[cfg_attr(feature = "cli", arg(long, value_name = "TIME", value_parser = parse::<Duration>))]
+    pub backup_interval: Option<Duration>,
+
     /// Serve strongly consistent reads by leader lease (lease), or by asking a majority each time
     /// (read-index) [default: lease]
     ///
@@ -287,7 +306,7 @@ settings! {
     data_dir listen advertise admin_listen http_listen access_keys cors initial_nodes join peer_address zone region engine memory log_budget log_segment
     min_free snapshot_rate scrub_rate replace_after stream_retention change_log_budget reads insecure rebuild_engine log_format log_filter slow_request request_timeout max_connections
     max_in_flight_requests accept_data_loss require_signed_bodies certs_dir audit_log audit_items audit_budget
-    table_partitions query_threads
+    table_partitions query_threads backup_store backup_credentials backup_interval
 }
 
 /// Why a setting was refused.
@@ -380,7 +399,7 @@ impl PartialConfig {
             access_keys: self
                 .access_keys
                 .as_deref()
-                .map(access_keys)
+                .map(|file| keys_in("access_keys", file))
                 .transpose()?
                 .unwrap_or_default(),
             require_signed_bodies: self
@@ -390,6 +409,9 @@ impl PartialConfig {
             certs_dir: self.certs_dir,
             audit_log: audit_log.filter(|file| file != Path::new("off")),
             audit_items,
+            backup_store: self.backup_store,
+            backup_credentials: self.backup_credentials,
+            backup_interval: self.backup_interval.unwrap_or(defaults.backup_interval),
             audit_budget: self.audit_budget.unwrap_or(defaults.audit_budget),
             enforces_throughput: defaults.enforces_throughput,
             anonymous_rate: defaults.anonymous_rate,
@@ -452,9 +474,9 @@ pub fn load(
 }
 
 /// The access keys in a file.
-fn access_keys(file: &Path) -> Result<AccessKeys, ConfigError> {
+pub(crate) fn keys_in(setting: &'static str, file: &Path) -> Result<AccessKeys, ConfigError> {
     let keys = read(file).and_then(|text| AccessKeys::parse(&text));
-    keys.map_err(|why| ConfigError::new("access_keys", file.display(), why))
+    keys.map_err(|why| ConfigError::new(setting, file.display(), why))
 }
 
 /// The address of the admin port: by default, the port after `listen`.

@@ -21,6 +21,8 @@ pub use stator_storage::engine::EngineKind;
 
 pub use self::access_keys::AccessKeys;
 pub use self::error::ConfigError;
+#[cfg(feature = "server")]
+pub(crate) use self::layers::keys_in;
 pub use self::layers::{PartialConfig, load};
 pub use self::memory::MemoryPlan;
 pub use self::names::{check_variables, ignored_variables};
@@ -122,6 +124,12 @@ pub struct NodeConfig {
     pub stream_retention: Duration,
     /// The limit for the disk space of the changes of one partition.
     pub change_log_budget: ByteSize,
+    /// The folder or the bucket for backups. A single node without one uses its data directory.
+    pub backup_store: Option<String>,
+    /// A file with the access key for a bucket, or `role`. By default, AWS's variables.
+    pub backup_credentials: Option<PathBuf>,
+    /// How often partitions with point-in-time recovery upload their changes.
+    pub backup_interval: Duration,
     /// How strongly consistent reads are served.
     pub reads: ReadMode,
     /// Whether to serve connections without TLS and anonymous callers, although other machines can
@@ -191,6 +199,9 @@ impl Default for NodeConfig {
             replace_after: Some(Duration::from_secs(600)),
             stream_retention: Duration::from_millis(stator_model::limits::STREAM_RETENTION_MS),
             change_log_budget: ByteSize::mib(8 * 1024),
+            backup_store: None,
+            backup_credentials: None,
+            backup_interval: Duration::from_secs(60),
             reads: ReadMode::Lease,
             insecure: false,
             rebuild_engine: false,

@@ -47,6 +47,9 @@ fn a_file_sets_everything() {
         audit_log = "/var/log/audit"
         audit_items = true
         audit_budget = "1GiB"
+        backup_store = "s3://backups"
+        backup_credentials = "role"
+        backup_interval = "4s"
         admin_listen = "127.0.0.1:9000"
         http_listen = "127.0.0.1:8000"
         cors = ["http://localhost:3000"]
@@ -111,6 +114,9 @@ fn a_file_sets_everything() {
         audit_log: Some("/var/log/audit".into()),
         audit_items: true,
         audit_budget: ByteSize::mib(1024),
+        backup_store: Some("s3://backups".into()),
+        backup_credentials: Some("role".into()),
+        backup_interval: Duration::from_secs(4),
         enforces_throughput: false,
         anonymous_rate: 0,
         rebuild_engine: true,

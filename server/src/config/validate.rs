@@ -196,6 +196,7 @@ impl NodeConfig {
         let ms = Duration::from_millis;
         check_time("slow_request", self.slow_request, ms(0)..=ms(600_000))?;
         check_time("request_timeout", self.request_timeout, ms(10)..=ms(600_000))?;
+        check_time("backup_interval", self.backup_interval, ms(1_000)..=ms(300_000))?;
         within("max_connections", self.max_connections, 1..=65_536)?;
         within("max_in_flight_requests", self.max_in_flight_requests, 1..=1_000_000)?;
         within("table_partitions", self.table_partitions, 1..=TABLE_PARTITIONS_MAX)?;

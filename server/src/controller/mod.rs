@@ -7,9 +7,12 @@
 //! ```text
 //! replicas   creates and removes replicas      regions            decides in which regions a table is
 //! moves      replaces and moves replicas       region_endpoints   follows the nodes of other regions
-//! indexes    fills and deletes global indexes
+//! indexes    fills and deletes global indexes  backups            completes backups and restores
+//! cleanup    deletes old objects of backups    transfers          runs exports and imports
 //! ```
 
+pub(crate) mod backups;
+pub(crate) mod cleanup;
 mod closing;
 mod comparisons;
 pub(crate) mod indexes;
@@ -19,6 +22,8 @@ pub(crate) mod region_endpoints;
 #[cfg(feature = "server")]
 pub(crate) mod regions;
 pub(crate) mod replicas;
+#[cfg(feature = "server")]
+pub(crate) mod transfers;
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -134,6 +134,8 @@ impl Cluster for ReplicaTask {
     async fn close(&self, table: &TableRecord) -> bool {
         match self.catalog.written_format() {
             0 => false,
+            // The last backups need the replicas.
+            _ if table.settings.archive.is_some() => false,
             format if format < WITH_TRANSACTIONS || !table.key_schema.behind.is_empty() => true,
             _ => self.closing.close(&self.service, &self.status, table).await,
         }

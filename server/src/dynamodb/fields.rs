@@ -78,6 +78,11 @@ impl<'a> Fields<'a> {
         }
     }
 
+    /// Removes a time, and returns it in milliseconds. One before the Unix epoch becomes 0.
+    pub(super) fn time_ms(&mut self, name: &str) -> Option<u64> {
+        self.long(name).map(|ms| u64::try_from(ms).unwrap_or(0))
+    }
+
     pub(super) fn structure(&mut self, name: &str) -> Option<Self> {
         self.take(name).map(Self::of)
     }

@@ -15,6 +15,8 @@
 //! 4. `table_call` does the operations on a table, which has settings and tags that the typed API
 //!    does not have. `tables` and `schema` read their parameters, and `changing` adjusts the table
 //!    description in the answer to a change.
+//!    `backups` and `restores` do the operations on backups, which show and change these settings.
+//!    `transfers` does exports, imports and bulk puts.
 //! 5. `answer`, `streams` and `description` write the answer as JSON, `error` an error.
 //!    `region` puts the client's region into its ARNs.
 //!
@@ -25,6 +27,7 @@
 
 mod answer;
 mod arns;
+mod backups;
 mod capacity;
 mod changing;
 mod description;
@@ -43,6 +46,7 @@ mod policies;
 mod reader;
 mod region;
 mod replica_updates;
+mod restores;
 mod schema;
 mod streams;
 mod table_call;
@@ -51,6 +55,7 @@ mod tags;
 #[cfg(test)]
 mod tests;
 mod transactions;
+mod transfers;
 mod typed;
 mod value;
 
@@ -62,6 +67,7 @@ use stator_model::{Error, Result};
 use stator_proto::operation::Effect;
 
 use self::arns::TableArns;
+use self::backups::BackupCall;
 pub(crate) use self::error::Refusal;
 use self::fields::Fields;
 pub use self::fuzz::fuzz_request;
@@ -69,6 +75,7 @@ use self::policies::PolicyCall;
 use self::region::GivenArn;
 pub(crate) use self::region::Region;
 use self::table_call::TableCall;
+use self::transfers::TransferCall;
 use crate::context::CallContext;
 use crate::entry::{Action, Entry, Scope, Subject};
 use crate::parts::NodeParts;
@@ -106,6 +113,8 @@ enum Work {
     Endpoints,
     Request(Request),
     Table(TableCall),
+    Backup(Box<BackupCall>),
+    Transfer(Box<TransferCall>),
     Policy(PolicyCall),
     Statement(partiql::Execution),
     Statements(partiql::Batch),
@@ -132,7 +141,10 @@ impl Call {
         let mut fields = Fields::new(fields);
         let capacity = fields.text("ReturnConsumedCapacity");
         let capacity = capacity.and_then(|name| ReturnConsumedCapacity::from_name(&name));
-        let converted = convert(kind, fields);
+        let converted = match TransferCall::read(kind, &mut fields, body)? {
+            Some(call) => Ok((Work::Transfer(call.into()), Default::default())),
+            None => convert(kind, fields),
+        };
         let (mut work, legacy) = converted.map_err(|error| error::of_request(operation, error))?;
         let stream = match &mut work {
             Work::Request(request) => GivenArn::take(request),
@@ -172,6 +184,8 @@ impl Call {
             }
             Work::Table(call) if call.request.kind() == self.kind => Scope::Request(&call.request),
             Work::Table(call) => about(Some(call.request.table_name())),
+            Work::Backup(call) => Scope::Request(&call.request),
+            Work::Transfer(call) => Scope::Needs(call.needs(self.kind)),
             Work::Policy(call) => about(Some(&call.table_name)),
             Work::Statement(statement) => Scope::Needs(vec![statement.need()]),
             Work::Statements(batch) => Scope::Needs(batch.needs()),
@@ -213,6 +227,10 @@ impl Call {
             }
             Work::Table(call) => {
                 return Box::pin(call.answer(operation, node, client.region, cx)).await;
+            }
+            Work::Backup(call) => return Box::pin(call.answer(node, client.region, cx)).await,
+            Work::Transfer(call) => {
+                return Box::pin(call.answer(&node.backups, client.region, cx)).await;
             }
             Work::Policy(call) => return Err(Box::pin(call.refusal(operation, node, cx)).await),
             Work::Request(request) => match serve(request, node, cx).await {
@@ -326,6 +344,9 @@ fn convert_others(kind: OperationKind, mut fields: Fields<'_>) -> Result<Work> {
     }
     if let Some(call) = TableCall::read(operation, &mut fields)? {
         return Ok(Work::Table(call));
+    }
+    if let Some(call) = BackupCall::read(kind, &mut fields)? {
+        return Ok(Work::Backup(call.into()));
     }
     match kind {
         OperationKind::ExecuteStatement => partiql::Execution::read(fields).map(Work::Statement),

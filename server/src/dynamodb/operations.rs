@@ -16,28 +16,7 @@ const DYNAMODB: &str = "DynamoDB_20120810.";
 const STREAMS: &str = "DynamoDBStreams_20120810.";
 
 /// Alternatives to refused operations.
-const INSTEAD: [(&[&str], &str); 6] = [
-    (
-        &[
-            "CreateBackup",
-            "DeleteBackup",
-            "DescribeBackup",
-            "ExportTableToPointInTime",
-            "DescribeExport",
-        ],
-        "use the command stator dump",
-    ),
-    (
-        &[
-            "RestoreTableFromBackup",
-            "ImportTable",
-            "DescribeImport",
-            "StartBulkPutItems",
-            "DescribeBulkOperation",
-            "CancelBulkOperation",
-        ],
-        "use the command stator load",
-    ),
+const INSTEAD: [(&[&str], &str); 4] = [
     (
         &["CreateGlobalTable", "UpdateGlobalTable", "DescribeGlobalTable"],
         "use UpdateTable with ReplicaUpdates",
@@ -92,11 +71,7 @@ pub(super) fn constant(operation: &str) -> Option<Value> {
             "AccountMaxReadCapacityUnits": 80_000, "AccountMaxWriteCapacityUnits": 80_000,
             "TableMaxReadCapacityUnits": 40_000, "TableMaxWriteCapacityUnits": 40_000,
         }),
-        "ListBackups" => json!({"BackupSummaries": []}),
-        "ListExports" => json!({"ExportSummaries": []}),
-        "ListImports" => json!({"ImportSummaryList": []}),
         "ListGlobalTables" => json!({"GlobalTables": []}),
-        "ListBulkOperations" => json!({"BulkOperationsSummaryList": []}),
         "ListContributorInsights" => json!({"ContributorInsightsSummaries": []}),
         _ => return None,
     })
@@ -106,11 +81,6 @@ pub(super) fn constant(operation: &str) -> Option<Value> {
 pub(super) fn disabled(operation: &str, table: &TableDescription) -> Option<Value> {
     let name = &table.table_name;
     Some(match operation {
-        "DescribeContinuousBackups" => json!({"ContinuousBackupsDescription": {
-            // DynamoDB always reports `ENABLED` here.
-            "ContinuousBackupsStatus": "ENABLED",
-            "PointInTimeRecoveryDescription": {"PointInTimeRecoveryStatus": "DISABLED"},
-        }}),
         "DescribeContributorInsights" => {
             json!({"TableName": name, "ContributorInsightsStatus": "DISABLED"})
         }
@@ -135,20 +105,15 @@ fn manual() -> String {
     use std::fmt::Write as _;
 
     /// Notes on supported operations.
-    const NOTES: [(&str, &str); 13] = [
+    const NOTES: [(&str, &str); 8] = [
         ("DescribeLimits", "the default quotas of an account, which Stator does not enforce"),
         ("DescribeEndpoints", "the address that was asked"),
-        ("DescribeContinuousBackups", "point-in-time recovery is `DISABLED`"),
         ("DescribeContributorInsights", "`DISABLED`"),
         ("DescribeKinesisStreamingDestination", "no destinations"),
         ("DescribeTableReplicaAutoScaling", "replicas without scaling policies"),
         ("GetResourcePolicy", "`PolicyNotFoundException`"),
-        ("ListBackups", "an empty list"),
-        ("ListBulkOperations", "an empty list"),
         ("ListContributorInsights", "an empty list"),
-        ("ListExports", "an empty list"),
         ("ListGlobalTables", "an empty list"),
-        ("ListImports", "an empty list"),
     ];
     let mut page = "\
 # Operations of DynamoDB's API

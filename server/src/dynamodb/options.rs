@@ -6,6 +6,7 @@
 //! that nodes of different versions can update the same record.
 
 mod change;
+mod restore;
 
 use std::collections::{BTreeMap, BTreeSet};
 

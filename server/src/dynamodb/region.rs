@@ -55,6 +55,11 @@ impl<'a> Region<'a> {
         format!("{}:table/{table_name}", self.account("dynamodb"))
     }
 
+    /// Moves the ARN of a part of a table, such as a backup, to this region.
+    pub(super) fn own_arn(self, arn: &str) -> String {
+        split_arn(arn).map_or_else(|| arn.to_owned(), |(_, rest)| self.table_arn(rest))
+    }
+
     /// Moves the ARNs in the description of a table to this region.
     pub(super) fn set_in_description(self, description: &mut Value) {
         let tables = self.table_arn("");

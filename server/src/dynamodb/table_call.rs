@@ -80,7 +80,6 @@ impl TableCall {
             }
             "ListTagsOfResource" => Self::by_arn(fields, Change::Nothing)?,
             "DescribeTable"
-            | "DescribeContinuousBackups"
             | "DescribeContributorInsights"
             | "DescribeKinesisStreamingDestination"
             | "DescribeTableReplicaAutoScaling" => {
@@ -112,7 +111,7 @@ impl TableCall {
         cx: &CallContext,
     ) -> Result<Vec<u8>, Refusal> {
         let answer = self.run(node, cx).await;
-        let (table, options, before) = answer.map_err(|error| self.refusal(operation, error))?;
+        let (table, options, before) = answer.map_err(|error| self.refusal(error))?;
         let answer = match (operation, operations::disabled(operation, &table)) {
             ("TagResource" | "UntagResource", _) => return Ok(Vec::new()),
             ("ListTagsOfResource", _) => {
@@ -126,6 +125,11 @@ impl TableCall {
                 let name = if operation == "DescribeTable" { "Table" } else { "TableDescription" };
                 let mut written = self.describe(&table, &options, before.as_ref(), now_ms);
                 region.set_in_description(&mut written);
+                if table.status == TableStatus::Creating
+                    && let Ok(Some(record)) = node.service.table_record(&table.table_name, cx).await
+                {
+                    super::restores::add_summary(&record, region, &mut written);
+                }
                 local_counts::fill(node, &table, &mut written).await;
                 json!({ name: written })
             }
@@ -216,13 +220,9 @@ impl TableCall {
         Ok((table, options, before))
     }
 
-    fn refusal(&self, operation: &str, error: Error) -> Refusal {
+    fn refusal(&self, error: Error) -> Refusal {
         match (error.kind(), &self.arn) {
             (ErrorKind::ResourceNotFound, Some(arn)) => tags::not_found(arn).into(),
-            (ErrorKind::ResourceNotFound, None) if operation == "DescribeContinuousBackups" => {
-                let text = format!("Table not found: {}", self.request.table_name());
-                Refusal::Named("TableNotFoundException", text)
-            }
             _ => error.into(),
         }
     }

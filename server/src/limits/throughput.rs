@@ -84,7 +84,7 @@ impl Limits {
             let (name, index) = match *resource {
                 Resource::Table(name) => (name, None),
                 Resource::Index(name, index) => (name, Some(index)),
-                Resource::Stream(_) | Resource::Cluster => continue,
+                Resource::Stream(_) | Resource::Backup(_) | Resource::Cluster => continue,
             };
             // The request itself reports a missing table.
             let table = self.service.table(name, cx).await;

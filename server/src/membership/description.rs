@@ -17,6 +17,9 @@ use crate::status::moves::evacuations;
 use crate::status::partitions::describe_partitions;
 use crate::status::state::ClusterState;
 
+/// A description has at most so many failures of backups and restores.
+const FAILURES_MAX: usize = 20;
+
 impl Membership {
     /// Reads the catalog, and asks all nodes for their replicas.
     pub(super) async fn cluster_state(&self, cx: &CallContext) -> ClusterState {
@@ -99,6 +102,10 @@ pub(crate) async fn describe_cluster(
     let cluster_id = membership.peers.as_ref().and_then(|peers| peers.cluster_id());
     let (partitions, partition_count) = describe_partitions(&cluster);
     let written = membership.catalog.written_format();
+    let failures = match cluster.records {
+        Ok(_) => membership.service.records(cx).failures(FAILURES_MAX).await.unwrap_or_default(),
+        Err(_) => Vec::new(),
+    };
     let is_upgrading = (FIRST..NEWEST).contains(&written);
     v1::DescribeClusterResponse {
         cluster_id: cluster_id.unwrap_or_default(),
@@ -112,6 +119,8 @@ pub(crate) async fn describe_cluster(
         clocks_disagree: !clocks.is_agreed,
         copies: Some(count_copies(&cluster)),
         enforces_throughput: membership.catalog.enforces_throughput(),
+        backups: membership.status.describe_backups(&cluster),
+        backup_failures: failures.into_iter().map(|failure| failure.text).collect(),
         upgrade: is_upgrading.then(|| pending_upgrade(&cluster, written + 1)),
     }
 }

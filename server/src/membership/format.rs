@@ -72,8 +72,8 @@ impl Membership {
         let cluster = cluster.unwrap_or_default();
         let written = self.adopt_format(&cluster)?;
         let next = written + 1;
-        // An embedded database needs the newer formats only for transactions. Until its first one,
-        // older programs can still open it.
+        // An embedded database needs the newer formats only for transactions and backups. Until
+        // then, older programs can still open it.
         if next > self.config.newest_format
             || self.peers.is_none() && !self.catalog.is_format_wanted()
             || !self.service.leads_catalog()

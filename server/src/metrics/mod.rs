@@ -28,6 +28,7 @@ pub use self::requests::{Outcome, RequestGuard, RequestKind};
 pub use stator_replicas::SnapshotStep;
 
 mod access;
+mod backups;
 mod copies;
 mod process;
 mod record;
@@ -69,6 +70,7 @@ pub struct Metrics {
     registry: Registry,
     requests: requests::Requests,
     pub(crate) transactions: transactions::TransactionMetrics,
+    pub(crate) backups: backups::BackupMetrics,
     pub(crate) access: access::AccessMetrics,
     throttled: Counter,
     forwarded: Counter,
@@ -202,6 +204,7 @@ impl Metrics {
                 "Changes of tables that were answered before they were complete",
             ),
             transactions: transactions::TransactionMetrics::register(t),
+            backups: backups::BackupMetrics::register(t),
             access: access::AccessMetrics::register(t),
             index_waits: t.counter("index_waits", "Reads that waited for a global index"),
             failed_index_waits: t.counter(

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use stator_consensus::Effects;
+use stator_replicas::archive::ArchiveEvent;
 use stator_replicas::{Recorder, SnapshotStep, Token};
 use stator_storage::partition::PartitionEvaluator;
 
@@ -33,6 +34,10 @@ impl Recorder for Metrics {
 
     fn expired(&self, items: usize, late: Duration) {
         Self::expired(self, items, late);
+    }
+
+    fn archive(&self, event: ArchiveEvent) {
+        self.backups.record(event);
     }
 
     fn change_logs(&self, bytes: u64) {

@@ -29,6 +29,8 @@ use super::loops::{self, RunningLoop};
 use super::open::{OpenContext, Stores, open, refuse_losses};
 use super::storage::Storage;
 use crate::admission::{Admission, AdmissionContext};
+use crate::backups::Backups;
+use crate::backups::store::BackupStore;
 use crate::catalog::state::Catalog;
 use crate::clock::Clock;
 use crate::clock::cluster::ClusterClock;
@@ -76,6 +78,7 @@ pub(super) struct OpenStorage {
     pub(super) stores: Stores,
     runs: Arc<Runs>,
     stored_logs: StoredLogs,
+    backup_store: Option<Arc<BackupStore>>,
     #[cfg(feature = "server")]
     audit: Option<crate::audit::AuditLog>,
     dir: Option<Arc<DataDir>>,
@@ -104,6 +107,8 @@ pub(super) async fn open_storage(
 ) -> Result<(OpenStorage, Inventory), StartError> {
     let faults = Faults::of(&config).map_err(refused)?;
     let catalog = catalog_nodes(identity);
+    let is_alone = catalog == [identity.own];
+    let backup_store = BackupStore::open(&config, dir.is_none(), is_alone).map_err(refused)?;
     let steady = dir.as_ref().and_then(|dir| Steady::read(dir.path())).unwrap_or_default();
     let time = ClusterClock::new(faults.clock(), identity.own, catalog.clone(), steady);
     let clock: Arc<dyn Clock> = time.clone();
@@ -153,6 +158,7 @@ pub(super) async fn open_storage(
         stores,
         runs,
         stored_logs,
+        backup_store: backup_store.map(Arc::new),
         #[cfg(feature = "server")]
         audit,
         dir,
@@ -269,6 +275,7 @@ pub(super) fn assemble_node(
     let context = service_context(&storage, &replication, &catalog, &liveness, &feeds);
     let (router, admission) = (context.router.clone(), context.admission.clone());
     let (lifecycle, damage_found) = (context.lifecycle.clone(), context.damage_found.clone());
+    let archives = context.archives.clone();
     let service = Service::new(&replication.resources, context);
     let OpenStorage { config, time, incarnation, metrics, stores, stored_logs, dir, .. } = storage;
     let Replication { state, security, peers, resources, handles, threads, flusher, .. } =
@@ -290,6 +297,7 @@ pub(super) fn assemble_node(
         liveness,
         admission: admission.clone(),
         feeds,
+        archives,
         disk_pace,
         lifecycle: lifecycle.clone(),
         resources: resources.clone(),
@@ -331,6 +339,14 @@ pub(super) fn assemble_node(
         service: service.clone(),
         // Only a server for tests listens without a data directory.
         answered: (listens && dir.is_none()).then(Default::default),
+    });
+    let backups = Arc::new(Backups {
+        store: storage.backup_store,
+        clock: clock.clone(),
+        metrics: metrics.clone(),
+        tables: tables.clone(),
+        status: status.clone(),
+        service: service.clone(),
     });
     let context = VerifyContext {
         catalog: catalog.clone(),
@@ -399,6 +415,7 @@ pub(super) fn assemble_node(
         peers,
         service,
         tables,
+        backups,
         status,
         membership,
         verify,
@@ -467,6 +484,7 @@ fn service_context(
         is_in_memory: dir.is_none(),
         catalog: catalog.clone(),
         feeds: feeds.clone(),
+        archives: Arc::new(crate::backups::archives(storage.backup_store.clone(), config)),
         router,
         admission,
         metrics: metrics.clone(),

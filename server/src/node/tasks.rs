@@ -13,6 +13,8 @@ use tokio::sync::mpsc::UnboundedReceiver;
 
 use super::Node;
 use crate::controller;
+use crate::controller::backups::BackupTask;
+use crate::controller::cleanup::CleanupTask;
 use crate::controller::indexes::IndexTask;
 use crate::controller::moves::MoveTask;
 use crate::controller::replicas::ReplicaTask;
@@ -113,10 +115,21 @@ impl Node {
             ("the search for damage", damage.run().boxed()),
             ("the freeing of disk space", reclaim.run().boxed()),
             ("the verification", node.verify.clone().run().boxed()),
+            (
+                "the archives",
+                status.archives.clone().run(resources.clone(), service.clone()).boxed(),
+            ),
             // These run on the node that leads the catalog.
             ("the control of replicas", control!(replicas())),
             ("the control of indexes", control!(indexes)),
+            ("the control of backups", control!(BackupTask::new(node.backups.clone()))),
+            ("the cleanup of backups", control!(CleanupTask::new(node.backups.clone()))),
         ];
+        #[cfg(feature = "server")]
+        tasks.push((
+            "the control of exports and imports",
+            control!(controller::transfers::TransferTask::new(node.backups.clone())),
+        ));
         let routes = FeedRoutes {
             clock: node.clock.clone(),
             catalog: node.catalog.clone(),

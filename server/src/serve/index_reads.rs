@@ -10,6 +10,7 @@ use stator_model::schema::{IndexProjection, IndexStatus};
 use stator_model::{Error, Result};
 
 use crate::catalog::table::Table;
+use crate::clock::Clock as _;
 use crate::context::{CallContext, Freshness};
 use crate::serve::Service;
 

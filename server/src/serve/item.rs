@@ -15,6 +15,7 @@ use stator_replicas::Replica;
 use stator_storage::partition::{PartitionOutcome, PartitionRequest, WriteAnswer};
 
 use super::local::{Items, write_outcome};
+use crate::clock::Clock as _;
 use crate::context::{CallContext, Freshness};
 use crate::routing::{Attempt, Located, PartitionCall, other_answer};
 use crate::serve::Service;

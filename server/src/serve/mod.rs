@@ -4,6 +4,7 @@
 //! or by another node ([`routing`](crate::routing)).
 
 mod batch;
+mod closing;
 mod coordination;
 mod disk_reads;
 mod index_reads;
@@ -27,6 +28,7 @@ use std::time::Duration;
 
 use stator_catalog::records::CATALOG_GROUP;
 use stator_consensus::NodeId;
+use stator_replicas::archive::Archives;
 use stator_replicas::disk_space::DiskSpace;
 use stator_replicas::feeds::FeedProgress;
 use stator_replicas::lifecycle::Lifecycle;
@@ -69,6 +71,7 @@ pub(crate) struct Service {
     mirror: Mirror,
     remote_clocks: RemoteClocks,
     feeds: Arc<FeedProgress>,
+    archives: Arc<Archives>,
     recent_writes: RecentWrites,
     recent_tokens: RecentTokens,
     disk_reads: Arc<DiskReads>,
@@ -92,6 +95,7 @@ pub(crate) struct ServiceContext {
     pub(crate) is_in_memory: bool,
     pub(crate) catalog: Arc<Catalog>,
     pub(crate) feeds: Arc<FeedProgress>,
+    pub(crate) archives: Arc<Archives>,
     pub(crate) router: Arc<Router>,
     pub(crate) admission: Arc<Admission>,
     pub(crate) metrics: Arc<Metrics>,
@@ -118,6 +122,7 @@ impl Service {
             mirror: Mirror::default(),
             remote_clocks: RemoteClocks::default(),
             feeds: context.feeds,
+            archives: context.archives,
             recent_writes: RecentWrites::default(),
             recent_tokens: RecentTokens::default(),
             disk_reads: DiskReads::new(resources.runtime.clock.clone(), context.metrics.clone()),

@@ -31,6 +31,7 @@ use stator_storage::partition::{PartitionSpec, Stop, fill_query, scan};
 use tokio::task::JoinSet;
 
 use crate::catalog::table::Table;
+use crate::clock::Clock as _;
 use crate::context::{CallContext, Freshness};
 use crate::routing::{Attempt, Located, PartitionCall, not_here};
 use crate::runtime::{is_small, run_blocking};

@@ -32,6 +32,10 @@ impl Service {
             }
         });
         let configured = futures::stream::iter(configured).buffer_unordered(PARTITIONS_AT_ONCE);
-        configured.filter_map(std::future::ready).collect().await
+        let configured = configured.filter_map(std::future::ready).collect().await;
+        if settings.archive.is_some() || settings.restore.is_some() {
+            self.archives.wake();
+        }
+        configured
     }
 }

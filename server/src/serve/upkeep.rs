@@ -9,6 +9,7 @@ use stator_replicas::upkeep::UpkeepService;
 use stator_storage::engine::Reader;
 use stator_storage::partition::{Due, PartitionOutcome, PartitionRequest, Settings};
 
+use crate::clock::Clock as _;
 use crate::routing::Attempt;
 use crate::serve::Service;
 
@@ -16,14 +17,18 @@ use crate::serve::Service;
 const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl UpkeepService for Service {
-    fn write<'a>(&'a self, replica: &'a Replica, request: PartitionRequest) -> BoxFuture<'a, bool> {
+    fn outcome_of<'a>(
+        &'a self,
+        replica: &'a Replica,
+        request: PartitionRequest,
+    ) -> BoxFuture<'a, Option<PartitionOutcome>> {
         Box::pin(async move {
             if let PartitionRequest::Expire(due) = &request {
                 self.fetch_due(replica, due).await;
             }
             let cx = self.background_context(WRITE_TIMEOUT);
             let written = self.write_here(replica, request, &cx).await;
-            matches!(written, Attempt::Done(Ok(PartitionOutcome::Done)))
+            if let Attempt::Done(outcome) = written { outcome.ok() } else { None }
         })
     }
 

@@ -9,7 +9,8 @@ use std::time::Duration;
 use stator_catalog::records::TableRecord;
 use stator_catalog::settings::StreamRecord;
 use stator_model::api::{
-    GetRecords, GetShardIterator, Scan, ShardIteratorType, Watch, WatchAnswer, WatchFrom,
+    DescribeStream, GetRecords, GetShardIterator, Scan, Shard, ShardIteratorType, Watch,
+    WatchAnswer, WatchFrom,
 };
 use stator_model::error::ErrorCode;
 use stator_model::limits::GET_RECORDS_BYTES_MAX;
@@ -111,6 +112,19 @@ impl Service {
         Ok(place.next)
     }
 
+    async fn shards_of(&self, stream: &StreamArn, cx: &CallContext) -> Result<Vec<Shard>> {
+        let mut request = DescribeStream { stream_arn: stream.to_string(), ..Default::default() };
+        let mut shards = Vec::new();
+        loop {
+            let page = self.describe_stream(&request, cx).await?.stream;
+            shards.extend(page.shards);
+            request.exclusive_start_shard_id = page.last_evaluated_shard_id;
+            if request.exclusive_start_shard_id.is_none() {
+                return Ok(shards);
+            }
+        }
+    }
+
     /// Reads a page of items.
     async fn watch_items(&self, place: WatchPlace, cx: &CallContext) -> Result<WatchAnswer> {
         let after = place.copying.filter(|after| !after.is_empty());
@@ -145,7 +159,7 @@ impl Service {
             WatchAnswer { has_all_items: true, is_all: true, ..WatchAnswer::default() };
         let mut bytes = 0;
         let (mut left, mut read, mut unserved) = (Vec::new(), Vec::new(), Vec::new());
-        let mut failure = None;
+        let (mut failure, mut ended) = (None, Vec::new());
         for (shard, next) in shards {
             if bytes >= GET_RECORDS_BYTES_MAX {
                 answer.is_all = false;
@@ -162,6 +176,7 @@ impl Service {
                     bytes += bytes_of(&page.records);
                     answer.records.extend(page.records);
                     let next = page.next_shard_iterator.and_then(|next| next.parse().ok());
+                    ended.extend(next.is_none().then(|| shard.to_string()));
                     read.extend(next.map(|next: ShardIterator| (shard, next.next)));
                 }
                 Err(error) if is_temporary(&error) => {
@@ -175,6 +190,11 @@ impl Service {
         if let Some(error) = failure.filter(|_| left.is_empty() && read.is_empty()) {
             return Err(error);
         }
+        if !ended.is_empty() {
+            let children = children(&self.shards_of(&stream, cx).await?, &ended);
+            answer.is_all &= children.is_empty();
+            left.extend(children);
+        }
         left.append(&mut read);
         left.append(&mut unserved);
         let place = WatchPlace { stream, copying, shards: left };
@@ -183,10 +203,33 @@ impl Service {
     }
 }
 
+/// The starts of the shards that continue those that have ended (R69).
+fn children(shards: &[Shard], ended: &[String]) -> Vec<(ShardId, SequenceNumber)> {
+    let is_child =
+        |shard: &&Shard| shard.parent_shard_id.as_ref().is_some_and(|it| ended.contains(it));
+    let ids = shards.iter().filter(is_child).filter_map(|shard| shard.shard_id.parse().ok());
+    ids.map(|id| (id, SequenceNumber::default())).collect()
+}
+
 /// Whether an error is temporary, so that the shard can be read later.
 fn is_temporary(error: &Error) -> bool {
     matches!(
         error.kind(),
         ErrorKind::Unavailable | ErrorKind::Throttling | ErrorKind::DeadlineExceeded
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_children_of_an_ended_shard_begin() {
+        let name = |number| ShardId(number).to_string();
+        let shards = [(1, None), (2, Some(1)), (3, Some(1)), (4, Some(2))].map(|(own, parent)| {
+            Shard { shard_id: name(own), parent_shard_id: parent.map(name), ..Shard::default() }
+        });
+        let expected = [2, 3].map(|number| (ShardId(number), SequenceNumber::default()));
+        assert_eq!(children(&shards, &[name(1)]), expected);
+    }
 }

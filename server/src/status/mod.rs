@@ -2,8 +2,9 @@
 //!
 //! Each node reports its own replicas ([`StatusReader::statuses_here`]). [`state`] asks all nodes,
 //! and [`partitions`] combines their answers. [`copies`] counts the copies of each table, and
-//! [`moves`] finds out why replicas cannot move.
+//! [`moves`] finds out why replicas cannot move. [`backups`] combines the uploads of a table.
 
+pub(crate) mod backups;
 pub(crate) mod copies;
 pub(crate) mod moves;
 pub(crate) mod partitions;
@@ -20,9 +21,11 @@ use stator_catalog::records::{CATALOG_GROUP, TableRecord};
 use stator_consensus::{GroupId, NodeId};
 use stator_proto::peer::v1 as wire;
 use stator_proto::v1::RegionLag;
+use stator_replicas::archive::Archives;
 use stator_replicas::feeds::{FeedProgress, Receiver, is_seeded};
 use stator_replicas::lifecycle::Lifecycle;
 use stator_replicas::{Replica, Resources};
+use stator_storage::partition::Settings;
 use stator_storage::partition::{AppliedRecord, Counters, PartitionSpec};
 use tokio::sync::OwnedSemaphorePermit;
 
@@ -51,6 +54,7 @@ pub(crate) struct StatusReader {
     pub(crate) liveness: Arc<NodeLiveness>,
     pub(crate) admission: Arc<Admission>,
     pub(crate) feeds: Arc<FeedProgress>,
+    pub(crate) archives: Arc<Archives>,
     pub(crate) disk_pace: Arc<DiskPace>,
     pub(crate) lifecycle: Arc<Lifecycle>,
     pub(crate) metrics: Arc<Metrics>,
@@ -75,7 +79,7 @@ impl StatusReader {
         let counters = self.counters_of(&replicas, permit).await;
         let states = replicas.iter().zip(counters);
         let mut statuses: Vec<_> =
-            states.map(|(replica, counters)| self.status_of(replica, counters)).collect();
+            states.map(|(replica, stored)| self.status_of(replica, stored)).collect();
         let failed =
             self.resources.replicas.failures().into_iter().map(|(group, _)| wire::GroupStatus {
                 group: group.0,
@@ -113,24 +117,31 @@ impl StatusReader {
         }
     }
 
-    /// Reads the number and size of the items in these replicas.
+    /// Reads the number and size of the items in these replicas, and their settings.
     async fn counters_of(
         &self,
         replicas: &[Arc<Replica>],
         permit: Option<OwnedSemaphorePermit>,
-    ) -> Vec<Counters> {
+    ) -> Vec<(Counters, Settings)> {
         let groups: Vec<_> = replicas.iter().map(|replica| replica.spec.group).collect();
         let read = run_on_storage(&self.resources, move |resources| {
             let _permit = permit;
             let record =
                 |group| AppliedRecord::read(resources.engine.as_ref(), group).ok().flatten();
             let counters = |group| record(group).map(|record| record.counters).unwrap_or_default();
-            groups.into_iter().map(counters).collect()
+            let settings =
+                |group| Settings::read(resources.engine.as_ref(), group).unwrap_or_default();
+            groups.into_iter().map(|group| (counters(group), settings(group))).collect()
         });
-        read.await.unwrap_or_else(|_| vec![Counters::default(); replicas.len()])
+        read.await.unwrap_or_else(|_| vec![Default::default(); replicas.len()])
     }
 
-    fn status_of(&self, replica: &Replica, counters: Counters) -> wire::GroupStatus {
+    fn status_of(
+        &self,
+        replica: &Replica,
+        (counters, settings): (Counters, Settings),
+    ) -> wire::GroupStatus {
+        let restored = settings.restore.and_then(|restore| restore.end);
         let spec = &replica.spec;
         let leader = replica.view.leader();
         let leads = leader == Some(self.resources.own);
@@ -168,6 +179,11 @@ impl StatusReader {
             size_bytes: counters.size_bytes,
             serves: serves && replica.view.serves(),
             lock_homes: lock_homes.into_iter().collect(),
+            archive: settings.archive.map(backups::status_of),
+            is_restored: restored == Some(Ok(())),
+            restore_failure: restored.and_then(Result::err),
+            store_problem: self.archives.problem(spec.group),
+            wanted_ms: self.archives.wanted_ms(spec.group),
             cannot_apply: self.resources.disk_space.reads_refusal().is_some(),
             slow_disk: self.disk_pace.is_slow(),
             log_sync_us: self.disk_pace.recent_us(),
@@ -272,7 +288,7 @@ impl StatusReader {
     }
 
     /// Returns the states of a table's voters, without those on nodes that do not answer.
-    async fn statuses_of(&self, table: &TableRecord) -> Statuses {
+    pub(crate) async fn statuses_of(&self, table: &TableRecord) -> Statuses {
         let members = table.partitions.iter().flat_map(|partition| &partition.members);
         let mut nodes: BTreeSet<_> = members.map(|member| member.node).collect();
         nodes.retain(|node| !self.is_silent(*node));

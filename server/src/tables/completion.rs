@@ -130,6 +130,7 @@ fn has_index(table: &TableRecord, status: IndexStatus) -> bool {
 fn is_complete(changed: &TableRecord, current: &TableRecord, awaits_backfill: bool) -> bool {
     let is_pending = current.status != TableStatus::Active
         || current.settings.taken_up < changed.settings.version
+        || current.settings.filling.is_some()
         || has_index(current, IndexStatus::Deleting)
         || awaits_backfill && has_index(current, IndexStatus::Creating);
     current.id != changed.id || !is_pending

@@ -89,7 +89,7 @@ impl TableOperations {
     }
 
     /// Creates a table. `copies` is its own setting for the number of copies.
-    async fn create_record(
+    pub(crate) async fn create_record(
         &self,
         request: &CreateTable,
         settings: impl FnOnce(SettingsRecord) -> SettingsRecord,
@@ -235,7 +235,7 @@ impl TableOperations {
     /// # Errors
     /// The errors of `change`, or `ResourceInUse` if every attempt conflicts with a concurrent
     /// change. `done` names the action in that error's message, such as "deleted".
-    async fn change_record(
+    pub(crate) async fn change_record(
         &self,
         name: &str,
         done: &str,

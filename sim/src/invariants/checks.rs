@@ -24,6 +24,7 @@ impl World {
             && self.check_regions().is_ok()
             && self.check_index().is_ok()
             && self.check_all_finished().is_ok()
+            && self.check_backups_complete().is_ok()
     }
 
     /// Checks, at the end of a run, that replicas have converged and histories are linearizable.
@@ -47,7 +48,10 @@ impl World {
         self.check("tables", result);
         self.check("regions", self.check_regions());
         self.check("indexes", self.check_index());
+        self.check("backups", self.check_backups_complete());
         if self.failure.is_none() {
+            let result = self.check_backups();
+            self.check("backups", result);
             let result = self.callers.check_histories();
             self.check("histories", result);
             self.check_transactions();
@@ -95,7 +99,7 @@ impl World {
         if self.present_nodes().any(|node| self.nodes[node].process.is_none()) {
             return;
         }
-        for group in initial_groups() {
+        for group in initial_groups(self.plan.layout) {
             let Some((index, term)) = self.invariants.committed.last(group) else { continue };
             let holds = |member: Member| {
                 self.nodes[node_index(member.node)].process.as_ref().is_none_or(|process| {

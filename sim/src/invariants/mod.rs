@@ -5,6 +5,7 @@ use std::fmt;
 
 pub(crate) mod acknowledged;
 pub(crate) mod backlog;
+pub(crate) mod backups;
 pub(crate) mod changes;
 mod checks;
 pub(crate) mod commit_times;
@@ -62,6 +63,7 @@ pub(crate) struct Invariants {
     pub(crate) changes: changes::Changes,
     pub(crate) transactions: transactions::TransactionHistory,
     pub(crate) commit_times: commit_times::CommitTimes,
+    pub(crate) archived: backups::Archived,
     /// The number of items merged from another region.
     pub(crate) merged: u64,
 }

@@ -122,7 +122,7 @@ impl World {
             let copies = copies.min(self.present_nodes().count());
             table.partitions.iter().try_for_each(|it| self.check_copies(it, copies))?;
         }
-        initial_groups().try_for_each(|group| self.check_initial_copies(group))?;
+        initial_groups(self.plan.layout).try_for_each(|group| self.check_initial_copies(group))?;
         tables.extend(self.initial_tables.values().cloned());
         for node in self.present_nodes() {
             let state = &self.nodes[node];

@@ -44,7 +44,8 @@ impl World {
         let here = |group: &GroupId| {
             layout.members(*group).contains(&node) && layout.late() != Some((*group, node))
         };
-        let specs = initial_groups().filter(here).map(|group| partition_spec(group, node, layout));
+        let specs =
+            initial_groups(layout).filter(here).map(|group| partition_spec(group, node, layout));
         let replicas: Vec<_> = specs.map(|spec| (spec.clone(), Some(first_mark(&spec)))).collect();
         if let Err(error) = create(self.nodes[node].engine.as_ref(), &replicas) {
             self.fail(format!("node {node} cannot be created: {error}"));
@@ -96,6 +97,7 @@ impl World {
         let inventory = inventory.map_err(|error| error.to_string())?;
 
         let clock = Arc::new(TestClock::new(now.monotonic_ns, now.wall_ms));
+        clock.set_agreed_ms(state.clock.agreed_ms(self.now));
         let snapshots = SnapshotFiles::open(
             Arc::new(state.snapshots.clone()),
             Box::new(|| true),
@@ -149,7 +151,6 @@ impl World {
             loops: handles,
             lifecycle,
             this: this.clone(),
-            agreed_ms: state.clock.agreed_ms(self.now).into(),
         });
         state.process = Some(Process {
             clock,
@@ -227,6 +228,9 @@ impl World {
             endpoint.clone(),
             orders,
         ));
+        if self.plan.layout.backups {
+            world.start(self.archives(world).run(resources.clone(), endpoint.clone()));
+        }
         world.start(endpoint.clone().control_catalog());
         world.start(endpoint.clone().follow_catalog());
         if self.plan.transactions {

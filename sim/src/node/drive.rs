@@ -4,7 +4,6 @@
 //! A loop runs shortly after its mailbox signals a wake-up, or at its own deadline. As on a real
 //! node, a message queued without a wake-up signal waits for the loop's next step.
 
-use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use stator_replicas::disk_space::Full;
@@ -49,7 +48,7 @@ impl World {
         if let Some(process) = &state.process {
             process.clock.set_monotonic_ns(now.monotonic_ns);
             process.clock.set_wall_ms(now.wall_ms);
-            process.endpoint.agreed_ms.store(state.clock.agreed_ms(self.now), Relaxed);
+            process.clock.set_agreed_ms(state.clock.agreed_ms(self.now));
             debug_assert_eq!(process.clock.now(), now);
         }
         now

@@ -1,6 +1,6 @@
 //! Simulated RPC, in place of a server's listeners and routing.
 
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Weak};
 
 use futures::future::BoxFuture;
@@ -33,8 +33,6 @@ pub(crate) struct Endpoint {
     pub(crate) loops: LoopHandles,
     pub(crate) lifecycle: Lifecycle,
     pub(crate) this: Weak<Self>,
-    /// The wall time that the nodes agree on, for transactions.
-    pub(crate) agreed_ms: AtomicU64,
 }
 
 impl Endpoint {

@@ -15,6 +15,7 @@ pub(crate) mod outbox;
 mod rebuild;
 pub(crate) mod routing;
 mod snapshots;
+pub(crate) mod store;
 pub(crate) mod transactions;
 mod upkeep;
 

@@ -17,6 +17,7 @@ use stator_storage::partition::{PartitionChecksum, PartitionEvaluator};
 
 use crate::faults::{CrashKind, Fault};
 use crate::invariants::backlog::Backlog;
+use crate::invariants::backups::RESTORED_GROUP;
 use crate::invariants::comparison::{Sample, sample};
 use crate::invariants::indexes::INDEX_GROUP;
 use crate::invariants::{CheckResult, Invariants};
@@ -332,6 +333,7 @@ fn record_committed(
     let times = invariants.commit_times.committed(group, &decoded.writes);
     times.map_err(|message| ("commit_times", message))?;
     for write in &decoded.writes {
+        invariants.archived.committed(group, write).map_err(|message| ("backups", message))?;
         invariants.changes.committed(group, write).map_err(|message| ("changes", message))?;
         let Some(change) = write.change() else { continue };
         if !matches!(EngineKey::decode(change.key()), Ok(EngineKey::Item { .. })) {
@@ -347,8 +349,8 @@ fn record_committed(
             invariants.merged += 1;
             continue;
         }
-        // Skip the stamp and write id checks for index entries, which copy both from their items.
-        if group == INDEX_GROUP {
+        // Skip the stamp and write id checks for index entries and restored items, which are copies.
+        if group == INDEX_GROUP || group == RESTORED_GROUP {
             continue;
         }
         // Skip conflict records, which rewrite the existing version with its old stamp and write

@@ -2,7 +2,6 @@
 //! deleted tables.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use futures::future::{BoxFuture, join_all};
@@ -158,7 +157,7 @@ impl TransactionService for Endpoint {
     }
 
     fn agreed_ms(&self) -> Option<u64> {
-        Some(self.agreed_ms.load(Relaxed))
+        self.resources.runtime.clock.agreed_ms()
     }
 
     fn older_than(&self, age: Duration) -> Option<u64> {

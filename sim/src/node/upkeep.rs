@@ -11,7 +11,8 @@ use stator_replicas::reads::Freshness;
 use stator_replicas::upkeep::UpkeepService;
 use stator_storage::machine::GroupId;
 use stator_storage::partition::{
-    Delivery, Follower, Merge, Merged, PartitionOutcome, PartitionRequest, PartitionSpec,
+    ArchiveStep, Delivery, Follower, Merge, Merged, PartitionOutcome, PartitionRequest,
+    PartitionSpec,
 };
 
 use crate::invariants::indexes::INDEX_GROUP;
@@ -20,20 +21,25 @@ use crate::node::endpoint::{CALL_TIMEOUT, Endpoint, answer_of};
 use crate::world::time::{MS, SECOND};
 
 impl UpkeepService for Endpoint {
-    fn write<'a>(&'a self, replica: &'a Replica, request: PartitionRequest) -> BoxFuture<'a, bool> {
+    fn outcome_of<'a>(
+        &'a self,
+        replica: &'a Replica,
+        request: PartitionRequest,
+    ) -> BoxFuture<'a, Option<PartitionOutcome>> {
         let event = match request {
             PartitionRequest::Trim(_) => "change logs trimmed",
             PartitionRequest::Forget { .. } => "tombstones removed",
             PartitionRequest::Queue { .. } => "items queued for expiry",
+            PartitionRequest::Archive(ArchiveStep::Load(_)) => "entries of a restore",
+            PartitionRequest::Archive(ArchiveStep::Restart(_)) => "gaps in archives",
+            PartitionRequest::Archive(_) => "steps of archives",
             _ => "items expired",
         };
         let written = self.world.within_timeout(self.submit(replica.spec.group, request, SECOND));
         Box::pin(async move {
-            let is_done = matches!(written.await, Some(Ok(PartitionOutcome::Done)));
-            if is_done {
-                self.world.count(event);
-            }
-            is_done
+            let outcome = written.await?.ok()?;
+            self.world.count(event);
+            Some(outcome)
         })
     }
 

@@ -403,6 +403,7 @@ pub(crate) fn write_outcomes(
         | PartitionOutcome::Locked { .. }
         | PartitionOutcome::Merged(_)
         | PartitionOutcome::Sums { .. }
+        | PartitionOutcome::Closed(_)
         | PartitionOutcome::Done => &[],
         PartitionOutcome::Metered(outcome, _) => write_outcomes(outcome),
     }

@@ -49,7 +49,9 @@ impl World {
     /// whose record is outdated.
     pub(crate) fn finish_moves(&mut self) {
         self.queue.push(self.now + 200 * MS, Action::FinishMoves);
-        for group in initial_groups().filter(|group| self.check_initial_copies(*group).is_err()) {
+        for group in initial_groups(self.plan.layout)
+            .filter(|group| self.check_initial_copies(*group).is_err())
+        {
             let mut target = self.voters(group);
             let others: Vec<_> = self.node_range().filter(|it| !target.contains(it)).collect();
             target.extend(others);

@@ -1,6 +1,7 @@
 //! The simulated clients. They read and write items, run transactions, create and delete tables,
 //! and change settings.
 
+pub(crate) mod backups;
 pub(crate) mod callers;
 mod calls;
 pub(crate) mod copies;

@@ -10,8 +10,10 @@ use stator_model::schema::StreamView;
 use stator_model::{AttributeValue, EncodedItem, Item, Number};
 use stator_storage::partition::{PartitionRequest, Settings, TableSettings, TableStream};
 
+use crate::invariants::backups::{ARCHIVE, RESTORED_GROUP};
 use crate::invariants::indexes::{self, BASE_GROUP, INDEX_GROUP};
 use crate::invariants::regions;
+use crate::world::layout::groups;
 use crate::world::time::SECOND;
 use crate::world::{Phase, World};
 
@@ -38,6 +40,10 @@ impl World {
     pub(crate) fn run_settings_workload(&mut self, node: usize) {
         for group in self.led_groups(node) {
             if group == CATALOG_GROUP {
+                continue;
+            }
+            if group == RESTORED_GROUP {
+                self.start_restore(node);
                 continue;
             }
             // In the liveness phase, stop changing configured groups that send or receive a feed,
@@ -125,6 +131,8 @@ impl World {
         settings.version += 1;
         settings.regions = regions::regions(group);
         settings.indexes = indexes::indexes(group);
+        let is_archived = self.plan.layout.backups && groups().any(|it| it == group);
+        settings.archive = is_archived.then(|| ARCHIVE.to_owned());
         // Expiry is off in every fourth version, including the first, so that existing items must
         // be queued when it is enabled.
         settings.expires_by = (settings.version % 4 != 1).then(|| EXPIRY_ATTRIBUTE.to_owned());

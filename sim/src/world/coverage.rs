@@ -118,6 +118,15 @@ pub const REQUIRED: &[&str] = &[
     "tokens deleted",
     "audits of the bank",
     "scans beside transactions",
+    "calls that the store fails",
+    "late uploads",
+    "gaps in archives",
+    "moments restored",
+    "moments refused inside a gap",
+    "moments restored from a later base",
+    "banks restored",
+    "objects cleaned up",
+    "entries of a restore",
 ];
 
 /// The number of times that each named event has occurred.

@@ -17,6 +17,7 @@ use stator_storage::item::Region;
 use stator_storage::partition::{self, PartitionSpec, WriteAnswer, WriteError};
 
 use crate::history::{Input, Output};
+use crate::invariants::backups::RESTORED_GROUP;
 use crate::invariants::indexes::{BASE_GROUP, INDEX_GROUP, index};
 use crate::invariants::regions::REMOTE_GROUP;
 use crate::requests::{self, Write};
@@ -48,6 +49,8 @@ pub(crate) struct Layout {
     pub(crate) late: bool,
     /// The seed for the order of each group's members.
     pub(crate) rank_seed: u64,
+    /// Whether the callers' table is archived, and one partition of it is restored.
+    pub(crate) backups: bool,
 }
 
 impl Layout {
@@ -87,10 +90,12 @@ pub(crate) fn group_of(hash: u64) -> GroupId {
     GroupId((hash / (u64::MAX / GROUPS)).min(GROUPS - 1) + 1)
 }
 
-/// The initial groups: the catalog, the callers' table, the remote region's partition and the
-/// index.
-pub(crate) fn initial_groups() -> impl Iterator<Item = GroupId> {
-    std::iter::once(CATALOG_GROUP).chain(groups()).chain([REMOTE_GROUP, INDEX_GROUP])
+/// The initial groups: the catalog, the callers' table, the remote region's partition, the index,
+/// and the restored partition.
+pub(crate) fn initial_groups(layout: Layout) -> impl Iterator<Item = GroupId> {
+    let others = [REMOTE_GROUP, INDEX_GROUP].into_iter();
+    let others = others.chain(layout.backups.then_some(RESTORED_GROUP));
+    std::iter::once(CATALOG_GROUP).chain(groups()).chain(others)
 }
 
 pub(crate) const fn node_id(node: usize) -> NodeId {
@@ -111,6 +116,15 @@ pub(crate) fn key_schema() -> KeySchema {
 pub(crate) fn partition_spec(group: GroupId, node: usize, layout: Layout) -> PartitionSpec {
     if group == CATALOG_GROUP {
         return catalog_spec(node, layout);
+    }
+    if group == RESTORED_GROUP {
+        return PartitionSpec {
+            group,
+            table_id: TABLE_ID + 3,
+            members: members_of(group, layout),
+            replica: replica_id(group, node).0,
+            ..partition_spec(BASE_GROUP, node, layout)
+        };
     }
     if group == INDEX_GROUP {
         let table = partition_spec(BASE_GROUP, node, layout);
@@ -249,13 +263,13 @@ mod tests {
 
     #[test]
     fn seeds_cover_every_member_order() {
-        for group in initial_groups() {
+        for group in initial_groups(Layout::default()) {
             let orders =
                 (0..100).map(|rank_seed| Layout { rank_seed, ..Layout::default() }.members(group));
             assert_eq!(orders.collect::<BTreeSet<_>>().len(), 6, "{group:?}");
         }
         let orders = |rank_seed| {
-            initial_groups()
+            initial_groups(Layout::default())
                 .map(move |group| Layout { rank_seed, ..Layout::default() }.members(group))
         };
         assert!((0..10).any(|rank_seed| orders(rank_seed).collect::<BTreeSet<_>>().len() > 1));

@@ -21,6 +21,7 @@ use crate::node::drive::Loop;
 use crate::node::routing::Routes;
 use crate::node::{Node, Presence};
 use crate::rng::Rng;
+use crate::workload::backups::BackupWorkload;
 use crate::workload::callers::{Callers, Reply};
 use crate::workload::settings::SettingsWorkload;
 use crate::workload::transactions::TransactionWorkload;
@@ -111,6 +112,7 @@ pub(crate) struct World {
     pub(crate) closed: BTreeSet<GroupId>,
     pub(crate) settings_workload: SettingsWorkload,
     pub(crate) transaction_workload: TransactionWorkload,
+    pub(crate) backup_workload: BackupWorkload,
     pub(crate) invariants: Invariants,
     pub(crate) coverage: Coverage,
     pub(crate) trace: Trace,
@@ -126,7 +128,8 @@ impl World {
         let plan = Plan::draw(&mut rng, &mut scenario_rng)
             .with_node_loss(seed)
             .with_busy_hosts(seed)
-            .with_transactions(seed);
+            .with_transactions(seed)
+            .with_backups(seed);
         let nodes = (0..plan.layout.nodes()).map(|node| Node::new(node, &plan, &mut rng)).collect();
         let mut world = Self {
             now: 0,
@@ -135,8 +138,8 @@ impl World {
             callers: Callers::new(rng.fork(), &plan),
             last_eventual_read: None,
             tasks: Tasks::new(plan.transactions),
-            groups: initial_groups().collect(),
-            initial_tables: initial_groups()
+            groups: initial_groups(plan.layout).collect(),
+            initial_tables: initial_groups(plan.layout)
                 .map(|it| (it, initial_table(it, plan.layout)))
                 .collect(),
             rng,
@@ -147,6 +150,7 @@ impl World {
             routes: Routes::default(),
             closed: BTreeSet::new(),
             transaction_workload: TransactionWorkload::default(),
+            backup_workload: BackupWorkload::default(),
             invariants: Invariants::default(),
             coverage: Coverage::default(),
             trace,
@@ -175,6 +179,9 @@ impl World {
         self.start_table_clients();
         if self.plan.transactions {
             self.start_transaction_clients();
+        }
+        if self.plan.layout.backups {
+            self.start_backup_clients();
         }
         if self.plan.layout.moves {
             match self.plan.loss {
@@ -213,7 +220,10 @@ impl World {
         // Background work, such as creating and deleting tables, may need more time.
         let deadline = self.now + LIVENESS_NS;
         while self.now < deadline && !self.is_settled() && self.failure.is_none() {
-            self.run_until(self.now + SECOND);
+            // Archives write at regular times. A look in step with them would always meet an entry
+            // in flight.
+            let shift = if self.plan.layout.backups { SECOND / 27 } else { 0 };
+            self.run_until(self.now + SECOND + shift);
         }
         self.check_final_state();
         self.coverage.add("operations", self.callers.finished());

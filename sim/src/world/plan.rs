@@ -38,6 +38,12 @@ pub const fn has_transactions(seed: u64) -> bool {
     seed >= FIRST_LOSS_SEED && seed % 4 == 1
 }
 
+/// Whether a seed archives the callers' table: half of those with transactions, from 125 on.
+#[must_use]
+pub const fn has_backups(seed: u64) -> bool {
+    seed >= 125 && matches!(seed % 16, 1 | 13)
+}
+
 /// The parameters of a run.
 #[derive(Debug)]
 pub(crate) struct Plan {
@@ -118,6 +124,7 @@ impl Plan {
                 small: scenario_rng.chance(if moves { 500 } else { 300 }),
                 late: !moves && scenario_rng.chance(300),
                 rank_seed: scenario_rng.next(),
+                backups: false,
             },
             blackout: scenario_rng.pick(&[
                 BlackoutTrigger::Any,
@@ -157,6 +164,15 @@ impl Plan {
         if has_transactions(seed) {
             self.transactions = true;
             self.callers -= 2;
+        }
+        self
+    }
+
+    /// Archives the callers' table. The smallest change log would be one long gap.
+    pub(crate) fn with_backups(mut self, seed: u64) -> Self {
+        if has_backups(seed) {
+            self.layout.backups = true;
+            self.retention.budget_bytes = self.retention.budget_bytes.max(64 << 10);
         }
         self
     }

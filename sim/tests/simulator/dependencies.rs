@@ -5,7 +5,7 @@ use std::path::Path;
 
 /// Each crate, and the workspace crates that it may use. Crates that are not listed are not
 /// checked.
-const ALLOWED: [(&str, &[&str]); 11] = [
+const ALLOWED: [(&str, &[&str]); 12] = [
     ("model", &[]),
     ("machine", &[]),
     ("tls", &["machine"]),
@@ -13,18 +13,30 @@ const ALLOWED: [(&str, &[&str]); 11] = [
     ("storage", &["model"]),
     ("consensus", &["storage", "model"]),
     ("catalog", &["consensus", "storage", "model"]),
-    ("replicas", &["catalog", "consensus", "storage", "model"]),
+    ("backup", &["storage"]),
+    ("replicas", &["backup", "catalog", "consensus", "storage", "model"]),
     ("files", &["proto", "model"]),
     ("client", &["proto", "tls", "machine", "model"]),
     (
         "server",
-        &["catalog", "replicas", "consensus", "storage", "proto", "tls", "machine", "model"],
+        &[
+            "catalog",
+            "backup",
+            "replicas",
+            "consensus",
+            "storage",
+            "files",
+            "proto",
+            "tls",
+            "machine",
+            "model",
+        ],
     ),
 ];
 
 /// External crates, and the only workspace crates that may use them. The root uses gRPC only for
 /// benchmark targets.
-const RESTRICTED: [(&[&str], &[&str]); 5] = [
+const RESTRICTED: [(&[&str], &[&str]); 6] = [
     (&["fjall", "sled", "lsm-tree"], &["storage"]),
     (&["raft", "raft-proto", "protobuf", "slog"], &["consensus"]),
     (&["tonic", "tonic-prost", "prost", "h2"], &["proto", "client", "server", "root"]),
@@ -32,6 +44,7 @@ const RESTRICTED: [(&[&str], &[&str]); 5] = [
         &["tokio", "tokio-stream"],
         &["machine", "proto", "replicas", "sim", "client", "server", "root"],
     ),
+    (&["object_store"], &["server"]),
     (&["rand", "getrandom", "fastrand"], &[]),
 ];
 

@@ -9,7 +9,7 @@ use std::fs;
 use std::sync::Mutex;
 
 use stator_sim::mutation::{Mutation, plant};
-use stator_sim::{Violation, has_transactions, run};
+use stator_sim::{Violation, has_backups, has_transactions, run};
 
 /// The number of seeds to search for each bug.
 const SEEDS: usize = 400;
@@ -67,10 +67,19 @@ fn find(mutation: Mutation, rule: &str, may_find: fn(u64) -> bool) {
     }
 }
 
-/// Defines a test for each bug. Those after the semicolon need a seed with transactions.
+/// Defines a test for each bug. Those after the first semicolon need a seed with transactions, and
+/// those after the second one a seed with backups.
 macro_rules! mutations {
-    ($($name:ident => $mutation:ident,)* ; $($in_transaction:ident => $bug:ident,)*) => {
-        mutations!($($name => $mutation if |_| true,)* $($in_transaction => $bug if has_transactions,)*);
+    (
+        $($name:ident => $mutation:ident,)* ;
+        $($in_transaction:ident => $bug:ident,)* ;
+        $($in_backup:ident => $backup_bug:ident,)*
+    ) => {
+        mutations!(
+            $($name => $mutation if |_| true,)*
+            $($in_transaction => $bug if has_transactions,)*
+            $($in_backup => $backup_bug if has_backups,)*
+        );
     };
     ($($name:ident => $mutation:ident if $may_find:expr,)*) => {
         $(
@@ -169,4 +178,13 @@ mutations! {
     r53_cancelled_without_the_token => CancelledWithoutToken,
     r53_a_token_that_is_not_stored => TokenNotStored,
     r54_a_table_deleted_without_closing => NotClosed,
+    ;
+    r46_a_finish_at_its_own_time => FinishedAtOwnTime,
+    r56_an_overwritten_change_is_skipped => OverwrittenChangeSkipped,
+    r57_a_time_closed_despite_a_lock => ClosedDespiteLock,
+    r58_a_first_base_that_is_not_undone => BaseNotUndone,
+    r58_a_base_valid_from_its_start => BaseValidEarly,
+    r59_an_upload_that_crosses_a_gap => GapCrossed,
+    r60_the_last_base_before_the_window_deleted => OldBaseDeleted,
+    r62_items_loaded_twice => LoadedTwice,
 }

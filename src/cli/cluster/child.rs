@@ -79,6 +79,8 @@ impl Child {
             .arg(format!("--listen=127.0.0.1:{}", plan.port))
             .arg(format!("--admin-listen=127.0.0.1:{}", plan.port + 1))
             .args(&plan.cluster_flag)
+            .arg("--backup-store")
+            .arg(&plan.backup_store)
             .arg(format!("--engine={}", plan.engine))
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())

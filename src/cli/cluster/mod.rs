@@ -98,6 +98,11 @@ pub(crate) struct Cluster {
     #[arg(long, value_name = "SIZE", value_parser = size)]
     memory: Option<ByteSize>,
 
+    /// Keep backups in this folder or bucket, see `stator serve --help` [default: DIR/backups, on
+    /// the same disk as the data]
+    #[arg(long, value_name = "URL")]
+    backup_store: Option<String>,
+
     /// Require TLS and access keys, with certificates that are created in DIR/certs
     ///
     /// This also works for an existing cluster. A secure cluster stays secure.

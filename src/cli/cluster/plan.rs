@@ -1,20 +1,23 @@
 //! Plans a run: combines the options with the content of the directory, before anything is changed.
 
+use std::ffi::OsString;
 use std::fs::{self, File, OpenOptions};
 use std::io;
 use std::path::{Path, PathBuf};
 
 use rustix::fs::{FlockOperation, flock};
-use stator_server::config::{ByteSize, EngineKind, NodeConfig};
+use stator_server::config::{ByteSize, EngineKind, NodeConfig, PartialConfig};
 
 use super::record::{self, Record};
 use super::{Cluster, ports, secure};
 use crate::cli::output::Failure;
+use crate::cli::serve;
 
 const NODES_DEFAULT: u16 = 3;
 pub(super) const NODES_MAX: u16 = 15;
 pub(super) const BASE_PORT_DEFAULT: u16 = 7400;
 const LOCK: &str = "lock";
+const BACKUPS: &str = "backups";
 /// The file that every data directory of a node has.
 pub(super) const NODE_FILE: &str = "node.toml";
 
@@ -23,6 +26,7 @@ pub(super) struct Plan {
     pub(super) dir: PathBuf,
     pub(super) record: Record,
     pub(super) memory: Option<ByteSize>,
+    backup_store: OsString,
     /// Whether the cluster starts for the first time, which requires all of its nodes.
     pub(super) is_new: bool,
     /// Whether the directory is deleted at the end.
@@ -47,6 +51,7 @@ pub(super) struct NodePlan {
     pub(super) cluster_flag: Option<String>,
     pub(super) engine: EngineKind,
     pub(super) memory: Option<ByteSize>,
+    pub(super) backup_store: OsString,
     pub(super) certs_dir: Option<PathBuf>,
     /// The cluster's directory if it is temporary (`--temp`), otherwise `None`.
     pub(super) temporary: Option<PathBuf>,
@@ -84,7 +89,10 @@ impl Plan {
         }
         let (memory, temporary) = (options.memory, options.temp);
         let rebuild = options.rebuild_engine.as_ref().map(|target| target.node);
-        Ok(Self { dir, record, memory, is_new, rebuild, temporary, _lock: lock })
+        let variables = PartialConfig::from_env(serve::variables()).map_err(Failure::usage)?;
+        let backup_store = options.backup_store.clone().or(variables.backup_store);
+        let backup_store = backup_store.map_or_else(|| dir.join(BACKUPS).into(), OsString::from);
+        Ok(Self { dir, record, memory, backup_store, is_new, rebuild, temporary, _lock: lock })
     }
 
     /// Lists the nodes in a record of the cluster.
@@ -120,6 +128,7 @@ impl Plan {
                 },
                 engine: record.engine,
                 memory: self.memory,
+                backup_store: self.backup_store.clone(),
                 certs_dir: record.certs_dir(&self.dir),
                 temporary: self.temporary.then(|| self.dir.clone()),
                 rebuild: self.rebuild == Some(number),
@@ -213,7 +222,7 @@ fn refuse_foreign(dir: &Path) -> Result<(), Failure> {
     };
     for entry in entries {
         let name = entry.map_err(refused)?.file_name();
-        if name != LOCK && name != secure::CERTS && name != "lost+found" {
+        if [LOCK, BACKUPS, secure::CERTS, "lost+found"].iter().all(|known| name != *known) {
             return Err(Failure::refused(format!(
                 "invalid --dir {}: it was not created by `stator cluster`: it contains {} and no {}. Give an empty directory or a new \
                  name",

@@ -79,6 +79,7 @@ impl Running {
             options.nodes.map(|nodes| format!("--nodes={nodes}")),
             options.engine.map(|engine| format!("--engine={engine}")),
             options.memory.map(|memory| format!("--memory={memory}")),
+            options.backup_store.as_ref().map(|url| format!("--backup-store={url}")),
             options.secure.then(|| "--secure".to_owned()),
             options.no_restart.then(|| "--no-restart".to_owned()),
             rebuild.map(|target| format!("--rebuild-engine={}", target.node)),

@@ -4,15 +4,17 @@ use std::time::Instant;
 
 use stator_client::api::StreamSwitch;
 use stator_client::{GlobalIndex, IndexStatus, TableDescription, TableStatus};
+use stator_model::limits::RECOVERY_DAYS_MAX;
 use stator_model::schema::ReplicaStatus;
 use stator_proto::v1::TableCopies;
 
 use super::arguments::{global_index, switch};
 use super::show::{show, show_with_copies};
 use super::{NOTE_AFTER, POLL_EVERY, describe, note_regions};
+use crate::cli::backup::note_shared_disk;
 use crate::cli::copies::{self, TableSetting};
 use crate::cli::endpoints::{Connection, Endpoints};
-use crate::cli::output::{Failure, Output, note};
+use crate::cli::output::{Failure, Output, note, time};
 
 /// Change a table's settings
 #[derive(Debug, clap::Args)]
@@ -35,6 +37,10 @@ pub(super) struct Update {
     /// The changes of a disabled stream stay readable until they expire.
     #[arg(long, value_name = "VIEW|off", value_parser = switch, group = "settings")]
     stream: Option<StreamSwitch>,
+
+    /// Keep every second of so many days restorable, from 1 to 35, or forget them with `off`
+    #[arg(long, value_name = "DAYS|off", value_parser = recovery, group = "settings")]
+    recovery: Option<Recovery>,
 
     /// Add a global index, written as in `stator table create --help`
     ///
@@ -65,10 +71,25 @@ pub(super) struct Update {
     endpoints: Endpoints,
 }
 
+/// The days of point-in-time recovery, if it is enabled.
+#[derive(Clone, Copy, Debug)]
+struct Recovery(Option<u32>);
+
+fn recovery(text: &str) -> Result<Recovery, String> {
+    let days = text.parse().ok().filter(|days| (1..=RECOVERY_DAYS_MAX).contains(days));
+    match days.is_some() || text == "off" {
+        true => Ok(Recovery(days)),
+        false => Err(format!("expected 1 to {RECOVERY_DAYS_MAX} days, or off")),
+    }
+}
+
 impl Update {
     pub(super) async fn run(self) -> Result<(), Failure> {
         let connection = self.endpoints.connect()?.about(&self.table);
         let mut table = self.update_settings(&connection).await?;
+        if let Some(Recovery(days)) = self.recovery {
+            self.update_recovery(&connection, days).await?;
+        }
         if let Some(TableSetting(copies)) = self.copies {
             let set = connection.transport.set_table_copies(&self.table, copies).await;
             set.map_err(|error| connection.cluster_failure(error))?;
@@ -86,7 +107,28 @@ impl Update {
         show_with_copies(&table, copies.as_ref(), self.output)
     }
 
-    /// Changes everything but the number of copies, which has a request of its own.
+    async fn update_recovery(
+        &self,
+        connection: &Connection,
+        days: Option<u32>,
+    ) -> Result<(), Failure> {
+        let mut request = connection.client.update_continuous_backups().table_name(&self.table);
+        if let Some(days) = days {
+            request = request.enabled(true).recovery_days(days);
+        }
+        let recovery = request.send().await;
+        let recovery = recovery.map_err(|error| connection.table_failure(error, &self.table))?;
+        if days.is_some() {
+            let (name, earliest) = (&self.table, time(recovery.earliest_ms.next_multiple_of(1000)));
+            note(format_args!(
+                "`stator restore {name}` can restore the moments from {earliest} on."
+            ));
+        }
+        note_shared_disk(recovery.shares_disk);
+        Ok(())
+    }
+
+    /// Changes everything but the copies and the recovery, which have requests of their own.
     async fn update_settings(&self, connection: &Connection) -> Result<TableDescription, Failure> {
         let has_others = self.deletion_protection.is_some()
             || self.stream.is_some()

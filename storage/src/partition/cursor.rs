@@ -137,6 +137,11 @@ pub(super) fn open(key: &[u8], value: &Bytes, known: u8, place: impl Display) ->
     Ok(Cursor::new(value.slice(1..record.len())))
 }
 
+/// The format to [`open`] a value with, if all from 1 to `newest` can be read.
+pub(super) fn format_of(value: &[u8], newest: u8) -> u8 {
+    value.first().map_or(newest, |format| (*format).clamp(1, newest))
+}
+
 pub(super) fn checksum(key: &[u8], record: &[u8]) -> u32 {
     let mut crc = crc32fast::Hasher::new();
     crc.update(key);

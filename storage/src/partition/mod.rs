@@ -16,8 +16,9 @@
 //! # Map
 //! The folders are private, and their modules are re-exported here. In the order in which to read
 //! them:
-//! - `replica/`: [`spec`], [`record`] and [`settings`] are stored besides the items. [`generation`]
-//!   lets readers detect replaced data. [`lifecycle`] starts and deletes a replica.
+//! - `replica/`: [`spec`], [`record`], [`settings`] and the state of the [`archive`] are stored
+//!   besides the items. [`generation`] lets readers detect replaced data. [`lifecycle`] starts and
+//!   deletes a replica.
 //! - `write_path/`: [`entry`], [`overlay`], [`known`] (a cache), [`evaluator`] and [`applier`]
 //!   carry out a write. Writes also maintain the [`expiry`] queue and the size of each item
 //!   [`collection`].
@@ -35,7 +36,8 @@
 //! - The applied record is in the same batch as the data that it describes, and outside every range
 //!   of items.
 //! - No replica writes outside its own range, whatever an entry or a snapshot says (R19).
-//! - Nothing here reads a clock, uses random numbers or starts a thread. Only the engine can block.
+//! - Nothing here has a clock of its own, uses random numbers or starts a thread. Only the engine can
+//!   block.
 
 mod changes;
 pub mod checksum;
@@ -50,7 +52,7 @@ mod write_path;
 
 pub use changes::{change, change_log, stream};
 pub use feeds::{feed, regions, source, tombstone};
-pub use replica::{generation, lifecycle, record, settings, spec};
+pub use replica::{archive, generation, lifecycle, record, settings, spec};
 pub use transfer::{install, snapshot};
 pub use write_path::{applier, collection, entry, evaluator, expiry, known, overlay};
 
@@ -59,8 +61,8 @@ pub use change::{ChangePosition, ItemChange};
 pub use change_log::{ChangeLog, Changes, Trim};
 pub use checksum::{PartitionChecksum, PartitionView, Summing, checksum};
 pub use evaluator::{
-    Merge, Merged, PartitionEvaluator, PartitionOutcome, PartitionRequest, Version, WriteAnswer,
-    WriteError, WriteOutcome,
+    ArchiveStep, Closed, Merge, Merged, PartitionEvaluator, PartitionOutcome, PartitionRequest,
+    Version, WriteAnswer, WriteError, WriteOutcome,
 };
 pub use expiry::Due;
 pub use feed::{Delivery, Feed, FeedPlace, Follower};

@@ -63,6 +63,7 @@ fn change(item: &Bytes, image: &EncodedItem) -> Bytes {
         stamp: Stamp { time: 1 << 39, region: Region::new("eu-1").expect("a name") },
         old: Some(image.clone()),
         new: Some(image.clone()),
+        commit: None,
     };
     change.encode(&ChangePosition { index: 7, ordinal: 1 }.key(GroupId(7)))
 }

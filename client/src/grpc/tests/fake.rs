@@ -264,6 +264,18 @@ methods! {
     get_shard_iterator: GetShardIterator, GetShardIteratorRequest => GetShardIteratorResponse;
     get_records: GetRecords, GetRecordsRequest => GetRecordsResponse;
     watch_once: Watch, WatchRequest => WatchResponse;
+    update_continuous_backups: UpdateContinuousBackups, UpdateContinuousBackupsRequest => ContinuousBackupsResponse;
+    describe_continuous_backups: DescribeContinuousBackups, DescribeContinuousBackupsRequest => ContinuousBackupsResponse;
+    create_backup: CreateBackup, CreateBackupRequest => BackupDescription;
+    describe_backup: DescribeBackup, DescribeBackupRequest => BackupDescription;
+    delete_backup: DeleteBackup, DeleteBackupRequest => BackupDescription;
+    list_backups: ListBackups, ListBackupsRequest => ListBackupsResponse;
+    verify_backup: VerifyBackup, VerifyBackupRequest => VerifyBackupResponse;
+    restore_table_from_backup: RestoreTableFromBackup, RestoreTableFromBackupRequest => RestoreDescription;
+    restore_table_to_point_in_time: RestoreTableToPointInTime, RestoreTableToPointInTimeRequest => RestoreDescription;
+    describe_restore: DescribeRestore, DescribeRestoreRequest => RestoreDescription;
+    list_stored_tables: ListStoredTables, ListStoredTablesRequest => ListStoredTablesResponse;
+    restore_stored_table: RestoreStoredTable, RestoreStoredTableRequest => RestoreDescription;
     update_time_to_live: UpdateTimeToLive, UpdateTimeToLiveRequest => UpdateTimeToLiveResponse;
     describe_time_to_live: DescribeTimeToLive, DescribeTimeToLiveRequest => DescribeTimeToLiveResponse;
 }

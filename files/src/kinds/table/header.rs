@@ -83,7 +83,8 @@ impl Header {
         {
             return Ok(header);
         }
-        Self::search(SEPARATORS, sample, columns, options)
+        let separators = options.separator.as_ref().map_or(SEPARATORS, std::slice::from_ref);
+        Self::search(separators, sample, columns, options)
     }
 
     fn search(

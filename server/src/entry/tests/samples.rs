@@ -13,20 +13,30 @@ pub(super) const DELETE: &str = "DELETE FROM songs WHERE id = 'a'";
 const TABLE_ARN: &str = "arn:aws:dynamodb:local:000000000000:table/songs";
 const STREAM_ARN: &str =
     "arn:aws:dynamodb:local:000000000000:table/songs/stream/2026-01-01T00:00:00.000";
+const BACKUP_ARN: &str =
+    "arn:aws:dynamodb:local:000000000000:table/songs/backup/01798286400000-5f3a09c1";
 const SHARD: &str = "shardId-00000000000000000001-00000001";
 
 /// The tables that the sample of an operation uses.
 pub(super) fn tables_of(kind: OperationKind) -> &'static [&'static str] {
     use OperationKind as Kind;
     match kind {
-        Kind::CreateTable | Kind::CreateTableWithCopies => &["new"],
+        Kind::CreateTable
+        | Kind::CreateTableWithCopies
+        | Kind::ImportTable
+        | Kind::RestoreStoredTable => &["new"],
+        Kind::RestoreTableFromBackup | Kind::RestoreTableToPointInTime => &["songs", "new"],
         Kind::BatchGetItem
         | Kind::BatchWriteItem
         | Kind::BatchExecuteStatement
         | Kind::TransactGetItems
         | Kind::TransactWriteItems
         | Kind::ExecuteTransaction => &["more", "songs"],
-        Kind::ListStreams | Kind::ListTagsOfResource => &["songs"],
+        Kind::ListStreams
+        | Kind::ListTagsOfResource
+        | Kind::ListBackups
+        | Kind::ListExports
+        | Kind::ListImports => &["songs"],
         _ if kind.name().starts_with("List") => &[],
         _ if matches!(kind.access(), Access::ReadCluster | Access::ChangeCluster) => &[],
         _ => &["songs"],
@@ -68,7 +78,22 @@ pub(super) fn typed() -> Vec<Request> {
     let get = |table_name| GetItem { table_name, key: key(), ..Default::default() };
     let delete = |table_name| DeleteItem { table_name, key: key(), ..Default::default() }.into();
     let stream_arn = STREAM_ARN.to_owned();
+    let (mut list_backups, mut stored) = (ListBackups::default(), RestoreStoredTable::default());
+    list_backups.table_name = Some(songs());
+    (stored.source_table_name, stored.target_table_name) = (songs(), "new".into());
     let requests: Vec<Request> = vec![
+        UpdateContinuousBackups::new("songs", true).into(),
+        DescribeContinuousBackups::new("songs").into(),
+        CreateBackup::new("songs", "first").into(),
+        DescribeBackup::new(BACKUP_ARN).into(),
+        DeleteBackup::new(BACKUP_ARN).into(),
+        VerifyBackup::new(BACKUP_ARN).into(),
+        list_backups.into(),
+        RestoreTableFromBackup::new(BACKUP_ARN, "new").into(),
+        RestoreTableToPointInTime::new("songs", "new").into(),
+        DescribeRestore::new("songs").into(),
+        ListStoredTables::default().into(),
+        stored.into(),
         new_table("new").into(),
         CreateTableWithCopies { table: new_table("new"), copies: 1 }.into(),
         DescribeTable { table_name: songs() }.into(),
@@ -109,6 +134,32 @@ pub(super) fn typed() -> Vec<Request> {
     requests
 }
 
+/// The message of an operation on backups. These have no id, because no node forwards them.
+fn of_backups(request: Request) -> Option<Vec<u8>> {
+    macro_rules! encode {
+        ($($name:ident: $message:ident),*) => {
+            match request {
+                $(Request::$name(it) => Some(v1::$message::from(it).encode_to_vec()),)*
+                _ => None,
+            }
+        };
+    }
+    encode! {
+        UpdateContinuousBackups: UpdateContinuousBackupsRequest,
+        DescribeContinuousBackups: DescribeContinuousBackupsRequest,
+        CreateBackup: CreateBackupRequest,
+        DescribeBackup: DescribeBackupRequest,
+        DeleteBackup: DeleteBackupRequest,
+        VerifyBackup: VerifyBackupRequest,
+        ListBackups: ListBackupsRequest,
+        RestoreTableFromBackup: RestoreTableFromBackupRequest,
+        RestoreTableToPointInTime: RestoreTableToPointInTimeRequest,
+        DescribeRestore: DescribeRestoreRequest,
+        ListStoredTables: ListStoredTablesRequest,
+        RestoreStoredTable: RestoreStoredTableRequest
+    }
+}
+
 /// The encoded message of a gRPC call.
 pub(super) fn message(operation: &str) -> Vec<u8> {
     let table_name = "songs".to_owned();
@@ -116,7 +167,10 @@ pub(super) fn message(operation: &str) -> Vec<u8> {
         (Some(Request::CreateTableWithCopies(it)), _) => {
             v1::CreateTableWithCopiesRequest::from(it).encode_to_vec()
         }
-        (Some(request), _) => encode_request(request).expect("an id").1.into(),
+        (Some(request), _) => {
+            let of_backups = of_backups(request.clone());
+            of_backups.unwrap_or_else(|| encode_request(request).expect("an id").1.into())
+        }
         (None, "DescribeRoutes") => v1::DescribeRoutesRequest { table_name }.encode_to_vec(),
         (None, "SetTableCopies") => {
             v1::SetTableCopiesRequest { table_name, ..Default::default() }.encode_to_vec()
@@ -140,7 +194,7 @@ pub(super) fn json(operation: &str) -> String {
         json!({"Get": target, "Delete": target})
     };
     let statements = json!([{"Statement": DELETE.replace("songs", "more")}, {"Statement": DELETE}]);
-    let body = json!({
+    let mut body = json!({
         "TableName": if operation == "CreateTable" { "new" } else { "songs" },
         "KeySchema": [{"AttributeName": "id", "KeyType": "HASH"}],
         "AttributeDefinitions": [{"AttributeName": "id", "AttributeType": "S"}],
@@ -162,5 +216,30 @@ pub(super) fn json(operation: &str) -> String {
         "ShardIteratorType": "LATEST",
         "ShardIterator": iterator(),
     });
+    let job = |kind| format!("{TABLE_ARN}/{kind}/01798286400000-5f3a09c1");
+    let mut new = body.clone();
+    new["TableName"] = "new".into();
+    let files =
+        json!({"S3Bucket": "files", "InputFormat": "DYNAMODB_JSON", "OutputType": ["ERROR"]});
+    for (name, value) in [
+        ("PointInTimeRecoverySpecification", json!({"PointInTimeRecoveryEnabled": true})),
+        ("BackupName", "first".into()),
+        ("BackupArn", BACKUP_ARN.into()),
+        ("SourceTableName", "songs".into()),
+        ("TargetTableName", "new".into()),
+        ("UseLatestRestorableTime", true.into()),
+        ("TableArn", TABLE_ARN.into()),
+        ("S3Bucket", "files".into()),
+        ("InputFormat", "CSV".into()),
+        ("TableCreationParameters", new),
+        ("S3BucketSource", files.clone()),
+        ("InputS3Configuration", files.clone()),
+        ("OutputS3Configuration", files),
+        ("ExportArn", job("export").into()),
+        ("ImportArn", job("import").into()),
+        ("BulkOperationArn", job("bulk-operation").into()),
+    ] {
+        body[name] = value;
+    }
     body.to_string()
 }

@@ -92,6 +92,11 @@ impl PeerService {
                     self.node.service.serve_forwarded_call(&replica, message.request.clone(), cx);
                 return Box::pin(call).await;
             }
+            if message.operation() == wire::Operation::CloseTime {
+                let close =
+                    self.node.service.serve_forwarded_close(&replica, message.request.clone(), cx);
+                return Box::pin(close).await;
+            }
             let request = decode_request(message.operation(), message.request.clone())?;
             if !request.kind().is_forwarded() {
                 let what = format!("{} cannot be forwarded", request.operation());

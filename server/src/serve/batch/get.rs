@@ -21,6 +21,7 @@ use stator_storage::partition::read::ReadError;
 
 use super::{Share, is_temporary};
 use crate::admission::{AnswerSpace, Limit};
+use crate::clock::Clock as _;
 use crate::context::{CallContext, Freshness};
 use crate::routing::{Backoff, PartitionCall, answer_of};
 use crate::serve::Service;

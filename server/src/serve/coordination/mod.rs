@@ -25,6 +25,7 @@ use stator_storage::partition::{PartitionOutcome, PartitionRequest};
 
 use crate::admission::RETRY_AFTER;
 use crate::catalog::table::Table;
+use crate::clock::Clock as _;
 use crate::context::{CallContext, Caller, Freshness};
 use crate::formats::WITH_TRANSACTIONS;
 use crate::routing::{Attempt, Forwarded, Located, PartitionCall, not_here};
@@ -46,20 +47,20 @@ impl Service {
         Ok(Transactions { runtime, service: self.this.upgrade().ok_or_else(|| not_here(None))? })
     }
 
-    /// Waits briefly until the cluster writes the format of transactions (R47).
+    /// Waits briefly until the cluster writes the format of transactions and backups (R47).
     ///
     /// # Errors
     /// `ValidationException` if a node runs an older version, or does not answer.
-    pub(super) async fn await_transaction_format(&self, cx: &CallContext) -> Result<()> {
+    pub(crate) async fn await_format(&self, features: &str, cx: &CallContext) -> Result<()> {
         let wait = cx.for_at_most(FORMAT_TIMEOUT, cx.arrived_ns);
         let mut pause = Duration::from_millis(1);
         while self.catalog.written_format() < WITH_TRANSACTIONS {
             if wait.left(self.clock.monotonic_ns()) <= pause {
                 self.catalog.check_format(1)?;
-                return Err(Error::validation(
-                    "Transactions need all nodes to run version 0.1.2 or later: `stator status` \
-                     names the nodes that the upgrade waits for",
-                ));
+                return Err(Error::validation(format!(
+                    "{features} need all nodes to run version 0.1.2 or later: `stator status` \
+                     names the nodes that the upgrade waits for"
+                )));
             }
             self.catalog.want_newest_format();
             tokio::time::sleep(pause).await;

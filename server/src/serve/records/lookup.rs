@@ -19,6 +19,7 @@ use stator_storage::partition::get;
 use crate::catalog::table::Table;
 use crate::catalog::table_cache::CachedTable;
 use crate::context::CallContext;
+use crate::context::Caller;
 use crate::serve::Service;
 
 /// How long the catalog may take to refresh a cached record.
@@ -86,7 +87,10 @@ impl Service {
     ) -> Result<(Arc<Table>, T)> {
         let if_open = |table: &Table| {
             cx.check_pin(&table.record)?;
-            if table.record.is_open() { prepare(table) } else { Err(no_table()) }
+            // Only an import gets past the first node to a table that is being filled.
+            let is_import = table.record.settings.filling.is_some()
+                && (cx.target.is_some() || matches!(cx.caller, Caller::Background));
+            if table.record.is_open() || is_import { prepare(table) } else { Err(no_table()) }
         };
         self.prepare_with(self.table_for(name, cx).await?, cx, if_open).await
     }

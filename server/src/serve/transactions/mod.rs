@@ -27,6 +27,7 @@ use self::run::Outcome;
 pub(super) use self::tokens::RecentTokens;
 use super::item::stored_size;
 use crate::catalog::table::Table;
+use crate::clock::Clock as _;
 use crate::context::CallContext;
 use crate::routing::other_answer;
 use crate::serve::Service;

@@ -29,7 +29,7 @@ impl Service {
         token: Option<Token>,
         cx: &CallContext,
     ) -> Result<Outcome> {
-        self.await_transaction_format(cx).await?;
+        self.await_format("Transactions", cx).await?;
         let partitions = by_partition(items);
         let mut shares = partitions.iter().map(|positions| {
             let Planned { table, key, .. } = &items[positions[0]];

@@ -182,8 +182,8 @@ async fn tags_and_settings_over_http() {
     assert_eq!(destinations, json!({"TableName": "songs", "KinesisDataStreamDestinations": []}));
     let policy = client.call("GetResourcePolicy", &resource).await.json();
     assert_eq!(policy["__type"], "com.amazonaws.dynamodb.v20120810#PolicyNotFoundException");
-    let refused = client.refused("CreateBackup", json!({})).await;
-    assert!(refused.starts_with("Stator does not support the operation CreateBackup"), "{refused}");
+    let refused = client.refused("UpdateContributorInsights", json!({})).await;
+    assert!(refused.starts_with("Stator does not support the operation Update"), "{refused}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -61,6 +61,10 @@ impl TransactionWorkload {
         self.accounts.iter().chain(self.cells.values().flatten()).chain(&self.holders)
     }
 
+    pub(crate) fn accounts(&self) -> &[Target] {
+        &self.accounts
+    }
+
     pub(super) const fn next_id(&mut self) -> u64 {
         self.last_id += 1;
         WRITE_ID_BASE + self.last_id

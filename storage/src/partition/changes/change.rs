@@ -6,10 +6,12 @@
 //! Raft log once, however often it is stored.
 //!
 //! ```text
-//! note     flags 1 · wall clock 8 · stamp: time 8, region · [length 4 · old item]
-//! change   format 1 · flags 1 · wall clock 8 · stamp: time 8, region · length 4 · engine key of the item
+//! note     flags 1 · [commit] · wall clock 8 · stamp: time 8, region · [length 4 · old item]
+//! change   format 1 · flags 1 · in format 2: commit · wall clock 8 · stamp: time 8, region · length 4 · engine key of the item
 //!          · [length 4 · old item] · [new item] · crc32 of the key and of everything before
-//! flags    1 the item existed before · 2 it exists after · 4 the old item is stored · 8 the new item is stored
+//! commit   commit time 8 · undo 1 (0 not needed, 1 stored, 2 lost)
+//! flags    1 the item existed before · 2 it exists after; in a note: a commit follows
+//!          · 4 the old item is stored · 8 the new item is stored
 //!          · 16 the database made this change itself · 32 only the stamp changed
 //!          · 64 nothing changed: the old item is a version that lost a conflict
 //!          · 128 the old item lost a conflict with the new one
@@ -25,11 +27,15 @@ use crate::key::{CHANGE_KEY_BYTES, EngineKey};
 use crate::machine::GroupId;
 use crate::partition::cursor::{self, Cursor, KeyedRecord};
 
-/// The format that is written, and the newest one that can be read.
+/// The format of a change without a commit time.
 pub const FORMAT: u8 = 1;
+
+/// The format of a change in an archived partition, and the newest one that can be read.
+pub const FORMAT_WITH_COMMIT: u8 = 2;
 
 const EXISTED: u8 = 1;
 const EXISTS: u8 = 2;
+const WITH_COMMIT: u8 = EXISTS;
 const WITH_OLD: u8 = 4;
 const WITH_NEW: u8 = 8;
 const BY_DATABASE: u8 = 16;
@@ -45,6 +51,44 @@ pub struct ChangePosition {
     pub index: u64,
     /// The number of the change in its entry, from 0.
     pub ordinal: u32,
+}
+
+/// What an archive needs to know about a change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ChangeCommit {
+    /// The commit time (R46). The changes of a transaction have the same one in all partitions.
+    pub time: u64,
+    /// Whether a reader can undo the change.
+    pub undo: Undo,
+}
+
+/// Whether a change has the whole old item, for the first base of an archive (R58).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Undo {
+    /// The archive has its base.
+    NotNeeded,
+    /// The change has the old item, unless there was none.
+    Stored,
+    /// The entry had no room for the old item.
+    Lost,
+}
+
+impl ChangeCommit {
+    const BYTES: usize = 8 + 1;
+
+    fn put(self, out: &mut Vec<u8>) {
+        out.put_u64(self.time);
+        out.put_u8(self.undo as u8);
+    }
+
+    /// Decodes a commit, if one `follows`. `None` if the bytes are invalid.
+    fn parse(cursor: &mut Cursor, follows: bool) -> Option<Option<Self>> {
+        if !follows {
+            return Some(None);
+        }
+        let (time, undo) = (cursor.u64()?, usize::from(cursor.u8()?));
+        Some(Some(Self { time, undo: *[Undo::NotNeeded, Undo::Stored, Undo::Lost].get(undo)? }))
+    }
 }
 
 /// Data that the leader attaches to a write, so that each replica can build the write's change log
@@ -72,6 +116,8 @@ pub struct Note {
     pub stamp: Stamp,
     /// The old item, if the change log stores it.
     pub old: Option<EncodedItem>,
+    /// Set if the partition is archived, and the item changes.
+    pub commit: Option<ChangeCommit>,
 }
 
 /// A change of an item in the change log.
@@ -103,6 +149,8 @@ pub struct ItemChange {
     pub old: Option<EncodedItem>,
     /// The new item, if it is stored.
     pub new: Option<EncodedItem>,
+    /// Set if the partition is archived, and the item has changed.
+    pub commit: Option<ChangeCommit>,
 }
 
 impl Note {
@@ -110,6 +158,7 @@ impl Note {
     pub fn put(&self, out: &mut Vec<u8>) {
         out.put_u8(flags([
             (self.existed, EXISTED),
+            (self.commit.is_some(), WITH_COMMIT),
             (self.old.is_some(), WITH_OLD),
             (self.keeps_new, WITH_NEW),
             (self.by_itself, BY_DATABASE),
@@ -117,6 +166,7 @@ impl Note {
             (self.is_conflict, CONFLICT),
             (self.beats, WINS_CONFLICT),
         ]));
+        self.commit.iter().for_each(|commit| commit.put(out));
         out.put_u64(self.wall_ms);
         put_stamp(out, &self.stamp);
         if let Some(old) = &self.old {
@@ -127,10 +177,8 @@ impl Note {
     /// Decodes a note.
     pub(in crate::partition) fn parse(cursor: &mut Cursor) -> Option<Self> {
         let flags = cursor.u8()?;
-        if flags & EXISTS != 0 {
-            return None;
-        }
         Some(Self {
+            commit: ChangeCommit::parse(cursor, flags & WITH_COMMIT != 0)?,
             existed: flags & EXISTED != 0,
             keeps_new: flags & WITH_NEW != 0,
             by_itself: flags & BY_DATABASE != 0,
@@ -149,7 +197,7 @@ impl Note {
     pub fn logged_bytes(&self, key: usize, new: Option<usize>) -> u64 {
         let new = new.filter(|_| self.keeps_new);
         let old = self.old.as_ref().map(|old| old.as_bytes().len());
-        stored_bytes(self.stamp.region, key, old, new)
+        stored_bytes(self.stamp.region, key, [old, new], self.commit)
     }
 
     /// Creates the change for the change log.
@@ -173,6 +221,7 @@ impl Note {
             stamp: self.stamp,
             old: self.old,
             new,
+            commit: self.commit,
         })
     }
 }
@@ -192,7 +241,8 @@ impl ItemChange {
             (self.is_conflict, CONFLICT),
             (self.beats, WINS_CONFLICT),
         ]);
-        out.put_slice(&[FORMAT, flags]);
+        out.put_slice(&[self.commit.map_or(FORMAT, |_| FORMAT_WITH_COMMIT), flags]);
+        self.commit.iter().for_each(|commit| commit.put(&mut out));
         out.put_u64(self.wall_ms);
         put_stamp(&mut out, &self.stamp);
         cursor::put_long(&mut out, &self.key);
@@ -212,13 +262,15 @@ impl ItemChange {
     /// it is newer than this code.
     pub fn decode(key: &[u8], value: &Bytes) -> Result<Self> {
         let place = KeyedRecord("change", key);
-        let mut cursor = cursor::open(key, value, FORMAT, place)?;
-        Self::parse(&mut cursor)
+        let format = cursor::format_of(value, FORMAT_WITH_COMMIT);
+        let mut cursor = cursor::open(key, value, format, place)?;
+        Self::parse(&mut cursor, format)
             .ok_or_else(|| Error::corruption(place.to_string(), 0, "not a change"))
     }
 
-    fn parse(cursor: &mut Cursor) -> Option<Self> {
+    fn parse(cursor: &mut Cursor, format: u8) -> Option<Self> {
         let flags = cursor.u8()?;
+        let commit = ChangeCommit::parse(cursor, format == FORMAT_WITH_COMMIT)?;
         let (wall_ms, stamp, key) = (cursor.u64()?, stamp(cursor)?, cursor.long()?);
         let old = old(cursor, flags)?;
         let rest = cursor.bytes(cursor.len())?;
@@ -237,6 +289,7 @@ impl ItemChange {
             stamp,
             old,
             new: (flags & WITH_NEW != 0).then(|| EncodedItem::from_bytes(rest)),
+            commit,
         })
     }
 
@@ -245,7 +298,7 @@ impl ItemChange {
     pub fn stored_bytes(&self) -> u64 {
         let length = |item: &EncodedItem| item.as_bytes().len();
         let (old, new) = (self.old.as_ref().map(length), self.new.as_ref().map(length));
-        stored_bytes(self.stamp.region, self.key.len(), old, new)
+        stored_bytes(self.stamp.region, self.key.len(), [old, new], self.commit)
     }
 }
 
@@ -276,9 +329,15 @@ impl ChangePosition {
 /// region length, key length and checksum.
 const FIXED_BYTES: usize = 1 + 1 + 8 + 8 + 2 + 4 + 4;
 
-fn stored_bytes(region: Region, key: usize, old: Option<usize>, new: Option<usize>) -> u64 {
+fn stored_bytes(
+    region: Region,
+    key: usize,
+    [old, new]: [Option<usize>; 2],
+    commit: Option<ChangeCommit>,
+) -> u64 {
+    let fixed = FIXED_BYTES + commit.map_or(0, |_| ChangeCommit::BYTES);
     let old = old.map_or(0, |old| 4 + old);
-    let value = FIXED_BYTES + region.as_str().len() + key + old + new.unwrap_or_default();
+    let value = fixed + region.as_str().len() + key + old + new.unwrap_or_default();
     (CHANGE_KEY_BYTES + value) as u64
 }
 

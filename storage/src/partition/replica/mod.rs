@@ -1,5 +1,6 @@
 //! The state of a replica besides its items, and its start and deletion.
 
+pub mod archive;
 pub mod generation;
 pub mod lifecycle;
 pub mod record;

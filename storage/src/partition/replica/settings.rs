@@ -7,7 +7,8 @@
 //! ```text
 //! format 1 · version 8 · count of streams 2, each: label 8 · view 1 · first entry 8 · last entry 8, or all ones
 //! · expiry 1 (0 none, 1 some items are not queued yet, 2 all are) · if there is any: the attribute
-//! · in format 2, of a table of several regions, or with global indexes: forwarded until 8 · count of regions 1 (0 or 1) · its regions · of
+//! · in format 3, of a table that is archived or restored: 0, or 1 and the archive · 0, or 1 and the restore
+//! · in formats 2 and 3, of a table of several regions, or with global indexes: forwarded until 8 · count of regions 1 (0 or 1) · its regions · of
 //! each global index: epoch 8 · name · partition key · sort key, or type 0 · projection, as in `spec`
 //! · crc32 of the key and all before
 //! ```
@@ -19,6 +20,7 @@ use stator_model::limits::{
 };
 use stator_model::schema::{GlobalIndex, StreamView};
 
+use super::archive::{Archive, Restore};
 use super::spec;
 use crate::engine::Reader;
 use crate::error::{Error, Result};
@@ -30,9 +32,11 @@ use crate::partition::regions::{self, Regions};
 /// The format version for tables without other regions or global indexes.
 pub const FORMAT: u8 = 1;
 
-/// The format for tables in several regions or with global indexes, and the newest one that can be
-/// read.
+/// The format for tables in several regions or with global indexes.
 pub const FORMAT_WITH_FOLLOWERS: u8 = 2;
+
+/// The format for tables that are archived or restored, and the newest one that can be read.
+pub const FORMAT_WITH_ARCHIVE: u8 = 3;
 
 /// Maximum length of an attribute's name in bytes. DynamoDB's limit counts characters.
 const ATTRIBUTE_BYTES_MAX: usize = 4 * KEY_ATTRIBUTE_NAME_BYTES_MAX;
@@ -41,7 +45,7 @@ const ATTRIBUTE_BYTES_MAX: usize = 4 * KEY_ATTRIBUTE_NAME_BYTES_MAX;
 /// more, the oldest ones are dropped.
 pub const STREAMS_MAX: usize = 16;
 
-/// The settings of a table for its partitions: streams, expiry, regions and global indexes.
+/// The settings of a table for its partitions: streams, expiry, regions, global indexes and backups.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TableSettings {
     /// Increases with each change of the settings.
@@ -54,6 +58,10 @@ pub struct TableSettings {
     pub regions: Option<Regions>,
     /// The table's global indexes.
     pub indexes: Vec<TableIndex>,
+    /// The folder in the store to which the partitions upload their items and changes.
+    pub archive: Option<String>,
+    /// The manifest in the store from which the partitions load their items.
+    pub restore: Option<String>,
 }
 
 /// A global index, as partitions of its table know it.
@@ -94,6 +102,10 @@ pub struct Settings {
     /// Changes received from other regions are forwarded if their entry index is at most this
     /// value. `u64::MAX` while a new region is joining.
     pub passed_on_until: u64,
+    /// What the partition has uploaded, if the table is archived.
+    pub archive: Option<Archive>,
+    /// What the partition has loaded, while the table is restored.
+    pub restore: Option<Restore>,
 }
 
 /// The settings for expiry.
@@ -130,9 +142,9 @@ pub struct Images {
 
 impl Settings {
     /// Returns the partition's settings after the entry at `index` applies the new table settings
-    /// `table`.
+    /// `table`. `time` is the partition's commit time.
     #[must_use]
-    pub fn take_up(&self, table: &TableSettings, index: u64) -> Self {
+    pub fn take_up(&self, table: &TableSettings, index: u64, time: u64) -> Self {
         let dropped = table.streams.len().saturating_sub(STREAMS_MAX);
         let streams = table.streams.iter().skip(dropped).map(|stream| {
             let known = self.streams.iter().find(|known| known.label == stream.label);
@@ -158,11 +170,19 @@ impl Settings {
         };
         let (version, streams) = (table.version, streams.collect());
         let indexes = table.indexes.clone();
-        Self { version, streams, expiry, regions, indexes, passed_on_until }
+        let archive = table.archive.clone().map(|folder| match &self.archive {
+            Some(known) if known.folder == folder => known.clone(),
+            _ => Archive::begin(folder, index, time),
+        });
+        let restore = table.restore.clone().map(|manifest| match &self.restore {
+            Some(known) if known.manifest == manifest => known.clone(),
+            _ => Restore { manifest, after: Bytes::new(), end: None },
+        });
+        Self { version, streams, expiry, regions, indexes, passed_on_until, archive, restore }
     }
 
-    /// Which item images the change log stores for local writes. `None` if no stream, region or
-    /// global index needs the changes. Only streams need images.
+    /// Which item images the change log stores for local writes. `None` if no stream, region,
+    /// global index or archive needs the changes. Only streams and archives need images.
     #[must_use]
     pub fn images(&self) -> Option<Images> {
         self.images_if(self.regions.is_some() || !self.indexes.is_empty())
@@ -210,6 +230,7 @@ impl Settings {
         let on = self.streams.iter().filter(|stream| stream.last.is_none());
         on.map(|stream| Images { old: stream.view.has_old(), new: stream.view.has_new() })
             .chain(has_consumers.then(Images::default))
+            .chain(self.archive.as_ref().map(|it| Images { old: it.start.is_some(), new: true }))
             .reduce(|a, b| Images { old: a.old || b.old, new: a.new || b.new })
     }
 
@@ -219,11 +240,22 @@ impl Settings {
         self.streams.iter().find(|stream| stream.label == label)
     }
 
+    /// The oldest format that can hold these settings.
+    const fn format(&self) -> u8 {
+        if self.archive.is_some() || self.restore.is_some() {
+            FORMAT_WITH_ARCHIVE
+        } else if self.regions.is_some() || !self.indexes.is_empty() {
+            FORMAT_WITH_FOLLOWERS
+        } else {
+            FORMAT
+        }
+    }
+
     /// Encodes the value for [`Settings::decode`].
     #[must_use]
     pub fn encode(&self, group: GroupId) -> Bytes {
-        let has_followers = self.regions.is_some() || !self.indexes.is_empty();
-        let mut out = vec![if has_followers { FORMAT_WITH_FOLLOWERS } else { FORMAT }];
+        let format = self.format();
+        let mut out = vec![format];
         out.put_u64(self.version);
         out.put_u16(cursor::count(self.streams.len()));
         for stream in &self.streams {
@@ -245,7 +277,13 @@ impl Settings {
                 cursor::put_text(&mut out, &expiry.attribute);
             }
         }
-        if has_followers {
+        if format >= FORMAT_WITH_ARCHIVE {
+            out.put_u8(self.archive.is_some().into());
+            self.archive.iter().for_each(|archive| archive.put(&mut out));
+            out.put_u8(self.restore.is_some().into());
+            self.restore.iter().for_each(|restore| restore.put(&mut out));
+        }
+        if format >= FORMAT_WITH_FOLLOWERS {
             out.put_u64(self.passed_on_until);
             out.put_u8(u8::from(self.regions.is_some()));
             self.regions.iter().for_each(|regions| regions.put(&mut out));
@@ -267,15 +305,14 @@ impl Settings {
     /// it is newer than this code.
     pub fn decode(group: GroupId, value: &Bytes) -> Result<Self> {
         let place = format!("the settings of group {}", group.0);
-        let has_followers = value.first() != Some(&FORMAT);
-        let known = if has_followers { FORMAT_WITH_FOLLOWERS } else { FORMAT };
-        let mut cursor = cursor::open(&key_of(group), value, known, &place)?;
-        Self::parse(&mut cursor, has_followers)
-            .filter(|_| cursor.is_empty())
+        let format = cursor::format_of(value, FORMAT_WITH_ARCHIVE);
+        let mut cursor = cursor::open(&key_of(group), value, format, &place)?;
+        Self::parse(&mut cursor, format)
+            .filter(|settings| cursor.is_empty() && settings.format() == format)
             .ok_or_else(|| Error::corruption(place, 0, "not settings"))
     }
 
-    fn parse(cursor: &mut Cursor, has_followers: bool) -> Option<Self> {
+    fn parse(cursor: &mut Cursor, format: u8) -> Option<Self> {
         let version = cursor.u64()?;
         let count = usize::from(cursor.u16()?);
         if count > STREAMS_MAX {
@@ -304,8 +341,14 @@ impl Settings {
             _ => return None,
         };
         let mut settings = Self { version, streams, expiry, ..Self::default() };
-        if !has_followers {
+        if format == FORMAT {
             return Some(settings);
+        }
+        if format >= FORMAT_WITH_ARCHIVE && regions::flag(cursor)? {
+            settings.archive = Some(Archive::parse(cursor)?);
+        }
+        if format >= FORMAT_WITH_ARCHIVE && regions::flag(cursor)? {
+            settings.restore = Some(Restore::parse(cursor)?);
         }
         settings.passed_on_until = cursor.u64()?;
         if regions::flag(cursor)? {
@@ -319,8 +362,7 @@ impl Settings {
             let index = GlobalIndex { name, partition, sort, more, projection };
             settings.indexes.push(TableIndex { index, epoch });
         }
-        let (has_any, count) = (settings.regions.is_some(), settings.indexes.len());
-        ((has_any || count > 0) && count <= GLOBAL_INDEXES_MAX).then_some(settings)
+        (settings.indexes.len() <= GLOBAL_INDEXES_MAX).then_some(settings)
     }
 
     /// The settings of a group's partition, or the default ones if it has none.

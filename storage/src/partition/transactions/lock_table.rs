@@ -365,6 +365,10 @@ impl LockTable {
         self.inner().locks.get(key).cloned()
     }
 
+    pub(in crate::partition) fn first_prepare(&self) -> Option<u64> {
+        self.inner().locks.values().map(|lock| lock.prepared).min()
+    }
+
     pub(in crate::partition) fn keys_of(&self, attempt: AttemptId) -> Vec<Bytes> {
         let inner = self.inner();
         let from = (Bound::Included((attempt, Bytes::new())), Bound::Unbounded);

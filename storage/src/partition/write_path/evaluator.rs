@@ -41,6 +41,7 @@
 //!   are refused together with an earlier one, because they were evaluated on top of it.
 
 mod actions;
+mod archive;
 mod collections;
 mod item_changes;
 mod locks;
@@ -69,6 +70,7 @@ use crate::partition::spec::PartitionSpec;
 use crate::partition::transactions::records::{Record as _, Summary};
 use crate::partition::transactions::{LockTable, StepOutcome};
 pub use actions::too_much_read;
+pub use archive::{ArchiveStep, Closed};
 use item_changes::{InFlightEntry, PartitionState};
 use locks::Ledger;
 pub use merge::{Merge, Merged, Version};
@@ -111,7 +113,12 @@ pub struct PartitionEvaluator {
     image_budget_max: usize,
     /// The capacity that the current request has consumed, if it is metered.
     usage: Option<Usage>,
+    /// Without it, commit times follow the wall clock of the draft.
+    agreed_ms: Option<AgreedClock>,
 }
+
+/// Reads the wall time that the nodes agree on, in milliseconds.
+type AgreedClock = Box<dyn Fn() -> Option<u64> + Send + Sync>;
 
 impl PartitionEvaluator {
     /// The evaluator of a replica on this engine. It does not lead yet. All partitions of a node
@@ -136,7 +143,15 @@ impl PartitionEvaluator {
             image_budget: 0,
             image_budget_max: IMAGE_BUDGET_BYTES,
             usage: None,
+            agreed_ms: None,
         }
+    }
+
+    /// Makes commit times follow the wall time that the nodes agree on, so that one wrong clock
+    /// cannot move them (R46). `read` returns `None` while they disagree.
+    #[must_use]
+    pub fn with_agreed_ms(self, read: impl Fn() -> Option<u64> + Send + Sync + 'static) -> Self {
+        Self { agreed_ms: Some(Box::new(read)), ..self }
     }
 
     /// Lowers the bytes of old and new items that one request may add to an entry, for a log with
@@ -197,6 +212,7 @@ impl Evaluator for PartitionEvaluator {
                 items.iter().map(|key| entry::WRITE_BYTES + key.len()).sum()
             }
             PartitionRequest::Transaction(step) => self.step_weight(step),
+            PartitionRequest::Archive(step) => self.archive_weight(step),
             PartitionRequest::Metered(request) => self.weight(request),
         }
     }
@@ -224,6 +240,7 @@ impl Evaluator for PartitionEvaluator {
             PartitionOutcome::Merged(_)
             | PartitionOutcome::Transaction(_)
             | PartitionOutcome::Sums { .. }
+            | PartitionOutcome::Closed(_)
             | PartitionOutcome::Done => 0,
             PartitionOutcome::Metered(outcome, _) => self.outcome_bytes(outcome),
         }
@@ -328,6 +345,9 @@ impl Evaluator for PartitionEvaluator {
             PartitionRequest::Transaction(step) => {
                 let outcome = PartitionOutcome::Transaction(self.step(*step, draft)?);
                 Evaluated { outcome, rests_on: self.newest_index() }
+            }
+            PartitionRequest::Archive(step) => {
+                Evaluated { outcome: self.archive(step, draft)?, rests_on: self.newest_index() }
             }
             PartitionRequest::Metered(request) => {
                 self.usage = Some(Usage::default());

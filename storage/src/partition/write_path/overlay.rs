@@ -54,6 +54,11 @@ impl<V> Overlay<V> {
         Self::default()
     }
 
+    /// All images, including those that a later entry replaces.
+    pub fn values(&self) -> impl Iterator<Item = &V> {
+        self.entries.iter().flat_map(|(_, images)| images).map(|(_, image)| image)
+    }
+
     /// The image of this key from the newest entry that writes it, and the index of that entry.
     #[must_use]
     pub fn get(&self, key: &[u8]) -> Option<(u64, &V)> {

@@ -13,7 +13,10 @@ fn any_change() -> impl Strategy<Value = ItemChange> {
     let key = prop::collection::vec(any::<u8>(), 0..20).prop_map(Bytes::from);
     let stamp = (any::<u64>(), "[a-z]{0,12}")
         .prop_map(|(time, region)| Stamp { time, region: Region::new(&region).unwrap() });
-    (key, any::<[bool; 6]>(), any::<u64>(), stamp, any_item(), any_item()).prop_map(
+    let undo = prop::sample::select(&[Undo::NotNeeded, Undo::Stored, Undo::Lost][..]);
+    let commit = (any::<u64>(), undo).prop_map(|(time, undo)| ChangeCommit { time, undo });
+    let commit = prop::option::of(commit);
+    (key, any::<[bool; 6]>(), any::<u64>(), stamp, any_item(), any_item(), commit).prop_map(
         |(
             key,
             [existed, exists, by_itself, is_silent, is_conflict, beats],
@@ -21,6 +24,7 @@ fn any_change() -> impl Strategy<Value = ItemChange> {
             stamp,
             old,
             new,
+            commit,
         )| {
             ItemChange {
                 key,
@@ -34,6 +38,7 @@ fn any_change() -> impl Strategy<Value = ItemChange> {
                 stamp,
                 old,
                 new,
+                commit,
             }
         },
     )

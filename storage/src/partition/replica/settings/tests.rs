@@ -4,6 +4,7 @@ use stator_model::schema::{IndexProjection, KeyAttribute, KeyType, MoreKeys};
 
 use super::*;
 use crate::item::Region;
+use crate::partition::archive::Backlog;
 use crate::partition::regions::OtherRegion;
 
 const GROUP: GroupId = GroupId(3);
@@ -40,13 +41,44 @@ fn any_settings() -> impl Strategy<Value = Settings> {
         },
     );
     let indexes = prop::collection::vec(index, 0..3);
-    (any::<u64>(), streams, prop::option::of(expiry), regions, indexes).prop_map(
-        |(version, streams, expiry, regions, indexes)| {
+    let backups = (prop::option::of(any_archive()), prop::option::of(any_restore()));
+    (any::<u64>(), streams, prop::option::of(expiry), regions, indexes, backups).prop_map(
+        |(version, streams, expiry, regions, indexes, (archive, restore))| {
             let (regions, passed_on_until) = regions.unzip();
             let passed_on_until = passed_on_until.unwrap_or_default();
-            Settings { version, streams, expiry, regions, indexes, passed_on_until }
+            Settings {
+                version,
+                streams,
+                expiry,
+                regions,
+                indexes,
+                passed_on_until,
+                archive,
+                restore,
+            }
         },
     )
+}
+
+fn any_archive() -> impl Strategy<Value = Archive> {
+    ("[a-z/]{1,9}", any::<[u64; 7]>(), any::<[bool; 2]>()).prop_map(|(folder, numbers, flags)| {
+        let [index, time, closed_ms, base_bytes, bytes, merge_bytes, later] = numbers;
+        let mut archive = Archive::begin(folder, index, time);
+        if flags[0] {
+            archive = archive.restarted(index, later);
+        }
+        let (backlog, start) = (Backlog { bytes, merge_bytes }, archive.start.filter(|_| flags[1]));
+        Archive { closed_ms, base_bytes, backlog, start, ..archive }
+    })
+}
+
+fn any_restore() -> impl Strategy<Value = Restore> {
+    let end = prop::option::of(prop::result::maybe_ok(Just(()), "[a-z ]{0,9}"));
+    ("[a-z/]{1,9}", any::<Vec<u8>>(), end).prop_map(|(manifest, after, end)| Restore {
+        manifest,
+        after: after.into(),
+        end,
+    })
 }
 
 proptest! {
@@ -78,24 +110,24 @@ fn a_stream_begins_and_ends_with_the_entries_that_switch_it() {
         streams: streams.into(),
         ..TableSettings::default()
     };
-    let on = none.take_up(&table(1, &[table_stream(10, keys, true)]), 5);
+    let on = none.take_up(&table(1, &[table_stream(10, keys, true)]), 5, 0);
     assert_eq!(on.streams, [Stream { label: 10, view: keys, first: 5, last: None }]);
     assert_eq!(on.images(), Some(Images::default()));
-    let off = on.take_up(&table(2, &[table_stream(10, keys, false)]), 7);
+    let off = on.take_up(&table(2, &[table_stream(10, keys, false)]), 7, 0);
     assert_eq!(off.streams, [Stream { label: 10, view: keys, first: 5, last: Some(7) }]);
     assert_eq!(off.images(), None);
     let streams = [table_stream(10, keys, false), table_stream(20, both, true)];
-    let another = off.take_up(&table(3, &streams), 9);
+    let another = off.take_up(&table(3, &streams), 9, 0);
     assert_eq!(another.stream(10), off.stream(10), "an ended stream does not change");
     assert_eq!(another.images(), Some(Images { old: true, new: true }));
-    assert_eq!(another.take_up(&table(4, &streams[1..]), 11).stream(10), None);
+    assert_eq!(another.take_up(&table(4, &streams[1..]), 11, 0).stream(10), None);
 }
 
 #[test]
 fn if_there_are_too_many_streams_the_oldest_are_dropped() {
     let streams = (0..40).map(|label| table_stream(label, StreamView::KeysOnly, label == 39));
     let table = TableSettings { version: 1, streams: streams.collect(), ..Default::default() };
-    let settings = Settings::default().take_up(&table, 5);
+    let settings = Settings::default().take_up(&table, 5, 0);
     assert_eq!(settings.streams.len(), STREAMS_MAX);
     assert!(settings.images().is_some());
     assert_eq!(Settings::decode(GROUP, &settings.encode(GROUP)), Ok(settings));

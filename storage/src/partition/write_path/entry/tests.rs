@@ -4,6 +4,7 @@ use stator_model::EncodedItem;
 
 use super::*;
 use crate::item::Stamp;
+use crate::partition::change::{ChangeCommit, Undo};
 
 fn any_entry() -> impl Strategy<Value = Entry> {
     let bytes = || prop::collection::vec(any::<u8>(), 0..12).prop_map(Bytes::from);
@@ -19,6 +20,7 @@ fn any_entry() -> impl Strategy<Value = Entry> {
             wall_ms: time / 2,
             stamp: Stamp::local(time),
             old: old.map(|old| EncodedItem::from_bytes(old.to_vec().into())),
+            commit: (time % 2 == 0).then_some(ChangeCommit { time, undo: Undo::Stored }),
         },
     );
     let change = (bytes(), prop::option::of(bytes())).prop_map(|(key, value)| match value {

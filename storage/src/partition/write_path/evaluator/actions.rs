@@ -144,23 +144,23 @@ impl PartitionEvaluator {
         Ok(self.image_bytes(key, images)? + new + KEYS_PER_ITEM * (key.len() + BYTES_PER_KEY))
     }
 
-    /// Writes an item of a committed transaction. The item gets a fresh stamp (R38).
+    /// Writes an item of a transaction with its commit time. The item gets a fresh stamp (R38).
     pub(super) fn write_image(
         &mut self,
         key: Bytes,
         old: &OldItem,
-        image: Option<EncodedItem>,
+        (image, time): (Option<EncodedItem>, u64),
         draft: &mut Draft,
     ) -> Result<()> {
         let images = [old.image.as_ref(), image.as_ref()];
-        let cause = if !old.equals(image.as_ref()) {
-            Cause::Transaction {
-                has_room: self.image_bytes(&key, images)? <= self.image_budget_max,
+        let (is_silent, settings) = (old.equals(image.as_ref()), &self.state.settings);
+        let cause = match (is_silent, &settings.regions, &settings.archive) {
+            (true, None, _) => return Ok(()),
+            (true, Some(_), None) => Cause::Unchanged,
+            _ => {
+                let has_room = self.image_bytes(&key, images)? <= self.image_budget_max;
+                Cause::Transaction { has_room, time, is_silent }
             }
-        } else if self.state.settings.regions.is_some() {
-            Cause::Unchanged
-        } else {
-            return Ok(());
         };
         self.change(key, old, image, cause, draft)
     }

@@ -12,7 +12,7 @@ use crate::item::{Stamp, StoredItem, WALL_SHIFT};
 use crate::key::{hex, tombstone_key};
 use crate::machine::Draft;
 use crate::mutation::{Mutation, planted};
-use crate::partition::change::Note;
+use crate::partition::change::{ChangeCommit, Note, Undo};
 use crate::partition::change_log::ChangeLog;
 use crate::partition::entry;
 use crate::partition::overlay::Image;
@@ -70,6 +70,11 @@ pub(super) enum Cause {
     Transaction {
         /// Whether the entry has room for the old item. A stream may have begun after the prepare.
         has_room: bool,
+        /// The transaction's commit time.
+        time: u64,
+        /// Whether the item is unchanged. An archive still needs the time: the equal item may be
+        /// another region's, which has passed the lock after the commit.
+        is_silent: bool,
     },
     /// Another region has written this version.
     Merge {
@@ -89,7 +94,7 @@ impl PartitionState {
     fn images_for(&self, cause: Cause) -> Option<Images> {
         match cause {
             Cause::Request | Cause::Expiry { .. } => self.images,
-            Cause::Transaction { has_room } => {
+            Cause::Transaction { has_room, .. } => {
                 self.images.map(|images| Images { old: images.old && has_room, ..images })
             }
             Cause::Unchanged => self.settings.regions.is_some().then(Images::default),
@@ -105,7 +110,11 @@ impl PartitionState {
 impl Cause {
     /// Whether streams skip this change.
     const fn is_silent(self) -> bool {
-        matches!(self, Self::Unchanged | Self::Merge { is_silent: true, .. })
+        match self {
+            Self::Transaction { is_silent, .. } | Self::Merge { is_silent, .. } => is_silent,
+            Self::Unchanged => true,
+            Self::Request | Self::Expiry { .. } => false,
+        }
     }
 }
 
@@ -149,6 +158,7 @@ impl PartitionEvaluator {
             .map(|(item, _)| StoredItem { stamp, serialized: None, item: item.clone() }.seal(&key));
         if let Some(images) = state.images_for(cause) {
             let note = Note {
+                commit: self.commit_of(cause, images, &mut state, draft),
                 is_silent: cause.is_silent(),
                 is_conflict: false,
                 beats: matches!(cause, Cause::Merge { beats: true, .. }),
@@ -198,6 +208,31 @@ impl PartitionEvaluator {
         self.count(draft.index, writes, state);
         self.overlay.put(draft.index, key, Image { item, stamp, queued });
         Ok(())
+    }
+
+    /// Gives a change its commit time, if the partition is archived (R46).
+    fn commit_of(
+        &self,
+        cause: Cause,
+        images: Images,
+        state: &mut PartitionState,
+        draft: &Draft,
+    ) -> Option<ChangeCommit> {
+        let has_time = !cause.is_silent() || matches!(cause, Cause::Transaction { .. });
+        let archive = state.settings.archive.as_ref().filter(|_| has_time)?;
+        let undo = match (archive.start, images.old) {
+            (None, _) => Undo::NotNeeded,
+            (Some(_), _) if planted(Mutation::BaseNotUndone) => Undo::NotNeeded,
+            (Some(_), true) => Undo::Stored,
+            (Some(_), false) => Undo::Lost,
+        };
+        let clock = &mut state.transactions.commit_time;
+        let time = match cause {
+            Cause::Transaction { time, .. } if !planted(Mutation::FinishedAtOwnTime) => time,
+            _ => clock.saturating_add(1).max(self.agreed_time(draft)),
+        };
+        *clock = time.max(*clock);
+        Some(ChangeCommit { time, undo })
     }
 
     /// The stamp of the next write.

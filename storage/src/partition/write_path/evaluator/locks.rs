@@ -85,6 +85,12 @@ impl Ledger {
         }
     }
 
+    /// The earliest prepare of any lock. Its transaction commits later than that (R46).
+    pub(super) fn first_prepare(&self) -> Option<u64> {
+        let in_flight = self.locks.values().flatten().map(|lock| lock.prepared);
+        in_flight.chain(self.table.first_prepare()).min()
+    }
+
     /// Whether any commit record exists, or is in flight.
     pub(super) fn has_commits(&self) -> bool {
         !self.commits.is_empty() || !self.table.commits().is_empty()

@@ -254,6 +254,7 @@ impl PartitionEvaluator {
             wall_ms: draft.wall_ms,
             stamp: lost.stamp,
             old: lost.item.filter(|_| has_room),
+            commit: None,
         };
         let new_bytes = current.image.as_ref().map(|item| item.as_bytes().len());
         let value =

@@ -8,6 +8,7 @@ use stator_model::error::Error as RequestError;
 use stator_model::key::Key;
 use stator_model::write::{Action, PreparedWrite};
 
+use super::archive::{ArchiveStep, Closed};
 use super::merge::{Merge, Merged};
 use crate::partition::change_log::Trim;
 use crate::partition::expiry::Due;
@@ -51,6 +52,8 @@ pub enum PartitionRequest {
     },
     /// A step of a transaction.
     Transaction(Box<Step>),
+    /// A step of an upload or a restore.
+    Archive(ArchiveStep),
     /// Run the inner request, and report the capacity that it consumes.
     Metered(Box<Self>),
 }
@@ -63,6 +66,7 @@ impl PartitionRequest {
     pub fn makes_room(&self, is_scarce: bool) -> bool {
         match self {
             Self::Configure(_) | Self::Trim(_) | Self::Forget { .. } => true,
+            Self::Archive(step) => !matches!(step, ArchiveStep::Load(_)),
             Self::Expire(_) => !is_scarce,
             Self::Transaction(step) => !step.adds_work(),
             Self::Write(write) => !is_scarce && matches!(write.action, Action::Delete),
@@ -105,6 +109,7 @@ impl PartitionRequest {
     pub fn writes_items(&self) -> bool {
         match self {
             Self::Write(_) | Self::Writes(_) | Self::Merge(_) => true,
+            Self::Archive(step) => matches!(step, ArchiveStep::Load(_)),
             Self::Transaction(step) => step.writes_items(),
             Self::Metered(request) => request.writes_items(),
             _ => false,
@@ -128,6 +133,8 @@ pub enum PartitionOutcome {
     Merged(Merged),
     /// The outcome of a step of a transaction.
     Transaction(StepOutcome),
+    /// The partition has closed a time.
+    Closed(Closed),
     /// The request was not evaluated, because a transaction has locked one of its items.
     Locked {
         /// The request, which can be submitted again.

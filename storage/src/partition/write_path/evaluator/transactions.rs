@@ -162,7 +162,7 @@ impl PartitionEvaluator {
             self.ledger.table.land(writes.iter().map(|(key, ..)| key.clone()), draft.index);
         }
         for (key, old, image) in writes {
-            self.write_image(key, &old, image, draft)?;
+            self.write_image(key, &old, (image, part.time), draft)?;
         }
         if !places.is_empty() {
             self.set_commit(attempt, Some(CommitRecord { time: part.time, places }), draft);
@@ -202,8 +202,8 @@ impl PartitionEvaluator {
             if bytes > self.image_budget_max && !is_first {
                 return Ok(false);
             }
-            if let Some((old, image)) = write {
-                self.write_image(key.clone(), &old, image, draft)?;
+            if let Some(((old, image), time)) = write.zip(time) {
+                self.write_image(key.clone(), &old, (image, time), draft)?;
             }
             self.set_lock(key, None, draft);
             self.advance_commit_time(time.unwrap_or_default(), draft);

@@ -28,7 +28,8 @@ impl PartitionEvaluator {
         if table.version <= self.state.settings.version {
             return;
         }
-        let mut settings = self.state.settings.take_up(table, draft.index);
+        let time = self.state.transactions.commit_time.max(self.agreed_time(draft));
+        let mut settings = self.state.settings.take_up(table, draft.index, time);
         if let Some(expiry) = &mut settings.expiry {
             expiry.is_queued |= self.state.counters.item_count == 0;
         }

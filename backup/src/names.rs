@@ -1,0 +1,136 @@
+//! The names of objects.
+//!
+//! ```text
+//! stator/CLUSTER/backups/TABLE/ID.json               the manifest of a backup
+//!                jobs/ID.json                        the manifest of a running restore
+//!                tables/TABLE/ARCHIVE.json           the description of an archive
+//!                archives/TABLE/ARCHIVE/FIRST-LAST/  the objects of a partition: each a `Name`
+//! ```
+
+use std::fmt;
+
+use crate::Mark;
+
+/// The folder of all clusters in a store.
+pub const ROOT: &str = "stator";
+
+#[must_use]
+pub fn cluster(id: &str) -> String {
+    format!("{ROOT}/{id}")
+}
+
+/// The folder of the archive that a table has begun at this time.
+#[must_use]
+pub fn archive(cluster: &str, table_name: &str, begun_ms: u64, random: u32) -> String {
+    format!("{cluster}/archives/{table_name}/{begun_ms:014}-{random:08x}")
+}
+
+/// The description of an archive.
+#[must_use]
+pub fn description(archive: &str) -> String {
+    archive.replacen("/archives/", "/tables/", 1) + ".json"
+}
+
+/// The folder of the partition with these hashes.
+#[must_use]
+pub fn partition(archive: &str, first_hash: u64, last_hash: u64) -> String {
+    format!("{archive}/{first_hash:016x}-{last_hash:016x}")
+}
+
+#[must_use]
+pub fn backup(cluster: &str, table_name: &str, id: &str) -> String {
+    format!("{}/{id}.json", backups_of(cluster, table_name))
+}
+
+/// The folder with the manifests of a table's backups.
+#[must_use]
+pub fn backups_of(cluster: &str, table_name: &str) -> String {
+    format!("{cluster}/backups/{table_name}")
+}
+
+/// The folder with the descriptions of a table's archives.
+#[must_use]
+pub fn descriptions_of(cluster: &str, table_name: &str) -> String {
+    format!("{cluster}/tables/{table_name}")
+}
+
+#[must_use]
+pub fn job(cluster: &str, id: &str) -> String {
+    format!("{cluster}/jobs/{id}.json")
+}
+
+/// The name of an object in the folder of a partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Name {
+    /// A run of items, for a base whose changes begin after the entry `index`.
+    Items { index: u64, sum: u64 },
+    /// A [`Base`](crate::Base). Its items were copied between two marks, so it needs the changes
+    /// between them. It contains no moment before `valid_ms` (R58).
+    Base { from: Mark, through: Mark, valid_ms: u64 },
+    /// A run of all changes between two marks. No later change has the time `closed_ms`, or an
+    /// earlier one.
+    Changes { from: Mark, to: Mark, closed_ms: u64 },
+    /// An empty object that closes a time in a partition without new changes.
+    Closed { at: Mark, closed_ms: u64 },
+}
+
+impl Name {
+    /// Reads the result of `to_string`.
+    #[must_use]
+    pub fn parse(text: &str) -> Option<Self> {
+        let (kind, fields) = text.split_once('/')?;
+        let mark = |text: &str| {
+            let (index, sum) = text.split_once('-')?;
+            Some(Mark { index: index.parse().ok()?, sum: u64::from_str_radix(sum, 16).ok()? })
+        };
+        let name = match (kind, &fields.split('_').collect::<Vec<_>>()[..]) {
+            ("items", [at]) => mark(at).map(|Mark { index, sum }| Self::Items { index, sum })?,
+            ("bases", [from, through, ms]) => Self::Base {
+                from: mark(from)?,
+                through: mark(through)?,
+                valid_ms: ms.parse().ok()?,
+            },
+            ("changes", [from, to, ms]) => {
+                Self::Changes { from: mark(from)?, to: mark(to)?, closed_ms: ms.parse().ok()? }
+            }
+            ("closed", [at, ms]) => Self::Closed { at: mark(at)?, closed_ms: ms.parse().ok()? },
+            _ => return None,
+        };
+        (name.to_string() == text).then_some(name)
+    }
+
+    /// The name in the store.
+    #[must_use]
+    pub fn below(self, partition: &str) -> String {
+        format!("{partition}/{self}")
+    }
+
+    /// The entry after which the object's changes begin.
+    pub(crate) const fn index(self) -> u64 {
+        match self {
+            Self::Items { index, .. } => index,
+            Self::Base { from, .. }
+            | Self::Changes { from, .. }
+            | Self::Closed { at: from, .. } => from.index,
+        }
+    }
+}
+
+impl fmt::Display for Name {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match *self {
+            Self::Items { index, sum } => write!(f, "items/{}", show(Mark { index, sum })),
+            Self::Base { from, through, valid_ms } => {
+                write!(f, "bases/{}_{}_{valid_ms}", show(from), show(through))
+            }
+            Self::Changes { from, to, closed_ms } => {
+                write!(f, "changes/{}_{}_{closed_ms}", show(from), show(to))
+            }
+            Self::Closed { at, closed_ms } => write!(f, "closed/{}_{closed_ms}", show(at)),
+        }
+    }
+}
+
+pub(crate) fn show(Mark { index, sum }: Mark) -> String {
+    format!("{index:012}-{sum:016x}")
+}

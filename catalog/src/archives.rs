@@ -1,0 +1,166 @@
+//! The part of a table's settings that concerns backups, and the records of backups and jobs.
+
+use std::collections::BTreeMap;
+
+use stator_model::api::{DeleteItem, PutItem};
+use stator_model::{AttributeValue, Item, Result};
+
+use crate::client::{CatalogClient, CatalogTransport};
+use crate::records::{Fields, malformed, number, record_key};
+use crate::requests::{self, held};
+
+/// Why the partitions of a table upload their items and changes. Only the controller ends an
+/// archive, once it has neither recovery nor backups to complete.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ArchiveSetting {
+    /// The folder in the store.
+    pub folder: String,
+    pub recovery: Option<Recovery>,
+    /// The ids of the backups that are being created.
+    pub backups: Vec<String>,
+}
+
+/// The setting of point-in-time recovery.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Recovery {
+    pub days: u32,
+    /// When it was enabled.
+    pub since_ms: u64,
+}
+
+impl ArchiveSetting {
+    pub(crate) fn to_value(&self) -> AttributeValue {
+        let backups = self.backups.iter().map(|id| id.as_str().into()).collect();
+        let mut map = BTreeMap::from([
+            ("folder".to_owned(), self.folder.as_str().into()),
+            ("backups".to_owned(), AttributeValue::L(backups)),
+        ]);
+        if let Some(Recovery { days, since_ms }) = self.recovery {
+            map.insert("days".to_owned(), number(days.into()));
+            map.insert("since_ms".to_owned(), number(since_ms));
+        }
+        AttributeValue::M(map)
+    }
+
+    pub(crate) fn from_fields(fields: &Fields<'_>) -> Result<Self> {
+        let recovery = match fields.optional("days", Fields::number)? {
+            Some(days) => Some(Recovery {
+                days: days.try_into().map_err(|_| malformed("days"))?,
+                since_ms: fields.number("since_ms")?,
+            }),
+            None => None,
+        };
+        let id =
+            |id: &AttributeValue| id.as_s().map(str::to_owned).ok_or_else(|| malformed("backups"));
+        let backups = fields.list("backups")?.iter().map(id).collect::<Result<_>>()?;
+        Ok(Self { folder: fields.text("folder")?.to_owned(), recovery, backups })
+    }
+}
+
+/// The job that fills a new table. Clients cannot use the table until it has ended.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Filling {
+    /// The job, as JSON.
+    pub job: String,
+    /// The manifest that the partitions load, once the store has it.
+    pub manifest: Option<String>,
+}
+
+impl Filling {
+    pub(crate) fn to_value(&self) -> AttributeValue {
+        let fields = [("job", Some(&self.job)), ("manifest", self.manifest.as_ref())];
+        let field =
+            |(name, text): (&str, Option<&String>)| Some((name.into(), text?.as_str().into()));
+        AttributeValue::M(fields.into_iter().filter_map(field).collect())
+    }
+
+    pub(crate) fn from_fields(fields: &Fields<'_>) -> Result<Self> {
+        let manifest = fields.optional("manifest", Fields::text)?.map(str::to_owned);
+        Ok(Self { job: fields.text("job")?.to_owned(), manifest })
+    }
+}
+
+/// A record whose contents are JSON.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Document {
+    pub kind: &'static str,
+    pub id: String,
+    /// Increases with each change. It is 0 for a record that is not stored.
+    pub revision: u64,
+    pub json: String,
+}
+
+impl Document {
+    pub fn from_item(kind: &'static str, item: &Item) -> Result<Self> {
+        let fields = Fields(item);
+        let (id, json) = (fields.text("id")?.to_owned(), fields.text("json")?.to_owned());
+        Ok(Self { kind, id, revision: fields.number("revision")?, json })
+    }
+
+    /// The condition that the record has this revision, with the values for it.
+    fn condition(&self) -> (Option<String>, BTreeMap<String, AttributeValue>) {
+        match self.revision {
+            0 => (Some("attribute_not_exists(id)".to_owned()), BTreeMap::new()),
+            it => (Some("revision = :it".to_owned()), [(":it".to_owned(), number(it))].into()),
+        }
+    }
+}
+
+/// Why a backup or a restore has failed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Failure {
+    /// What has failed. A later failure with this id replaces this one.
+    pub id: String,
+    pub text: String,
+    pub at_ms: u64,
+}
+
+const FAILURE: &str = "failure";
+
+impl Failure {
+    fn from_item(item: &Item) -> Result<Self> {
+        let fields = Fields(item);
+        let (id, text) = (fields.text("id")?.to_owned(), fields.text("text")?.to_owned());
+        Ok(Self { id, text, at_ms: fields.number("at_ms")? })
+    }
+}
+
+impl<T: CatalogTransport> CatalogClient<T> {
+    pub async fn put_failure(&self, failure: &Failure) -> Result<()> {
+        let mut item = record_key(FAILURE, &failure.id);
+        item.insert("text".into(), failure.text.as_str().into());
+        item.insert("at_ms".into(), number(failure.at_ms));
+        self.put(&item).await
+    }
+
+    pub async fn failure(&self, id: &str) -> Result<Option<Failure>> {
+        self.get(record_key(FAILURE, id)).await?.as_ref().map(Failure::from_item).transpose()
+    }
+
+    pub async fn failures(&self, limit: usize) -> Result<Vec<Failure>> {
+        self.list(FAILURE, None, Some(limit)).await?.iter().map(Failure::from_item).collect()
+    }
+
+    pub async fn delete_failure(&self, id: &str) -> Result<()> {
+        self.delete(record_key(FAILURE, id)).await
+    }
+
+    /// Stores a document as the next revision. Returns false if the stored revision is another one.
+    pub async fn store_document(&self, document: &Document) -> Result<bool> {
+        let mut item = record_key(document.kind, &document.id);
+        item.insert("revision".into(), number(document.revision + 1));
+        item.insert("json".into(), document.json.as_str().into());
+        let (condition_expression, expression_attribute_values) = document.condition();
+        let put =
+            PutItem { condition_expression, expression_attribute_values, ..requests::put(&item) };
+        held(self.0.put(put).await)
+    }
+
+    /// Deletes a document. Returns false if the stored revision is another one.
+    pub async fn delete_document(&self, document: &Document) -> Result<bool> {
+        let (condition_expression, expression_attribute_values) = document.condition();
+        let delete = requests::delete(record_key(document.kind, &document.id));
+        let delete = DeleteItem { condition_expression, expression_attribute_values, ..delete };
+        held(self.0.delete(delete).await)
+    }
+}

@@ -1,0 +1,159 @@
+//! Backups, point-in-time recovery and restores.
+//!
+//! ```
+//! # #[tokio::main]
+//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! # let client = stator::in_memory().await?.client();
+//! # client.create_table().table_name("music").partition_key("id", stator::KeyType::N).send().await?;
+//! client.put_item().table_name("music").item("id", 1).send().await?;
+//! let backup = client.create_backup().table_name("music").backup_name("first").send().await?;
+//! client.delete_item().table_name("music").key("id", 1).send().await?;
+//!
+//! let restore = client.restore_table_from_backup().backup_arn(backup.backup_arn);
+//! restore.target_table_name("copy").send().await?;
+//! while !client.describe_restore().table_name("copy").send().await?.is_complete {
+//!     tokio::time::sleep(std::time::Duration::from_millis(20)).await;
+//! }
+//! assert!(client.get_item().table_name("copy").key("id", 1).send().await?.item.is_some());
+//! # Ok(())
+//! # }
+//! ```
+
+use stator_model::api::{self, Operation};
+
+use super::builder;
+use crate::Client;
+use crate::error::Result;
+
+/// Defines the method of the client, the builder and its setters for each operation.
+macro_rules! operations {
+    ($(
+        $(#[$doc:meta])* fn $method:ident() -> $builder:ident of $request:ident {
+            $($(#[$setter_doc:meta])* $field:ident: $type:ty $(=> $convert:ident)?,)*
+        }
+    )*) => { $(
+        impl Client {
+            $(#[$doc])*
+            pub fn $method(&self) -> $builder {
+                $builder::new(self, api::$request::default())
+            }
+        }
+
+        builder! { $(#[$doc])* $builder of api::$request }
+
+        impl $builder {
+            $(
+                $(#[$setter_doc])*
+                #[allow(unused_parens, clippy::useless_conversion, reason = "only some fields are optional")]
+                pub fn $field(mut self, value: $type) -> Self {
+                    self.request.$field = $(Into::<$convert>::into)?(value).into();
+                    self
+                }
+            )*
+
+            /// Sends the request.
+            ///
+            /// # Errors
+            /// Its [code](crate::ErrorCode) tells whether a table, a backup or the store is the
+            /// cause.
+            pub async fn send(self) -> Result<<api::$request as Operation>::Answer> {
+                self.client.call(self.request, self.settings).await
+            }
+        }
+    )* };
+}
+
+operations! {
+    /// Enables or disables point-in-time recovery, or changes its period.
+    fn update_continuous_backups() -> UpdateContinuousBackupsBuilder of UpdateContinuousBackups {
+        /// The table's name.
+        table_name: impl Into<String> => String,
+        /// Whether the table can be restored to earlier moments. Disabling forgets them.
+        enabled: bool,
+        /// For how many days, from 1 to 35. By default the current period, or 35.
+        recovery_days: u32,
+    }
+    /// Describes the point-in-time recovery of a table.
+    fn describe_continuous_backups() -> DescribeContinuousBackupsBuilder of DescribeContinuousBackups {
+        /// The table's name.
+        table_name: impl Into<String> => String,
+    }
+    /// Creates a backup of a table as it is now.
+    fn create_backup() -> CreateBackupBuilder of CreateBackup {
+        /// The table's name.
+        table_name: impl Into<String> => String,
+        /// A name for people. It need not be unique.
+        backup_name: impl Into<String> => String,
+    }
+    /// Describes a backup.
+    fn describe_backup() -> DescribeBackupBuilder of DescribeBackup {
+        /// The backup's ARN.
+        backup_arn: impl Into<String> => String,
+    }
+    /// Deletes a backup.
+    fn delete_backup() -> DeleteBackupBuilder of DeleteBackup {
+        /// The backup's ARN.
+        backup_arn: impl Into<String> => String,
+    }
+    /// Lists backups, the oldest first.
+    fn list_backups() -> ListBackupsBuilder of ListBackups {
+        /// Only those of tables with this name.
+        table_name: impl Into<String> => String,
+        /// At most so many, from 1 to 100.
+        limit: u32,
+        /// Only those after this one.
+        exclusive_start_backup_arn: impl Into<String> => String,
+        /// Only those that were created at this time or later.
+        from_ms: u64,
+        /// Only those that were created before this time.
+        until_ms: u64,
+        /// Only the last backups of deleted tables, or only the others.
+        is_system: bool,
+    }
+    /// Reads the next objects of a backup, and checks them.
+    fn verify_backup() -> VerifyBackupBuilder of VerifyBackup {
+        /// The backup's ARN.
+        backup_arn: impl Into<String> => String,
+        /// 0 at first, and then `next_position` of the last answer.
+        position: u64,
+    }
+    /// Creates a table with the items of a backup.
+    fn restore_table_from_backup() -> RestoreTableFromBackupBuilder of RestoreTableFromBackup {
+        /// The backup's ARN.
+        backup_arn: impl Into<String> => String,
+        /// The name of the new table.
+        target_table_name: impl Into<String> => String,
+    }
+    /// Creates a table with the items that another one had at a moment.
+    fn restore_table_to_point_in_time() -> RestoreTableToPointInTimeBuilder of RestoreTableToPointInTime {
+        /// The table with point-in-time recovery. It may be deleted.
+        source_table_name: impl Into<String> => String,
+        /// The name of the new table.
+        target_table_name: impl Into<String> => String,
+        /// The moment, in milliseconds since the Unix epoch. By default the last one.
+        moment_ms: u64,
+    }
+    /// Describes the restore that creates a table.
+    fn describe_restore() -> DescribeRestoreBuilder of DescribeRestore {
+        /// The table's name.
+        table_name: impl Into<String> => String,
+    }
+    /// Lists the tables that another cluster has left in the store.
+    fn list_stored_tables() -> ListStoredTablesBuilder of ListStoredTables {
+        /// The store of the nodes, or the folder of one cluster in it. Empty for the store itself.
+        store_url: impl Into<String> => String,
+        /// Only those after this one.
+        exclusive_start_table_name: impl Into<String> => String,
+    }
+    /// Creates a table that another cluster has left in the store, with all its settings.
+    fn restore_stored_table() -> RestoreStoredTableBuilder of RestoreStoredTable {
+        /// The store of the nodes, or the folder of one cluster in it. Empty for the store itself.
+        store_url: impl Into<String> => String,
+        /// The table's name in that cluster.
+        source_table_name: impl Into<String> => String,
+        /// The name of the new table.
+        target_table_name: impl Into<String> => String,
+        /// The latest moment to restore. Before the period of recovery, it chooses a backup.
+        moment_ms: u64,
+    }
+}

@@ -1,0 +1,3 @@
+//! The objects in a backup store.
+#![no_main]
+stator_fuzz::target!(backups);

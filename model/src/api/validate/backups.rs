@@ -1,0 +1,80 @@
+//! Validation of the operations on backups.
+
+#[allow(clippy::wildcard_imports, reason = "all requests of the module are checked here")]
+use crate::api::backups::*;
+use crate::error::{Error, Result};
+use crate::shape::{Document, check};
+
+/// Defines `validate` for each request.
+macro_rules! validate {
+    ($($request:ident |$it:pat_param| $body:expr;)*) => { $(
+        impl $request {
+            /// Checks everything that does not depend on a table or a backup.
+            ///
+            /// # Errors
+            /// `ValidationException` with DynamoDB's text.
+            pub fn validate(&self) -> Result<()> {
+                let $it = self;
+                $body
+            }
+        }
+    )* };
+}
+
+validate! {
+    UpdateContinuousBackups |it| check_table(&it.table_name).and_then(|()| check_period(it));
+    DescribeContinuousBackups |it| check_table(&it.table_name);
+    CreateBackup |it| {
+        let table = Document::text("TableName", &it.table_name);
+        check("CreateBackup", &[table, Document::text("BackupName", &it.backup_name)])
+    };
+    DescribeBackup |it| check_arn(&it.backup_arn);
+    DeleteBackup |it| check_arn(&it.backup_arn);
+    VerifyBackup |it| check_arn(&it.backup_arn);
+    ListBackups |it| check_list(it);
+    RestoreTableFromBackup |it| check_table(&it.target_table_name).and(check_arn(&it.backup_arn));
+    RestoreTableToPointInTime |it| {
+        check_table(&it.source_table_name).and(check_table(&it.target_table_name))
+    };
+    DescribeRestore |it| check_table(&it.table_name);
+    ListStoredTables |_| Ok(());
+    RestoreStoredTable |it| {
+        check_table(&it.source_table_name).and(check_table(&it.target_table_name))
+    };
+}
+
+fn check_table(name: &str) -> Result<()> {
+    check("DescribeTable", &[Document::text("TableName", name)])
+}
+
+fn check_arn(arn: &str) -> Result<()> {
+    let is_valid = split_backup_arn(arn).is_some_and(|(table, _)| check_table(table).is_ok());
+    check("DescribeBackup", &[Document::text("BackupArn", arn)])?;
+    if is_valid { Ok(()) } else { Err(Error::validation("Invalid Backup ARN")) }
+}
+
+fn check_period(request: &UpdateContinuousBackups) -> Result<()> {
+    match request.recovery_days {
+        Some(days) if !(1..=crate::limits::RECOVERY_DAYS_MAX).contains(&days) => {
+            Err(Error::validation(format!("invalid recovery period {days}: expected 1 to 35 days")))
+        }
+        Some(_) if !request.enabled => Err(Error::validation(
+            "Invalid Request: Cannot specify RecoveryPeriodInDays when disabling point-in-time \
+             recovery.",
+        )),
+        _ => Ok(()),
+    }
+}
+
+fn check_list(request: &ListBackups) -> Result<()> {
+    let table = Document::optional_text("TableName", request.table_name.as_deref());
+    check("ListBackups", &[table, Document::optional_number("Limit", request.limit)])?;
+    request.exclusive_start_backup_arn.as_deref().map_or(Ok(()), check_arn)?;
+    if request.from_ms.zip(request.until_ms).is_some_and(|(from_ms, until_ms)| from_ms > until_ms) {
+        return Err(Error::validation(
+            "One or more parameter values were invalid: Time range lower bound must be less than \
+             or equal to upper bound",
+        ));
+    }
+    Ok(())
+}

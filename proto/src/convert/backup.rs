@@ -1,0 +1,91 @@
+//! Converts the operations on backups.
+
+use stator_model::{Error, Result, api};
+
+use crate::capacity::without_capacity;
+use crate::v1;
+
+without_capacity! {
+    UpdateContinuousBackupsRequest => ContinuousBackupsResponse,
+    DescribeContinuousBackupsRequest,
+    CreateBackupRequest => BackupDescription,
+    DescribeBackupRequest,
+    DeleteBackupRequest,
+    ListBackupsRequest => ListBackupsResponse,
+    VerifyBackupRequest => VerifyBackupResponse,
+    RestoreTableFromBackupRequest => RestoreDescription,
+    RestoreTableToPointInTimeRequest,
+    DescribeRestoreRequest,
+    ListStoredTablesRequest => ListStoredTablesResponse,
+    RestoreStoredTableRequest,
+}
+
+/// Converts between messages and types with the same fields, which have no literals outside of
+/// their crate. The field in square brackets is a list of such messages.
+macro_rules! convert_growing {
+    ($(
+        $typed:ident <-> $message:ident { $($field:ident),* } $([$list:ident])?
+    )*) => { $(
+        impl From<api::$typed> for v1::$message {
+            fn from(typed: api::$typed) -> Self {
+                Self {
+                    $($field: typed.$field,)*
+                    $($list: typed.$list.into_iter().map(Into::into).collect(),)?
+                }
+            }
+        }
+
+        impl TryFrom<v1::$message> for api::$typed {
+            type Error = Error;
+
+            fn try_from(message: v1::$message) -> Result<Self> {
+                let mut typed = Self::default();
+                $(typed.$field = message.$field;)*
+                $(
+                    let list = message.$list.into_iter().map(TryInto::try_into);
+                    typed.$list = list.collect::<Result<_>>()?;
+                )?
+                Ok(typed)
+            }
+        }
+    )* };
+}
+
+convert_growing! {
+    UpdateContinuousBackups <-> UpdateContinuousBackupsRequest {
+        table_name, enabled, recovery_days
+    }
+    DescribeContinuousBackups <-> DescribeContinuousBackupsRequest { table_name }
+    ContinuousBackupsAnswer <-> ContinuousBackupsResponse {
+        recovery_days, earliest_ms, latest_ms, gap_from_ms, gap_to_ms, problem, shares_disk
+    }
+    CreateBackup <-> CreateBackupRequest { table_name, backup_name }
+    DescribeBackup <-> DescribeBackupRequest { backup_arn }
+    DeleteBackup <-> DeleteBackupRequest { backup_arn }
+    BackupDescription <-> BackupDescription {
+        backup_arn, backup_name, table_name, is_available, failure, created_ms, expires_ms,
+        item_count, size_bytes, shares_disk
+    }
+    ListBackups <-> ListBackupsRequest {
+        table_name, limit, exclusive_start_backup_arn, from_ms, until_ms, is_system
+    }
+    ListBackupsAnswer <-> ListBackupsResponse { last_evaluated_backup_arn } [backups]
+    VerifyBackup <-> VerifyBackupRequest { backup_arn, position }
+    VerifyBackupAnswer <-> VerifyBackupResponse { next_position, verified_bytes, records }
+    RestoreTableFromBackup <-> RestoreTableFromBackupRequest { backup_arn, target_table_name }
+    RestoreTableToPointInTime <-> RestoreTableToPointInTimeRequest {
+        source_table_name, target_table_name, moment_ms
+    }
+    DescribeRestore <-> DescribeRestoreRequest { table_name }
+    RestoreDescription <-> RestoreDescription {
+        table_name, is_complete, failure, moment_ms, item_count, expected_item_count
+    }
+    ListStoredTables <-> ListStoredTablesRequest { store_url, exclusive_start_table_name }
+    StoredTable <-> StoredTable { table_name, latest_ms, earliest_ms, is_deleted, problem }
+    ListStoredTablesAnswer <-> ListStoredTablesResponse {
+        last_evaluated_table_name
+    } [tables]
+    RestoreStoredTable <-> RestoreStoredTableRequest {
+        store_url, source_table_name, target_table_name, moment_ms
+    }
+}

@@ -1,0 +1,234 @@
+//! Uploads the partitions that this node leads to the backup store, and loads those that are
+//! restored from it. `docs/decisions/022-backups.md` says why it is safe.
+//!
+//! - `upload`: closes times, and sends the changes and bases. `reading`: reads them from the engine.
+//! - `restore`: writes the items of a manifest through the log.
+//!
+//! A task keeps its progress in its partition's settings, so the next leader continues it. It may
+//! end at any point. A deposed leader that still uploads sends only committed data.
+
+mod reading;
+mod restore;
+mod upload;
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use stator_backup::{Error, Store};
+use stator_consensus::GroupId;
+use stator_storage::partition::{ArchiveStep, PartitionOutcome, PartitionRequest, Settings};
+use tokio::sync::{Notify, Semaphore};
+
+use crate::runtime::OwnedTask;
+use crate::upkeep::UpkeepService;
+use crate::{Replica, Resources};
+
+/// How often to check which partitions this node leads, and how much they have written.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// The shortest and the longest pause after a failure.
+const PAUSE_MIN: Duration = Duration::from_millis(50);
+const PAUSE_MAX: Duration = Duration::from_secs(2);
+/// How many partitions of a node hold an object in memory at the same time, for each kind of work.
+const AT_ONCE: usize = 4;
+
+/// When and in which portions a node uploads.
+#[derive(Clone, Copy, Debug)]
+pub struct ArchiveOptions {
+    /// How often a partition closes the time.
+    pub interval: Duration,
+    /// The approximate size of an object.
+    pub object_bytes: usize,
+    /// A partition gets a new base when its changes exceed both the last base and this size.
+    pub rebase_bytes: u64,
+}
+
+impl ArchiveOptions {
+    #[must_use]
+    pub const fn new(interval: Duration) -> Self {
+        Self { interval, object_bytes: 2 << 20, rebase_bytes: 64 << 20 }
+    }
+}
+
+/// What happens to the archives of a node, for metrics.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ArchiveEvent {
+    /// An object of so many bytes was uploaded.
+    Uploaded(u64),
+    StoreFailed,
+    /// A partition has lost changes that the store lacks.
+    Gap,
+    /// The highest age of a last restorable moment.
+    Age(Duration),
+}
+
+/// What the tasks of a node share with its requests.
+pub struct Archives {
+    /// The store, or why the node has none.
+    pub store: Result<Arc<dyn Store>, Error>,
+    pub options: ArchiveOptions,
+    /// The moment that somebody waits for, by partition.
+    wanted: Mutex<BTreeMap<GroupId, u64>>,
+    /// The last failure of each partition, until it makes progress.
+    problems: Mutex<BTreeMap<GroupId, String>>,
+    /// The last restorable moment of each archived partition.
+    latest: Mutex<BTreeMap<GroupId, u64>>,
+    has_work: Notify,
+    uploads: Semaphore,
+    bases: Semaphore,
+    restores: Semaphore,
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl Archives {
+    #[must_use]
+    pub fn new(store: Result<Arc<dyn Store>, Error>, options: ArchiveOptions) -> Self {
+        Self {
+            store,
+            options,
+            latest: Mutex::default(),
+            wanted: Mutex::default(),
+            problems: Mutex::default(),
+            has_work: Notify::new(),
+            uploads: Semaphore::new(AT_ONCE),
+            bases: Semaphore::new(AT_ONCE / 2),
+            restores: Semaphore::new(AT_ONCE / 2),
+        }
+    }
+
+    /// Makes a partition upload a moment as soon as it can.
+    pub fn want(&self, group: GroupId, moment_ms: u64) {
+        let mut wanted = lock(&self.wanted);
+        let known = wanted.entry(group).or_default();
+        *known = moment_ms.max(*known);
+        self.wake();
+    }
+
+    /// The last moment that somebody has wanted of a partition that this node leads, or 0.
+    pub fn wanted_ms(&self, group: GroupId) -> u64 {
+        lock(&self.wanted).get(&group).copied().unwrap_or(0)
+    }
+
+    /// Starts tasks at once, because the settings of a partition have changed.
+    pub fn wake(&self) {
+        self.has_work.notify_waiters();
+    }
+
+    /// Why a partition that this node leads makes no progress.
+    pub fn problem(&self, group: GroupId) -> Option<String> {
+        lock(&self.problems).get(&group).cloned()
+    }
+
+    /// Runs the tasks of all partitions that this node leads, until the task is cancelled.
+    pub async fn run(self: Arc<Self>, node: Arc<Resources>, service: Arc<dyn UpkeepService>) {
+        // For each partition: the applied index at which its settings were read, and its task.
+        let mut led: BTreeMap<GroupId, (u64, Option<OwnedTask>)> = BTreeMap::new();
+        loop {
+            let has_work = self.has_work.notified();
+            let mut before = std::mem::take(&mut led);
+            for replica in node.leaders() {
+                let (group, applied) = (replica.spec.group, replica.view.applied());
+                let (mut read_at, mut task) = before.remove(&group).unwrap_or_default();
+                if task.as_ref().is_some_and(OwnedTask::is_finished) {
+                    (read_at, task) = (0, None);
+                }
+                if task.is_none() && read_at != applied {
+                    let (archives, node, service) = (self.clone(), node.clone(), service.clone());
+                    let leader = Leader { archives, node, service, replica };
+                    let runtime = leader.node.runtime.clone();
+                    task = leader.has_work().then(|| runtime.spawn_owned(leader.run()));
+                }
+                led.insert(group, (applied, task));
+            }
+            drop(before);
+            lock(&self.wanted).retain(|group, _| led.contains_key(group));
+            let works = |group: &GroupId| led.get(group).is_some_and(|(_, task)| task.is_some());
+            lock(&self.problems).retain(|group, _| works(group));
+            lock(&self.latest).retain(|group, _| works(group));
+            let oldest_ms = lock(&self.latest).values().copied().min().unwrap_or(u64::MAX);
+            let age = Duration::from_millis(node.runtime.clock.wall_ms().saturating_sub(oldest_ms));
+            node.recorder.archive(ArchiveEvent::Age(age));
+            node.runtime.timeout(POLL_INTERVAL, has_work).await;
+        }
+    }
+}
+
+/// Why a step has failed.
+enum Failure {
+    Store(Error),
+    /// The replica cannot be read or written at the moment. It reports the cause itself.
+    Replica,
+}
+
+impl From<Error> for Failure {
+    fn from(error: Error) -> Self {
+        Self::Store(error)
+    }
+}
+
+/// A partition that this node leads.
+struct Leader {
+    archives: Arc<Archives>,
+    node: Arc<Resources>,
+    service: Arc<dyn UpkeepService>,
+    replica: Arc<Replica>,
+}
+
+impl Leader {
+    fn has_work(&self) -> bool {
+        self.settings().is_ok_and(|settings| {
+            settings.archive.is_some() || settings.restore.is_some_and(|it| it.end.is_none())
+        })
+    }
+
+    /// Works until the partition is neither restored nor archived.
+    async fn run(self) {
+        let (group, mut pause) = (self.replica.spec.group, PAUSE_MIN);
+        let mut uploader = upload::Uploader::default();
+        while self.has_work() {
+            let step = async {
+                match self.settings()? {
+                    Settings { restore: Some(restore), .. } => self.restore(restore).await,
+                    Settings { archive: Some(archive), .. } => uploader.step(&self, archive).await,
+                    _ => Ok(()),
+                }
+            };
+            let Err(failure) = step.await else {
+                pause = PAUSE_MIN;
+                continue;
+            };
+            if let Failure::Store(error) = failure {
+                self.node.recorder.archive(ArchiveEvent::StoreFailed);
+                if lock(&self.archives.problems).insert(group, error.to_string()).is_none() {
+                    let table = &self.replica.spec.table_name;
+                    tracing::warn!(table, group = group.0, %error, "the backup store fails: will retry");
+                }
+            }
+            self.node.runtime.sleep(pause).await;
+            pause = (2 * pause).min(PAUSE_MAX);
+        }
+    }
+
+    fn settings(&self) -> Result<Settings, Failure> {
+        let ticket = self.replica.data.note().ok_or(Failure::Replica)?;
+        let settings = Settings::read(self.node.engine.as_ref(), self.replica.spec.group);
+        settings.ok().filter(|_| self.replica.data.holds(ticket)).ok_or(Failure::Replica)
+    }
+
+    fn store(&self) -> Result<&dyn Store, Error> {
+        self.archives.store.as_deref().map_err(Error::clone)
+    }
+
+    async fn submit(&self, step: ArchiveStep) -> Result<PartitionOutcome, Failure> {
+        let request = PartitionRequest::Archive(step);
+        self.service.outcome_of(&self.replica, request).await.ok_or(Failure::Replica)
+    }
+
+    /// Records that the store has worked.
+    fn succeeded(&self) {
+        lock(&self.archives.problems).remove(&self.replica.spec.group);
+    }
+}

@@ -1,0 +1,285 @@
+//! Uploads the changes and the bases of a partition.
+//!
+//! # Invariants
+//! - An object is in the store before the partition's state, or another object, refers to it.
+//! - A run closes a time only if it ends at the entry that has closed that time (R57).
+//! - A base needs all changes up to the end of its copy. Only the first base of a history can undo
+//!   them, so a later one contains no moment before that end (R58).
+
+use bytes::Bytes;
+use stator_backup::names::{self, Name};
+use stator_backup::{Base, Chunk, Error, History, Mark, Object, document};
+use stator_storage::engine::{KeyRange, Reader};
+use stator_storage::mutation::{Mutation, planted};
+use stator_storage::partition::archive::{Archive, Backlog, Start};
+use stator_storage::partition::{ArchiveStep, ChangeLog, Closed, PartitionOutcome, PartitionSpec};
+
+use super::reading::{self, NextChanges};
+use super::{ArchiveEvent, Failure, Leader, PAUSE_MIN, POLL_INTERVAL, lock};
+use crate::bulk;
+use crate::runtime::Instant;
+
+/// A run of changes counts as this share of `rebase_bytes` at least, because each one costs a
+/// restore a request.
+const RUNS_PER_BASE: u64 = 256;
+/// A partition gets a new base before a restore needs more memory than this to merge its changes:
+/// a share of the base, within bounds.
+const MERGE_SHARE: u64 = 32;
+const MERGE_BYTES: (u64, u64) = (16 << 20, 128 << 20);
+/// The memory that a restore needs for a run, besides its block.
+const RUN_BYTES: u64 = 1024;
+
+/// What a leader knows about its uploads, besides the state in the partition.
+#[derive(Default)]
+pub(super) struct Uploader {
+    /// The archive and the start of its history that the other fields belong to.
+    history: Option<(String, Option<(u64, u64)>)>,
+    /// Whether the store was seen to contain the history that the partition continues.
+    is_checked: bool,
+    closed_at: Option<Instant>,
+    /// How many uploads in a row have closed no further time, because of a lock.
+    stalls: u32,
+    /// The size of the change log at the last look.
+    log_bytes: u64,
+    /// About how much the change log has grown since the last upload.
+    new_bytes: u64,
+    copy: Option<Copy>,
+}
+
+/// A base that is being copied. Another leader begins again.
+struct Copy {
+    from: Mark,
+    /// The time at which it began, and the backlog of that moment.
+    began: (u64, Backlog),
+    base: Base,
+    rest: Option<KeyRange>,
+}
+
+impl Uploader {
+    /// Does the next piece of work, or waits a moment.
+    pub(super) async fn step(&mut self, leader: &Leader, archive: Archive) -> Result<(), Failure> {
+        let (archives, runtime) = (&leader.archives, &leader.node.runtime);
+        let history = Some((archive.folder.clone(), archive.gap));
+        if self.history != history {
+            *self = Self { history, ..Self::default() };
+        }
+        let has_work = archives.has_work.notified();
+        let (options, group) = (archives.options, leader.replica.spec.group);
+        lock(&archives.latest).insert(group, archive.latest_ms());
+        let log = ChangeLog::read(leader.node.engine.as_ref(), group).unwrap_or_default();
+        self.new_bytes += log.size_bytes.saturating_sub(self.log_bytes);
+        self.log_bytes = log.size_bytes;
+        // Locks can keep a moment open. Before the first base, nothing can be restored anyway.
+        let is_wanted = archives.wanted_ms(group) > archive.closed_ms;
+        let soon = options.interval.min(PAUSE_MIN * (1 << self.stalls.min(16)));
+        let every = if is_wanted && archive.start.is_none() { soon } else { options.interval };
+        let left = self.closed_at.map(|at| every.saturating_sub(runtime.since(at)));
+        let left = left.filter(|left| !left.is_zero());
+        let needs_base = archive.start.is_some()
+            || archive.backlog.bytes > archive.base_bytes.max(options.rebase_bytes)
+            || archive.backlog.merge_bytes
+                > (archive.base_bytes / MERGE_SHARE).clamp(MERGE_BYTES.0, MERGE_BYTES.1);
+        match left {
+            Some(_) if self.new_bytes < 2 * options.object_bytes as u64 && needs_base => {
+                self.copy_items(leader, archive).await
+            }
+            Some(left) if self.new_bytes < 2 * options.object_bytes as u64 => {
+                runtime.timeout(left.min(POLL_INTERVAL), has_work).await;
+                Ok(())
+            }
+            _ => self.upload_changes(leader, archive).await.map(drop),
+        }
+    }
+
+    /// Closes the time, and uploads all changes up to it. Returns the new state.
+    async fn upload_changes(
+        &mut self,
+        leader: &Leader,
+        mut archive: Archive,
+    ) -> Result<(Archive, Closed), Failure> {
+        let (store, archives) = (leader.store()?, &leader.archives);
+        let _permit = archives.uploads.acquire().await;
+        leader.check_store(&archive).await?;
+        let begun = leader.node.runtime.now();
+        let close = ArchiveStep::Close(archives.wanted_ms(leader.replica.spec.group));
+        let PartitionOutcome::Closed(closed) = leader.submit(close).await? else {
+            return Err(Failure::Replica);
+        };
+        // Entries before the closing one may have changed the state, or ended the archive.
+        if leader.settings()?.archive.as_ref() != Some(&archive) {
+            return Err(Failure::Replica);
+        }
+        if !self.is_checked {
+            leader.check_history(&archive).await?;
+            self.is_checked = true;
+        }
+        let (folder, options) = (leader.folder(&archive), archives.options);
+        self.stalls = if closed.closed_ms > archive.closed_ms { 0 } else { self.stalls + 1 };
+        let closed_ms = closed.closed_ms.max(archive.closed_ms);
+        let mut is_complete = false;
+        while !is_complete {
+            let (from, mut after) = (archive.mark, archive.clone());
+            let read = move |reader: &dyn Reader, spec: &PartitionSpec| {
+                reading::changes(reader, spec, (from, closed.index), options.object_bytes)
+            };
+            match leader.read(read).await? {
+                NextChanges::Lost => return Err(leader.restart(&archive, archive.clone()).await),
+                NextChanges::None => {
+                    (is_complete, after.closed_ms) = (true, closed_ms);
+                    leader.put(Name::Closed { at: from, closed_ms }, &folder, Bytes::new()).await?;
+                }
+                NextChanges::Run { run, index } => {
+                    is_complete = index >= closed.index;
+                    after.mark = Mark { index, sum: run.sum };
+                    after.closed_ms = if is_complete { closed_ms } else { archive.closed_ms };
+                    let least = options.rebase_bytes / RUNS_PER_BASE;
+                    after.backlog.bytes += least.max(run.bytes.len() as u64);
+                    after.backlog.merge_bytes += RUN_BYTES + run.block_bytes_max as u64;
+                    let name = Name::Changes { from, to: after.mark, closed_ms: after.closed_ms };
+                    leader.put(name, &folder, run.bytes).await?;
+                }
+            }
+            let (before_ms, has_moved) = (archive.closed_ms, after.mark != from);
+            archive = leader.advance(archive, after).await?;
+            // Keep only the last empty object of a mark. The cleanup deletes what this misses.
+            if !has_moved && before_ms < closed_ms {
+                let older = Name::Closed { at: from, closed_ms: before_ms };
+                drop(store.delete(&older.below(&folder)).await);
+            }
+        }
+        (self.closed_at, self.new_bytes) = (Some(begun), 0);
+        Ok((archive, closed))
+    }
+
+    /// Uploads the next run of a base, or completes it.
+    async fn copy_items(&mut self, leader: &Leader, archive: Archive) -> Result<(), Failure> {
+        let (folder, bytes) = (leader.folder(&archive), leader.archives.options.object_bytes);
+        let copy = self.copy.get_or_insert_with(|| Copy {
+            from: archive.start.map_or(archive.mark, |start| start.mark),
+            began: (
+                archive.closed_ms,
+                archive.start.map_or(archive.backlog, |_| Backlog::default()),
+            ),
+            base: Base::default(),
+            rest: Some(leader.replica.spec.items()),
+        });
+        let Some(range) = copy.rest.clone() else {
+            return self.complete_base(leader, archive).await;
+        };
+        let _permit = leader.archives.bases.acquire().await;
+        let read = move |reader: &dyn Reader, _: &PartitionSpec| {
+            bulk::run(bytes as u64, || reading::items(reader, &range, bytes))
+        };
+        let items = leader.read(read).await?;
+        if items.count > 0 {
+            let name = Name::Items { index: copy.from.index, sum: items.run.sum };
+            let object = leader.put(name, &folder, items.run.bytes).await?;
+            let last_hash = Chunk::hash_of(&items.last_key);
+            copy.base.chunks.push(Chunk { object, items: items.count, last_hash });
+        }
+        copy.rest = items.rest;
+        Ok(())
+    }
+
+    async fn complete_base(&mut self, leader: &Leader, archive: Archive) -> Result<(), Failure> {
+        let (archive, closed) = self.upload_changes(leader, archive).await?;
+        let Some(Copy { from, began: (began_ms, before), base, .. }) = &self.copy else {
+            return Ok(());
+        };
+        let valid_ms = match archive.start {
+            Some(Start { began_ms, .. }) => began_ms,
+            None if planted(Mutation::BaseValidEarly) => *began_ms,
+            None => closed.clock_ms,
+        };
+        let name = Name::Base { from: *from, through: archive.mark, valid_ms };
+        document::put(leader.store()?, &name.below(&leader.folder(&archive)), base).await?;
+        let backlog = Backlog {
+            bytes: archive.backlog.bytes.saturating_sub(before.bytes),
+            merge_bytes: archive.backlog.merge_bytes.saturating_sub(before.merge_bytes),
+        };
+        let base_bytes = base.chunks.iter().map(|chunk| chunk.object.bytes).sum();
+        let after = Archive { start: None, backlog, base_bytes, ..archive.clone() };
+        // After an uncertain write the copy may belong to the state before or after it.
+        self.copy = None;
+        leader.advance(archive, after).await.map(drop)
+    }
+}
+
+impl Leader {
+    fn folder(&self, archive: &Archive) -> String {
+        names::partition(&archive.folder, self.replica.spec.hash_start, self.replica.spec.hash_end)
+    }
+
+    /// Checks that this node sees the store in which the archive was begun (R61).
+    async fn check_store(&self, archive: &Archive) -> Result<(), Error> {
+        match self.store()?.get(&names::description(&archive.folder), 0..1).await {
+            Err(Error::Missing(name)) => Err(Error::Unavailable(format!(
+                "the backup store of node {} lacks {name}: all nodes need the same --backup-store. \
+                 If its contents are lost, turn recovery off and on again",
+                self.node.own
+            ))),
+            found => found.map(drop),
+        }
+    }
+
+    /// Checks that the partition continues the history in the store. It does not if its data is
+    /// older than the store's, or if objects are gone.
+    async fn check_history(&self, archive: &Archive) -> Result<(), Failure> {
+        let history = History::read(self.store()?, &self.folder(archive)).await?;
+        if history.is_continued_by(archive) {
+            return Ok(());
+        }
+        // The moments that the store has stay restorable.
+        let mut stored = archive.clone();
+        if let Some((first_ms, closed_ms)) = history.first_ms().zip(history.latest_ms(u64::MAX)) {
+            stored = Archive { first_ms, closed_ms, start: None, gap: None, ..stored };
+        }
+        Err(self.restart(archive, stored).await)
+    }
+
+    /// Reads the replica's applied data, unless it is replaced meanwhile (R5).
+    async fn read<T: Send + 'static>(
+        &self,
+        read: impl FnOnce(&dyn Reader, &PartitionSpec) -> stator_storage::Result<T> + Send + 'static,
+    ) -> Result<T, Failure> {
+        let ticket = self.replica.data.note().ok_or(Failure::Replica)?;
+        let (engine, spec) = (self.node.engine.clone(), self.replica.spec.clone());
+        match self.node.runtime.run_blocking(move || read(engine.as_ref(), &spec)).await {
+            Ok(Ok(read)) if self.replica.data.holds(ticket) => Ok(read),
+            Ok(Err(error)) if self.replica.data.holds(ticket) => {
+                Err(Error::Unavailable(format!("cannot read the partition: {error}")).into())
+            }
+            _ => Err(Failure::Replica),
+        }
+    }
+
+    async fn put(&self, name: Name, folder: &str, contents: Bytes) -> Result<Object, Error> {
+        let bytes = contents.len() as u64;
+        self.store()?.put(&name.below(folder), contents).await?;
+        self.node.recorder.archive(ArchiveEvent::Uploaded(bytes));
+        self.succeeded();
+        Ok(Object { name: name.to_string(), bytes })
+    }
+
+    /// Stores the next state, and returns it. Fails if the state has changed meanwhile.
+    async fn advance(&self, before: Archive, after: Archive) -> Result<Archive, Failure> {
+        self.submit(ArchiveStep::Advance([before, after.clone()].into())).await?;
+        self.settings()?.archive.filter(|stored| *stored == after).ok_or(Failure::Replica)
+    }
+
+    async fn restart(&self, archive: &Archive, stored: Archive) -> Failure {
+        let is_sent =
+            self.submit(ArchiveStep::Restart([archive.clone(), stored].into())).await.is_ok();
+        let now = self.settings().ok().and_then(|settings| settings.archive);
+        if is_sent && now.is_some_and(|now| now.gap != archive.gap) {
+            self.node.recorder.archive(ArchiveEvent::Gap);
+            tracing::warn!(
+                table = self.replica.spec.table_name,
+                group = self.replica.spec.group.0,
+                "changes were lost before they reached the backup store: their time cannot be \
+                 restored, and the partition is copied again"
+            );
+        }
+        Failure::Replica
+    }
+}

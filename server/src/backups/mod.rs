@@ -1,0 +1,190 @@
+//! The operations on backups, point-in-time recovery and restores.
+//!
+//! They only change records, and the controller does the work (`controller::{backups, cleanup}`).
+//! The leaders of partitions upload and load the items (`stator_replicas::archive`).
+//!
+//! - `recovery`: enables and describes point-in-time recovery. `on_demand`: creates, lists and
+//!   deletes backups. `verify`: reads one to its end.
+//! - `restores`: creates tables from both. `stored`: finds the tables of another cluster.
+//! - `plan`: chooses the objects of a moment.
+//! - [`records`]: what the catalog and the store say about them. [`store`], `bucket`: where the
+//!   objects are.
+
+#[cfg(feature = "server")]
+mod bucket;
+mod on_demand;
+mod plan;
+pub(crate) mod records;
+mod recovery;
+mod restores;
+pub(crate) mod store;
+mod stored;
+mod verify;
+
+use std::sync::Arc;
+
+use jiff::Timestamp;
+use stator_backup::{Store as _, document, names};
+use stator_catalog::archives::ArchiveSetting;
+use stator_catalog::records::{Fields, TableRecord, record_key};
+use stator_machine::random;
+use stator_model::error::{ErrorCode, Retry};
+use stator_model::schema::TableStatus;
+use stator_model::{Error, ErrorKind, Result};
+
+use self::records::{ArchiveRecord, Definition};
+pub(crate) use self::recovery::{recovery_not_enabled, table_not_found};
+#[cfg(feature = "server")]
+pub(crate) use self::restores::Source;
+pub(crate) use self::restores::failure_id;
+use self::store::BackupStore;
+use crate::clock::Clock;
+use crate::config::NodeConfig;
+use crate::context::CallContext;
+use crate::metrics::Metrics;
+use crate::serve::Service;
+use crate::status::StatusReader;
+use crate::tables::{TableOperations, busy};
+use stator_replicas::archive::{ArchiveOptions, Archives};
+
+/// The answer waits for a backup or a restore only if its table has at most this many items.
+const SMALL_ITEMS_MAX: u64 = 1000;
+
+/// Creates and restores backups.
+pub(crate) struct Backups {
+    pub(crate) store: Option<Arc<BackupStore>>,
+    pub(crate) clock: Arc<dyn Clock>,
+    pub(crate) metrics: Arc<Metrics>,
+    pub(crate) tables: Arc<TableOperations>,
+    pub(crate) status: Arc<StatusReader>,
+    pub(crate) service: Arc<Service>,
+}
+
+/// Creates what the tasks of leaders share.
+pub(crate) fn archives(store: Option<Arc<BackupStore>>, config: &NodeConfig) -> Archives {
+    let store = store.map(|store| store as Arc<dyn stator_backup::Store>);
+    let store = store.ok_or_else(|| stator_backup::Error::Unavailable(no_store()));
+    Archives::new(store, ArchiveOptions::new(config.backup_interval))
+}
+
+/// Why a node without a store refuses.
+fn no_store() -> String {
+    "this node has no backup store: give all nodes of the cluster the same --backup-store"
+        .to_owned()
+}
+
+/// Converts an error of the store for a client.
+pub(crate) fn store_error(error: stator_backup::Error) -> Error {
+    let (kind, code) = match error {
+        stator_backup::Error::Unavailable(_) => {
+            (ErrorKind::Unavailable, ErrorCode::BackupStoreUnavailable)
+        }
+        stator_backup::Error::NotRestorable(_) => {
+            (ErrorKind::Validation, ErrorCode::InvalidRestoreTime)
+        }
+        _ => (ErrorKind::InternalServerError, ErrorCode::BackupDamaged),
+    };
+    Error::new(kind, error.to_string()).with_code(code).with_retry(Retry::Never)
+}
+
+/// A time in ISO 8601, for texts.
+pub(crate) fn show_time(ms: u64) -> Timestamp {
+    i64::try_from(ms)
+        .ok()
+        .and_then(|ms| Timestamp::from_millisecond(ms).ok())
+        .unwrap_or(Timestamp::MAX)
+}
+
+impl Backups {
+    pub(crate) fn store(&self) -> Result<&BackupStore> {
+        let none = || Error::validation(no_store()).with_code(ErrorCode::BackupStoreUnavailable);
+        self.store.as_deref().ok_or_else(none)
+    }
+
+    pub(crate) fn shares_disk(&self) -> bool {
+        self.store.as_deref().is_some_and(BackupStore::shares_disk)
+    }
+
+    /// Waits for the store, but leaves the request time to answer.
+    async fn in_time<T>(
+        &self,
+        cx: &CallContext,
+        calls: impl Future<Output = stator_backup::Result<T>>,
+    ) -> Result<T> {
+        let limit = cx.left(self.clock.monotonic_ns()) * 7 / 8;
+        let slow = format!("the backup store {} has not answered in time", self.store()?.url());
+        let result = tokio::time::timeout(limit, calls).await;
+        result.unwrap_or(Err(stator_backup::Error::Unavailable(slow))).map_err(store_error)
+    }
+
+    /// The folder of this cluster in the store.
+    pub(crate) async fn cluster_folder(&self, cx: &CallContext) -> Result<String> {
+        let cluster = self.service.records(cx).get(record_key("cluster", "cluster")).await?;
+        Ok(names::cluster(Fields(&cluster.unwrap_or_default()).text("cluster_id")?))
+    }
+
+    /// A table that clients can use.
+    pub(crate) async fn open_table(&self, name: &str, cx: &CallContext) -> Result<TableRecord> {
+        let table = self.service.table_record(name, cx).await?;
+        let is_open = |it: &TableRecord| it.is_open() && it.status != TableStatus::Creating;
+        table.filter(is_open).ok_or_else(|| table_not_found(name))
+    }
+
+    /// Describes a new archive in the store. Partitions upload only where they find that.
+    pub(crate) async fn begin_archive(
+        &self,
+        table: &TableRecord,
+        cx: &CallContext,
+    ) -> Result<ArchiveSetting> {
+        let (store, cluster) = (self.store()?, self.cluster_folder(cx).await?);
+        let folder = names::archive(&cluster, &table.name, self.clock.wall_ms(), random() as u32);
+        let table = Definition::of(table);
+        let record =
+            ArchiveRecord { folder: folder.clone(), table, recovery: None, ended_ms: None };
+        self.in_time(cx, document::put(store, &names::description(&folder), &record)).await?;
+        Ok(ArchiveSetting { folder, recovery: None, backups: Vec::new() })
+    }
+
+    /// Changes the archive of a table, and begins one if it has none. Returns the new record once
+    /// all partitions know the archive.
+    async fn change_archive(
+        &self,
+        name: &str,
+        cx: &CallContext,
+        change: impl Fn(&mut ArchiveSetting) -> Result<()>,
+    ) -> Result<TableRecord> {
+        let table = self.open_table(name, cx).await?;
+        self.store()?;
+        self.service.await_format("Backups", cx).await?;
+        let mut begun = None;
+        let changed = loop {
+            let with_archive = |record: &TableRecord| {
+                if record.status != TableStatus::Active || record.id != table.id {
+                    return Err(busy(record, "deleted"));
+                }
+                let archive = record.settings.archive.as_ref().or(begun.as_ref());
+                let Some(mut archive) = archive.cloned() else { return Ok(record.clone()) };
+                change(&mut archive)?;
+                Ok(TableRecord {
+                    settings: record.settings.with_archive(Some(archive)),
+                    ..record.clone()
+                })
+            };
+            let changed = self.tables.change_record(name, "updated", cx, with_archive).await?;
+            if changed.settings.archive.is_some() {
+                break changed;
+            }
+            begun = Some(self.begin_archive(&changed, cx).await?);
+        };
+        let folder = changed.settings.archive.as_ref().map(|archive| &archive.folder);
+        if let Some(unused) = begun.filter(|begun| Some(&begun.folder) != folder) {
+            drop(self.in_time(cx, self.store()?.delete(&names::description(&unused.folder))).await);
+        }
+        let is_taken_up = || async {
+            let current = self.service.table_record(name, cx).await.ok()??;
+            (current.settings.taken_up >= changed.settings.archive_version).then_some(current)
+        };
+        let current = self.service.poll_catalog(self.service.hold_limit(cx), is_taken_up).await;
+        Ok(current.filter(|current| current.id == changed.id).unwrap_or(changed))
+    }
+}

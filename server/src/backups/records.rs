@@ -1,0 +1,235 @@
+//! The records of archives, backups and restores. The catalog stores them as JSON, and the store
+//! has copies of the first two, so their fields are a released format.
+
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use stator_catalog::archives::Document;
+use stator_catalog::records::{TableRecord, record_key};
+use stator_catalog::settings::SettingsRecord;
+use stator_model::api::{BackupDescription, backup_arn};
+use stator_model::{Error, Result};
+use stator_proto::json::{item_from_dynamodb_json, item_to_dynamodb_json};
+
+use super::Backups;
+use crate::context::CallContext;
+
+/// How many records are listed at once.
+const PAGE: usize = 200;
+
+/// The id of a table in DynamoDB's form.
+pub(crate) fn table_uuid(table_id: u32) -> String {
+    format!("00000000-0000-4000-8000-{table_id:012x}")
+}
+
+/// A table's keys, indexes and settings.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Definition {
+    pub(crate) name: String,
+    pub(crate) partitions: u32,
+    /// The catalog's record, without what belongs to the running table.
+    record: Value,
+}
+
+impl Definition {
+    pub(crate) fn of(table: &TableRecord) -> Self {
+        let SettingsRecord { expires_by, hides_expired, indexes, .. } = table.settings.clone();
+        let streams = table.settings.stream().into_iter().copied().collect();
+        let settings =
+            SettingsRecord { expires_by, hides_expired, indexes, streams, ..Default::default() };
+        let record = TableRecord { settings, partitions: Vec::new(), ..table.clone() };
+        let partitions = u32::try_from(table.partitions.len()).unwrap_or(u32::MAX);
+        Self {
+            name: table.name.clone(),
+            partitions,
+            record: item_to_dynamodb_json(&record.to_item()),
+        }
+    }
+
+    /// The table, without partitions.
+    pub(crate) fn table(&self) -> Result<TableRecord> {
+        TableRecord::from_item(&item_from_dynamodb_json(&self.record)?)
+    }
+}
+
+/// An archive, until the cleanup has deleted all its objects.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct ArchiveRecord {
+    pub(crate) folder: String,
+    pub(crate) table: Definition,
+    /// The period of recovery in days, and when it was enabled.
+    pub(crate) recovery: Option<(u32, u64)>,
+    /// The last moment, if the table was deleted with recovery.
+    pub(crate) ended_ms: Option<u64>,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct BackupRecord {
+    /// The time of the request, and a random number.
+    pub(crate) id: String,
+    pub(crate) name: String,
+    pub(crate) created_ms: u64,
+    pub(crate) moment_ms: u64,
+    /// Only the last backup of a deleted table expires.
+    pub(crate) expires_ms: Option<u64>,
+    /// The folder of the archive that has its objects.
+    pub(crate) archive: String,
+    pub(crate) table: Definition,
+    pub(crate) item_count: u64,
+    pub(crate) size_bytes: u64,
+    pub(crate) state: BackupState,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum BackupState {
+    Creating,
+    Available,
+    Failed(String),
+    /// The cleanup deletes its manifest, and then the record.
+    Deleted,
+}
+
+impl BackupRecord {
+    /// The key of the record. The keys have the order of creation.
+    pub(crate) fn key_of(table_name: &str, id: &str) -> String {
+        format!("{id}/{table_name}")
+    }
+
+    pub(crate) fn arn(&self) -> String {
+        backup_arn(&self.table.name, &self.id)
+    }
+
+    pub(crate) fn describe(&self, shares_disk: bool) -> BackupDescription {
+        let mut it = BackupDescription::default();
+        (it.backup_arn, it.backup_name) = (self.arn(), self.name.clone());
+        (it.table_name, it.shares_disk) = (self.table.name.clone(), shares_disk);
+        (it.created_ms, it.expires_ms) = (self.created_ms, self.expires_ms);
+        (it.item_count, it.size_bytes) = (self.item_count, self.size_bytes);
+        it.is_available = self.state == BackupState::Available;
+        it.failure =
+            if let BackupState::Failed(why) = &self.state { Some(why.clone()) } else { None };
+        it
+    }
+}
+
+/// A running restore. It is a part of its table's record, so neither exists without the other.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct RestoreJob {
+    pub(crate) source_name: String,
+    /// The folder of the archive that has the objects.
+    pub(crate) archive: String,
+    /// The ARN of the backup, unless it restores a point in time.
+    pub(crate) backup_arn: Option<String>,
+    pub(crate) moment_ms: u64,
+    /// About how many items there are. 0 if unknown.
+    pub(crate) item_count: u64,
+    /// The period of recovery that the table gets afterwards.
+    pub(crate) recovery_days: Option<u32>,
+}
+
+impl RestoreJob {
+    /// The restore that fills a table, if there is one.
+    pub(crate) fn of(table: &TableRecord) -> Option<Self> {
+        serde_json::from_str(&table.settings.filling.as_ref()?.job).ok()
+    }
+}
+
+/// A kind of record in the catalog.
+pub(crate) trait Record: Serialize + DeserializeOwned + Send + Sync {
+    const KIND: &'static str;
+
+    fn key(&self) -> String;
+}
+
+impl Record for ArchiveRecord {
+    const KIND: &'static str = "archive";
+
+    fn key(&self) -> String {
+        self.folder.clone()
+    }
+}
+
+impl Record for BackupRecord {
+    const KIND: &'static str = "backup";
+
+    fn key(&self) -> String {
+        Self::key_of(&self.table.name, &self.id)
+    }
+}
+
+/// A record, and the revision at which it was read. That is 0 for a new one.
+#[derive(Clone, Debug)]
+pub(crate) struct Stored<T>(pub(crate) T, pub(crate) u64);
+
+impl<T: Record> Stored<T> {
+    fn from_item(item: &stator_model::Item) -> Result<Self> {
+        let Document { json, revision, .. } = Document::from_item(T::KIND, item)?;
+        Ok(Self(serde_json::from_str(&json).map_err(invalid_json)?, revision))
+    }
+
+    fn document(&self) -> Result<Document> {
+        let json = serde_json::to_string(&self.0).map_err(invalid_json)?;
+        Ok(Document { kind: T::KIND, id: self.0.key(), revision: self.1, json })
+    }
+}
+
+#[expect(clippy::needless_pass_by_value, reason = "map_err passes it by value")]
+pub(crate) fn invalid_json(error: serde_json::Error) -> Error {
+    Error::internal(format!("a record of a backup is invalid: {error}"))
+}
+
+impl Backups {
+    pub(crate) async fn read<T: Record>(
+        &self,
+        key: &str,
+        cx: &CallContext,
+    ) -> Result<Option<Stored<T>>> {
+        let item = self.service.records(cx).get(record_key(T::KIND, key)).await?;
+        item.as_ref().map(Stored::from_item).transpose()
+    }
+
+    /// Reads the records after a key, until `limit` of them are wanted.
+    pub(crate) async fn find<T: Record>(
+        &self,
+        (mut after, limit): (Option<String>, usize),
+        is_wanted: impl Fn(&T) -> bool,
+        cx: &CallContext,
+    ) -> Result<Vec<Stored<T>>> {
+        let mut found = Vec::new();
+        loop {
+            let page = self.service.records(cx).list(T::KIND, after.as_deref(), Some(PAGE)).await?;
+            for item in &page {
+                let record = Stored::<T>::from_item(item)?;
+                after = Some(record.0.key());
+                found.extend(is_wanted(&record.0).then_some(record));
+            }
+            if page.len() < PAGE || found.len() >= limit {
+                found.truncate(limit);
+                return Ok(found);
+            }
+        }
+    }
+
+    pub(crate) async fn all<T: Record>(&self, cx: &CallContext) -> Result<Vec<Stored<T>>> {
+        self.find((None, usize::MAX), |_| true, cx).await
+    }
+
+    /// Stores a record. Returns false if it has changed since it was read.
+    pub(crate) async fn write<T: Record>(
+        &self,
+        record: &Stored<T>,
+        cx: &CallContext,
+    ) -> Result<bool> {
+        self.service.records(cx).store_document(&record.document()?).await
+    }
+
+    /// Deletes a record. Returns false if it has changed since it was read.
+    pub(crate) async fn remove<T: Record>(
+        &self,
+        record: &Stored<T>,
+        cx: &CallContext,
+    ) -> Result<bool> {
+        self.service.records(cx).delete_document(&record.document()?).await
+    }
+}

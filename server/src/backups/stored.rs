@@ -1,0 +1,197 @@
+//! Finds and restores the tables that another cluster has left in the store. It reads only the
+//! store (R60), and never writes into that cluster's folder.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use stator_backup::{Error as StoreError, Manifest, Store as _, document, names};
+use stator_model::api::{
+    ListStoredTables, ListStoredTablesAnswer, RestoreDescription, RestoreStoredTable, StoredTable,
+};
+use stator_model::{Error, Result};
+use tokio::time::Instant;
+
+use super::records::{ArchiveRecord, BackupRecord};
+use super::restores::{Source, refusal_of};
+use super::store::BackupStore;
+use super::{Backups, table_not_found};
+use crate::context::CallContext;
+use crate::status::backups::{Window, period_start_ms};
+
+/// A page begins no further table after this time.
+const PAGE_TIME: Duration = Duration::from_secs(1);
+
+impl Backups {
+    pub(crate) async fn list_stored_tables(
+        &self,
+        request: &ListStoredTables,
+        cx: &CallContext,
+    ) -> Result<ListStoredTablesAnswer> {
+        let (store, cluster) = (self.store()?, self.other_cluster(&request.store_url, cx).await?);
+        let page = async {
+            let (mut names, mut answer) = (BTreeSet::new(), ListStoredTablesAnswer::default());
+            for folder in [names::descriptions_of(&cluster, ""), names::backups_of(&cluster, "")] {
+                let tables = store.folders(folder.trim_end_matches('/')).await?;
+                names.extend(
+                    tables.iter().filter_map(|it| it.strip_prefix(&folder)).map(str::to_owned),
+                );
+            }
+            names.retain(|name| Some(name) > request.exclusive_start_table_name.as_ref());
+            let begun = Instant::now();
+            while let Some(name) = names.pop_first() {
+                answer.tables.extend(self.stored_table(store, &cluster, &name).await?);
+                if begun.elapsed() >= PAGE_TIME && !names.is_empty() {
+                    answer.last_evaluated_table_name = Some(name);
+                    break;
+                }
+            }
+            Ok(answer)
+        };
+        self.in_time(cx, page).await
+    }
+
+    pub(crate) async fn restore_stored_table(
+        &self,
+        request: &RestoreStoredTable,
+        cx: &CallContext,
+    ) -> Result<RestoreDescription> {
+        let (store, cluster) = (self.store()?, self.other_cluster(&request.store_url, cx).await?);
+        let (name, limit_ms) = (&request.source_table_name, request.moment_ms.unwrap_or(u64::MAX));
+        let recovery = self.in_time(cx, self.stored_recovery(store, &cluster, name)).await;
+        let refusal = match recovery {
+            Ok(Some((archive, window))) => {
+                let moment_ms = limit_ms.min(window.latest_ms);
+                match refusal_of(moment_ms, window, false) {
+                    Some(refusal) => refusal,
+                    None => {
+                        let mut source =
+                            Source::of_archive(&archive.folder, &archive.table, moment_ms)?;
+                        source.job.recovery_days = archive.recovery.map(|(days, _)| days);
+                        return self.restore(source, &request.target_table_name, cx).await;
+                    }
+                }
+            }
+            Ok(None) => table_not_found(name),
+            Err(error) if error.kind() == stator_model::ErrorKind::Unavailable => {
+                return Err(error);
+            }
+            Err(error) => error,
+        };
+        let backup = self.in_time(cx, last_backup(store, &cluster, name, limit_ms)).await?;
+        let (backup, manifest) = backup.ok_or(refusal)?;
+        self.restore(Source::of_backup(&backup, manifest)?, &request.target_table_name, cx).await
+    }
+
+    /// The folder of the cluster that a URL names, or of the only other cluster in the store.
+    async fn other_cluster(&self, url: &str, cx: &CallContext) -> Result<String> {
+        let store = self.store()?;
+        // A request must not make a node read other places (R61).
+        let name = store.name_of(url).ok_or_else(|| {
+            Error::validation(format!(
+                "{url} is not the backup store of the nodes, {}: start them with --backup-store {url}",
+                store.url()
+            ))
+        })?;
+        let own = self.cluster_folder(cx).await?;
+        let mut clusters = self.in_time(cx, store.folders(names::ROOT)).await?;
+        let is_whole = name.is_empty() || name == names::ROOT;
+        clusters.retain(|cluster| if is_whole { *cluster != own } else { *cluster == name });
+        match &clusters[..] {
+            [cluster] => Ok(cluster.clone()),
+            [] => Err(Error::validation(format!(
+                "{}/{name} has no backups of another cluster",
+                store.url()
+            ))),
+            several => {
+                let urls: Vec<_> =
+                    several.iter().map(|it| format!("{}/{it}", store.url())).collect();
+                Err(Error::validation(format!(
+                    "the store has several clusters: choose one of {}",
+                    urls.join(", ")
+                )))
+            }
+        }
+    }
+
+    /// Describes the newest state of a table. A damaged object affects only its own table.
+    async fn stored_table(
+        &self,
+        store: &BackupStore,
+        cluster: &str,
+        name: &str,
+    ) -> stator_backup::Result<Option<StoredTable>> {
+        let mut table = StoredTable::default();
+        name.clone_into(&mut table.table_name);
+        let mut found = |error: StoreError| {
+            table.problem = Some(error.to_string());
+            if error.is_temporary() { Err(error) } else { Ok(()) }
+        };
+        let recovery = match self.stored_recovery(store, cluster, name).await {
+            Err(error) => found(error).map(|()| None)?,
+            Ok(recovery) => recovery,
+        };
+        if let Some((archive, window)) = recovery {
+            (table.earliest_ms, table.latest_ms) = (Some(window.earliest_ms), window.latest_ms);
+            table.is_deleted = archive.ended_ms.is_some();
+            return Ok(Some(table));
+        }
+        match last_backup(store, cluster, name, u64::MAX).await {
+            Ok(Some((backup, _))) => {
+                (table.latest_ms, table.is_deleted) =
+                    (backup.moment_ms, backup.expires_ms.is_some());
+            }
+            Ok(None) => {}
+            Err(error) => found(error)?,
+        }
+        Ok((table.latest_ms > 0 || table.problem.is_some()).then_some(table))
+    }
+
+    /// The newest archive of a table that has recovery, with its moments.
+    async fn stored_recovery(
+        &self,
+        store: &BackupStore,
+        cluster: &str,
+        name: &str,
+    ) -> stator_backup::Result<Option<(ArchiveRecord, Window)>> {
+        let listed = store.list(&names::descriptions_of(cluster, name)).await?;
+        let descriptions: BTreeSet<_> = listed.into_iter().map(|object| object.name).collect();
+        for description in descriptions.iter().rev() {
+            let archive: ArchiveRecord = document::get(store, description).await?;
+            let Some((days, since_ms)) = archive.recovery else { continue };
+            // A later table of this name may have only backups.
+            if let Some(ended_ms) = archive.ended_ms
+                && let Some((backup, _)) = last_backup(store, cluster, name, u64::MAX).await?
+                && backup.moment_ms > ended_ms
+            {
+                break;
+            }
+            let (partitions, limit_ms) =
+                (archive.table.partitions, archive.ended_ms.unwrap_or(u64::MAX));
+            let latest_ms =
+                self.stored_latest_ms(store, &archive.folder, partitions, limit_ms).await?;
+            let earliest_ms = period_start_ms(days, latest_ms).max(since_ms).min(latest_ms);
+            return Ok(Some((archive, Window { earliest_ms, latest_ms, gap: None })));
+        }
+        Ok(None)
+    }
+}
+
+/// The last backup of a table up to a moment, with the name of its manifest.
+async fn last_backup(
+    store: &BackupStore,
+    cluster: &str,
+    name: &str,
+    limit_ms: u64,
+) -> stator_backup::Result<Option<(BackupRecord, String)>> {
+    let listed = store.list(&names::backups_of(cluster, name)).await?;
+    let manifests: BTreeSet<_> = listed.into_iter().map(|object| object.name).collect();
+    for name in manifests.into_iter().rev() {
+        let Manifest { moment_ms, about, .. } = document::get(store, &name).await?;
+        if moment_ms <= limit_ms {
+            let backup =
+                serde_json::from_value(about).map_err(|it| StoreError::damaged(&name, it))?;
+            return Ok(Some((backup, name)));
+        }
+    }
+    Ok(None)
+}

@@ -1,0 +1,60 @@
+//! The metrics of backups.
+
+use prometheus_client::metrics::counter::Counter;
+use stator_replicas::archive::ArchiveEvent;
+
+use super::Level;
+use super::registration::Registration;
+
+/// Counts uploads, and how backups and restores end.
+pub(crate) struct BackupMetrics {
+    age: Level,
+    uploaded: Counter,
+    store_failures: Counter,
+    gaps: Counter,
+    /// Those that have completed, and those that have failed.
+    pub(crate) backups: [Counter; 2],
+    pub(crate) restores: [Counter; 2],
+    pub(crate) transfers: [Counter; 2],
+    pub(crate) deleted_objects: Counter,
+}
+
+impl BackupMetrics {
+    pub(super) fn register(t: &mut Registration<'_>) -> Self {
+        let results = ["completed", "failed"];
+        Self {
+            age: t.level(
+                "backup_age_seconds",
+                "The highest age of the last restorable moment of a partition led here",
+            ),
+            uploaded: t
+                .byte_counter("backup_uploaded", "Items and changes sent to the backup store"),
+            store_failures: t.counter("backup_store_failures", "Failed uses of the backup store"),
+            gaps: t.counter("backup_gaps", "Losses of changes that the backup store lacked"),
+            backups: t.labelled("backups", "Backups that this node has ended", "result", results),
+            restores: t.labelled(
+                "restores",
+                "Restores that this node has ended",
+                "result",
+                results,
+            ),
+            transfers: t.labelled(
+                "transfers",
+                "Exports, imports and bulk puts that this node has ended",
+                "result",
+                results,
+            ),
+            deleted_objects: t
+                .counter("backup_deleted_objects", "Objects that the cleanup has deleted"),
+        }
+    }
+
+    pub(crate) fn record(&self, event: ArchiveEvent) {
+        match event {
+            ArchiveEvent::Uploaded(bytes) => _ = self.uploaded.inc_by(bytes),
+            ArchiveEvent::StoreFailed => _ = self.store_failures.inc(),
+            ArchiveEvent::Gap => _ = self.gaps.inc(),
+            ArchiveEvent::Age(age) => _ = self.age.set(age.as_secs()),
+        }
+    }
+}

@@ -1,0 +1,115 @@
+//! Makes all partitions of a table close one time, which becomes the moment of a backup (R57).
+
+use std::future::ready;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures::{StreamExt as _, TryStreamExt as _};
+use prost::Message as _;
+use stator_model::{Error, Result};
+use stator_proto::operation::Effect;
+use stator_proto::peer::v1::Operation;
+use stator_replicas::Replica;
+use stator_storage::partition::{ArchiveStep, PartitionOutcome, PartitionRequest};
+
+use crate::catalog::table::Table;
+use crate::context::{CallContext, Freshness};
+use crate::routing::{Attempt, Forwarded, Located, PartitionCall, not_here, other_answer};
+use crate::serve::Service;
+
+const PARTITIONS_AT_ONCE: usize = 64;
+
+/// The call that closes a moment, or the present if that is later.
+struct CloseTime(u64);
+
+impl Service {
+    /// Returns a moment that contains every write answered before this call, and none that begins
+    /// after it. The partitions upload it as soon as they can.
+    pub(crate) async fn fix_moment(&self, table: &Arc<Table>, cx: &CallContext) -> Result<u64> {
+        let all = || 0..table.partitions().len();
+        let moment_ms = self.close_time(table, all().collect(), 0, cx).await?;
+        self.close_time(table, all().collect(), moment_ms, cx).await?;
+        Ok(moment_ms)
+    }
+
+    /// Makes the partitions at these indexes close a moment, and upload it. Returns their latest
+    /// clock.
+    pub(crate) async fn close_time(
+        &self,
+        table: &Arc<Table>,
+        indexes: Vec<usize>,
+        moment_ms: u64,
+        cx: &CallContext,
+    ) -> Result<u64> {
+        let close = |index| async move {
+            let locate = || ready(Ok(Located::at(table.clone(), index, ())));
+            let call = PartitionCall {
+                freshness: Freshness::Strong,
+                prefers_leader: false,
+                serve: |replica: Arc<Replica>, ()| async move {
+                    self.close_here(&replica, moment_ms, cx).await
+                },
+                request: || CloseTime(moment_ms),
+                answer: Ok,
+                if_outdated: || None,
+            };
+            self.router.route_any(cx, locate, call).await
+        };
+        let clocks = futures::stream::iter(indexes).map(close).buffer_unordered(PARTITIONS_AT_ONCE);
+        clocks.try_fold(0, |latest, clock_ms: u64| ready(Ok(clock_ms.max(latest)))).await
+    }
+
+    async fn close_here(
+        &self,
+        replica: &Replica,
+        moment_ms: u64,
+        cx: &CallContext,
+    ) -> Attempt<u64> {
+        let request = PartitionRequest::Archive(ArchiveStep::Close(moment_ms));
+        self.submit_here(replica, request, cx).await.and_then(|outcome| {
+            let PartitionOutcome::Closed(closed) = outcome else {
+                return Attempt::Done(Err(other_answer()));
+            };
+            self.archives.want(replica.spec.group, moment_ms);
+            Attempt::Done(Ok(closed.clock_ms))
+        })
+    }
+
+    /// Serves a call that another node has sent, and returns the encoded reply.
+    pub(crate) async fn serve_forwarded_close(
+        &self,
+        replica: &Replica,
+        message: Bytes,
+        cx: &CallContext,
+    ) -> Result<Bytes> {
+        match self.close_here(replica, decode(message)?, cx).await {
+            Attempt::Done(clock_ms) => Ok(clock_ms?.encode_to_vec().into()),
+            _ => Err(not_here(None)),
+        }
+    }
+}
+
+fn decode(message: Bytes) -> Result<u64> {
+    u64::decode(message).map_err(|error| Error::internal(format!("invalid time: {error}")))
+}
+
+/// It counts as a read, because it can be repeated.
+impl Forwarded for CloseTime {
+    type Answer = u64;
+
+    fn effect(&self) -> Effect {
+        Effect::Read
+    }
+
+    fn metered_table(&self) -> Option<&str> {
+        None
+    }
+
+    fn encode(self) -> Result<(Operation, Bytes)> {
+        Ok((Operation::CloseTime, self.0.encode_to_vec().into()))
+    }
+
+    fn decode(_: Operation, bytes: Bytes) -> Result<u64> {
+        decode(bytes)
+    }
+}

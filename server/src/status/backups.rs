@@ -1,0 +1,138 @@
+//! Combines what the partitions of a table have uploaded or restored.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use stator_catalog::records::TableRecord;
+use stator_model::schema::TableStatus;
+use stator_proto::peer::v1 as wire;
+use stator_proto::v1;
+use stator_storage::partition::archive::Archive;
+
+use super::StatusReader;
+use super::state::ClusterState;
+
+const DAY_MS: u64 = 24 * 60 * 60 * 1000;
+/// An upload is late if its last moment is older than two intervals and this time.
+const LATE_AFTER: Duration = Duration::from_secs(30);
+
+pub(super) fn status_of(archive: Archive) -> wire::ArchiveStatus {
+    let (gap_from_ms, gap_to_ms) = archive.gap.unzip();
+    let (first_ms, latest_ms) = (archive.first_ms, archive.latest_ms());
+    wire::ArchiveStatus { folder: archive.folder, first_ms, latest_ms, gap_from_ms, gap_to_ms }
+}
+
+/// The first moment of a period of recovery that ends now.
+pub(crate) fn period_start_ms(days: u32, now_ms: u64) -> u64 {
+    now_ms.saturating_sub(u64::from(days) * DAY_MS)
+}
+
+/// The newest reported state of each partition of a table.
+pub(crate) struct Progress {
+    /// In the order of the table's record. `None` if no replica has answered.
+    pub(crate) partitions: Vec<Option<wire::GroupStatus>>,
+    /// Why a leader makes no progress.
+    pub(crate) problem: Option<String>,
+    folder: Option<String>,
+}
+
+/// The moments of a table that can be restored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Window {
+    pub(crate) earliest_ms: u64,
+    pub(crate) latest_ms: u64,
+    /// The last gap of any partition.
+    pub(crate) gap: Option<(u64, u64)>,
+}
+
+impl Progress {
+    fn new<'a>(table: &TableRecord, statuses: impl Iterator<Item = &'a wire::GroupStatus>) -> Self {
+        let groups = table.partitions.iter().map(|partition| (partition.group.0, None));
+        let (mut newest, mut problem): (BTreeMap<_, Option<&wire::GroupStatus>>, _) =
+            (groups.collect(), None);
+        for status in statuses {
+            let Some(known) = newest.get_mut(&status.group) else { continue };
+            problem = problem.or_else(|| status.store_problem.clone());
+            let rank = |it: &wire::GroupStatus| (it.applied_index, it.serves);
+            if known.is_none_or(|known| rank(known) < rank(status)) {
+                *known = Some(status);
+            }
+        }
+        let partitions = table.partitions.iter().map(|it| newest[&it.group.0].cloned()).collect();
+        let folder = table.settings.archive.as_ref().map(|archive| archive.folder.clone());
+        Self { partitions, problem, folder }
+    }
+
+    /// The state of each partition in the table's current archive, if it is known.
+    pub(crate) fn archives(&self) -> impl Iterator<Item = Option<&wire::ArchiveStatus>> {
+        let archives = self.partitions.iter().map(|status| status.as_ref()?.archive.as_ref());
+        archives.map(|archive| archive.filter(|it| Some(&it.folder) == self.folder.as_ref()))
+    }
+
+    /// The number of items, and their size.
+    pub(crate) fn counts(&self) -> (u64, u64) {
+        let statuses = || self.partitions.iter().flatten();
+        (statuses().map(|it| it.item_count).sum(), statuses().map(|it| it.size_bytes).sum())
+    }
+
+    /// The moments from `from_ms` on. As in DynamoDB, the first moment counts at once, because a
+    /// restore can wait for it.
+    pub(crate) fn window(&self, from_ms: u64) -> Window {
+        let known = || self.archives().flatten();
+        let earliest_ms = known().map(|it| it.first_ms).fold(from_ms, u64::max);
+        let latest_ms =
+            self.archives().map(|it| it.map_or(0, |it| it.latest_ms)).min().unwrap_or(0);
+        let gaps = known().filter_map(|it| it.gap_from_ms.zip(it.gap_to_ms));
+        let gap = gaps.filter(|(_, to_ms)| *to_ms > earliest_ms).max_by_key(|(_, to_ms)| *to_ms);
+        Window { earliest_ms, latest_ms: latest_ms.max(earliest_ms), gap }
+    }
+
+    /// Whether any partition has lost this moment.
+    pub(crate) fn is_in_gap(&self, moment_ms: u64) -> bool {
+        let mut gaps = self.archives().flatten().filter_map(|it| it.gap_from_ms.zip(it.gap_to_ms));
+        gaps.any(|(from_ms, to_ms)| from_ms < moment_ms && moment_ms < to_ms)
+    }
+}
+
+impl StatusReader {
+    pub(crate) async fn progress_of(&self, table: &TableRecord) -> Progress {
+        Progress::new(table, self.statuses_of(table).await.values().flatten())
+    }
+
+    /// Describes the tables that are archived or restored.
+    pub(crate) fn describe_backups(&self, cluster: &ClusterState) -> Vec<v1::TableBackups> {
+        let now_ms = self.resources.runtime.clock.wall_ms();
+        let late = 2 * self.archives.options.interval + LATE_AFTER;
+        let describe = |table: &TableRecord| {
+            let statuses = table.partitions.iter().flat_map(|partition| {
+                cluster.reports.values().filter_map(|report| {
+                    let at = report.groups.binary_search_by_key(&partition.group.0, |it| it.group);
+                    report.groups.get(at.ok()?)
+                })
+            });
+            let (progress, archive) = (Progress::new(table, statuses), &table.settings.archive);
+            let recovery = archive.as_ref().and_then(|archive| archive.recovery);
+            let window = recovery
+                .map(|it| progress.window(period_start_ms(it.days, now_ms).max(it.since_ms)));
+            let age_ms = window.map_or(0, |window| now_ms.saturating_sub(window.latest_ms));
+            let (gap_from_ms, gap_to_ms) = window.and_then(|window| window.gap).unzip();
+            let backups = archive.as_ref().map_or(0, |archive| archive.backups.len());
+            v1::TableBackups {
+                table_name: table.name.clone(),
+                recovery_days: recovery.map(|recovery| recovery.days),
+                age_ms,
+                is_late: Duration::from_millis(age_ms) > late,
+                gap_from_ms,
+                gap_to_ms,
+                problem: progress.problem,
+                backups_in_progress: u32::try_from(backups).unwrap_or(u32::MAX),
+                is_restoring: table.settings.filling.is_some(),
+                is_deleting: table.status == TableStatus::Deleting,
+            }
+        };
+        let tables = cluster.records.iter().flat_map(|records| records.tables.values());
+        let tables =
+            tables.filter(|it| it.settings.archive.is_some() || it.settings.filling.is_some());
+        tables.map(describe).collect()
+    }
+}

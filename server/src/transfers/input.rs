@@ -1,0 +1,153 @@
+//! Reads the items of an object in portions, with the readers of `stator load`.
+//!
+//! These block, so they run on a thread of their own, between two channels. The thread ends when
+//! either channel is closed.
+
+use std::collections::BTreeMap;
+use std::io::{self, Read};
+
+use bytes::{Buf as _, Bytes};
+use stator_backup::{Object, Store};
+use stator_catalog::records::TableRecord;
+use stator_files::{Change, Columns, Invalid, Options, Record, Source};
+use stator_model::api::WriteRequest;
+use stator_model::schema::IndexStatus;
+use stator_model::size::item_size;
+use stator_model::{EncodedItem, Error};
+use tokio::sync::mpsc;
+
+use super::Csv;
+
+const READ_BYTES: u64 = 1 << 20;
+/// A portion ends at about this many write units, which is the lowest limit of a bulk put.
+const PORTION_UNITS: u64 = 1024;
+
+/// The next items of an object.
+#[derive(Default)]
+pub(super) struct Portion {
+    /// By the hash and the bytes of their keys, each with its number. The last one of a key wins.
+    pub(super) puts: BTreeMap<(u64, Bytes), (u64, WriteRequest)>,
+    /// The number of each invalid item, and why it is invalid.
+    pub(super) errors: Vec<(u64, String)>,
+    /// The number of the last item. `u64::MAX` at the end of the object.
+    pub(super) offset: u64,
+    /// The valid items, and their size.
+    pub(super) items: u64,
+    pub(super) bytes: u64,
+    pub(super) units: u64,
+}
+
+/// Returns the portions after the first `offset` items, and the download that must run meanwhile.
+pub(super) fn read<'a>(
+    store: &'a dyn Store,
+    object: &'a Object,
+    (table, csv): (TableRecord, Option<Csv>),
+    offset: u64,
+) -> (mpsc::Receiver<Portion>, impl Future<Output = stator_backup::Result<()>> + 'a) {
+    let ((downloaded, chunks), (parsed, portions)) = (mpsc::channel(1), mpsc::channel(1));
+    let from = Download { chunks, chunk: Bytes::new(), left: object.bytes };
+    let mut parser = Parser { table, offset, portion: Portion::default(), parsed };
+    tokio::task::spawn_blocking(move || {
+        if let Err(why) = parser.parse(from, csv) {
+            let rest = format!("the rest of the object is skipped: {why}");
+            parser.portion.errors.push((parser.offset + 1, rest));
+        }
+        drop(parser.parsed.blocking_send(Portion { offset: u64::MAX, ..parser.portion }));
+    });
+    let download = async move {
+        for start in (0..object.bytes).step_by(READ_BYTES as usize) {
+            let end = object.bytes.min(start + READ_BYTES);
+            if downloaded.send(store.get(&object.name, start..end).await?).await.is_err() {
+                break;
+            }
+        }
+        Ok(())
+    };
+    (portions, download)
+}
+
+struct Download {
+    chunks: mpsc::Receiver<Bytes>,
+    chunk: Bytes,
+    left: u64,
+}
+
+impl Read for Download {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        while self.chunk.is_empty() && self.left > 0 {
+            let chunk = self.chunks.blocking_recv();
+            self.chunk =
+                chunk.ok_or_else(|| io::Error::other("it has changed while it was read"))?;
+            self.left = self.left.saturating_sub(self.chunk.len() as u64);
+        }
+        (&mut self.chunk).reader().read(buffer)
+    }
+}
+
+struct Parser {
+    table: TableRecord,
+    /// The number of the last item that is done.
+    offset: u64,
+    portion: Portion,
+    parsed: mpsc::Sender<Portion>,
+}
+
+impl Parser {
+    fn parse(&mut self, from: Download, csv: Option<Csv>) -> Result<(), String> {
+        let (mut options, is_csv) = (Options::default(), csv.is_some());
+        options.skip_invalid = true;
+        if let Some(Csv { separator, header }) = csv {
+            (options.separator, options.header) = (Some(separator), header);
+        }
+        let Some(source) = Source::open_with(from, None, options)? else { return Ok(()) };
+        if source.is_table() && !is_csv {
+            return Err("it is not JSON".to_owned());
+        }
+        let schema = &self.table.key_schema;
+        let global = self.table.settings.indexes.iter().flat_map(|it| it.index.keys());
+        let columns = Columns {
+            keys: [&schema.partition].into_iter().chain(&schema.sort).cloned().collect(),
+            index_keys: global.cloned().collect(),
+            types: BTreeMap::new(),
+        };
+        source.read_all(&columns, &mut |entry| self.push(entry)).map(drop)
+    }
+
+    fn push(&mut self, entry: Result<Record, Invalid>) -> Result<(), String> {
+        let (number, change) = match entry {
+            Ok(Record { number, change, .. }) => (number, Ok(change)),
+            Err(Invalid { number, why, .. }) => (number, Err(why)),
+        };
+        if number <= self.offset {
+            return Ok(());
+        }
+        self.offset = number;
+        let added =
+            change.and_then(|it| self.add(number, it).map_err(|it| it.message().to_owned()));
+        if let Err(why) = added {
+            self.portion.errors.push((number, why));
+            self.portion.units += 1;
+        }
+        if self.portion.units >= PORTION_UNITS {
+            let full = Portion { offset: number, ..std::mem::take(&mut self.portion) };
+            self.parsed.blocking_send(full).map_err(|_| "the job has ended")?;
+        }
+        Ok(())
+    }
+
+    fn add(&mut self, number: u64, change: Change) -> Result<(), Error> {
+        let Change::Put(item) = change else { return Err(Error::validation("it is a deletion")) };
+        let (size, item) = (item_size(&item) as u64, EncodedItem::encode(&item));
+        let put = WriteRequest::Put(item.clone());
+        let key = put.prepare(&self.table.key_schema)?.key;
+        let indexes = self.table.settings.indexes.iter();
+        for index in indexes.filter(|index| index.status != IndexStatus::Deleting) {
+            index.index.check_write(&key, None, &item)?;
+        }
+        let portion = &mut self.portion;
+        portion.puts.insert((key.hash(), key.bytes().clone()), (number, put));
+        (portion.items, portion.bytes) = (portion.items + 1, portion.bytes + size);
+        portion.units += size.div_ceil(1024);
+        Ok(())
+    }
+}

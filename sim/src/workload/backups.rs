@@ -1,0 +1,107 @@
+//! Does what a controller does with an archive: takes backups, restores one of them, and deletes
+//! the objects that nothing needs. It also makes the store fail for some seconds.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use stator_backup::{History, Manifest, Part, Pinned, Store as _, document, names};
+use stator_storage::partition::{PartitionRequest, Settings, TableSettings};
+
+use crate::invariants::backups::{ARCHIVE, RESTORED_GROUP, at_once};
+use crate::invariants::indexes::BASE_GROUP;
+use crate::node::store::{Bucket, FaultyStore};
+use crate::world::World;
+use crate::world::layout::groups;
+use crate::world::time::{MS, Ns, SECOND, agreed_ms_max};
+
+const MANIFEST: &str = "stator/sim/jobs/1.json";
+/// The period of recovery.
+const WINDOW_MS: u64 = 15_000;
+
+#[derive(Default)]
+pub(crate) struct BackupWorkload {
+    pub(crate) bucket: Arc<Bucket>,
+    pub(crate) down_until: Ns,
+    /// Backups of `BASE_GROUP`, with their moments.
+    pub(crate) backups: Vec<(u64, Part)>,
+    /// The moment of the backup that is restored.
+    pub(crate) restored_ms: Option<u64>,
+    /// The start of the period at the last cleanup.
+    pub(crate) window_ms: u64,
+}
+
+impl World {
+    pub(crate) fn start_backup_clients(&mut self) {
+        let (world, bucket) = (self.tasks.handle(None), self.backup_workload.bucket.clone());
+        bucket.insert(&names::description(ARCHIVE), &Bytes::from_static(b"{}"));
+        let store = FaultyStore { world: world.clone(), bucket };
+        world.start(async move {
+            while store.world.with(|world| world.has_faults()).await {
+                store.world.delay_between(500 * MS, 4 * SECOND).await;
+                store.world.update(World::draw_backup_event);
+                clean(&store).await;
+            }
+        });
+    }
+
+    fn draw_backup_event(&mut self) {
+        match self.rng.below(10) {
+            0 => self.backup_workload.down_until = self.now + self.rng.between(SECOND, 8 * SECOND),
+            1 | 2 => _ = self.take_backup(),
+            _ => {}
+        }
+    }
+
+    /// Pins the last moment of `BASE_GROUP`, if it has one.
+    fn take_backup(&mut self) -> Option<(u64, Part)> {
+        let store = &self.backup_workload.bucket.objects;
+        let history = at_once(History::read(store, &self.folder_of(BASE_GROUP))).ok()?;
+        let moment_ms = history.latest_ms(u64::MAX)?;
+        // A cleanup that has listed the store already keeps only its window.
+        let is_kept = moment_ms >= self.backup_workload.window_ms;
+        let backup = (moment_ms, history.plan(moment_ms, moment_ms).ok().filter(|_| is_kept)?);
+        self.backup_workload.backups.push(backup.clone());
+        Some(backup)
+    }
+
+    /// Tells the leader of `RESTORED_GROUP` which manifest to load.
+    pub(crate) fn start_restore(&mut self, node: usize) {
+        let is_time = !self.has_faults() || self.now > 15 * SECOND && self.rng.chance(30);
+        if self.backup_workload.restored_ms.is_none()
+            && is_time
+            && !self.invariants.archived.has_lost_items
+            && let Some((moment_ms, part)) = self.take_backup()
+        {
+            let manifest = Manifest { moment_ms, about: Default::default(), parts: vec![part] };
+            self.backup_workload
+                .bucket
+                .insert(MANIFEST, &document::encode(&manifest).expect("JSON"));
+            self.backup_workload.restored_ms = Some(moment_ms);
+        }
+        let settings = Settings::read(self.nodes[node].engine.as_ref(), RESTORED_GROUP);
+        if self.backup_workload.restored_ms.is_some() && settings.is_ok_and(|it| it.version == 0) {
+            let restore = Some(MANIFEST.to_owned());
+            let settings = TableSettings { version: 1, restore, ..TableSettings::default() };
+            self.submit_detached(node, RESTORED_GROUP, PartitionRequest::Configure(settings));
+        }
+    }
+}
+
+/// Deletes the garbage of each partition, until the store fails.
+async fn clean(store: &FaultyStore) -> Option<()> {
+    for group in groups() {
+        let begin = move |world: &mut World| {
+            let window_ms = agreed_ms_max(world.now) - WINDOW_MS;
+            world.backup_workload.window_ms = window_ms;
+            (world.folder_of(group), window_ms, world.backup_workload.backups.clone())
+        };
+        let (folder, window_ms, backups) = store.world.with(begin).await;
+        let mut pinned = Pinned::default();
+        backups.iter().for_each(|(_, part)| pinned.add(part));
+        for name in History::read(store, &folder).await.ok()?.garbage(Some(window_ms), &pinned) {
+            store.delete(&name).await.ok()?;
+            store.world.count("objects cleaned up");
+        }
+    }
+    Some(())
+}

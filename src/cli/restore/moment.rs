@@ -1,0 +1,45 @@
+//! Moments on the command line.
+
+use jiff::{Span, SpanRelativeTo, Timestamp};
+
+/// Parses a time with its zone, or a time before now. Returns milliseconds since the Unix epoch.
+pub(super) fn parse(text: &str) -> Result<u64, String> {
+    parse_at(text, stator_machine::wall_ms()).ok_or_else(|| {
+        "expected a time with its zone, as in 2026-12-01T08:00:00Z, or as in \"10 minutes ago\""
+            .to_owned()
+    })
+}
+
+fn parse_at(text: &str, now_ms: u64) -> Option<u64> {
+    if let Ok(time) = text.parse::<Timestamp>() {
+        return time.as_millisecond().try_into().ok();
+    }
+    if text == "now" {
+        return Some(now_ms);
+    }
+    let span: Span = text.strip_suffix(" ago")?.parse().ok()?;
+    let before = span.to_duration(SpanRelativeTo::days_are_24_hours()).ok()?;
+    now_ms.checked_sub(before.as_millis().try_into().ok()?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_moment_is_absolute_or_before_now() {
+        const NOW: u64 = 1_000_000_000;
+        for (text, expected) in [
+            ("1970-01-01T01:00:01.5+01:00", Some(1500)),
+            ("10 minutes ago", Some(NOW - 600_000)),
+            ("1 day 2h ago", Some(NOW - 26 * 3_600_000)),
+            ("now", Some(NOW)),
+            ("1970-01-02T00:00:00", None),
+            ("10 minutes", None),
+            ("-1s ago", None),
+            ("100 days ago", None),
+        ] {
+            assert_eq!(parse_at(text, NOW), expected, "{text}");
+        }
+    }
+}

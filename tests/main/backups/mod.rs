@@ -1,0 +1,38 @@
+//! Backups, recovery, exports and imports.
+
+mod disaster;
+mod moments;
+mod transfers;
+mod trouble;
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use futures::TryStreamExt as _;
+use stator::{Client, Item};
+
+/// A moment after all earlier writes, and before all later ones.
+async fn moment() -> u64 {
+    tokio::time::sleep(Duration::from_millis(5)).await;
+    let now_ms = stator_machine::wall_ms();
+    tokio::time::sleep(Duration::from_millis(5)).await;
+    now_ms
+}
+
+fn number(item: &Item, name: &str) -> i64 {
+    item[name].as_n().and_then(stator::Number::to_i64).expect("an integer")
+}
+
+/// All items of a table, by their number `id`.
+async fn items(client: &Client, table: &str) -> Vec<Item> {
+    let scan = client.scan().table_name(table).consistent_read(true).into_paginator().items();
+    let mut items: Vec<Item> = scan.send().try_collect().await.expect("scanned");
+    items.sort_by_key(|item| number(item, "id"));
+    items
+}
+
+/// The files below a folder.
+fn files(folder: &Path) -> Vec<PathBuf> {
+    let entries = std::fs::read_dir(folder).into_iter().flatten().flatten().map(|it| it.path());
+    entries.flat_map(|path| if path.is_dir() { files(&path) } else { vec![path] }).collect()
+}

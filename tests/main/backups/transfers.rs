@@ -1,0 +1,251 @@
+//! Exports, imports and bulk puts, over HTTP.
+
+use std::fs;
+use std::io::Read as _;
+
+use serde_json::{Value, json};
+use stator_machine::socket::Dialer;
+use stator_test_support::process::{PATIENCE, Running, directory, serve};
+use stator_test_support::secure::{Signed, exchange};
+
+use super::*;
+
+const ARN: &str = "arn:aws:dynamodb:us-east-1:000000000000:table/music";
+
+struct Node {
+    _process: Running,
+    address: String,
+    client: Client,
+    /// The folder of the bucket `files`.
+    bucket: PathBuf,
+}
+
+impl Node {
+    async fn start(dir: &Path) -> Self {
+        let process = Running::start(serve(dir, "data"));
+        let endpoint = process.ready["endpoint"].as_str().expect("an endpoint").to_owned();
+        let client = Client::connect(&*endpoint).expect("connects");
+        let (address, bucket) = (endpoint.replace("http://", ""), dir.join("data/backups/files"));
+        fs::create_dir_all(&bucket).expect("created");
+        Self { _process: process, address, client, bucket }
+    }
+
+    async fn call(&self, operation: &str, body: &Value) -> Value {
+        let (target, body) = (&format!("DynamoDB_20120810.{operation}"), &body.to_string());
+        let request = Signed { key: ("dummy", "dummy"), target, body, covers_body: true };
+        let answer = exchange(&Dialer::default(), &self.address, &request.text("close")).await;
+        serde_json::from_str(answer.split_once("\r\n\r\n").expect("a body").1).expect("JSON")
+    }
+
+    /// The description of a job, as soon as it meets a condition.
+    async fn wait(&self, kind: &str, started: &Value, is: fn(&Value) -> bool) -> Value {
+        let inner = |answer: &Value| answer.as_object().and_then(|it| it.values().next().cloned());
+        let (name, begun) = (format!("{kind}Arn"), std::time::Instant::now());
+        let arn = inner(started).and_then(|it| it.get(&name).cloned());
+        let request = json!({name: arn.unwrap_or_else(|| panic!("{started}"))});
+        loop {
+            let job = inner(&self.call(&format!("Describe{kind}"), &request).await).expect("a job");
+            if is(&job) {
+                return job;
+            }
+            assert!(begun.elapsed() < PATIENCE, "{job}");
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    }
+
+    async fn finish(&self, kind: &str, operation: &str, body: &Value) -> Value {
+        self.wait(kind, &self.call(operation, body).await, has_ended).await
+    }
+
+    async fn import(&self, name: &str, prefix: &str, more: Value) -> Value {
+        let mut request = json!({
+            "S3BucketSource": {"S3Bucket": "files", "S3KeyPrefix": prefix},
+            "InputFormat": "DYNAMODB_JSON",
+            "TableCreationParameters": table(name),
+        });
+        more.as_object().into_iter().flatten().for_each(|(name, it)| request[name] = it.clone());
+        self.finish("Import", "ImportTable", &request).await
+    }
+
+    fn read(&self, key: &Value) -> Vec<Value> {
+        let key = key.as_str().expect("a key");
+        let (bytes, mut text) = (fs::read(self.bucket.join(key)).expect(key), String::new());
+        match key.ends_with("gz") {
+            true => flate2::read::MultiGzDecoder::new(&bytes[..]).read_to_string(&mut text),
+            false => (&bytes[..]).read_to_string(&mut text),
+        }
+        .expect("a text");
+        text.lines().map(|line| serde_json::from_str(line).expect("JSON")).collect()
+    }
+
+    /// The lines of all data files of an export.
+    fn lines_of(&self, export: &Value) -> Vec<Value> {
+        let summary = &self.read(&export["ExportManifest"])[0];
+        let files = self.read(&summary["manifestFilesS3Key"]);
+        let lines: Vec<_> = files.iter().flat_map(|it| self.read(&it["dataFileS3Key"])).collect();
+        assert!(summary["itemCount"] == lines.len() && export["ItemCount"] == lines.len());
+        lines
+    }
+}
+
+fn has_ended(job: &Value) -> bool {
+    job.get("EndTime").is_some()
+}
+
+fn table(name: &str) -> Value {
+    json!({
+        "TableName": name,
+        "KeySchema": [{"AttributeName": "id", "KeyType": "HASH"}],
+        "AttributeDefinitions": [
+            {"AttributeName": "id", "AttributeType": "N"},
+            {"AttributeName": "year", "AttributeType": "N"},
+        ],
+        "GlobalSecondaryIndexes": [{
+            "IndexName": "by-year",
+            "KeySchema": [{"AttributeName": "year", "KeyType": "HASH"}],
+            "Projection": {"ProjectionType": "ALL"},
+        }],
+        "BillingMode": "PAY_PER_REQUEST",
+    })
+}
+
+fn exception(answer: &Value) -> &str {
+    answer["__type"].as_str().and_then(|it| it.split('#').nth(1)).unwrap_or_default()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_export_can_be_imported_and_an_incremental_one_has_the_changes() {
+    let dir = directory();
+    let node = Node::start(dir.path()).await;
+    let client = &node.client;
+    node.call("CreateTable", &table("music")).await;
+    client.wait_until_active("music").await.expect("active");
+    let put = |id: i64, year: i64| {
+        client.put_item().table_name("music").item("id", id).item("year", year).send()
+    };
+    futures::future::try_join_all((0..30).map(|id| put(id, 1999))).await.expect("written");
+    let mut request =
+        json!({"TableArn": ARN, "S3Bucket": "files", "S3Prefix": "a", "ClientToken": "t"});
+    let refused = node.call("ExportTableToPointInTime", &request).await;
+    assert_eq!(exception(&refused), "PointInTimeRecoveryUnavailableException");
+    client
+        .update_continuous_backups()
+        .table_name("music")
+        .enabled(true)
+        .send()
+        .await
+        .expect("enabled");
+
+    let full = node.finish("Export", "ExportTableToPointInTime", &request).await;
+    assert_eq!(node.lines_of(&full).len(), 30, "{full}");
+    assert_eq!(node.call("ExportTableToPointInTime", &request).await["ExportDescription"], full);
+    let data =
+        full["ExportManifest"].as_str().expect("a key").replace("manifest-summary.json", "data/");
+    let import = node.import("copy", &data, json!({"InputCompressionType": "GZIP"})).await;
+    assert_eq!(
+        [&import["ImportStatus"], &import["ImportedItemCount"]],
+        [&json!("COMPLETED"), &json!(30)]
+    );
+    assert_eq!(items(client, "copy").await, items(client, "music").await);
+    let indexed = client.scan().table_name("copy").index_name("by-year").send().await;
+    assert_eq!(indexed.expect("scanned").items.len(), 30);
+
+    let from = moment().await as f64 / 1000.0;
+    for id in [1, 30, 31] {
+        put(id, 2026).await.expect("written");
+    }
+    for id in [2, 31] {
+        client.delete_item().table_name("music").key("id", id).send().await.expect("deleted");
+    }
+    request["ExportType"] = "INCREMENTAL_EXPORT".into();
+    request["IncrementalExportSpecification"] = json!({"ExportFromTime": from});
+    assert_eq!(
+        exception(&node.call("ExportTableToPointInTime", &request).await),
+        "ExportConflictException"
+    );
+    request["ClientToken"] = "u".into();
+    let changes = node.finish("Export", "ExportTableToPointInTime", &request).await;
+    let years = |it: &Value| {
+        json!([it["Keys"]["id"]["N"], it["OldImage"]["year"]["N"], it["NewImage"]["year"]["N"]])
+    };
+    let mut changes: Vec<_> = node.lines_of(&changes).iter().map(years).collect();
+    changes.sort_by_key(Value::to_string);
+    assert_eq!(
+        json!(changes),
+        json!([["1", "1999", "2026"], ["2", "1999", null], ["30", null, "2026"]])
+    );
+
+    let first = node.call("ListExports", &json!({"TableArn": ARN, "MaxResults": 1})).await;
+    let second = node.call("ListExports", &json!({"NextToken": first["NextToken"]})).await;
+    let summary = json!({"ExportArn": full["ExportArn"], "ExportStatus": "COMPLETED", "ExportType": "FULL_EXPORT"});
+    assert_eq!(second, json!({"ExportSummaries": [summary]}));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_import_counts_invalid_items_and_stays_inside_the_store() {
+    let dir = directory();
+    let node = Node::start(dir.path()).await;
+    fs::write(node.bucket.join("rows-1"), "\u{feff}1:1999:a,b\nx:1999:c\n").expect("written");
+    fs::write(node.bucket.join("rows-2"), "2::\"d:e\"\r\n").expect("written");
+    let options = json!({"Csv": {"Delimiter": ":", "HeaderList": ["id", "year", "title"]}});
+    let import = node
+        .import("music", "rows", json!({"InputFormat": "CSV", "InputFormatOptions": options}))
+        .await;
+    let result = ["FailureCode", "ImportedItemCount", "ErrorCount"].map(|name| &import[name]);
+    assert_eq!(json!(result), json!(["ItemValidationError", 2, 1]), "{import}");
+    let first = [("id", 1.into()), ("year", 1999.into()), ("title", "a,b".into())];
+    let expected = [&first[..], &[("id", 2.into()), ("title", "d:e".into())]];
+    let expected = expected
+        .map(|item| item.iter().cloned().map(|(name, it)| (name.to_owned(), it)).collect::<Item>());
+    assert_eq!(items(&node.client, "music").await, expected);
+
+    for (bucket, prefix, code) in [
+        ("none", "", "S3NoSuchBucket"),
+        ("files", "../../", "S3AccessDenied"),
+        ("stator", "", "S3AccessDenied"),
+    ] {
+        let source = json!({"S3BucketSource": {"S3Bucket": bucket, "S3KeyPrefix": prefix}});
+        assert_eq!(node.import("other", "", source).await["FailureCode"], code);
+        node.client.wait_until_deleted("other").await.expect("no table is left");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_bulk_put_continues_after_a_crash_and_can_be_cancelled() {
+    const ITEMS: usize = 3500;
+    let dir = directory();
+    let node = Node::start(dir.path()).await;
+    node.call("CreateTable", &table("music")).await;
+    node.client.wait_until_active("music").await.expect("active");
+    let lines =
+        (0..ITEMS).map(|id| json!({"Item": {"id": {"N": id.to_string()}}}).to_string() + "\n");
+    let invalid = r#"{"Item": {"id": {"N": "-1"}, "year": {"S": "new"}}}"#;
+    fs::write(node.bucket.join("in.json"), lines.collect::<String>() + invalid).expect("written");
+    let request = json!({
+        "TableName": "music",
+        "InputS3Configuration": {"S3Bucket": "files", "S3KeyPrefix": "in", "InputFormat": "DYNAMODB_JSON"},
+        "OutputS3Configuration": {"S3Bucket": "files", "S3KeyPrefix": "out", "OutputType": ["ERROR"]},
+        "MaxWriteRequestUnits": 1024,
+    });
+    let started = node.call("StartBulkPutItems", &request).await;
+    let running = node.wait("BulkOperation", &started, |it| it["ProcessedItemCount"] != 0).await;
+    assert_eq!(running["BulkOperationStatus"], "IN_PROGRESS");
+    drop(node);
+
+    let node = Node::start(dir.path()).await;
+    let ended = node.wait("BulkOperation", &started, has_ended).await;
+    let result =
+        ["BulkOperationStatus", "ProcessedItemCount", "FailedItemCount"].map(|it| &ended[it]);
+    assert_eq!(json!(result), json!(["COMPLETED_WITH_ERRORS", ITEMS + 1, 1]));
+    assert_eq!(items(&node.client, "music").await.len(), ITEMS);
+    let errors = fs::read_to_string(&files(&node.bucket.join("out"))[0]).expect("read");
+    assert!(errors.contains("year") && errors.contains("3501"), "{errors}");
+
+    let started = node.call("StartBulkPutItems", &request).await;
+    let arn = json!({"BulkOperationArn": started["BulkOperationDescription"]["BulkOperationArn"]});
+    assert_eq!(node.call("CancelBulkOperation", &arn).await["BulkOperationStatus"], "CANCELLING");
+    assert_eq!(
+        node.wait("BulkOperation", &started, has_ended).await["BulkOperationStatus"],
+        "CANCELLED"
+    );
+}

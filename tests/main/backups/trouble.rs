@@ -1,0 +1,102 @@
+//! A store that is damaged or gone.
+
+use std::fs;
+
+use stator_test_support::process::{Database, Running, directory, eventually, serve};
+
+use super::files;
+
+fn start(dir: &std::path::Path) -> (Running, Database) {
+    let mut command = serve(dir, "data");
+    command.args(["--backup-store", "store", "--backup-interval", "1s"]);
+    let node = Running::start(command);
+    let database = Database::at(node.ready["endpoint"].as_str().expect("an endpoint"));
+    database
+        .run(&["table", "create", "music", "--key", "id:N", "--partitions", "1", "--wait"])
+        .ok();
+    database.run(&["item", "put", "music", "--item", r#"{"id": 1}"#]).ok();
+    (node, database)
+}
+
+#[test]
+fn a_damaged_or_missing_object_fails_a_restore_with_its_name() {
+    let dir = directory();
+    let (_node, database) = start(dir.path());
+    database.run(&["backup", "create", "music", "--name", "first"]).ok();
+    assert!(database.run(&["backup", "verify", "first"]).ok().contains("intact: 1 items"));
+    let store = dir.path().join("store");
+    let object =
+        files(&store).into_iter().find(|it| it.parent().is_some_and(|it| it.ends_with("items")));
+    let object = object.expect("a run of items");
+    let name = object.strip_prefix(&store).expect("inside").to_str().expect("a text");
+    let mut bytes = fs::read(&object).expect("read");
+    *bytes.last_mut().expect("not empty") ^= 1;
+    fs::write(&object, bytes).expect("written");
+    for _ in ["damaged", "missing"] {
+        for command in [&["backup", "verify", "first"][..], &["restore", "--backup", "first"]] {
+            let error = database.run(command).refused(1);
+            assert!(error.contains(name), "{error}");
+        }
+        assert!(database.run(&["status"]).ok().contains(name));
+        assert!(eventually(|| database.run(&["table", "list"]).ok() == "music\n"));
+        drop(fs::remove_file(&object));
+    }
+}
+
+#[test]
+fn writes_continue_while_the_store_is_gone_and_reach_it_afterwards() {
+    let dir = directory();
+    let (_node, database) = start(dir.path());
+    database.run(&["table", "update", "music", "--recovery", "1"]).ok();
+    database.run(&["backup", "create", "music"]).ok();
+    let [store, away] = ["store", "away"].map(|name| dir.path().join(name));
+    fs::rename(&store, &away).expect("moved");
+    fs::remove_dir_all(&store).ok();
+    fs::write(&store, "no folder").expect("written");
+
+    database.run(&["item", "put", "music", "--item", r#"{"id": 2}"#]).ok();
+    let check = || database.run(&["status", "--check"]);
+    assert!(eventually(|| check().code == Some(5)));
+    assert!(check().out.contains("WARNING: music waits for the backup store"), "{:?}", check());
+    database.run(&["item", "put", "music", "--item", r#"{"id": 3}"#]).ok();
+
+    fs::remove_file(&store).expect("removed");
+    fs::rename(&away, &store).expect("moved");
+    assert!(eventually(|| check().code == Some(0)));
+    let restored = database.run(&["restore", "music", "--to", "now"]).ok();
+    assert!(restored.starts_with("restored music-restored: 3 items"), "{restored}");
+}
+
+#[test]
+fn a_store_that_has_lost_its_contents_fails_a_backup_and_can_be_used_again() {
+    let dir = directory();
+    let (_node, database) = start(dir.path());
+    let recovery = |days| database.run(&["table", "update", "music", "--recovery", days]).ok();
+    recovery("1");
+    database.run(&["backup", "create", "music", "--name", "lost"]).ok();
+    assert!(eventually(|| fs::remove_dir_all(dir.path().join("store/stator")).is_ok()));
+    assert_ne!(database.run(&["backup", "create", "music"]).code, Some(0));
+    recovery("off");
+    recovery("1");
+    database.run(&["backup", "create", "music", "--name", "new"]).ok();
+    database.run(&["backup", "verify", "new"]).ok();
+}
+
+#[test]
+fn a_new_cluster_gets_the_table_that_has_last_had_a_name() {
+    let dir = directory();
+    let (node, database) = start(dir.path());
+    database.run(&["table", "update", "music", "--recovery", "1"]).ok();
+    database.run(&["table", "delete", "music", "--yes", "--wait"]).ok();
+    database.run(&["table", "create", "music", "--key", "id:N", "--wait"]).ok();
+    database.run(&["item", "put", "music", "--item", r#"{"id": 2}"#]).ok();
+    database.run(&["backup", "create", "music"]).ok();
+    drop(node);
+
+    let mut command = serve(dir.path(), "new");
+    command.args(["--backup-store", "store"]);
+    let node = Running::start(command);
+    let database = Database::at(node.ready["endpoint"].as_str().expect("an endpoint"));
+    database.run(&["restore", "--all"]).ok();
+    assert_eq!(database.run(&["scan", "music"]).lines(), [serde_json::json!({"id": 2})]);
+}
