@@ -12,6 +12,7 @@ use stator::{
     Answer, CallOptions, Client, ItemChange, KeyType, ModelError, Request, Since, StreamView,
     Transport,
 };
+use stator_model::stream::ShardIterator;
 
 const ITEMS: i64 = 40;
 /// The parent of each shard.
@@ -43,8 +44,9 @@ impl Splitting {
         let mut ended = self.ended.lock().expect("no panic");
         match (request, &mut answer) {
             (Request::GetRecords(request), Answer::GetRecords(page)) => {
+                let iterator: ShardIterator = request.shard_iterator.parse().expect("valid");
                 let shard =
-                    self.shards.iter().position(|(id, _)| request.shard_iterator.contains(id));
+                    self.shards.iter().position(|(id, _)| *id == iterator.shard.to_string());
                 ended.extend(shard.filter(|_| page.next_shard_iterator.is_none()));
             }
             (_, Answer::DescribeStream(answer)) => {

@@ -74,6 +74,7 @@ fn no_store() -> String {
 }
 
 /// Converts an error of the store for a client.
+#[expect(clippy::needless_pass_by_value, reason = "map_err passes it by value")]
 pub(crate) fn store_error(error: stator_backup::Error) -> Error {
     let (kind, code) = match error {
         stator_backup::Error::Unavailable(_) => {

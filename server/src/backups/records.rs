@@ -37,7 +37,9 @@ impl Definition {
         let streams = table.settings.stream().into_iter().copied().collect();
         let settings =
             SettingsRecord { expires_by, hides_expired, indexes, streams, ..Default::default() };
-        let record = TableRecord { settings, partitions: Vec::new(), ..table.clone() };
+        // A record is invalid without any partition.
+        let first = table.partitions.iter().take(1).cloned().collect();
+        let record = TableRecord { settings, partitions: first, ..table.clone() };
         let partitions = u32::try_from(table.partitions.len()).unwrap_or(u32::MAX);
         Self {
             name: table.name.clone(),
@@ -46,7 +48,7 @@ impl Definition {
         }
     }
 
-    /// The table, without partitions.
+    /// The table. Its partitions mean nothing.
     pub(crate) fn table(&self) -> Result<TableRecord> {
         TableRecord::from_item(&item_from_dynamodb_json(&self.record)?)
     }

@@ -5,6 +5,7 @@
 //!   used only if a setting asks for it (R61).
 //! - Each call has a timeout.
 
+use std::collections::BTreeSet;
 use std::fs::DirBuilder;
 use std::ops::Range;
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
@@ -99,9 +100,12 @@ impl BackupStore {
             objects.list_with_delimiter(Some(&name)).await
         };
         let listed = self.call(folder, list).await.map_err(|error| self.if_missing(error))?;
-        let mut folders: Vec<_> = listed.common_prefixes.iter().map(Name::to_string).collect();
-        folders.sort_unstable();
-        Ok(folders)
+        let mut folders: BTreeSet<_> = listed.common_prefixes.iter().map(Name::to_string).collect();
+        // Some servers ignore the delimiter, and list all objects below.
+        let depth = folder.split_terminator('/').count();
+        let above = |name: &str| Some(name[..name.match_indices('/').nth(depth)?.0].to_owned());
+        folders.extend(listed.objects.iter().filter_map(|object| above(object.location.as_ref())));
+        Ok(folders.into_iter().collect())
     }
 
     /// The store's own bucket and its prefix, if it is a bucket.

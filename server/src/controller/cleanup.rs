@@ -100,7 +100,7 @@ impl ReconcileTask for CleanupTask {
                 .await
             {
                 Ok(true) if needs.backups.is_empty() => {
-                    _ = backups.remove(archive, &self.context()).await?
+                    backups.remove(archive, &self.context()).await?;
                 }
                 Ok(_) => _ = self.cleaned.insert(folder.clone(), (Instant::now(), needs)),
                 Err(error) => {

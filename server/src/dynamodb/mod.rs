@@ -185,6 +185,7 @@ impl Call {
             Work::Table(call) if call.request.kind() == self.kind => Scope::Request(&call.request),
             Work::Table(call) => about(Some(call.request.table_name())),
             Work::Backup(call) => Scope::Request(&call.request),
+            Work::Transfer(call) if call.table_name.is_none() => about(None),
             Work::Transfer(call) => Scope::Needs(call.needs(self.kind)),
             Work::Policy(call) => about(Some(&call.table_name)),
             Work::Statement(statement) => Scope::Needs(vec![statement.need()]),

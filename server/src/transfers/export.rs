@@ -20,6 +20,7 @@ use stator_storage::item::WALL_SHIFT;
 use super::{Export, Job, POLL_INTERVAL, Stop, context};
 use crate::backups::records::table_uuid;
 use crate::backups::show_time;
+use crate::runtime::run_blocking;
 
 /// The size of the encoded items in a file.
 const FILE_BYTES: usize = 8 << 20;
@@ -155,8 +156,8 @@ impl Job<'_> {
             versions.iter().flat_map(|it| &it.item).map(|it| it.len() as u64).sum::<u64>();
         (progress.files, progress.items) = (progress.files + 1, progress.items + count);
         let owned = export.clone();
-        let file = tokio::task::spawn_blocking(move || owned.file(versions)).await;
-        let file = file.map_err(|error| Error::internal(error.to_string()))?;
+        let file = run_blocking(move || owned.file(versions)).await;
+        let file = file.map_err(|_| Stop::failed("InternalServerError", "cannot write a file"))?;
         let file = file.map_err(|error| Stop::failed("InternalServerError", error.message()))?;
         let sum = Md5::digest(&file);
         self.backups.store()?.put(&format!("{folder}{name}"), file).await?;

@@ -47,6 +47,7 @@ pub(super) fn read<'a>(
     let ((downloaded, chunks), (parsed, portions)) = (mpsc::channel(1), mpsc::channel(1));
     let from = Download { chunks, chunk: Bytes::new(), left: object.bytes };
     let mut parser = Parser { table, offset, portion: Portion::default(), parsed };
+    #[expect(clippy::disallowed_methods, reason = "it waits for tasks, so it needs a real thread")]
     tokio::task::spawn_blocking(move || {
         if let Err(why) = parser.parse(from, csv) {
             let rest = format!("the rest of the object is skipped: {why}");

@@ -45,7 +45,7 @@ enum Stop {
 }
 
 impl Stop {
-    fn failed(code: &str, why: impl ToString) -> Self {
+    fn failed(code: &str, why: impl std::fmt::Display) -> Self {
         Self::End(State::Failed { code: code.to_owned(), why: why.to_string() })
     }
 }

@@ -1,5 +1,7 @@
 //! A cluster is lost under load, and a new one is filled from the store alone.
 
+use futures::TryFutureExt as _;
+use hyper::service::{Service as _, service_fn};
 use rustix::process::Signal;
 use stator::{KeyType, Since};
 use stator_test_support::process::{Database, Running, directory, eventually, signal, texts};
@@ -16,6 +18,19 @@ async fn bucket(root: &Path) -> String {
         s3s::service::S3ServiceBuilder::new(s3s_fs::FileSystem::new(root).expect("opens"));
     service.set_auth(s3s::auth::SimpleAuth::from_single("dummy", "dummy"));
     let service = service.build().into_shared();
+    let root = root.to_owned();
+    // The server stores an object, and then fails to store its metadata if the key has more than
+    // 160 bytes.
+    let service = service_fn(move |request: hyper::Request<_>| {
+        let file = (request.method() == "PUT").then(|| root.join(&request.uri().path()[1..]));
+        service.call(request).map_ok(move |mut answer| {
+            if answer.status() == 500 && file.is_some_and(|file| file.exists()) {
+                answer = hyper::Response::default();
+                answer.headers_mut().insert("etag", 0.into());
+            }
+            answer
+        })
+    });
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let url = format!("s3://backups/a/b?endpoint=http://{}", listener.local_addr().expect("bound"));
     tokio::spawn(async move {
@@ -117,7 +132,7 @@ async fn lose_and_restore(store: &str) {
     assert_eq!(recovery.expect("described").recovery_days, Some(3));
     assert_eq!(run(&database, "restore --all"), "", "all tables exist");
     assert!(
-        database.run(&["restore", "--all", "--from", "/etc"]).refused(2).contains("--backup-store")
+        database.run(&["restore", "--all", "--from", "/etc"]).refused(1).contains("--backup-store")
     );
 }
 

@@ -68,15 +68,16 @@ async fn every_moment_comes_back_also_after_the_table_is_deleted() {
 async fn a_backup_has_the_moment_of_its_request_until_it_is_deleted_with_its_objects() {
     let dir = directory();
     let database = stator::open(dir.path()).await.expect("opens");
-    let client = &database.client();
-    music(client).await;
-    let expected = items(client, "music").await;
+    let client = database.client();
+    music(&client).await;
+    let expected = items(&client, "music").await;
     let backup = client.create_backup().table_name("music").backup_name("first").send().await;
     let (arn, shares_disk) = backup.map(|it| (it.backup_arn, it.shares_disk)).expect("created");
     assert!(shares_disk);
-    write(client, 1).await;
+    write(&client, 1).await;
     client.delete_table().table_name("music").send().await.expect("deleted");
     client.wait_until_deleted("music").await.expect("gone");
+    drop(client);
     assert!(database.close().await);
 
     let database = stator::open(dir.path()).await.expect("opens");

@@ -66,13 +66,13 @@ const BULK_PUT: Kind = Kind {
 #[derive(Debug)]
 pub(super) struct TransferCall {
     kind: &'static Kind,
-    table_name: Option<String>,
+    pub(super) table_name: Option<String>,
     action: Action,
 }
 
 #[derive(Debug)]
 enum Action {
-    Start(Start),
+    Start(Box<Start>),
     Describe {
         id: String,
     },
@@ -100,7 +100,7 @@ impl TransferCall {
         let start = |kind, (table_name, start)| Self {
             kind,
             table_name: Some(table_name),
-            action: Action::Start(start),
+            action: Action::Start(Box::new(start)),
         };
         Ok(Some(match operation {
             It::ExportTableToPointInTime => start(&EXPORT, Start::export(fields, body)?),

@@ -29,7 +29,7 @@ pub(super) struct Start {
 enum Order {
     Export(Location, Window),
     /// The table, its options, and its items.
-    Import(CreateTable, String, Load),
+    Import(Box<CreateTable>, String, Load),
     BulkPut(Load),
 }
 
@@ -134,7 +134,10 @@ impl Start {
         let (create, options) = tables::create_table(&mut table)?;
         create.validate()?;
         let (name, load) = (create.table_name.clone(), Load { from, csv, ..Load::default() });
-        Ok((name, Self { parameters, order: Order::Import(create, options.to_json()?, load) }))
+        Ok((
+            name,
+            Self { parameters, order: Order::Import(create.into(), options.to_json()?, load) },
+        ))
     }
 
     pub(super) fn bulk_put(fields: &mut Fields<'_>, body: &[u8]) -> Result<(String, Self)> {
@@ -177,7 +180,7 @@ impl Start {
                 backups.start_export(request, (to.clone(), *window), cx).await
             }
             Order::Import(create, options, load) => {
-                backups.start_import(request, (create, options.clone(), load.clone()), cx).await
+                backups.start_import(request, (&**create, options.clone(), load.clone()), cx).await
             }
             Order::BulkPut(load) => backups.start_bulk_put(request, load.clone(), cx).await,
         };

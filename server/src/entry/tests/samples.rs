@@ -25,7 +25,7 @@ pub(super) fn tables_of(kind: OperationKind) -> &'static [&'static str] {
         | Kind::CreateTableWithCopies
         | Kind::ImportTable
         | Kind::RestoreStoredTable => &["new"],
-        Kind::RestoreTableFromBackup | Kind::RestoreTableToPointInTime => &["songs", "new"],
+        Kind::RestoreTableFromBackup | Kind::RestoreTableToPointInTime => &["new", "songs"],
         Kind::BatchGetItem
         | Kind::BatchWriteItem
         | Kind::BatchExecuteStatement
