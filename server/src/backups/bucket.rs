@@ -5,6 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey as Key};
+use object_store::client::{
+    HttpClient, HttpConnector, HttpError, HttpRequest, HttpResponse, HttpService, ReqwestConnector,
+};
 use object_store::prefix::PrefixStore;
 use object_store::{ClientOptions, ObjectStore, RetryConfig};
 use percent_encoding::percent_decode_str;
@@ -45,6 +48,7 @@ pub(super) fn open(url: &str, config: &NodeConfig) -> Result<Arc<dyn ObjectStore
     };
     let mut builder = AmazonS3Builder::new()
         .with_client_options(ClientOptions::new().with_timeout(Duration::from_secs(30)))
+        .with_http_connector(Tolerant(ReqwestConnector::default()))
         .with_bucket_name(bucket)
         .with_retry(retry)
         .with_disable_bulk_delete(true);
@@ -67,6 +71,27 @@ pub(super) fn open(url: &str, config: &NodeConfig) -> Result<Arc<dyn ObjectStore
     let builder = with_credentials(builder, config.backup_credentials.as_deref(), variable)?;
     let bucket = builder.build().map_err(|error| invalid(&error.to_string()))?;
     Ok(Arc::new(PrefixStore::new(bucket, prefix)))
+}
+
+/// Accepts a range that has the status 200 instead of 206, as `rclone serve s3` sends it.
+#[derive(Debug)]
+struct Tolerant<T>(T);
+
+impl HttpConnector for Tolerant<ReqwestConnector> {
+    fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
+        self.0.connect(options).map(|client| HttpClient::new(Tolerant(client)))
+    }
+}
+
+#[async_trait::async_trait]
+impl HttpService for Tolerant<HttpClient> {
+    async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
+        let mut response = self.0.execute(request).await?;
+        if response.status() == 200 && response.headers().contains_key("content-range") {
+            *response.status_mut() = hyper::StatusCode::PARTIAL_CONTENT;
+        }
+        Ok(response)
+    }
 }
 
 /// Without a key, the library would ask the machine's metadata address (R61).
