@@ -190,8 +190,6 @@ pub enum Mutation {
     GapCrossed,
     /// R60: the cleanup deletes the last base before the window.
     OldBaseDeleted,
-    /// R62: a restore does not skip the items that it has loaded.
-    LoadedTwice,
 }
 
 impl Mutation {
@@ -282,7 +280,6 @@ impl Mutation {
         Self::BaseValidEarly,
         Self::GapCrossed,
         Self::OldBaseDeleted,
-        Self::LoadedTwice,
     ];
 }
 

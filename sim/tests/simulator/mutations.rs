@@ -186,5 +186,4 @@ mutations! {
     r58_a_base_valid_from_its_start => BaseValidEarly,
     r59_an_upload_that_crosses_a_gap => GapCrossed,
     r60_the_last_base_before_the_window_deleted => OldBaseDeleted,
-    r62_items_loaded_twice => LoadedTwice,
 }

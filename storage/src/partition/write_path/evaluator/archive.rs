@@ -116,7 +116,7 @@ impl PartitionEvaluator {
         for write in items {
             let key = item_key(self.spec.table_id, &write.key);
             let position: Bytes = after_table_id(&key);
-            if position <= restore.after && !planted(Mutation::LoadedTwice) {
+            if position <= restore.after {
                 continue;
             }
             let is_first = bytes == 0;

@@ -355,3 +355,24 @@ fn deletes_free_space_and_puts_do_not() {
     assert!(!makes_room(&[&delete, &put], false));
     assert!(!makes_room(&[&delete], true), "deletes are refused when space is scarce");
 }
+
+/// R62. A leader repeats a step whose outcome is unknown.
+#[test]
+fn a_repeated_load_adds_no_item_twice() {
+    let mut leader = Leader::on_memory();
+    let mut items: Vec<_> = (0..6).map(|s| put("p", s, s)).collect();
+    items.sort_by_key(|write| item_key(spec().table_id, &write.key));
+    let settings = crate::partition::TableSettings {
+        version: 1,
+        restore: Some("manifest".to_owned()),
+        ..Default::default()
+    };
+    let load = |items: &[PreparedWrite]| PartitionRequest::Archive(ArchiveStep::Load(items.into()));
+    for request in [PartitionRequest::Configure(settings), load(&items[..4]), load(&items)] {
+        leader.evaluator.evaluate(request, &mut leader.draft).unwrap();
+        leader.propose();
+    }
+    leader.apply_all();
+    assert_eq!(leader.applier.record().unwrap().counters.item_count, 6);
+    assert!((0..6).all(|s| leader.get("p", s).is_some()));
+}
