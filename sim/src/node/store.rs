@@ -45,7 +45,7 @@ impl FaultyStore {
         self.world.delay(delay).await;
         let fails = |world: &mut World| {
             let is_down = world.now < world.backup_workload.down_until;
-            world.has_faults() && (is_down || world.rng.chance(20))
+            world.backup_workload.is_over || world.has_faults() && (is_down || world.rng.chance(20))
         };
         if self.world.with(fails).await {
             self.world.count("calls that the store fails");

@@ -22,6 +22,8 @@ const WINDOW_MS: u64 = 15_000;
 pub(crate) struct BackupWorkload {
     pub(crate) bucket: Arc<Bucket>,
     pub(crate) down_until: Ns,
+    /// Whether the store is switched off, because the run has all that it checks.
+    pub(crate) is_over: bool,
     /// Backups of `BASE_GROUP`, with their moments.
     pub(crate) backups: Vec<(u64, Part)>,
     /// The moment of the backup that is restored.

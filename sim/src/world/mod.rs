@@ -220,10 +220,9 @@ impl World {
         // Background work, such as creating and deleting tables, may need more time.
         let deadline = self.now + LIVENESS_NS;
         while self.now < deadline && !self.is_settled() && self.failure.is_none() {
-            // Archives write at regular times. A look in step with them would always meet an entry
-            // in flight.
-            let shift = if self.plan.layout.backups { SECOND / 27 } else { 0 };
-            self.run_until(self.now + SECOND + shift);
+            // Archives write for as long as their store works, so the replicas would never be equal.
+            self.backup_workload.is_over = self.check_backups_complete().is_ok();
+            self.run_until(self.now + SECOND);
         }
         self.check_final_state();
         self.coverage.add("operations", self.callers.finished());
