@@ -22,6 +22,10 @@ pub(crate) fn table_uuid(table_id: u32) -> String {
     format!("00000000-0000-4000-8000-{table_id:012x}")
 }
 
+pub(crate) fn partition_count(table: &TableRecord) -> u32 {
+    u32::try_from(table.partitions.len()).unwrap_or(u32::MAX)
+}
+
 /// A table's keys, indexes and settings.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Definition {
@@ -40,7 +44,7 @@ impl Definition {
         // A record is invalid without any partition.
         let first = table.partitions.iter().take(1).cloned().collect();
         let record = TableRecord { settings, partitions: first, ..table.clone() };
-        let partitions = u32::try_from(table.partitions.len()).unwrap_or(u32::MAX);
+        let partitions = partition_count(table);
         Self {
             name: table.name.clone(),
             partitions,

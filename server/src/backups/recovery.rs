@@ -11,6 +11,7 @@ use stator_model::schema::TableStatus;
 use stator_model::{Error, ErrorKind, Result};
 
 use super::Backups;
+use super::records::partition_count;
 use crate::context::CallContext;
 use crate::status::backups::{Progress, Window, period_start_ms};
 
@@ -110,7 +111,7 @@ impl Backups {
         let mut window = progress.window(from_ms);
         let has_begun = table.settings.taken_up >= table.settings.archive_version;
         if has_begun && progress.archives().any(|archive| archive.is_none()) {
-            let partitions = u32::try_from(table.partitions.len()).unwrap_or(u32::MAX);
+            let partitions = partition_count(table);
             let stored = self.stored_latest_ms(self.store()?, folder, partitions, u64::MAX);
             let stored = async {
                 match stored.await {

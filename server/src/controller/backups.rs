@@ -18,16 +18,17 @@ use stator_model::{Error, Result};
 use super::ReconcileTask;
 use crate::backups::records::{
     ArchiveRecord, BackupRecord, BackupState, Definition, RestoreJob, Stored, invalid_json,
+    partition_count,
 };
 use crate::backups::{Backups, failure_id};
 use crate::catalog::table::Table;
 use crate::context::CallContext;
+use crate::status::backups::DAY_MS;
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 const TABLES_AT_ONCE: usize = 16;
 /// A backup that has no record after this time has lost its request.
 const ABANDONED_AFTER_MS: u64 = 120_000;
-const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 
 pub(crate) struct BackupTask {
     backups: Arc<Backups>,
@@ -275,7 +276,7 @@ impl BackupTask {
         let own =
             names::job(&self.backups.cluster_folder(&self.context()).await?, &table.id.to_string());
         if filling.manifest.is_none() {
-            let partitions = u32::try_from(table.partitions.len()).unwrap_or(u32::MAX);
+            let partitions = partition_count(table);
             let source = (&*job.source_name, &*job.archive, partitions);
             return match self.backups.plan(source, [job.moment_ms; 2], &self.context()).await? {
                 None => Ok(false),

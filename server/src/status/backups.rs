@@ -12,7 +12,7 @@ use stator_storage::partition::archive::Archive;
 use super::StatusReader;
 use super::state::ClusterState;
 
-const DAY_MS: u64 = 24 * 60 * 60 * 1000;
+pub(crate) const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 /// An upload is late if its last moment is older than two intervals and this time.
 const LATE_AFTER: Duration = Duration::from_secs(30);
 

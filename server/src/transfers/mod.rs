@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use stator_catalog::archives::Failure;
-use stator_model::{Error, ErrorKind, Result};
+use stator_model::{Error, Result};
 use stator_replicas::archive::ArchiveEvent;
 use tokio::time::Instant;
 
@@ -26,11 +26,12 @@ pub(crate) use self::start::{Request, TRANSFERS_MAX, Window};
 use crate::backups::Backups;
 use crate::backups::records::Stored;
 use crate::context::CallContext;
+use crate::errors::unavailable;
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 const STORE_PATIENCE: Duration = Duration::from_secs(10 * 60);
-/// How often a job looks whether the controller or the partitions have done their part.
+/// How often a job checks whether the controller or the partitions have done their part.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Why a job does not continue.
@@ -148,7 +149,7 @@ impl Job<'_> {
                 self.revision = revision;
                 Err(Stop::End(State::Cancelled))
             }
-            _ => Err(Error::new(ErrorKind::Unavailable, "its record has changed").into()),
+            _ => Err(unavailable("its record has changed").into()),
         }
     }
 
@@ -173,7 +174,7 @@ impl Job<'_> {
         Ok(())
     }
 
-    /// The start of the names of a place's objects in the store.
+    /// The prefix of a location's objects in the store.
     fn name_of(&self, Location { bucket, prefix }: &Location) -> Result<String, Stop> {
         let store = self.backups.store()?;
         store.name_in(bucket, prefix).map_err(|why| Stop::failed("S3AccessDenied", why))

@@ -10,7 +10,7 @@ use stator_model::error::ErrorCode;
 use stator_model::{Error, ErrorKind, Result};
 
 use super::{Export, Load, Location, Progress, State, Transfer, Work};
-use crate::backups::records::{Stored, invalid_json};
+use crate::backups::records::{Stored, invalid_json, partition_count};
 use crate::backups::{Backups, recovery_not_enabled, show_time};
 use crate::catalog::table::Table;
 use crate::context::CallContext;
@@ -48,7 +48,7 @@ impl Backups {
     /// Returns the job that has the token of a request. Its parameters may differ.
     ///
     /// # Errors
-    /// There is none, and no further job can start.
+    /// `LimitExceededException` if the token is new and too many jobs are in progress.
     pub(crate) async fn earlier_transfer(
         &self,
         kind: &str,
@@ -142,7 +142,7 @@ impl Backups {
         let export = Export {
             to,
             archive: archive.folder.clone(),
-            partitions: u32::try_from(table.partitions.len()).unwrap_or(u32::MAX),
+            partitions: partition_count(&table),
             keys: keys.into_iter().flatten().map(|key| key.name.clone()).collect(),
             moment_ms,
             after_ms,

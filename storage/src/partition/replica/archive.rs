@@ -101,7 +101,7 @@ impl Archive {
         Self { first_ms: self.first_ms, gap: Some((self.latest_ms(), new.first_ms)), ..new }
     }
 
-    /// The last moment that the store contains. It is before `first_ms` if there is none.
+    /// The last restorable moment. Until the first base is complete, it is before `first_ms`.
     #[must_use]
     pub fn latest_ms(&self) -> u64 {
         let before = self.gap.map_or(self.first_ms.saturating_sub(1), |(from_ms, _)| from_ms);
