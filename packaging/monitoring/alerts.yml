@@ -1,0 +1,168 @@
+# Alert rules for Prometheus. docs/operations/monitoring.md says what to do for each alert.
+groups:
+  - name: stator
+    rules:
+      - alert: StatorNodeDown
+        expr: up{job=~"stator.*"} == 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "Prometheus cannot scrape {{ $labels.instance }}"
+
+      - alert: StatorNodeLost
+        expr: max by (job) (stator_nodes{state="lost"}) > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "The cluster has lost {{ $value }} of its nodes"
+
+      - alert: StatorNodeNotReady
+        expr: stator_ready == 0
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} is not ready"
+
+      - alert: StatorPartitionWithoutLeader
+        expr: max by (job) (stator_raft_leaderless) > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "A partition has no leader"
+
+      - alert: StatorTableLacksCopies
+        expr: min by (job, table) (stator_table_copies - stator_table_copies_wanted) < 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "Table {{ $labels.table }} lacks copies"
+
+      - alert: StatorCatalogLacksCopies
+        expr: min by (job) (stator_catalog_copies - stator_catalog_copies_wanted) < 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "The catalog lacks copies"
+
+      - alert: StatorReplicaDamaged
+        expr: stator_raft_failed > 0 or stator_verify_differing > 0
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "A replica on {{ $labels.instance }} has failed, or differs from the others"
+
+      - alert: StatorDiskNearlyFull
+        expr: stator_disk_free_bytes < 4e9
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} has {{ $value | humanize }}B of free disk space"
+
+      - alert: StatorDiskSlow
+        expr: stator_disk_slow == 1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "The disk of {{ $labels.instance }} is slow"
+
+      - alert: StatorBackupLate
+        expr: stator_backup_age_seconds > 300
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has not uploaded the changes of the last {{ $value | humanizeDuration }}"
+
+      - alert: StatorBackupGap
+        expr: increase(stator_backup_gaps_total[1h]) > 0
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} has lost changes that the backup store lacked"
+
+      - alert: StatorRequestsFail
+        expr: sum by (job) (rate(stator_requests_total{result=~"fault|unavailable|deadline_exceeded|uncertain"}[5m])) / sum by (job) (rate(stator_requests_total[5m])) > 0.01
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $value | humanizePercentage }} of the requests fail"
+
+      - alert: StatorRequestsThrottled
+        expr: rate(stator_throttled_total[5m]) > 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} throttles requests"
+
+      - alert: StatorRequestsSlow
+        expr: histogram_quantile(0.99, sum by (job, le) (rate(stator_request_seconds_bucket[5m]))) > 0.25
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "The 99th percentile of requests is {{ $value | humanizeDuration }}"
+
+      - alert: StatorItemsLocked
+        expr: stator_old_locks > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "A transaction keeps items locked on {{ $labels.instance }}"
+
+      - alert: StatorIndexLags
+        expr: max by (job, table, index) (stator_index_lag_seconds) > 60
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Index {{ $labels.index }} of table {{ $labels.table }} lags by {{ $value | humanizeDuration }}"
+
+      - alert: StatorClocksDisagree
+        expr: min by (job) (stator_clocks_agree) == 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The nodes' clocks disagree, so no item expires"
+
+      - alert: StatorCertificateExpires
+        expr: stator_certificate_expires_soon == 1
+        labels: { severity: warning }
+        annotations:
+          summary: "A certificate of {{ $labels.instance }} expires within two weeks"
+
+      - alert: StatorSecurityProblem
+        expr: stator_security_problems > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has a problem with its certificates or keys"
+
+      - alert: StatorAuditLogLosesLines
+        expr: increase(stator_audit_lost_lines_total[1h]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "The audit log of {{ $labels.instance }} loses lines"
+
+      - alert: StatorRegionUnreachable
+        expr: min by (job, region) (stator_region_reachable) == 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Region {{ $labels.region }} is unreachable"
+
+      - alert: StatorRegionLags
+        expr: max by (job, region, table) (stator_region_lag_seconds) > 60
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Table {{ $labels.table }} lags in region {{ $labels.region }} by {{ $value | humanizeDuration }}"
+
+      - alert: StatorRegionClockAhead
+        expr: max by (job, region) (stator_region_clock_ahead_seconds) > 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The clock of region {{ $labels.region }} is ahead"
+
+      - alert: StatorRegionConflicts
+        expr: sum by (job, region, table) (increase(stator_region_conflicts_total[1h])) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "Writes to table {{ $labels.table }} conflict with those in region {{ $labels.region }}"

@@ -1,0 +1,82 @@
+# promtool test rules packaging/monitoring/alerts_test.yml
+rule_files:
+  - alerts.yml
+
+tests:
+  - name: a restart raises no alert, and a longer outage does
+    interval: 1m
+    input_series:
+      - { series: 'up{job="stator", instance="node3:7401"}', values: 1 0 1 1 0x5 }
+      - { series: 'up{job="other", instance="other:80"}', values: 0x10 }
+    alert_rule_test:
+      - { eval_time: 1m, alertname: StatorNodeDown }
+      - eval_time: 5m
+        alertname: StatorNodeDown
+        exp_alerts:
+          - exp_labels: { severity: warning, job: stator, instance: "node3:7401" }
+            exp_annotations: { summary: "Prometheus cannot scrape node3:7401" }
+
+  - name: a problem that several nodes report raises one alert
+    interval: 1m
+    input_series:
+      - { series: 'stator_nodes{job="stator", instance="node1:7401", state="alive"}', values: 2x20 }
+      - { series: 'stator_nodes{job="stator", instance="node1:7401", state="lost"}', values: 1x20 }
+      - { series: 'stator_nodes{job="stator", instance="node2:7401", state="lost"}', values: 1x20 }
+      - { series: 'stator_table_copies{job="stator", instance="node1:7401", table="music"}', values: 2x20 }
+      - { series: 'stator_table_copies{job="stator", instance="node2:7401", table="music"}', values: 2x20 }
+      - { series: 'stator_table_copies{job="stator", instance="node1:7401", table="whole"}', values: 3x20 }
+      - { series: 'stator_table_copies_wanted{job="stator", instance="node1:7401", table="music"}', values: 3x20 }
+      - { series: 'stator_table_copies_wanted{job="stator", instance="node2:7401", table="music"}', values: 3x20 }
+      - { series: 'stator_table_copies_wanted{job="stator", instance="node1:7401", table="whole"}', values: 3x20 }
+    alert_rule_test:
+      - eval_time: 2m
+        alertname: StatorNodeLost
+        exp_alerts:
+          - exp_labels: { severity: warning, job: stator }
+            exp_annotations: { summary: The cluster has lost 1 of its nodes }
+      # The cluster has time to heal by itself.
+      - { eval_time: 14m, alertname: StatorTableLacksCopies }
+      - eval_time: 16m
+        alertname: StatorTableLacksCopies
+        exp_alerts:
+          - exp_labels: { severity: warning, job: stator, table: music }
+            exp_annotations: { summary: Table music lacks copies }
+
+  - name: only the server's failures count as failed requests
+    interval: 1m
+    input_series:
+      - { series: 'stator_requests_total{job="stator", result="ok"}', values: 0+90x20 }
+      - { series: 'stator_requests_total{job="stator", result="unavailable"}', values: 0+10x20 }
+      - { series: 'stator_requests_total{job="stator-careless", result="condition_failed"}', values: 0+50x20 }
+      - { series: 'stator_requests_total{job="stator-careless", result="refused"}', values: 0+50x20 }
+      - { series: 'stator_requests_total{job="stator-idle", result="fault"}', values: 7x20 }
+    alert_rule_test:
+      - eval_time: 15m
+        alertname: StatorRequestsFail
+        exp_alerts:
+          - exp_labels: { severity: critical, job: stator }
+            exp_annotations: { summary: 10% of the requests fail }
+
+  - name: a gap in the backups raises an alert for an hour
+    interval: 1m
+    input_series:
+      - { series: 'stator_backup_gaps_total{job="stator", instance="node1:7401"}', values: 0x4 1x80 }
+    alert_rule_test:
+      - eval_time: 15m
+        alertname: StatorBackupGap
+        exp_alerts:
+          - exp_labels: { severity: critical, job: stator, instance: "node1:7401" }
+            exp_annotations: { summary: "node1:7401 has lost changes that the backup store lacked" }
+      - { eval_time: 70m, alertname: StatorBackupGap }
+
+  - name: an unreachable region is named
+    interval: 1m
+    input_series:
+      - { series: 'stator_region_reachable{job="stator", instance="node1:7401", region="us"}', values: 0x10 }
+      - { series: 'stator_region_reachable{job="stator", instance="node1:7401", region="eu"}', values: 1x10 }
+    alert_rule_test:
+      - eval_time: 6m
+        alertname: StatorRegionUnreachable
+        exp_alerts:
+          - exp_labels: { severity: warning, job: stator, region: us }
+            exp_annotations: { summary: Region us is unreachable }
