@@ -1,0 +1,88 @@
+"""Runs `stator local`, a server with DynamoDB's API for tests."""
+
+import contextlib
+import json
+import os
+import select
+import shutil
+import subprocess
+import tempfile
+from collections.abc import Iterator
+from dataclasses import dataclass
+from importlib import metadata
+from pathlib import Path
+
+__all__ = ["Server", "StartError", "local", "program"]
+
+_START_SECONDS = 60
+_STOP_SECONDS = 10
+
+
+class StartError(RuntimeError):
+    """The server did not start."""
+
+
+@dataclass(frozen=True)
+class Server:
+    """A running server."""
+
+    endpoint: str
+    """The URL of DynamoDB's API."""
+    console: str
+    """The URL of the console."""
+
+    @property
+    def environment(self) -> dict[str, str]:
+        """The variables that point AWS's SDKs and the `stator` commands to this server."""
+        return {
+            "AWS_ENDPOINT_URL_DYNAMODB": self.endpoint,
+            "AWS_ENDPOINT_URL_DYNAMODB_STREAMS": self.endpoint,
+            "AWS_IGNORE_CONFIGURED_ENDPOINT_URLS": "false",
+            "AWS_ACCESS_KEY_ID": "any",
+            "AWS_SECRET_ACCESS_KEY": "any",
+            "AWS_DEFAULT_REGION": os.environ.get("AWS_DEFAULT_REGION") or "us-east-1",
+            "STATOR_ENDPOINTS": self.endpoint,
+        }
+
+
+def program() -> Path:
+    """Returns the `stator` program of this package, also if it is not on PATH."""
+    with contextlib.suppress(metadata.PackageNotFoundError):
+        for file in metadata.files("stator-db") or []:
+            if file.name == "stator" and (path := Path(file.locate())).is_file():
+                return path.resolve()
+    if found := shutil.which("stator"):
+        return Path(found)
+    raise StartError("cannot find the stator program; install the stator-db wheel again")
+
+
+@contextlib.contextmanager
+def local(*arguments: str) -> Iterator[Server]:
+    """Runs an empty server on a free port. The arguments are flags of `stator local`."""
+    command = [str(program()), "local", "--port", "0", "--json", *arguments]
+    # These variables are meant for other servers, and the program refuses misspelt ones.
+    variables = {name: text for name, text in os.environ.items() if not name.startswith("STATOR_")}
+    with (
+        # A pipe that nobody reads would block the server's log.
+        tempfile.TemporaryFile() as log,
+        subprocess.Popen(
+            command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=log, env=variables
+        ) as process,
+    ):
+        try:
+            assert process.stdout is not None
+            poll = select.poll()
+            poll.register(process.stdout, select.POLLIN)
+            line = process.stdout.readline() if poll.poll(_START_SECONDS * 1000) else b""
+            if not line.startswith(b"{"):
+                log.seek(0)
+                reason = log.read().decode(errors="replace").strip() or "it printed no address"
+                raise StartError(f"stator local did not start: {reason}")
+            ready = json.loads(line)
+            yield Server(ready["endpoint"], ready["admin"])
+        finally:
+            process.terminate()
+            try:
+                process.wait(_STOP_SECONDS)
+            except subprocess.TimeoutExpired:
+                process.kill()
