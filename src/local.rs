@@ -72,10 +72,25 @@ impl LocalOptions {
         self
     }
 
-    /// Opens an admin port, which serves metrics.
+    /// Opens an admin port, which serves the console and metrics.
     #[must_use]
     pub const fn admin_listen(mut self, address: SocketAddr) -> Self {
         self.config.admin_listen = Some(address);
+        self
+    }
+
+    /// Sets whether other machines may view and change data in the console. The default is false.
+    #[must_use]
+    pub const fn insecure_console(mut self, is_open: bool) -> Self {
+        self.config.insecure_console = is_open;
+        self
+    }
+
+    /// Sends traces to an OpenTelemetry collector, such as `http://localhost:4318`. It needs the
+    /// feature `otlp`.
+    #[must_use]
+    pub fn otlp_endpoint(mut self, url: impl Into<String>) -> Self {
+        self.config.otlp_endpoint = Some(url.into());
         self
     }
 
@@ -119,7 +134,8 @@ impl LocalOptions {
         let address = self.config.advertised(sockets.address().map_err(OpenError::new)?);
         let node =
             Node::local(self.config, self.in_memory, sockets).await.map_err(OpenError::new)?;
-        let admin_endpoint = node.admin().map(|address| format!("http://{address}"));
+        let admin_endpoint =
+            node.admin().map(|at| format!("http://{}", NodeConfig::default().advertised(at)));
         let database = Database::when_ready(node).await?;
         Ok(LocalServer { endpoint: format!("http://{address}"), admin_endpoint, database })
     }

@@ -24,6 +24,7 @@ mod regions;
 mod routes;
 mod security;
 mod send;
+mod statements;
 
 #[cfg(test)]
 mod tests;

@@ -28,6 +28,7 @@ mod definition;
 mod encoding;
 pub mod export;
 pub mod folder;
+pub mod grid;
 pub mod item;
 mod json;
 mod kinds;

@@ -294,7 +294,8 @@ impl ApplyLoop {
         if matches!(error, Error::LogFailed(_)) {
             (self.links.fatal)(reason.clone());
         }
-        tracing::error!(group = group.0, reason, "a replica stopped: it cannot apply an entry");
+        let partition = self.links.replicas.name_of(group);
+        tracing::error!(partition, reason, "a replica stopped: it cannot apply an entry");
         self.links.replicas.failed(group, reason.clone());
         self.links.host.push(Event::Stop { group, reason });
     }

@@ -45,6 +45,7 @@ use crate::mailbox::{HELD_MAX, Inbox, Mailbox};
 use crate::recorder::Recorder;
 use crate::registry::Replicas;
 use crate::snapshots::outgoing::Order;
+use crate::write_times::{TimedWrites, WriteTimes};
 
 /// Pause before the host checks a busy or full log again, in nanoseconds.
 const LOG_RETRY_NS: u64 = 2_000_000;
@@ -69,13 +70,33 @@ pub struct Token {
 
 /// Ensures that a request is either started by the host or cancelled by its caller, but not both.
 #[derive(Clone, Debug, Default)]
-pub struct Claim(Arc<AtomicBool>);
+pub struct Claim(Arc<(AtomicBool, Option<Box<WriteTimes>>)>);
 
 impl Claim {
+    /// Creates the claim of a write whose times the host records.
+    #[must_use]
+    pub fn timed() -> Self {
+        Self(Arc::new((AtomicBool::new(false), Some(Box::default()))))
+    }
+
+    #[must_use]
+    pub fn times(&self) -> Option<&WriteTimes> {
+        self.0.1.as_deref()
+    }
+
+    pub(crate) fn is_taken(&self) -> bool {
+        self.0.0.load(Ordering::Acquire)
+    }
+
+    /// Whether another copy of this claim exists.
+    pub(crate) fn is_shared(&self) -> bool {
+        Arc::strong_count(&self.0) > 1
+    }
+
     /// Claims the request. Returns false if the other side has already claimed it.
     #[must_use]
     pub fn take(&self) -> bool {
-        !self.0.swap(true, Ordering::AcqRel)
+        !self.0.0.swap(true, Ordering::AcqRel)
     }
 }
 
@@ -142,6 +163,7 @@ pub struct HostLoop {
     next_states_ns: u64,
     /// The groups whose applied index the current turn advances.
     applied: Vec<GroupId>,
+    timed: TimedWrites,
 }
 
 struct LogAccess(Arc<Log>);
@@ -191,7 +213,9 @@ impl Component for HostLoop {
                 Event::Applied { group, .. } => Some(*group),
                 _ => None,
             }));
+            self.timed.before_turn(events, now_ns);
             let effects = self.host.turn(now_ns, now.wall_ms, events.drain(..));
+            self.timed.after_turn(&effects, now_ns);
             self.carry_out(effects);
             self.links.replicas.wake_feeds(self.applied.drain(..));
         }
@@ -252,6 +276,7 @@ impl HostLoop {
             next_tick_ns: None,
             next_states_ns: 0,
             applied: Vec::new(),
+            timed: TimedWrites::default(),
         }
     }
 

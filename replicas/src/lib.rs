@@ -81,6 +81,7 @@ pub mod transactions;
 pub mod upkeep;
 pub mod views;
 pub mod wiring;
+mod write_times;
 
 pub use applier::{ApplyEvent, ApplyLoop, ApplyMailbox};
 pub use clock::{Clock, Now};
@@ -90,3 +91,4 @@ pub use host::{Claim, HostEvent, HostLoop, HostMailbox, Token};
 pub use recorder::{Recorder, SnapshotStep};
 pub use registry::{Replica, Replicas};
 pub use wiring::Resources;
+pub use write_times::WriteTimes;

@@ -228,6 +228,11 @@ impl Replicas {
         self.running.read().unwrap_or_else(PoisonError::into_inner).get(&group).cloned()
     }
 
+    /// The name of a partition for the log. Only a running replica knows its table.
+    pub fn name_of(&self, group: GroupId) -> String {
+        self.get(group).map_or_else(|| format!("group {}", group.0), |it| it.spec.name())
+    }
+
     pub fn remove(&self, group: GroupId) -> Option<Arc<Replica>> {
         self.running.write().unwrap_or_else(PoisonError::into_inner).remove(&group)
     }

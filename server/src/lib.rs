@@ -8,15 +8,15 @@
 //! | layer | modules |
 //! |---|---|
 //! | start and stop | [`node`] |
-//! | protocols | `listener`, `dynamodb`, [`admin`] |
+//! | protocols | `listener`, `console`, `dynamodb`, [`admin`] |
 //! | the entry of requests | `entry`, `parts`, `signature`, `request_head` |
 //! | background tasks | `recovery`, `controller`, `upkeep`, `feeds` |
 //! | access | `access`, `limits` |
-//! | tables and the cluster | `transfers`, `backups`, `tables`, `regions`, `membership`, `verify`, `status` |
+//! | tables and the cluster | `activity`, `transfers`, `backups`, `tables`, `regions`, `membership`, `verify`, `status` |
 //! | items | `serve`, `routing`, `admission` |
-//! | knowledge of the cluster | `snapshots`, `peers`, `catalog`, `liveness`, `disk_pace`, `security`, `audit`, `context`, `wire` |
-//! | the process | `runtime`, `state`, [`telemetry`], [`metrics`], `faults`, [`clock`], [`dir`], [`config`] |
-//! | definitions | `errors`, `formats`, `planted`, [`text`] |
+//! | knowledge of the cluster | `snapshots`, `peers`, `catalog`, `liveness`, `events`, `disk_pace`, `security`, `audit`, `context`, `wire` |
+//! | the process | `runtime`, `state`, `traces`, [`telemetry`], [`metrics`], `faults`, [`clock`], [`dir`], [`config`] |
+//! | definitions | `advice`, `errors`, `formats`, `planted`, [`text`] |
 //!
 //! # Invariants
 //! - Several nodes can run in one process: there is no global state.
@@ -35,14 +35,20 @@
 #[cfg(feature = "server")]
 mod access;
 #[cfg(feature = "server")]
+mod activity;
+#[cfg(feature = "server")]
 pub mod admin;
 mod admission;
+#[doc(hidden)]
+pub mod advice;
 #[cfg(feature = "server")]
 mod audit;
 mod backups;
 mod catalog;
 pub mod clock;
 pub mod config;
+#[cfg(feature = "server")]
+mod console;
 mod context;
 mod controller;
 pub mod dir;
@@ -51,6 +57,7 @@ mod disk_pace;
 mod dynamodb;
 mod entry;
 mod errors;
+mod events;
 #[cfg(feature = "faults")]
 mod faults;
 #[cfg(not(feature = "faults"))]
@@ -96,6 +103,11 @@ pub mod telemetry;
 #[cfg(test)]
 mod testing;
 pub mod text;
+#[cfg(feature = "otlp")]
+mod traces;
+#[cfg(not(feature = "otlp"))]
+#[path = "traces/no_otlp.rs"]
+mod traces;
 #[cfg(feature = "server")]
 mod transfers;
 mod upkeep;

@@ -39,6 +39,8 @@ pub(crate) struct NodeParts {
     pub(crate) access: Arc<crate::access::AccessControl>,
     #[cfg(feature = "server")]
     pub(crate) limits: Arc<crate::limits::Limits>,
+    #[cfg(feature = "server")]
+    pub(crate) activity: Arc<crate::activity::Activity>,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) time: Arc<ClusterClock>,
     pub(crate) catalog: Arc<Catalog>,

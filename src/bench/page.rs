@@ -2,6 +2,8 @@
 
 use std::fmt::{Display, Write as _};
 
+use clap::ValueEnum as _;
+
 use super::plot::{Axis, Bar, Bars, Chart, Line, STYLE, Scale, escaped, figure};
 use super::report::Report;
 
@@ -31,11 +33,15 @@ pub(super) fn html(report: &Report<'_>) -> String {
         <style>{STYLE}{PAGE_STYLE}</style>\n<main>\n<h1>{title}</h1>\n",
         title = escaped(&title)
     );
+    let help =
+        settings.workload.to_possible_value().and_then(|it| Some(it.get_help()?.to_string()));
+    let date = crate::cli::output::time(stator_machine::wall_ms());
+    // Writing to a string cannot fail.
+    let _ = writeln!(out, "<p>{}. Measured at {date}.</p>", escaped(&help.unwrap_or_default()));
     let pace = match settings.rate {
         None => "each starts an operation when its last one has ended".to_owned(),
         Some(rate) => format!("{} operations started per second", figure(rate)),
     };
-    // Writing to a string cannot fail.
     let _ = writeln!(
         out,
         "<p class=\"soft\">{} clients: {pace}; {} records of {} bytes; measured for {} s after {} s of warm-up</p>",

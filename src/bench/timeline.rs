@@ -95,7 +95,10 @@ impl SliceRecorder {
         }
         if succeeded {
             self.slice.done += 1;
-            self.slice.latencies.add(ended.saturating_duration_since(started));
+            // As in the report's table, an operation from the warm-up has no latency.
+            if self.timeline.window.contains(started) {
+                self.slice.latencies.add(ended.saturating_duration_since(started));
+            }
         } else {
             self.slice.errors += 1;
         }

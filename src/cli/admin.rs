@@ -9,7 +9,7 @@ use stator_proto::v1::{ReplicaSum, Verdict, VerifyPartitionResponse};
 
 use super::copies::ClusterSetting;
 use super::endpoints::{Connection, Endpoints};
-use super::output::{Failure, Format, Output, print};
+use super::output::{Failure, Format, Output, counted, print};
 use super::throughput::Throughput;
 use super::verify_index::VerifyIndex;
 
@@ -88,7 +88,7 @@ impl Verify {
             return if is_json {
                 Ok(())
             } else {
-                print(format_args!("{count} partitions, all equal"))
+                print(format_args!("{}, all equal", counted(count, "partition")))
             };
         }
         Err(Failure::refused(format!(
@@ -193,7 +193,12 @@ fn text(partition: &VerifyPartitionResponse) -> String {
     }
     if let Some(replica) = sum(partition) {
         let (items, sum) = (replica.item_count, replica.sum.unwrap_or_default());
-        line += &format!(" at log entry {}: {items} items, checksum {}", partition.index, hex(sum));
+        line += &format!(
+            " at log entry {}: {}, checksum {}",
+            partition.index,
+            counted(items, "item"),
+            hex(sum)
+        );
     }
     let summed = partition.replicas.iter().filter(|replica| replica.sum.is_some()).count();
     let are_some = summed > 1 && partition.verdict() == Verdict::Incomplete;

@@ -7,7 +7,6 @@ use serde_json::{Value, json};
 use stator_client::{ItemChange, Since, WatchFrom};
 
 use super::endpoints::{Connection, Endpoints};
-use super::item::show;
 use super::number;
 use super::output::{Failure, Format, Output, note, print};
 use super::table::describe;
@@ -87,7 +86,7 @@ pub(crate) async fn run(command: Changes) -> Result<(), Failure> {
         if printed > 0 && !command.output.json(Format::Json) {
             print("")?;
         }
-        show(&as_json(&change, command.dialect), command.output)?;
+        command.output.fields(&as_json(&change, command.dialect))?;
         printed += 1;
     }
     if command.limit == Some(printed) {
@@ -116,7 +115,7 @@ async fn watch(command: &Changes, connection: Connection) -> Result<(), Failure>
         let changes = next.changes.iter().map(|change| as_json(change, command.dialect));
         // Print the whole page even past the limit, because a watch can only resume between pages.
         for next in items.chain(changes) {
-            show(&next, command.output)?;
+            command.output.fields(&next)?;
             if !command.output.json(Format::Json) {
                 print("")?;
             }

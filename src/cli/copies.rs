@@ -1,22 +1,24 @@
-//! Prints how many copies (replicas) each table has, as counted by the server, and how to restore
-//! missing ones.
+//! Prints how many copies (replicas) each table has, as counted by the server.
 
-mod advice;
 mod setting;
 
 use serde_json::{Value, json};
 use stator_proto::v1::{ClusterCopies, TableCopies};
-
-pub(super) use self::advice::{
-    ADD_NODE, advice, full_disk_warning, list_nodes, solution_in, upgrade_advice,
+pub(super) use stator_server::advice::{
+    ADD_NODE, list_nodes, missing_copies as advice, solution_in, upgrade_advice,
 };
+use stator_server::advice::{counted, is_under_replicated};
+
 pub(super) use self::setting::{ClusterSetting, TableSetting, count, table_setting};
 use super::endpoints::Connection;
-use super::output::{Failure, note, print, print_columns};
+use super::output::{Failure, Output, note, print};
 
 /// The JSON field names for a table's replica counts.
 pub(super) const FIELDS: [&str; 5] =
     ["copies", "copies_wanted", "losses_survived", "copies_setting", "replicas_being_copied"];
+
+/// Up to so many tables, `stator status` also lists the healthy ones.
+const TABLES_LISTED: usize = 5;
 
 const OLD_NODE: &str = "the number of copies is unknown: the answering node runs an older version. Upgrade it, or name an upgraded node in --endpoints";
 const NO_TABLES: &str =
@@ -65,10 +67,6 @@ pub(super) fn require_complete(copies: Option<&ClusterCopies>) -> Result<&Cluste
     if copies.tables_known { Ok(copies) } else { Err(Failure::unavailable(NO_TABLES)) }
 }
 
-const fn is_under_replicated(table: &TableCopies) -> bool {
-    table.copies < table.copies_wanted && !table.in_transition
-}
-
 /// Whether a table has as many replicas as it should, and none is being copied.
 pub(super) const fn is_settled(table: &TableCopies) -> bool {
     !table.too_few_replicas && !table.too_many_replicas && table.learners == 0
@@ -78,7 +76,7 @@ pub(super) const fn is_settled(table: &TableCopies) -> bool {
 pub(super) fn check(copies: Option<&ClusterCopies>) -> Result<(), Failure> {
     let copies = require_complete(copies)?;
     let count = copies.tables.iter().filter(|table| is_under_replicated(table)).count();
-    let tables = format!("{count} of {} tables", copies.tables.len());
+    let tables = format!("{count} of {}", counted(copies.tables.len(), "table"));
     let what = match (copies.catalog.as_ref().is_some_and(is_under_replicated), count) {
         (false, 0) => return Ok(()),
         (false, _) => tables,
@@ -88,8 +86,9 @@ pub(super) fn check(copies: Option<&ClusterCopies>) -> Result<(), Failure> {
     Err(Failure::under_replicated(format!("under-replicated: {what}")))
 }
 
-/// Prints the copies of the catalog and of all tables, with advice.
-pub(super) fn print_all(copies: Option<&ClusterCopies>) -> Result<(), Failure> {
+/// Prints the copies of the catalog and of the tables. Among many tables, it leaves out those that
+/// have their copies.
+pub(super) fn print_all(copies: Option<&ClusterCopies>, output: Output) -> Result<(), Failure> {
     let Some(copies) = copies else { return print(OLD_NODE) };
     let row = |name: &str, table: &TableCopies| {
         let mut state = match is_under_replicated(table) {
@@ -100,16 +99,23 @@ pub(super) fn print_all(copies: Option<&ClusterCopies>) -> Result<(), Failure> {
         }
         .to_owned();
         if table.learners > 0 {
-            state += &format!(", {} replicas being copied", table.learners);
+            state += &format!(", {} being copied", counted(table.learners, "replica"));
         }
         let count = format!("{} of {}", table.copies, table.copies_wanted);
         [name.to_owned(), count, table.losses_survived.to_string(), state]
     };
     let mut rows = vec![["TABLE", "COPIES", "LOSSES SURVIVED", "STATE"].map(str::to_owned)];
     rows.extend(copies.catalog.iter().map(|catalog| row("(catalog)", catalog)));
-    rows.extend(copies.tables.iter().map(|table| row(&table.table_name, table)));
-    print_columns(&rows)?;
-    advice(copies.catalog.iter().chain(&copies.tables)).into_iter().try_for_each(print)?;
+    let is_healthy =
+        |table: &&TableCopies| table.copies >= table.copies_wanted && is_settled(table);
+    let are_many = copies.tables.len() > TABLES_LISTED;
+    let (hidden, listed): (Vec<_>, Vec<_>) =
+        copies.tables.iter().partition(|it| are_many && is_healthy(it));
+    rows.extend(listed.into_iter().map(|table| row(&table.table_name, table)));
+    output.columns(&rows)?;
+    if !hidden.is_empty() {
+        print(format_args!("not listed: {} with all copies", counted(hidden.len(), "table")))?;
+    }
     if copies.tables_known { Ok(()) } else { print(NO_TABLES) }
 }
 

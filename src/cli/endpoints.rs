@@ -25,6 +25,7 @@ pub(crate) struct Endpoints {
     /// ./stator-data/cluster.json, or http://127.0.0.1:7400]
     #[arg(
         long,
+        aliases = ["endpoint-url", "endpoint"],
         value_name = "URL,...",
         value_delimiter = ',',
         env = "STATOR_ENDPOINTS",
@@ -94,7 +95,7 @@ pub(crate) struct Connection {
     builder: GrpcTransportBuilder,
     pub(crate) endpoints: Vec<String>,
     source: &'static str,
-    timeout: Duration,
+    pub(crate) timeout: Duration,
     /// The table that the command is about, if it is about one.
     table: Option<String>,
 }
@@ -267,6 +268,13 @@ impl Connection {
     /// Says how to correct an expression. Messages of these errors end with the name or value in
     /// question.
     fn expression_advice(&self, error: &stator_client::Error) -> Option<String> {
+        // Only the message tells a syntax error at a literal from others.
+        if error.message().contains("Expression: Syntax error") && error.message().contains('\'') {
+            return Some(
+                "Expressions have no literals. Write 'artist = :a' with --values '{\":a\": \"Acme\"}', or use `stator sql`."
+                    .to_owned(),
+            );
+        }
         let (_, name) = error.message().rsplit_once(": ")?;
         Some(match error.code()? {
             ErrorCode::ReservedWord => {

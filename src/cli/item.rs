@@ -5,7 +5,8 @@ use stator_client::{Item, ReturnValues};
 
 use super::endpoints::Endpoints;
 use super::key_advice;
-use super::output::{Failure, Format, Output, note, print, print_fields};
+use super::keys::{self, ItemKey};
+use super::output::{Failure, Format, Output, note, print, print_items};
 use super::values::{Dialect, Substitutions};
 
 /// Put, get, update or delete one item
@@ -46,9 +47,8 @@ struct Put {
 struct Get {
     /// Name of the table
     table: String,
-    /// Primary key of the item: its partition key, and its sort key if the table has one
-    #[arg(long, value_name = "JSON|@FILE|-")]
-    key: String,
+    #[command(flatten)]
+    key: ItemKey,
     /// Print only these attributes, separated by commas [default: all]
     #[arg(long, value_name = "EXPRESSION")]
     projection: Option<String>,
@@ -71,9 +71,8 @@ struct Get {
 struct Update {
     /// Name of the table
     table: String,
-    /// Primary key of the item: its partition key, and its sort key if the table has one
-    #[arg(long, value_name = "JSON|@FILE|-")]
-    key: String,
+    #[command(flatten)]
+    key: ItemKey,
     /// Apply this update expression, as in 'SET #y = :y ADD plays :one'
     #[arg(long, value_name = "EXPRESSION")]
     update: Option<String>,
@@ -89,9 +88,8 @@ struct Update {
 struct Delete {
     /// Name of the table
     table: String,
-    /// Primary key of the item: its partition key, and its sort key if the table has one
-    #[arg(long, value_name = "JSON|@FILE|-")]
-    key: String,
+    #[command(flatten)]
+    key: ItemKey,
     /// Print the replaced or deleted item
     #[arg(long, value_name = "WHAT", default_value = "none")]
     r#return: ReturnOld,
@@ -203,8 +201,8 @@ impl Put {
 
 impl Update {
     async fn run(self) -> Result<(), Failure> {
-        let key = self.write.dialect.item("--key", &self.key)?;
         let connection = self.write.endpoints.connect()?.about(&self.table);
+        let key = self.key.read(self.write.dialect, &connection, &self.table).await?;
         let mut request = connection.client.update_item().set_key(key.clone());
         if let Some(update) = self.update {
             request = request.update_expression(update);
@@ -215,8 +213,8 @@ impl Update {
 
 impl Delete {
     async fn run(self) -> Result<(), Failure> {
-        let key = self.write.dialect.item("--key", &self.key)?;
         let connection = self.write.endpoints.connect()?.about(&self.table);
+        let key = self.key.read(self.write.dialect, &connection, &self.table).await?;
         let request = connection.client.delete_item().set_key(key.clone());
         send_write!(self.write, self.r#return, connection, self.table, ("--key", &key), request)
     }
@@ -225,7 +223,7 @@ impl Delete {
 impl Write {
     fn show(&self, attributes: Option<Item>) -> Result<(), Failure> {
         match attributes {
-            Some(item) => show(&self.dialect.json(&item), self.output),
+            Some(item) => show(&item, self.dialect, self.output),
             None => Ok(()),
         }
     }
@@ -246,9 +244,9 @@ impl Write {
 
 impl Get {
     async fn run(self) -> Result<(), Failure> {
-        let key = self.dialect.item("--key", &self.key)?;
         let names = Substitutions::of_names(self.names).names()?;
         let connection = self.endpoints.connect()?.about(&self.table);
+        let key = self.key.read(self.dialect, &connection, &self.table).await?;
         let mut request = connection
             .client
             .get_item()
@@ -267,9 +265,12 @@ impl Get {
             }
         };
         match found.item {
+            Some(item) if self.output.format(Format::Json) == Format::Table => {
+                print_items(&[item], &keys::names(&connection, &self.table).await)
+            }
             Some(item) => {
                 self.dialect.note_loss(&item);
-                show(&self.dialect.json(&item), self.output)
+                show(&item, self.dialect, self.output)
             }
             None if self.output.json(Format::Json) => print(Value::Null),
             None => {
@@ -281,6 +282,9 @@ impl Get {
 }
 
 /// Prints an item.
-pub(super) fn show(item: &Value, output: Output) -> Result<(), Failure> {
-    if output.json(Format::Json) { print(item) } else { print_fields(item) }
+pub(super) fn show(item: &Item, dialect: Dialect, output: Output) -> Result<(), Failure> {
+    match output.format(Format::Json) {
+        Format::Table => print_items(std::slice::from_ref(item), &[]),
+        _ => output.fields(&dialect.json(item)),
+    }
 }

@@ -2,7 +2,7 @@
 
 mod dynamodb_local;
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, SocketAddr, TcpListener};
 use std::os::unix::process::CommandExt as _;
 use std::path::PathBuf;
 use std::process::Command;
@@ -17,6 +17,8 @@ use super::output::{Failure, print_status};
 use super::serve::{ReadyLine, STOP_TIMEOUT, raise_open_files};
 use super::stop::Stop;
 use super::{aws, number};
+
+const ADMIN_PORT_OFFSET: u16 = 10_000;
 
 /// Run a server for tests, in place of DynamoDB Local
 ///
@@ -56,9 +58,22 @@ pub(crate) struct Local {
     #[arg(long, value_name = "PER_SECOND", value_parser = number::from(1..=u32::MAX))]
     rate: Option<u32>,
 
-    /// Serve metrics on this port; 0 picks a free one
+    /// Serve the console and metrics on this port; 0 picks a free one [default: --port plus 10000,
+    /// if that is free]
     #[arg(long, value_name = "PORT")]
     admin_port: Option<u16>,
+
+    /// Let other machines and containers view and change data in the console
+    #[arg(long)]
+    insecure_console: bool,
+
+    /// Log each request, with its table, result and duration
+    #[arg(long)]
+    log_requests: bool,
+
+    /// Send traces to this OpenTelemetry collector over HTTP, as in http://localhost:4318
+    #[arg(long, value_name = "URL")]
+    otlp_endpoint: Option<String>,
 
     /// Log these messages: error, warn, info, debug or trace, also by module
     #[arg(long, value_name = "FILTER", default_value = "warn")]
@@ -85,11 +100,20 @@ pub(super) fn advice(error: &clap::Error) -> &'static str {
 }
 
 impl Local {
+    /// The next port is not used, because tests often give it to a second server.
+    fn default_admin_port(&self) -> u16 {
+        let port = self.port.checked_add(ADMIN_PORT_OFFSET).filter(|_| self.port != 0);
+        port.filter(|port| TcpListener::bind((self.host, *port)).is_ok()).unwrap_or(0)
+    }
+
     fn options(&self) -> LocalOptions {
         let mut options = LocalOptions::new().listen(SocketAddr::new(self.host, self.port));
         options = options.enforce_throughput(self.enforce_throughput).rate(self.rate.unwrap_or(0));
-        if let Some(port) = self.admin_port {
-            options = options.admin_listen(SocketAddr::new(self.host, port));
+        let admin_port = self.admin_port.unwrap_or_else(|| self.default_admin_port());
+        options = options.admin_listen(SocketAddr::new(self.host, admin_port));
+        options = options.insecure_console(self.insecure_console);
+        if let Some(url) = &self.otlp_endpoint {
+            options = options.otlp_endpoint(url);
         }
         if let Some(dir) = &self.dir {
             options = options.dir(dir);
@@ -114,7 +138,8 @@ pub(super) fn avoid_huge_pages() {
 
 /// Runs the server until it is asked to stop.
 pub(crate) async fn run(local: Local) -> Result<(), Failure> {
-    telemetry::install(LogFormat::Text, &local.log_filter).map_err(Failure::usage)?;
+    let filter = telemetry::with_requests(&local.log_filter, local.log_requests);
+    telemetry::install(LogFormat::Text, &filter).map_err(Failure::usage)?;
     raise_open_files();
     let mut stop = Stop::listen(false).map_err(Failure::refused)?;
     let server = local.options().start().await.map_err(Failure::refused)?;
@@ -137,7 +162,7 @@ pub(crate) async fn run(local: Local) -> Result<(), Failure> {
             print_status(format_args!("other machines can use all data through {}", local.host));
         }
         if let Some(admin) = admin {
-            print_status(format_args!("admin port: {admin}"));
+            print_status(format_args!("console and admin port: {admin}"));
         }
         let command = aws::list_tables(endpoint, false, None);
         print_status(format_args!("To list tables with the AWS CLI, run: {command}\nready"));

@@ -3,12 +3,14 @@
 //! # Map
 //! - [`serve`] runs a node, [`cluster`] runs several as processes of their own, [`local`] a server
 //!   for tests. [`stop`]: what stops them. [`aws`]: how to reach them with the AWS CLI.
-//! - [`table`], [`region`], [`item`], [`transact`], [`query`], [`changes`], [`dump`], [`backup`],
+//! - [`table`], [`region`], [`item`], [`transact`], [`query`], [`sql`], [`changes`], [`dump`], [`backup`],
 //!   [`restore`], [`status`], [`node`], [`key`], [`cert`], [`admin`], [`throughput`]: the commands
 //!   that use a database.
 //! - [`endpoints`], [`credentials`]: how they reach it. [`values`], [`json_argument`]: items on the
 //!   command line. [`key_advice`]: errors about the keys of items. [`number`]: numbers on the
 //!   command line. [`copies`]: the copies of tables.
+//! - [`arguments`]: habits from other programs. [`keys`]: keys without their names. [`manual`]:
+//!   completions and manual pages.
 //! - [`output`]: everything that is printed, and how failures become exit codes.
 //!
 //! # Exit codes
@@ -23,6 +25,7 @@
 //! | 130, 143 | a dump, a load or the wait for a drain was stopped by Ctrl-C or SIGTERM |
 
 mod admin;
+mod arguments;
 mod aws;
 mod backup;
 mod cert;
@@ -36,7 +39,9 @@ mod item;
 mod json_argument;
 mod key;
 mod key_advice;
+mod keys;
 mod local;
+mod manual;
 mod node;
 pub(crate) mod number;
 pub(crate) mod output;
@@ -44,6 +49,7 @@ mod query;
 mod region;
 mod restore;
 mod serve;
+mod sql;
 mod status;
 pub(crate) mod stop;
 mod table;
@@ -68,7 +74,7 @@ Start with a cluster on this machine, and a table:
   stator cluster &
   stator table create music --key artist:S --sort song:S --wait
   stator item put music --item '{\"artist\": \"No One You Know\", \"song\": \"Call Me Today\", \"plays\": 1}'
-  stator query music --key-condition 'artist = :a' --values '{\":a\": \"No One You Know\"}'
+  stator query music 'No One You Know' --output table
 
 Exit codes: 0 success, 1 refused by the database or this machine, 2 the command or a
 setting is invalid, 3 no node can be reached, or none can serve,
@@ -106,6 +112,7 @@ enum Command {
     Transact(transact::Transact),
     Query(query::Query),
     Scan(query::Scan),
+    Sql(sql::Sql),
     Changes(changes::Changes),
     Dump(dump::Dump),
     Load(dump::Load),
@@ -116,16 +123,8 @@ enum Command {
     Key(key::Key),
     Cert(cert::Cert),
     Admin(admin::Admin),
-    Completions(Completions),
-}
-
-/// Print a script that completes commands and flags in a shell
-///
-/// For bash: `source <(stator completions bash)`.
-#[derive(Debug, clap::Args)]
-struct Completions {
-    /// Name of the shell
-    shell: clap_complete::Shell,
+    Completions(manual::Completions),
+    Manual(manual::Manual),
 }
 
 /// Runs the command line.
@@ -133,7 +132,8 @@ pub(crate) fn main() -> ExitCode {
     if std::env::args_os().nth(1).is_some_and(|command| command == "local") {
         local::avoid_huge_pages();
     }
-    let (arguments, ignored) = local::translate_arguments(std::env::args_os());
+    let (arguments, ignored) =
+        local::translate_arguments(arguments::normalize(std::env::args_os()));
     if !ignored.is_empty() {
         output::note(format_args!("ignoring {}", ignored.join(" ")));
     }
@@ -187,6 +187,7 @@ fn run(command: Command) -> Result<(), Failure> {
             Command::Transact(transact) => transact::run(transact).await,
             Command::Query(query) => query::query(query).await,
             Command::Scan(scan) => query::scan(scan).await,
+            Command::Sql(sql) => sql::run(sql).await,
             Command::Changes(changes) => changes::run(changes).await,
             Command::Dump(dump) => dump::dump(dump).await,
             Command::Load(load) => dump::load(load).await,
@@ -198,6 +199,7 @@ fn run(command: Command) -> Result<(), Failure> {
             Command::Cert(cert) => cert::run(cert).await,
             Command::Admin(admin) => admin::run(admin).await,
             Command::Completions(completions) => completions.run(),
+            Command::Manual(manual) => manual.run(),
         }
     });
     // Do not wait for blocking threads, which may be stuck reading input that is no longer needed.
@@ -216,16 +218,4 @@ fn not_run(error: &clap::Error) -> ExitCode {
         _ => print_error(&(stator_server::config::one_line(error) + local::advice(error))),
     }
     ExitCode::from(u8::try_from(error.exit_code()).unwrap_or(2))
-}
-
-impl Completions {
-    fn run(&self) -> Result<(), Failure> {
-        output::print(self.script().trim_end())
-    }
-
-    fn script(&self) -> String {
-        let mut script = Vec::new();
-        clap_complete::generate(self.shell, &mut Cli::command(), "stator", &mut script);
-        String::from_utf8_lossy(&script).into_owned()
-    }
 }

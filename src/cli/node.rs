@@ -9,7 +9,7 @@ use stator_proto::v1::{DescribeClusterResponse, Liveness, NodeDescription, NodeS
 use self::progress::follow_drain;
 pub(super) use self::progress::follow_replacement;
 use super::endpoints::{Connection, Endpoints};
-use super::output::{Failure, Format, Output, note, print, print_columns};
+use super::output::{Failure, Format, Output, note, print};
 
 /// List, drain or remove the nodes of the cluster
 ///
@@ -99,19 +99,42 @@ impl List {
         if self.output.json(Format::Text) {
             return print(Value::from_iter(nodes.into_iter().map(to_json)));
         }
-        let heads = ["NODE", "ADDRESS", "ZONE", "STATE", "LIVENESS", "REPLICAS", "LEADERS"];
-        let rows = nodes.into_iter().map(|node| {
-            [
-                node.node_id.to_string(),
-                address(&node.endpoint).to_owned(),
-                if node.zone.is_empty() { "-".to_owned() } else { node.zone.clone() },
-                state(node.state()).to_owned(),
-                liveness(node.liveness()).to_owned(),
-                replicas(node).map_or_else(|| "-".to_owned(), |count| count.to_string()),
-                node.partitions_led.to_string(),
-            ]
-        });
-        print_columns(&std::iter::once(heads.map(str::to_owned)).chain(rows).collect::<Vec<_>>())
+        self.output.columns(&node_rows(nodes.into_iter()))
+    }
+}
+
+/// The nodes as `stator node list` and `stator status` show them. The first row has the headings.
+pub(super) fn node_rows<'a>(nodes: impl Iterator<Item = &'a NodeDescription>) -> Vec<[String; 8]> {
+    let heads = ["NODE", "ENDPOINT", "ZONE", "VERSION", "STATE", "HEALTH", "REPLICAS", "LEADERS"];
+    let or_dash = |text: &str| if text.is_empty() { "-" } else { text }.to_owned();
+    let rows = nodes.map(|node| {
+        [
+            node.node_id.to_string(),
+            url(node),
+            or_dash(&node.zone),
+            or_dash(&node.version),
+            state(node.state()).to_owned(),
+            health(node),
+            replicas(node).map_or_else(|| "-".to_owned(), |count| count.to_string()),
+            node.partitions_led.to_string(),
+        ]
+    });
+    std::iter::once(heads.map(str::to_owned)).chain(rows).collect()
+}
+
+/// Describes a node's liveness, and what is unusual about it.
+fn health(node: &NodeDescription) -> String {
+    let slow_disk = if node.slow_disk { ", slow disk" } else { "" };
+    let disk_full = if node.disk_full { ", disk full" } else { "" };
+    let rebuilding = if node.is_rebuilding { ", rebuilding" } else { "" };
+    format!("{}{slow_disk}{disk_full}{rebuilding}", liveness(node.liveness()))
+}
+
+/// The endpoint of a node, with `https://` if it requires TLS.
+pub(super) fn url(node: &NodeDescription) -> String {
+    match &node.security {
+        Some(state) if state.requires_tls => node.endpoint.replacen("http://", "https://", 1),
+        _ => node.endpoint.clone(),
     }
 }
 

@@ -6,8 +6,15 @@ use std::process::ExitCode;
 
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 use serde_json::Value;
+use stator_client::Item;
+use stator_files::grid;
+pub(crate) use stator_server::advice::{counted, time};
 
 use super::stop::StopSource;
+
+/// A table of items shows at most so many attributes, and so many characters of each value.
+const COLUMNS_MAX: usize = 50;
+const CELL_CHARS_MAX: usize = 80;
 
 /// Why a command failed, and its exit code.
 #[derive(Debug)]
@@ -87,6 +94,8 @@ pub(crate) enum Format {
     Json,
     /// Text for people
     Text,
+    /// A table with borders, for items and lists
+    Table,
 }
 
 /// The flag for the format. Each command has its own default.
@@ -94,14 +103,31 @@ pub(crate) enum Format {
 pub(crate) struct Output {
     /// Print the answer in this format [default: json for items and changes, text for everything
     /// else]
-    #[arg(long, value_name = "FORMAT")]
+    #[arg(short, long, value_name = "FORMAT")]
     output: Option<Format>,
 }
 
 impl Output {
     /// Whether to print JSON; `default` applies without the flag.
     pub(crate) fn json(self, default: Format) -> bool {
-        self.output.unwrap_or(default) == Format::Json
+        self.format(default) == Format::Json
+    }
+
+    pub(crate) fn format(self, default: Format) -> Format {
+        self.output.unwrap_or(default)
+    }
+
+    /// Prints an object as JSON, or one field on each line.
+    pub(crate) fn fields(self, fields: &Value) -> Result<(), Failure> {
+        if self.json(Format::Json) { print(fields) } else { print_fields(fields) }
+    }
+
+    /// Prints a list for people. The first row has the headings.
+    pub(crate) fn columns<const N: usize>(self, rows: &[[String; N]]) -> Result<(), Failure> {
+        match self.format(Format::Text) {
+            Format::Table => print_table(rows.iter().map(|row| row.to_vec())),
+            _ => print_columns(rows),
+        }
     }
 }
 
@@ -183,12 +209,6 @@ pub(crate) fn bar(bar: ProgressBar, template: &str) -> ProgressBar {
     bar.with_style(style).with_finish(ProgressFinish::AndClear)
 }
 
-/// Formats milliseconds since the Unix epoch, to the second and in UTC.
-pub(crate) fn time(ms: u64) -> String {
-    let at = jiff::Timestamp::from_second((ms / 1000).cast_signed());
-    at.unwrap_or(jiff::Timestamp::MAX).to_string()
-}
-
 /// Prints an item for people: one attribute per line, with its value as JSON.
 pub(crate) fn print_fields(fields: &Value) -> Result<(), Failure> {
     let Some(fields) = fields.as_object() else { return print(fields) };
@@ -214,6 +234,33 @@ pub(crate) fn print_columns<const N: usize>(rows: &[[String; N]]) -> Result<(), 
     for row in rows {
         let cells = row.iter().zip(widths).map(|(cell, width)| format!("{cell:width$}"));
         print(cells.collect::<Vec<_>>().join("  ").trim_end())?;
+    }
+    Ok(())
+}
+
+/// Prints a table with borders. The first row has the headings.
+fn print_table(mut rows: impl Iterator<Item = Vec<String>>) -> Result<(), Failure> {
+    let mut table = comfy_table::Table::new();
+    table.load_style(comfy_table::presets::UTF8_FULL_CONDENSED);
+    table.set_header(rows.next().unwrap_or_default()).add_rows(rows);
+    print(table)
+}
+
+/// Prints items as a table, with the attributes in `keys` first.
+pub(crate) fn print_items(items: &[Item], keys: &[String]) -> Result<(), Failure> {
+    let mut names = grid::columns(items, &Vec::from_iter(keys.iter().map(String::as_str)));
+    let hidden = names.len().saturating_sub(COLUMNS_MAX);
+    names.truncate(COLUMNS_MAX);
+    let cell = |item: &Item, name: &str| item.get(name).map(|it| grid::cell(it, CELL_CHARS_MAX));
+    let heads = names.iter().map(|name| grid::line(name, CELL_CHARS_MAX)).collect();
+    let rows = items
+        .iter()
+        .map(|it| names.iter().map(|name| cell(it, name).unwrap_or_default()).collect());
+    if !names.is_empty() {
+        print_table(std::iter::once(heads).chain(rows))?;
+    }
+    if hidden > 0 {
+        note(format_args!("not shown: {}. --output json shows all", counted(hidden, "attribute")));
     }
     Ok(())
 }

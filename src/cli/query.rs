@@ -8,9 +8,9 @@ use stator_model::limits::SCAN_SEGMENTS_MAX;
 
 use super::endpoints::{Connection, Endpoints};
 use super::item::show;
-use super::number;
-use super::output::{Failure, Format, Output, note, print};
+use super::output::{Failure, Format, Output, note, print, print_items};
 use super::values::{Dialect, Substitutions};
+use super::{keys, number};
 
 /// Read the items with one partition key, in sort key order
 #[derive(Debug, clap::Args)]
@@ -18,11 +18,15 @@ pub(crate) struct Query {
     /// Name of the table
     table: String,
 
+    /// Value of the partition key, and then perhaps of the sort key; binaries in base64
+    #[arg(value_name = "KEY", required_unless_present = "key_condition")]
+    key_values: Vec<String>,
+
     /// Select items by this condition on the key, as in 'artist = :a AND begins_with(song, :s)'
     ///
     /// It needs the partition key's value, and may limit the sort key. --values defines :a and :s.
-    #[arg(long, value_name = "EXPRESSION")]
-    key_condition: String,
+    #[arg(long, value_name = "EXPRESSION", conflicts_with = "key_values")]
+    key_condition: Option<String>,
 
     /// Read in descending sort key order
     #[arg(long)]
@@ -91,6 +95,10 @@ struct Read {
     output: Output,
     #[command(flatten)]
     endpoints: Endpoints,
+
+    /// The names of the key attributes, which come first in a table.
+    #[arg(skip)]
+    keys: Vec<String>,
 }
 
 /// Sets the flags of [`Read`] on a request.
@@ -123,8 +131,7 @@ macro_rules! with_read {
 /// Reads pages until the end or the limit.
 macro_rules! pages {
     ($read:expr, $connection:expr, $request:expr) => {{
-        let read = $read;
-        let request = with_read!(read, $request);
+        let (read, request) = ($read, $request);
         let Some(limit) = read.limit else {
             return read.all(&$connection, request.into_paginator().send()).await;
         };
@@ -156,27 +163,43 @@ struct Counts {
     scanned: u64,
 }
 
-pub(crate) async fn query(query: Query) -> Result<(), Failure> {
-    let connection = query.read.endpoints.connect()?.about(&query.table);
-    let request = connection
-        .client
-        .query()
-        .table_name(&query.table)
-        .key_condition_expression(&query.key_condition)
-        .scan_index_forward(!query.reverse);
-    pages!(query.read, connection, request)
+pub(crate) async fn query(mut query: Query) -> Result<(), Failure> {
+    let connection = query.read.connect(&query.table).await?;
+    let request = connection.client.query().table_name(&query.table);
+    let mut request = with_read!(query.read, request.scan_index_forward(!query.reverse));
+    let mut parts = Vec::from_iter(query.key_condition);
+    if parts.is_empty() {
+        let keys = keys::attributes(&connection, &query.table, query.read.index.as_deref()).await?;
+        if keys.len() < query.key_values.len() {
+            return Err(keys::wrong_count(&query.table, &keys));
+        }
+        for (at, (name, value)) in keys::typed(&keys, &query.key_values)?.into_iter().enumerate() {
+            parts.push(format!("#_key{at} = :_key{at}"));
+            request = request.expression_attribute_names(format!("#_key{at}"), name);
+            request = request.expression_attribute_values(format!(":_key{at}"), value);
+        }
+    }
+    pages!(&query.read, connection, request.key_condition_expression(parts.join(" AND ")))
 }
 
-pub(crate) async fn scan(scan: Scan) -> Result<(), Failure> {
-    let connection = scan.read.endpoints.connect()?.about(&scan.table);
+pub(crate) async fn scan(mut scan: Scan) -> Result<(), Failure> {
+    let connection = scan.read.connect(&scan.table).await?;
     let mut request = connection.client.scan().table_name(&scan.table);
     if let (Some(segment), Some(segments)) = (scan.segment, scan.segments) {
         request = request.segment(segment).total_segments(segments);
     }
-    pages!(scan.read, connection, request)
+    pages!(&scan.read, connection, with_read!(scan.read, request))
 }
 
 impl Read {
+    async fn connect(&mut self, table: &str) -> Result<Connection, Failure> {
+        let connection = self.endpoints.connect()?.about(table);
+        if self.output.format(Format::Json) == Format::Table {
+            self.keys = keys::names(&connection, table).await;
+        }
+        Ok(connection)
+    }
+
     fn start_key(&self) -> Result<Option<Item>, Failure> {
         let key = self.start_key.as_ref();
         key.map(|argument| self.dialect.item("--start-key", argument)).transpose()
@@ -196,12 +219,15 @@ impl Read {
     }
 
     fn page(&self, page: &Page, counts: &mut Counts) -> Result<(), Failure> {
-        let text = !self.output.json(Format::Json);
-        for item in &page.items {
-            if text && counts.items > 0 {
+        let format = self.output.format(Format::Json);
+        if format == Format::Table {
+            print_items(&page.items, &self.keys)?;
+        }
+        for item in page.items.iter().filter(|_| format != Format::Table) {
+            if format == Format::Text && counts.items > 0 {
                 print("")?;
             }
-            show(&self.dialect.json(item), self.output)?;
+            show(item, self.dialect, self.output)?;
             counts.items += 1;
         }
         if self.count {

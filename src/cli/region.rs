@@ -4,7 +4,7 @@ use serde_json::json;
 use stator_client::ErrorCode;
 
 use super::endpoints::{Connection, Endpoints};
-use super::output::{Failure, Format, Output, Question, print, print_columns};
+use super::output::{Failure, Format, Output, Question, note, print};
 use super::table::names;
 
 /// Connect clusters, so that tables can be replicated between them
@@ -146,6 +146,10 @@ impl List {
         let connection = self.endpoints.connect()?;
         let regions = connection.transport.regions().await;
         let regions = regions.map_err(|error| connection.failure(error))?;
+        // A key may lack the permission for this.
+        let nodes =
+            connection.transport.describe_cluster().await.map(|it| it.nodes).unwrap_or_default();
+        let error = |name: &str| nodes.iter().find_map(|node| node.unreachable_regions.get(name));
         if self.output.json(Format::Text) {
             let regions = regions.iter().map(|region| {
                 json!({
@@ -153,6 +157,7 @@ impl List {
                     "own": region.is_own,
                     "cluster_id": region.cluster_id,
                     "endpoints": region.endpoints,
+                    "error": error(&region.region_name),
                 })
             });
             return print(serde_json::Value::from_iter(regions));
@@ -160,12 +165,21 @@ impl List {
         if regions.is_empty() {
             return print("This cluster is not connected to another region.");
         }
+        for name in regions.iter().map(|region| &region.region_name) {
+            if let Some(why) = error(name) {
+                note(format_args!("WARNING: region {name} cannot be reached: {why}"));
+            }
+        }
         let mut rows = vec![["REGION", "CLUSTER", "ENDPOINTS"].map(str::to_owned)];
         rows.extend(regions.into_iter().map(|region| {
-            let own = if region.is_own { " (this one)" } else { "" };
-            let name = region.region_name + own;
+            let remark = match error(&region.region_name) {
+                Some(_) => " (cannot be reached)",
+                None if region.is_own => " (this one)",
+                None => "",
+            };
+            let name = region.region_name + remark;
             [name, region.cluster_id, region.endpoints.join(" ")]
         }));
-        print_columns(&rows)
+        self.output.columns(&rows)
     }
 }

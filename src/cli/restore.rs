@@ -9,7 +9,7 @@ use stator_client::api::RestoreDescription;
 
 use super::backup::{self, POLL_EVERY, StoreWatch};
 use super::endpoints::{Connection, Endpoints};
-use super::output::{self, Failure, note, print, time};
+use super::output::{self, Failure, counted, note, print, time};
 
 /// How many tables are restored at the same time.
 const AT_ONCE: usize = 8;
@@ -153,5 +153,5 @@ async fn follow(
     };
     drop(bar);
     let moment = started.moment_ms.map(|ms| format!(" as of {}", time(ms))).unwrap_or_default();
-    bars.suspend(|| print(format_args!("restored {name}: {items} items{moment}")))
+    bars.suspend(|| print(format_args!("restored {name}: {}{moment}", counted(items, "item"))))
 }

@@ -94,7 +94,8 @@ pub(super) fn raise_open_files() {
 /// Runs a node until it is asked to stop.
 pub(crate) async fn run(serve: Serve) -> Result<(), Failure> {
     let config = serve.settings.clone().load(variables()).map_err(Failure::usage)?;
-    telemetry::install(config.log_format, &config.log_filter).map_err(Failure::usage)?;
+    let filter = telemetry::with_requests(&config.log_filter, config.log_requests);
+    telemetry::install(config.log_format, &filter).map_err(Failure::usage)?;
     if !serve.parent_pipe {
         check_data_dir(&config.data_dir)?;
     }
@@ -127,7 +128,7 @@ pub(crate) async fn run(serve: Serve) -> Result<(), Failure> {
         }
         print_status(format_args!("node {} listens on {}", line.node, line.endpoint));
         if let Some(admin) = &line.admin {
-            print_status(format_args!("admin port: {admin}"));
+            print_status(format_args!("console and admin port: {admin}"));
         }
         let endpoint = line.http.as_ref().unwrap_or(&line.endpoint);
         print_status(format_args!(

@@ -11,13 +11,12 @@ use std::collections::BTreeMap;
 
 use futures::future::join_all;
 use serde_json::json;
-use stator_proto::v1::{
-    DescribeClusterResponse, Liveness, NodeDescription, NodeState, PartitionDescription,
-};
+use stator_proto::v1::{DescribeClusterResponse, Liveness, PartitionDescription};
+use stator_server::advice::{counted, findings, partition_name, region_lags};
 
 use super::copies;
 use super::endpoints::{Connection, Endpoints};
-use super::node::{address, liveness, state};
+use super::node::{address, liveness, node_rows, state, url};
 use super::output::{Failure, Format, Output, note, print, print_columns};
 
 /// The minimum lag, in log entries, for listing a replica as lagging. A small lag is normal,
@@ -96,7 +95,8 @@ pub(crate) async fn run(status: Status) -> Result<(), Failure> {
         for silent in polled.iter().filter(|polled| polled.answer.is_err()) {
             note(format_args!("{} {}", silent.endpoint, silent.state()));
         }
-        let printed = if is_json { json(cluster, &polled_json) } else { text(cluster) };
+        let printed =
+            if is_json { json(cluster, &polled_json) } else { text(cluster, status.output) };
         let health = match cluster.catalog_leader_node_id {
             Some(_) if status.check => {
                 copies::check(cluster.copies.as_ref()).and(backups::check(cluster))
@@ -153,7 +153,7 @@ fn json(cluster: &DescribeClusterResponse, polled: &[serde_json::Value]) -> Resu
     let nodes = cluster.nodes.iter().map(|node| {
         json!({
             "node": node.node_id,
-            "endpoint": security::url(node),
+            "endpoint": url(node),
             "zone": (!node.zone.is_empty()).then_some(&node.zone),
             "version": node.version,
             "state": state(node.state()),
@@ -171,6 +171,8 @@ fn json(cluster: &DescribeClusterResponse, polled: &[serde_json::Value]) -> Resu
             "clock_ahead_ms": node.clock_ahead_ms,
             "security": node.security.as_ref().map(security::to_json),
             "lost_audit_lines": node.lost_audit_lines,
+            "unreachable_regions": node.unreachable_regions,
+            "trace_problem": node.trace_problem,
         })
     });
     let counted = cluster.copies.as_ref();
@@ -208,6 +210,7 @@ fn partition(partition: &PartitionDescription) -> serde_json::Value {
     });
     json!({
         "group": partition.group,
+        "name": partition_name(partition),
         "table": partition.table_name,
         "leader": partition.leader_node_id,
         "differs_at": (partition.differs_at > 0).then_some(partition.differs_at),
@@ -222,22 +225,15 @@ fn partition(partition: &PartitionDescription) -> serde_json::Value {
 }
 
 /// Lists the lag of other regions, by table and region.
-fn regions(partitions: &[PartitionDescription]) -> Vec<[String; 3]> {
-    let mut lags = BTreeMap::new();
-    for partition in partitions {
-        for lag in &partition.region_lags {
-            let known = lags.entry((&partition.table_name, &lag.region_name)).or_insert(0);
-            *known = lag.lag_ms.max(*known);
-        }
-    }
+fn regions(cluster: &DescribeClusterResponse) -> Vec<[String; 3]> {
     let lag = |ms: u64| format!("{}.{:03} s", ms / 1000, ms % 1000);
-    let rows = lags.into_iter();
-    rows.map(|((table, region), ms)| [table.clone(), region.clone(), lag(ms)]).collect()
+    let rows = region_lags(cluster).into_iter();
+    rows.map(|((table, region), ms)| [table.to_owned(), region.to_owned(), lag(ms)]).collect()
 }
 
 /// Returns a status row for a partition that has no leader or has lagging replicas. Ignores
 /// replicas whose nodes do not answer, because [`silent`] counts them.
-fn problem_of(partition: &PartitionDescription) -> Option<[String; 4]> {
+fn problem_of(partition: &PartitionDescription) -> Option<[String; 3]> {
     let behind = partition.replicas.iter().filter_map(|replica| match replica.behind {
         Some(_) if replica.lacking => Some(format!("node {} has no data yet", replica.node_id)),
         Some(entries) if entries >= LAG_MIN => {
@@ -250,8 +246,7 @@ fn problem_of(partition: &PartitionDescription) -> Option<[String; 4]> {
     (!is_whole).then(|| {
         let leader = partition.leader_node_id;
         [
-            partition.group.to_string(),
-            partition.table_name.clone(),
+            partition_name(partition),
             leader.map_or_else(|| "none".to_owned(), |leader| format!("node {leader}")),
             if behind.is_empty() { "-".to_owned() } else { behind.join(", ") },
         ]
@@ -268,124 +263,13 @@ fn silent(partitions: &[PartitionDescription]) -> BTreeMap<u64, usize> {
     silent
 }
 
-/// Describes how the replicas of a partition differ, if they do.
-fn difference(partition: &PartitionDescription) -> Option<String> {
-    let PartitionDescription { group, table_name, differs_at, .. } = partition;
-    if *differs_at == 0 {
-        return None;
-    }
-    let suspects = partition.replicas.iter().filter(|replica| replica.suspect);
-    let suspects: Vec<String> =
-        suspects.map(|replica| format!("node {}", replica.node_id)).collect();
-    let detail = match &suspects[..] {
-        [] => "there is no majority to tell which one is right".to_owned(),
-        suspects => format!(
-            "{} has other data than the majority, and does not serve this partition. Rebuild its engine: restart the node once with \
-             `stator serve --rebuild-engine`; under `stator cluster`, stop the cluster and start it with --rebuild-engine NODE",
-            suspects.join(", ")
-        ),
-    };
-    Some(format!("ALARM: the replicas of partition {group} of {table_name} differ: {detail}"))
-}
-
-/// Returns a line for each node with a wrong clock, and a warning if no majority of the clocks
-/// agrees.
-fn clocks(cluster: &DescribeClusterResponse) -> Vec<String> {
-    let than = if cluster.clocks_disagree {
-        format!("that of node {}", cluster.answering_node_id)
-    } else {
-        "most others".to_owned()
-    };
-    let wrong = cluster.nodes.iter().filter(|node| node.clock_ahead_ms != 0);
-    let wrong = wrong.map(|node| {
-        let seconds = node.clock_ahead_ms.unsigned_abs() / 1000;
-        let side = if node.clock_ahead_ms > 0 { "ahead of" } else { "behind" };
-        format!("WARNING: the clock of node {} is {seconds} s {side} {than}", node.node_id)
-    });
-    let mut lines: Vec<String> = wrong.collect();
-    if cluster.clocks_disagree {
-        lines.push(
-            "ALARM: no majority of the nodes' clocks agrees: items do not expire, and streams keep their records"
-                .to_owned(),
-        );
-    }
-    lines
-}
-
-/// Returns a warning for each node with old locks, and a line about conflicts if there were any.
-fn transactions(cluster: &DescribeClusterResponse) -> Vec<String> {
-    let (mut lines, mut conflicts, mut aborts) = (Vec::new(), 0u64, 0u64);
-    for (node, counts) in cluster.nodes.iter().filter_map(|it| Some((it.node_id, it.transactions?)))
-    {
-        conflicts = conflicts.saturating_add(counts.conflicts);
-        aborts = aborts.saturating_add(counts.aborts);
-        if counts.old_locks > 0 {
-            lines.push(format!(
-                "WARNING: node {node} has {} old locks of transactions: they stay until the partitions that coordinate them have a majority",
-                counts.old_locks
-            ));
-        }
-    }
-    if conflicts > 0 || aborts > 0 {
-        lines.push(format!(
-            "transactions since the nodes started: {conflicts} conflicts, {aborts} attempts aborted and repeated"
-        ));
-    }
-    lines
-}
-
-/// Describes a node's liveness, and what is unusual about it.
-fn condition(node: &NodeDescription) -> String {
-    let draining = if node.state() == NodeState::Draining { ", draining" } else { "" };
-    let slow_disk = if node.slow_disk { ", slow disk" } else { "" };
-    let disk_full = if node.disk_full { ", disk full" } else { "" };
-    let rebuilding = if node.is_rebuilding { ", rebuilding" } else { "" };
-    format!("{}{draining}{slow_disk}{disk_full}{rebuilding}", liveness(node.liveness()))
-}
-
-/// Returns a line with the progress of each draining node.
-fn drains(cluster: &DescribeClusterResponse) -> impl Iterator<Item = String> {
-    cluster.nodes.iter().filter_map(|node| {
-        let (id, evacuation) = (node.node_id, node.evacuation.as_ref()?);
-        let blocked = evacuation.blocked.first();
-        Some(match (evacuation.replicas_left, blocked) {
-            (0, _) => format!("node {id} is drained: `stator node remove {id}` removes it"),
-            (left, None) => format!("node {id} is draining: {left} replicas left"),
-            (_, Some(blocked)) => format!(
-                "WARNING: the drain of node {id} is blocked: {}",
-                copies::solution_in(cluster, blocked.obstacle())
-            ),
-        })
-    })
-}
-
-fn text(cluster: &DescribeClusterResponse) -> Result<(), Failure> {
+fn text(cluster: &DescribeClusterResponse, output: Output) -> Result<(), Failure> {
     let leader = cluster.catalog_leader_node_id;
     let leader = leader.map_or_else(|| "no node".to_owned(), |leader| format!("node {leader}"));
     print(format_args!("cluster {}, catalog led by {leader}", cluster.cluster_id))?;
-    let heads = ["NODE", "ENDPOINT", "ZONE", "VERSION", "STATE", "LEADS", "REPLICAS"];
-    let mut rows = vec![heads.map(str::to_owned)];
-    rows.extend(cluster.nodes.iter().map(|node| {
-        [
-            node.node_id.to_string(),
-            security::url(node),
-            if node.zone.is_empty() { "-".to_owned() } else { node.zone.clone() },
-            node.version.clone(),
-            condition(node),
-            node.partitions_led.to_string(),
-            node.replicas.to_string(),
-        ]
-    }));
-    print_columns(&rows)?;
-    copies::print_all(cluster.copies.as_ref())?;
-    copies::upgrade_advice(cluster).into_iter().try_for_each(|it| print(format!("NOTE: {it}")))?;
-    copies::full_disk_warning(cluster).into_iter().try_for_each(print)?;
-    drains(cluster).try_for_each(print)?;
-    clocks(cluster).into_iter().try_for_each(print)?;
-    security::lines(cluster, stator_machine::wall_ms()).into_iter().try_for_each(print)?;
-    transactions(cluster).into_iter().try_for_each(print)?;
-    backups::lines(cluster).into_iter().try_for_each(print)?;
-    cluster.partitions.iter().filter_map(difference).try_for_each(print)?;
+    output.columns(&node_rows(cluster.nodes.iter()))?;
+    copies::print_all(cluster.copies.as_ref(), output)?;
+    findings(cluster, stator_machine::wall_ms()).into_iter().try_for_each(print)?;
     // Skip the partition summary: without a catalog leader, the answer lists no tables.
     if cluster.catalog_leader_node_id.is_none() {
         return Ok(());
@@ -393,24 +277,27 @@ fn text(cluster: &DescribeClusterResponse) -> Result<(), Failure> {
     let mut silent = silent(&cluster.partitions);
     silent.retain(|node, _| cluster.removed_nodes.iter().all(|removed| removed.node_id != *node));
     for (node, replicas) in &silent {
-        print(format_args!("node {node} does not answer; it has {replicas} replicas"))?;
+        print(format_args!(
+            "node {node} does not answer; it has {}",
+            counted(replicas, "replica")
+        ))?;
     }
-    let regions = regions(&cluster.partitions);
+    let regions = regions(cluster);
     if !regions.is_empty() {
         let mut rows = vec![["TABLE", "REGION", "LAG"].map(str::to_owned)];
         rows.extend(regions);
-        print_columns(&rows)?;
+        output.columns(&rows)?;
     }
     let rest: Vec<_> = cluster.partitions.iter().filter_map(problem_of).collect();
-    let count = cluster.partition_count;
+    let partitions = counted(cluster.partition_count, "partition");
     if rest.is_empty() {
         let behind = if silent.is_empty() { "no replica lags" } else { "no other replica lags" };
-        return print(format_args!("{count} partitions, all with a leader, {behind}"));
+        return print(format_args!("{partitions}, all with a leader, {behind}"));
     }
     print(format_args!(
-        "{count} partitions. These have no leader, or a replica that lags by so many log entries:"
+        "{partitions}. These have no leader, or a replica that lags by so many log entries:"
     ))?;
-    let mut rows = vec![["PARTITION", "TABLE", "LEADER", "LAG"].map(str::to_owned)];
+    let mut rows = vec![["PARTITION", "LEADER", "LAG"].map(str::to_owned)];
     rows.extend(rest);
-    print_columns(&rows)
+    output.columns(&rows)
 }

@@ -2,15 +2,16 @@
 
 use std::time::Duration;
 
+use futures::{StreamExt as _, TryStreamExt as _, stream};
 use serde_json::Value;
 use stator_client::{GlobalIndex, KeyType, StreamView, TableDescription, TableStatus};
 use stator_model::limits::TABLE_PARTITIONS_MAX;
 use stator_model::schema::{ReplicaDescription, ReplicaStatus};
 
 pub(crate) use self::arguments::key;
-use self::arguments::{LocalIndex, global_index, index, view};
+use self::arguments::{LocalIndex, PrimaryKey, global_index, index, primary_key, view};
 use self::delete::{Delete, is_deleting};
-use self::show::{show, show_with_copies};
+use self::show::{show, show_in_full};
 use self::ttl::Ttl;
 use self::update::Update;
 use super::endpoints::{Connection, Endpoints};
@@ -31,6 +32,9 @@ pub(crate) use self::delete::wait_until_deleted;
 const POLL_EVERY: Duration = Duration::from_millis(200);
 /// How long a command waits before it says what it is waiting for.
 const NOTE_AFTER: Duration = Duration::from_secs(5);
+
+/// How many tables a list with details asks for at a time.
+const DESCRIBED_AT_ONCE: usize = 8;
 
 /// Create, list, describe, update or delete tables
 #[derive(Debug, clap::Args)]
@@ -57,8 +61,10 @@ struct Create {
 
     /// Use this attribute as the partition key; TYPE is S (string), N (number) or B (binary), as in
     /// artist:S
-    #[arg(long, value_name = "NAME:TYPE", value_parser = key)]
-    key: (String, KeyType),
+    ///
+    /// A sort key may follow after a comma, in place of --sort.
+    #[arg(long, value_name = "NAME:TYPE[,NAME:TYPE]", value_parser = primary_key)]
+    key: PrimaryKey,
 
     /// Use this attribute as the sort key, which orders the items with the same partition key, as
     /// in song:S
@@ -70,7 +76,7 @@ struct Create {
     ///
     /// Can be given up to five times. /WHAT selects the attributes in the index, as for
     /// --global-index.
-    #[arg(long, value_name = "INDEX=NAME:TYPE[/WHAT]", requires = "sort", value_parser = index)]
+    #[arg(long, value_name = "INDEX=NAME:TYPE[/WHAT]", value_parser = index)]
     local_index: Vec<LocalIndex>,
 
     /// Add a global index, which finds items by another key, as in by-label=label:S
@@ -114,7 +120,7 @@ struct Create {
     endpoints: Endpoints,
 }
 
-/// List the names of all tables
+/// List the names of all tables; --output table adds their keys and sizes
 #[derive(Debug, clap::Args)]
 struct List {
     #[command(flatten)]
@@ -149,13 +155,21 @@ impl Create {
     async fn run(self) -> Result<(), Failure> {
         let connection = self.endpoints.connect()?.about(&self.table);
         let client = &connection.client;
-        let (name, kind) = self.key;
+        let ((name, kind), sort) = match (self.key, self.sort) {
+            ((_, Some(_)), Some(_)) => {
+                return Err(Failure::usage("--key and --sort both name a sort key"));
+            }
+            ((_, None), None) if !self.local_index.is_empty() => {
+                return Err(Failure::usage("--local-index needs a sort key: add --sort"));
+            }
+            ((key, sort), other) => (key, sort.or(other)),
+        };
         let mut request = client
             .create_table()
             .table_name(&self.table)
             .partition_key(name, kind)
             .deletion_protection(self.deletion_protection);
-        if let Some((name, kind)) = self.sort {
+        if let Some((name, kind)) = sort {
             request = request.sort_key(name, kind);
         }
         for (index, (name, kind), projection) in self.local_index {
@@ -198,21 +212,38 @@ impl Create {
 
 impl List {
     async fn run(self) -> Result<(), Failure> {
-        let names = names(&self.endpoints.connect()?).await?;
-        if self.output.json(Format::Text) {
-            return print(Value::from(names));
+        let connection = self.endpoints.connect()?;
+        let names = names(&connection).await?;
+        match self.output.format(Format::Text) {
+            Format::Json => print(Value::from(names)),
+            Format::Text => names.iter().try_for_each(print),
+            Format::Table => {
+                let described = stream::iter(&names).map(|name| describe(&connection, name));
+                let tables: Vec<_> = described.buffered(DESCRIBED_AT_ONCE).try_collect().await?;
+                self.output.columns(&show::summaries(&tables))
+            }
         }
-        names.iter().try_for_each(print)
     }
 }
 
 impl Describe {
     async fn run(self) -> Result<(), Failure> {
         let connection = self.endpoints.connect()?.about(&self.table);
-        let table = describe(&connection, &self.table).await?;
-        let copies = copies::read(&connection, table.table_id).await;
-        show_with_copies(&table, copies.as_ref(), self.output)
+        print_description(&connection, &self.table, self.output).await
     }
+}
+
+/// Prints all that is known about a table.
+pub(super) async fn print_description(
+    connection: &Connection,
+    name: &str,
+    output: Output,
+) -> Result<(), Failure> {
+    let table = describe(connection, name).await?;
+    let copies = copies::read(connection, table.table_id).await;
+    // A key may lack the permission for this.
+    let expiry = connection.client.describe_time_to_live().table_name(name).send().await;
+    show_in_full(&table, copies.as_ref(), expiry.ok(), output)
 }
 
 /// Reads the names of all tables.

@@ -18,7 +18,7 @@ fn the_scripts_of_all_shells_complete_all_commands() {
         assert!(commands.iter().any(|name| name == known), "{commands:?}");
     }
     for shell in Shell::value_variants() {
-        let script = Completions { shell: *shell }.script();
+        let script = manual::Completions { shell: *shell }.script();
         let letter = |letter: char| letter.is_ascii_alphanumeric() || letter == '-';
         let words: BTreeSet<&str> = script.split(|other| !letter(other)).collect();
         for name in &commands {

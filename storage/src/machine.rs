@@ -32,6 +32,15 @@ use crate::log::LogEntry;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct GroupId(pub u64);
 
+impl GroupId {
+    /// The name of this partition of a table for people, such as `music/0`.
+    #[must_use]
+    pub fn name_in(self, table_name: &str) -> String {
+        // The upper half of the id is the table's.
+        format!("{table_name}/{}", self.0 as u32)
+    }
+}
+
 /// The entry that the leader fills in a turn. Its Raft index is known before it is proposed: one
 /// after the last entry.
 #[derive(Debug)]

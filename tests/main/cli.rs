@@ -12,6 +12,7 @@ mod imports;
 pub(crate) mod messages;
 mod node;
 mod protection;
+mod sql;
 mod transact;
 
 /// Starts a node with the table `music`.
@@ -67,7 +68,7 @@ fn a_single_node_verifies_its_data() {
     let verify = |more: &[&str]| node.database.run(&[&["admin", "verify"], more].concat());
     let output = verify(&[]).ok();
     assert!(
-        output.contains("1 items, checksum ") && output.ends_with("5 partitions, all equal\n"),
+        output.contains("1 item, checksum ") && output.ends_with("5 partitions, all equal\n"),
         "{output}"
     );
     assert_eq!(verify(&["music", "--output", "json"]).lines().len(), 4);

@@ -16,6 +16,8 @@ mod cli;
 mod cluster;
 #[cfg(feature = "cli")]
 mod cluster_settings;
+#[cfg(feature = "cli")]
+mod console;
 mod consumer;
 mod embedded;
 #[cfg(feature = "cli")]
@@ -35,6 +37,8 @@ mod kills;
 #[cfg(feature = "cli")]
 mod local;
 #[cfg(feature = "cli")]
+mod logs;
+#[cfg(feature = "cli")]
 mod lost_nodes;
 #[cfg(feature = "cli")]
 mod manual;
@@ -49,3 +53,5 @@ mod released;
 mod security;
 mod soak_growth;
 mod split_shards;
+#[cfg(feature = "cli")]
+mod traces;

@@ -60,8 +60,11 @@ fn one_region_continues_while_the_other_is_down() {
     };
     assert!(eventually(|| lag() > 500));
     assert!(eu.run(&["status"]).ok().contains("LAG"));
+    assert!(eventually(|| eu.run(&["status"]).ok().contains("region us cannot be reached (http")));
+    assert!(eu.run(&["region", "list"]).ok().contains("us (cannot be reached)"));
     signal(node, Signal::CONT);
     assert!(eventually(|| value(us, "a") == Some(json!(3))));
+    assert!(eventually(|| !eu.run(&["status"]).ok().contains("cannot be reached")));
     assert!(eventually(|| lag() == 0));
     let used = eu.run(&["region", "remove", "us"]).refused(1);
     assert!(used.contains("The region us still has tables: songs. Remove"), "{used}");

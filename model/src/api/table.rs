@@ -385,12 +385,14 @@ macro_rules! with_operations {
                 }
             }
             others {
-                // Only DynamoDB's API over HTTP has these.
+                // gRPC passes these to DynamoDB's API.
                 ExecuteStatement: WriteItems,
-                BatchExecuteStatement: WriteItems,
                 ExecuteTransaction: WriteItems,
+                // Only DynamoDB's API over HTTP has these.
+                BatchExecuteStatement: WriteItems,
                 TagResource: ChangeTables,
                 UntagResource: ChangeTables,
+                UpdateContributorInsights: ChangeTables,
                 PutResourcePolicy: ChangeTables,
                 DeleteResourcePolicy: ChangeTables,
                 ExportTableToPointInTime: ChangeTables,

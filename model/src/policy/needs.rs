@@ -89,7 +89,7 @@ impl OperationKind {
             TransactWriteItems TransactGetItems ExecuteStatement BatchExecuteStatement
             ExecuteTransaction UpdateContinuousBackups CreateBackup RestoreTableToPointInTime
             ExportTableToPointInTime DescribeExport ImportTable DescribeImport StartBulkPutItems
-            DescribeBulkOperation CancelBulkOperation => table;
+            DescribeBulkOperation CancelBulkOperation UpdateContributorInsights => table;
             DescribeBackup DeleteBackup RestoreTableFromBackup => backup;
             ListStreams DescribeStream GetShardIterator GetRecords => stream;
             DescribeEndpoints DescribeLimits DescribeCluster ListRegions VerifyPartition AddRegion

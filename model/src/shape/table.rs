@@ -621,17 +621,6 @@ static EXECUTE_STATEMENT_INPUT: Shape = unbounded(Kind::Structure(&[
     member("Limit", &POSITIVE_INTEGER_OBJECT),
     member("ReturnValuesOnConditionCheckFailure", &RETURN_VALUES_ON_CONDITION_CHECK_FAILURE),
 ]));
-static BATCH_STATEMENT_REQUEST: Shape = unbounded(Kind::Structure(&[
-    required("Statement", &PARTIQL_STATEMENT),
-    member("Parameters", &PREPARED_STATEMENT_PARAMETERS),
-    member("ConsistentRead", &BOOLEAN),
-    member("ReturnValuesOnConditionCheckFailure", &RETURN_VALUES_ON_CONDITION_CHECK_FAILURE),
-]));
-static PARTIQL_BATCH_REQUEST: Shape = bounded(Kind::List(&BATCH_STATEMENT_REQUEST), 1, 25);
-static BATCH_EXECUTE_STATEMENT_INPUT: Shape = unbounded(Kind::Structure(&[
-    required("Statements", &PARTIQL_BATCH_REQUEST),
-    member("ReturnConsumedCapacity", &RETURN_CONSUMED_CAPACITY),
-]));
 static PARAMETERIZED_STATEMENT: Shape = unbounded(Kind::Structure(&[
     required("Statement", &PARTIQL_STATEMENT),
     member("Parameters", &PREPARED_STATEMENT_PARAMETERS),
@@ -643,11 +632,31 @@ static EXECUTE_TRANSACTION_INPUT: Shape = unbounded(Kind::Structure(&[
     member("ReturnConsumedCapacity", &RETURN_CONSUMED_CAPACITY),
     required("TransactStatements", &PARAMETERIZED_STATEMENTS),
 ]));
+static BATCH_STATEMENT_REQUEST: Shape = unbounded(Kind::Structure(&[
+    required("Statement", &PARTIQL_STATEMENT),
+    member("Parameters", &PREPARED_STATEMENT_PARAMETERS),
+    member("ConsistentRead", &BOOLEAN),
+    member("ReturnValuesOnConditionCheckFailure", &RETURN_VALUES_ON_CONDITION_CHECK_FAILURE),
+]));
+static PARTIQL_BATCH_REQUEST: Shape = bounded(Kind::List(&BATCH_STATEMENT_REQUEST), 1, 25);
+static BATCH_EXECUTE_STATEMENT_INPUT: Shape = unbounded(Kind::Structure(&[
+    required("Statements", &PARTIQL_BATCH_REQUEST),
+    member("ReturnConsumedCapacity", &RETURN_CONSUMED_CAPACITY),
+]));
 static TAG_RESOURCE_INPUT: Shape =
     unbounded(Kind::Structure(&[member("ResourceArn", &TEXT), member("Tags", &TAG_LIST)]));
 static TAG_KEY_LIST: Shape = unbounded(Kind::List(&TEXT));
 static UNTAG_RESOURCE_INPUT: Shape =
     unbounded(Kind::Structure(&[member("ResourceArn", &TEXT), member("TagKeys", &TAG_KEY_LIST)]));
+static CONTRIBUTOR_INSIGHTS_ACTION: Shape = unbounded(Kind::Enum(&["ENABLE", "DISABLE"]));
+static CONTRIBUTOR_INSIGHTS_MODE: Shape =
+    unbounded(Kind::Enum(&["ACCESSED_AND_THROTTLED_KEYS", "THROTTLED_KEYS"]));
+static UPDATE_CONTRIBUTOR_INSIGHTS_INPUT: Shape = unbounded(Kind::Structure(&[
+    required("TableName", &TABLE_ARN),
+    member("IndexName", &INDEX_NAME),
+    required("ContributorInsightsAction", &CONTRIBUTOR_INSIGHTS_ACTION),
+    member("ContributorInsightsMode", &CONTRIBUTOR_INSIGHTS_MODE),
+]));
 static S3_PREFIX: Shape = bounded(Kind::Text, i64::MIN, 1024);
 static EXPORT_FORMAT: Shape = unbounded(Kind::Enum(&["DYNAMODB_JSON", "ION"]));
 static EXPORT_TYPE: Shape = unbounded(Kind::Enum(&["FULL_EXPORT", "INCREMENTAL_EXPORT"]));
@@ -812,10 +821,11 @@ pub(super) fn request(operation: &str) -> Option<&'static Shape> {
         "RestoreTableFromBackup" => &RESTORE_TABLE_FROM_BACKUP_INPUT,
         "RestoreTableToPointInTime" => &RESTORE_TABLE_TO_POINT_IN_TIME_INPUT,
         "ExecuteStatement" => &EXECUTE_STATEMENT_INPUT,
-        "BatchExecuteStatement" => &BATCH_EXECUTE_STATEMENT_INPUT,
         "ExecuteTransaction" => &EXECUTE_TRANSACTION_INPUT,
+        "BatchExecuteStatement" => &BATCH_EXECUTE_STATEMENT_INPUT,
         "TagResource" => &TAG_RESOURCE_INPUT,
         "UntagResource" => &UNTAG_RESOURCE_INPUT,
+        "UpdateContributorInsights" => &UPDATE_CONTRIBUTOR_INSIGHTS_INPUT,
         "ExportTableToPointInTime" => &EXPORT_TABLE_TO_POINT_IN_TIME_INPUT,
         "ImportTable" => &IMPORT_TABLE_INPUT,
         "StartBulkPutItems" => &START_BULK_PUT_ITEMS_INPUT,

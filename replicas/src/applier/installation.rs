@@ -46,7 +46,7 @@ impl ApplyLinks {
         let Some(run) = files.and_then(|files| InstallRun::new(files, group, mark, header)) else {
             return self.lose_snapshot(group, replica, restored, "the snapshot's file is missing");
         };
-        tracing::info!(name = %run.name(), "installing a snapshot");
+        tracing::debug!(name = %run.name(), "installing a snapshot");
         let waiting = VecDeque::new();
         replica.phase = Phase::Installing(Box::new(Installation { run, restored, waiting }));
     }
@@ -135,7 +135,7 @@ impl ApplyLoop {
         else {
             return;
         };
-        tracing::info!(group = group.0, index = mark.index, "installed a snapshot");
+        tracing::debug!(group = group.0, index = mark.index, "installed a snapshot");
         self.links.recorder.snapshot(SnapshotStep::Installed);
         replica.applied = replica.applied.max(mark.index);
         let Installation { restored, waiting, .. } = *installation;

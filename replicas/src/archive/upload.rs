@@ -275,7 +275,7 @@ impl Leader {
             self.node.recorder.archive(ArchiveEvent::Gap);
             tracing::warn!(
                 table = self.replica.spec.table_name,
-                group = self.replica.spec.group.0,
+                partition = self.replica.spec.name(),
                 "changes were lost before they reached the backup store: their time cannot be \
                  restored, and the partition is copied again"
             );

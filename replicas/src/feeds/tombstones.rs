@@ -111,7 +111,7 @@ async fn remove_tombstones(
     let (items, after) = match found.await {
         Ok(Ok(found)) => found,
         Ok(Err(error)) => {
-            tracing::warn!(group = replica.spec.group.0, %error, "cannot read tombstones");
+            tracing::warn!(partition = replica.spec.name(), %error, "cannot read tombstones");
             return false;
         }
         Err(_) => return false,

@@ -93,7 +93,7 @@ impl Lifecycle {
 
     /// Stops a replica because of a fault that was found outside its host.
     pub fn stop_replica(&self, group: GroupId, reason: &str) {
-        tracing::error!(group = group.0, reason, "a replica stopped");
+        tracing::error!(partition = self.node.replicas.name_of(group), reason, "a replica stopped");
         self.host.push(Event::Stop { group, reason: reason.to_owned() });
         self.node.replicas.failed(group, reason.to_owned());
     }

@@ -182,7 +182,7 @@ impl Incoming {
             .and_then(|()| disk.rename(&part_name, &whole_name))
             .and_then(|()| disk.sync_dir());
         made.map_err(Rejected::disk("completing a snapshot"))?;
-        tracing::info!(%name, bytes = part.chain.bytes(), "received a snapshot");
+        tracing::debug!(%name, bytes = part.chain.bytes(), "received a snapshot");
         Ok(())
     }
 }

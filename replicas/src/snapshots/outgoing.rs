@@ -134,10 +134,13 @@ impl Transfer {
             transport.send(&mut self).await
         };
         self.has_arrived = sent.is_ok();
-        let (group, to) = (self.group.0, self.to.0);
+        let partition = self.node.replicas.name_of(self.group);
+        let members = self.node.replicas.get(self.group).map(|replica| replica.configuration());
+        let to = members.and_then(|it| it.all().find(|member| member.replica == self.to));
+        let to_node = to.map(|member| member.node.0);
         match sent {
-            Ok(()) => tracing::info!(group, to, "sent a snapshot"),
-            Err(why) => tracing::warn!(group, to, why, "cannot send a snapshot"),
+            Ok(()) => tracing::debug!(partition, to_node, "sent a snapshot"),
+            Err(why) => tracing::warn!(partition, to_node, why, "cannot send a snapshot"),
         }
     }
 
@@ -150,7 +153,7 @@ impl Transfer {
         let group = self.group;
         let source = Source::begin(&self.node, self.applier.clone(), group, id).await?;
         let (index, term) = (source.header.mark.index, source.header.mark.term);
-        tracing::info!(group = group.0, to = self.to.0, index, "preparing a snapshot");
+        tracing::debug!(group = group.0, to = self.to.0, index, "preparing a snapshot");
         let (header, configuration) =
             (source.header.encode(), source.header.mark.configuration.clone());
         self.node.replicas.send_to_host(

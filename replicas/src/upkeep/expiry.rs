@@ -86,7 +86,7 @@ async fn expire_partition(
     let settings = match Settings::read(node.engine.as_ref(), replica.spec.group) {
         Ok(settings) => settings,
         Err(error) => {
-            tracing::warn!(group = replica.spec.group.0, %error, "cannot read the expiry settings of a partition: \
+            tracing::warn!(partition = replica.spec.name(), %error, "cannot read the expiry settings of a partition: \
                                                                   items there may not expire");
             return true;
         }
@@ -174,7 +174,7 @@ async fn queue_items(
         let items = match found {
             Ok(Ok(items)) => items,
             Ok(Err(error)) => {
-                tracing::warn!(group = replica.spec.group.0, %error, "cannot read the items of a partition: items there may not expire");
+                tracing::warn!(partition = replica.spec.name(), %error, "cannot read the items of a partition: items there may not expire");
                 progress.queueing = after.map(|after| (version, after));
                 return true;
             }

@@ -32,7 +32,7 @@ const PAUSE: Duration = Duration::from_millis(50);
 
 /// The other side of a connection. Each request has it as an extension.
 #[derive(Clone)]
-pub(super) struct Remote(pub(super) IpAddr, pub(super) Transport);
+pub(crate) struct Remote(pub(crate) IpAddr, pub(crate) Transport);
 
 /// Accepts connections until `shutdown` completes.
 pub(super) async fn serve(

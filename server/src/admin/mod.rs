@@ -1,9 +1,11 @@
-//! The admin port: liveness, readiness and metrics.
+//! The admin port: liveness, readiness, metrics and the console.
 //!
 //! ```text
 //! GET /livez    200 while the process responds
 //! GET /readyz   200 [] if the node can serve clients, else 503 and the reasons as a JSON list of strings
+//! GET /health   the same, as is /healthz
 //! GET /metrics  all metrics, as OpenMetrics text
+//! GET /         the console, see `console`
 //! ```
 //!
 //! It is a separate port, so that it responds when the client port is saturated, and can be exposed
@@ -11,12 +13,12 @@
 //! metrics name tables, and a web page could point its own name at 127.0.0.1.
 //!
 //! On a node that requires TLS, `/metrics` needs TLS and the permission `stator:ReadMetrics`. The
-//! other two paths need neither.
+//! health checks need neither.
 //!
 //! # Bounds
 //! A connection serves one request and is closed after at most ten seconds. At most 32 are open at
-//! once; a further one replaces the oldest. Request bodies are not read. Only one request gathers metrics at a
-//! time.
+//! once; a further one replaces the oldest. Only the console reads request bodies. Only one request
+//! gathers metrics at a time.
 
 use std::future::Future;
 use std::io;
@@ -34,7 +36,7 @@ use stator_proto::access::Token;
 use tokio::net::TcpListener;
 use tokio::sync::Mutex;
 
-use self::connections::Remote;
+pub(crate) use self::connections::Remote;
 use crate::access::AccessControl;
 use crate::metrics::Metrics;
 use crate::runtime::run_blocking;
@@ -77,18 +79,25 @@ pub async fn run(
     run_with(None, listener, source, metrics, shutdown).await
 }
 
-/// Like [`run`], with the node's certificates and keys.
+/// Like [`run`], with the node's certificates and keys, and with its console.
 pub(crate) async fn run_with(
-    access: Option<Arc<AccessControl>>,
+    parts: Option<(Arc<AccessControl>, Router)>,
     listener: TcpListener,
     source: Arc<dyn AdminSource>,
     metrics: Arc<Metrics>,
     shutdown: impl Future<Output = ()> + Send + 'static,
 ) -> io::Result<()> {
+    let (access, console) = parts.unzip();
     let is_on_loopback = listener.local_addr()?.ip().is_loopback();
     let security = access.as_ref().and_then(|access| access.security.clone());
     let admin = Admin { source, metrics, gathering: Arc::default(), is_on_loopback, access };
-    connections::serve(listener, router(Arc::new(admin)), security, shutdown).await;
+    connections::serve(
+        listener,
+        router(Arc::new(admin)).merge(console.unwrap_or_default()),
+        security,
+        shutdown,
+    )
+    .await;
     Ok(())
 }
 
@@ -96,6 +105,8 @@ fn router(admin: Arc<Admin>) -> Router {
     Router::new()
         .route("/livez", get(async || "ok\n"))
         .route("/readyz", get(readyz))
+        .route("/health", get(readyz))
+        .route("/healthz", get(readyz))
         .route("/metrics", get(metrics))
         .with_state(admin)
 }
@@ -111,7 +122,7 @@ async fn readyz(State(admin): State<Arc<Admin>>) -> Response {
 }
 
 /// Whether a `Host` header has a name that no web page can point at this machine.
-fn is_safe_host(host: &HeaderValue) -> bool {
+pub(crate) fn is_safe_host(host: &HeaderValue) -> bool {
     Authority::try_from(host.as_bytes()).is_ok_and(|authority| {
         let name = authority.host();
         name.eq_ignore_ascii_case("localhost")

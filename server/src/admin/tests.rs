@@ -88,7 +88,7 @@ async fn a_live_node_may_not_be_ready_and_says_why() {
     *node.reasons.lock().expect("reasons") = vec!["no \"leader\"".into(), "disk".into()];
     assert_eq!(get(address, "/readyz").await, (503, "[\"no \\\"leader\\\"\",\"disk\"]\n".into()));
     assert_eq!(get(address, "/livez").await.0, 200);
-    assert_eq!(get(address, "/").await.0, 404);
+    assert_eq!(get(address, "/healthz").await.0, 503);
     let posted =
         exchange(address, "POST /livez HTTP/1.1\r\nhost: a\r\ncontent-length: 9\r\n\r\n").await;
     assert!(posted.starts_with("HTTP/1.1 405 "), "a body is not waited for: {posted}");

@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use stator_model::schema::TableStatus;
+use tokio::sync::Notify;
 
 use super::table::Table;
 
@@ -46,15 +47,19 @@ struct Entries {
 
 /// Caches table records by name.
 #[derive(Default)]
-pub(crate) struct TableCache(RwLock<Entries>);
+pub(crate) struct TableCache {
+    entries: RwLock<Entries>,
+    /// Notified when a table has changed.
+    pub(crate) invalidated: Notify,
+}
 
 impl TableCache {
     fn read(&self) -> RwLockReadGuard<'_, Entries> {
-        self.0.read().unwrap_or_else(PoisonError::into_inner)
+        self.entries.read().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn write(&self) -> RwLockWriteGuard<'_, Entries> {
-        self.0.write().unwrap_or_else(PoisonError::into_inner)
+        self.entries.write().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Looks up a table. Only one caller at a time gets a record as [`CachedTable::Stale`], so that
@@ -108,6 +113,7 @@ impl TableCache {
     pub(crate) fn invalidate(&self, name: &str) {
         let mut entries = self.write();
         entries.ticket.0 += 1;
+        self.invalidated.notify_one();
         let of_indexes = entries.tables.range(format!("{name}:")..format!("{name};"));
         let names: Vec<String> = of_indexes.map(|(name, _)| name.clone()).collect();
         for name in names.iter().map(String::as_str).chain([name]) {

@@ -23,9 +23,10 @@ pub use self::access_keys::AccessKeys;
 pub use self::error::ConfigError;
 #[cfg(feature = "server")]
 pub(crate) use self::layers::keys_in;
-pub use self::layers::{PartialConfig, load};
+pub use self::layers::load;
 pub use self::memory::MemoryPlan;
 pub use self::names::{check_variables, ignored_variables};
+pub use self::partial::PartialConfig;
 pub(crate) use self::validate::{is_address, is_name};
 pub use self::value::{
     AdminListen, ByteSize, LogFormat, PeerAddress, ReadMode, ReplaceAfter, engine_name,
@@ -39,6 +40,7 @@ mod error;
 mod layers;
 mod memory;
 mod names;
+mod partial;
 #[cfg(test)]
 mod tests;
 mod validate;
@@ -71,6 +73,8 @@ pub struct NodeConfig {
     pub advertise: Option<String>,
     /// The address of the admin port, if there is one. Port 0 picks a free one.
     pub admin_listen: Option<SocketAddr>,
+    /// Whether the console shows data to other machines without TLS.
+    pub insecure_console: bool,
     /// One more address to listen on, for DynamoDB's API alone. Port 0 picks a free one.
     pub http_listen: Option<SocketAddr>,
     /// The keys that sign requests of DynamoDB's API. Without any, all credentials are accepted.
@@ -143,6 +147,10 @@ pub struct NodeConfig {
     pub log_format: LogFormat,
     /// Which messages are logged: directives of `tracing-subscriber`.
     pub log_filter: String,
+    /// Whether each request is logged.
+    pub log_requests: bool,
+    /// The URL of the collector of traces, if there is one.
+    pub otlp_endpoint: Option<String>,
     /// Requests that take at least this long are logged; zero disables it.
     pub slow_request: Duration,
     /// The default timeout of a request. A client may set its own, up to one minute or this value,
@@ -174,6 +182,7 @@ impl Default for NodeConfig {
             listen: loopback(7400),
             advertise: None,
             admin_listen: Some(loopback(7401)),
+            insecure_console: false,
             http_listen: None,
             access_keys: AccessKeys::default(),
             require_signed_bodies: false,
@@ -208,6 +217,8 @@ impl Default for NodeConfig {
             accept_data_loss: None,
             log_format: LogFormat::Text,
             log_filter: "info".into(),
+            log_requests: false,
+            otlp_endpoint: None,
             slow_request: Duration::from_millis(500),
             request_timeout: Duration::from_secs(5),
             max_connections: 1024,

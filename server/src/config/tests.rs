@@ -74,6 +74,9 @@ fn a_file_sets_everything() {
         log_format = "json"
         log_filter = "info,stator_server=debug"
         slow_request = "1s"
+        log_requests = true
+        otlp_endpoint = "http://localhost:4318"
+        insecure_console = true
         request_timeout = "250ms"
         max_connections = 10
         max_in_flight_requests = 20
@@ -124,6 +127,9 @@ fn a_file_sets_everything() {
         log_format: LogFormat::Json,
         log_filter: "info,stator_server=debug".into(),
         slow_request: Duration::from_secs(1),
+        log_requests: true,
+        otlp_endpoint: Some("http://localhost:4318".into()),
+        insecure_console: true,
         request_timeout: Duration::from_millis(250),
         max_connections: 10,
         max_in_flight_requests: 20,

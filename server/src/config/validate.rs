@@ -30,11 +30,23 @@ impl NodeConfig {
         self.check_engine()?;
         self.check_addresses()?;
         self.check_cors()?;
+        self.check_collector()?;
         self.check_nodes()?;
         self.check_names()?;
         self.check_sizes()?;
         self.check_counts()?;
         self.timing.validate().map_err(ConfigError::text)
+    }
+
+    fn check_collector(&self) -> Checked {
+        match &self.otlp_endpoint {
+            Some(url) if !url.starts_with("http://") && !url.starts_with("https://") => {
+                let why =
+                    "expected the URL of a collector's HTTP port, as in http://localhost:4318";
+                Err(ConfigError::new("otlp_endpoint", url, why))
+            }
+            _ => Ok(()),
+        }
     }
 
     fn check_engine(&self) -> Checked {

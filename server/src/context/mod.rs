@@ -18,6 +18,7 @@ pub(crate) use self::caller::Caller;
 #[cfg(feature = "server")]
 pub(crate) use self::caller::{Identity, KeyName};
 pub(crate) use self::usage::{usage_from_wire, usage_to_wire};
+use crate::traces::Trace;
 
 /// How many bytes of the client's largest message are reserved for keys, positions in streams, and
 /// field tags.
@@ -46,6 +47,8 @@ pub(crate) struct CallContext {
     /// Whether the caller retries by itself. If so, routing gives up after a few attempts instead
     /// of retrying until the deadline.
     pub(crate) caller_retries: bool,
+    /// The span of the request, if it is traced.
+    pub(crate) trace: Option<Arc<Trace>>,
     /// The node that served the request, if it was forwarded; otherwise 0.
     forwarded: Arc<AtomicU64>,
     /// How many bytes a page of Scan may still read. Its parts come from several partitions,
@@ -84,6 +87,7 @@ impl CallContext {
             target: None,
             of_catalog: false,
             caller_retries: false,
+            trace: None,
             forwarded: Arc::default(),
             page_room: None,
             answer_bytes_max: usize::MAX,

@@ -84,8 +84,7 @@ async fn compare(verify: &Verify, service: &Service, group: GroupId) -> Comparis
             Ok(compared) if may_be_copied(&compared) => return ComparisonState::Passed,
             Ok(compared) => {
                 tracing::error!(
-                    group = group.0,
-                    table = compared.table_name,
+                    partition = group.name_in(&compared.table_name),
                     "a partition is not copied, because its replicas differ and no majority says which are right: see `stator admin verify`"
                 );
                 return ComparisonState::Failed;

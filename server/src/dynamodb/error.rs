@@ -43,6 +43,30 @@ impl Failure for Refusal {
     fn outcome(&self) -> Outcome {
         if let Self::Error(error) = self { error.outcome() } else { Outcome::Refused }
     }
+
+    fn name(&self) -> &'static str {
+        match self {
+            Self::Serialization(_) => "SerializationException",
+            Self::TooLarge => "RequestEntityTooLargeException",
+            Self::Named(exception, _) => exception,
+            Self::Denied(denial) => denial.exception,
+            Self::Error(error) => error.name(),
+        }
+    }
+}
+
+/// For callers that do not speak DynamoDB's API. Its own exceptions become a `ValidationException`.
+impl From<Refusal> for Error {
+    fn from(refusal: Refusal) -> Self {
+        match refusal {
+            Refusal::Error(error) => error,
+            Refusal::Serialization(message) => Self::validation(message),
+            Refusal::Named(_, message) | Refusal::Denied(Denial { message, .. }) => {
+                Self::validation(message)
+            }
+            Refusal::TooLarge => Self::validation("The request is longer than 16 MB"),
+        }
+    }
 }
 
 impl From<Denial> for Refusal {

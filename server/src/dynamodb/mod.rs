@@ -16,9 +16,11 @@
 //!    does not have. `tables` and `schema` read their parameters, and `changing` adjusts the table
 //!    description in the answer to a change.
 //!    `backups` and `restores` do the operations on backups, which show and change these settings.
-//!    `transfers` does exports, imports and bulk puts.
+//!    `transfers` does exports, imports and bulk puts, and `insights` switches the sample of keys.
 //! 5. `answer`, `streams` and `description` write the answer as JSON, `error` an error.
 //!    `region` puts the client's region into its ARNs.
+//!
+//! `inside` takes these steps for gRPC and the console.
 //!
 //! `operations` lists which operations are supported, which report a disabled feature, and which
 //! are refused.
@@ -35,6 +37,8 @@ mod encryption;
 mod error;
 mod fields;
 mod fuzz;
+pub(crate) mod inside;
+mod insights;
 mod items;
 mod legacy;
 mod local_counts;
@@ -71,6 +75,7 @@ use self::backups::BackupCall;
 pub(crate) use self::error::Refusal;
 use self::fields::Fields;
 pub use self::fuzz::fuzz_request;
+use self::insights::InsightsCall;
 use self::policies::PolicyCall;
 use self::region::GivenArn;
 pub(crate) use self::region::Region;
@@ -116,6 +121,7 @@ enum Work {
     Backup(Box<BackupCall>),
     Transfer(Box<TransferCall>),
     Policy(PolicyCall),
+    Insights(InsightsCall),
     Statement(partiql::Execution),
     Statements(partiql::Batch),
     Transaction(partiql::Transaction),
@@ -187,6 +193,7 @@ impl Call {
             Work::Backup(call) => Scope::Request(&call.request),
             Work::Transfer(call) if call.table_name.is_none() => about(None),
             Work::Transfer(call) => Scope::Needs(call.needs(self.kind)),
+            Work::Insights(call) => about(call.table_name.as_deref()),
             Work::Policy(call) => about(Some(&call.table_name)),
             Work::Statement(statement) => Scope::Needs(vec![statement.need()]),
             Work::Statements(batch) => Scope::Needs(batch.needs()),
@@ -244,6 +251,7 @@ impl Call {
                     None => self.legacy.reword(error),
                 }),
             },
+            Work::Insights(call) => Box::pin(call.answer(node, cx)).await,
             Work::Statement(statement) => Box::pin(statement.answer(node, cx)).await,
             Work::Statements(batch) => Box::pin(batch.answer(node, cx)).await,
             Work::Transaction(transaction) => Box::pin(transaction.answer(node, cx)).await,
@@ -342,6 +350,9 @@ fn convert_others(kind: OperationKind, mut fields: Fields<'_>) -> Result<Work> {
     }
     if operation == policies::GET || policies::CHANGES.contains(&operation) {
         return PolicyCall::read(&mut fields).map(Work::Policy);
+    }
+    if let Some(call) = InsightsCall::read(kind, &mut fields)? {
+        return Ok(Work::Insights(call));
     }
     if let Some(call) = TableCall::read(operation, &mut fields)? {
         return Ok(Work::Table(call));

@@ -12,7 +12,7 @@ use stator_model::{Error, ErrorKind, Result};
 use super::policies;
 
 /// The prefix of the operation in `X-Amz-Target`.
-const DYNAMODB: &str = "DynamoDB_20120810.";
+pub(super) const DYNAMODB: &str = "DynamoDB_20120810.";
 const STREAMS: &str = "DynamoDBStreams_20120810.";
 
 /// Alternatives to refused operations.
@@ -72,7 +72,6 @@ pub(super) fn constant(operation: &str) -> Option<Value> {
             "TableMaxReadCapacityUnits": 40_000, "TableMaxWriteCapacityUnits": 40_000,
         }),
         "ListGlobalTables" => json!({"GlobalTables": []}),
-        "ListContributorInsights" => json!({"ContributorInsightsSummaries": []}),
         _ => return None,
     })
 }
@@ -81,9 +80,6 @@ pub(super) fn constant(operation: &str) -> Option<Value> {
 pub(super) fn disabled(operation: &str, table: &TableDescription) -> Option<Value> {
     let name = &table.table_name;
     Some(match operation {
-        "DescribeContributorInsights" => {
-            json!({"TableName": name, "ContributorInsightsStatus": "DISABLED"})
-        }
         "DescribeKinesisStreamingDestination" => {
             json!({"TableName": name, "KinesisDataStreamDestinations": []})
         }
@@ -108,11 +104,14 @@ fn manual() -> String {
     const NOTES: [(&str, &str); 8] = [
         ("DescribeLimits", "the default quotas of an account, which Stator does not enforce"),
         ("DescribeEndpoints", "the address that was asked"),
-        ("DescribeContributorInsights", "`DISABLED`"),
+        (
+            "UpdateContributorInsights",
+            "switches the sample of [hot keys](../operations/console.md#hot-keys)",
+        ),
         ("DescribeKinesisStreamingDestination", "no destinations"),
         ("DescribeTableReplicaAutoScaling", "replicas without scaling policies"),
         ("GetResourcePolicy", "`PolicyNotFoundException`"),
-        ("ListContributorInsights", "an empty list"),
+        ("ListContributorInsights", "lists the enabled ones"),
         ("ListGlobalTables", "an empty list"),
     ];
     let mut page = "\

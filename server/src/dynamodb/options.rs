@@ -1,5 +1,5 @@
 //! The settings of a table that Stator stores and returns: billing, capacity, table class,
-//! encryption and tags. Only provisioned capacity can have an effect, see `limits`.
+//! encryption, tags and insights. Only provisioned capacity can have an effect, see `limits`.
 //!
 //! The settings are stored as JSON in the table's catalog record (`TableRecord::options`), which
 //! only this module writes. Unknown fields are kept in `rest`, and missing ones get defaults, so
@@ -20,6 +20,7 @@ use super::capacity::{Capacity, CapacityChange, CapacityOwner, seconds};
 use super::encryption;
 use super::schema;
 use super::tags::Tags;
+use crate::activity::insights::Switches;
 
 /// The stored options of a table. The default is on-demand billing.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -39,6 +40,8 @@ pub(super) struct Options {
     encryption_key: Option<String>,
     #[serde(skip_serializing_if = "Tags::is_empty")]
     pub(super) tags: Tags,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) insights: Switches,
     /// Unknown JSON fields from newer versions of Stator, kept so that rewriting the record does
     /// not lose them.
     #[serde(flatten)]

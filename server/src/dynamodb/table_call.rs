@@ -80,7 +80,6 @@ impl TableCall {
             }
             "ListTagsOfResource" => Self::by_arn(fields, Change::Nothing)?,
             "DescribeTable"
-            | "DescribeContributorInsights"
             | "DescribeKinesisStreamingDestination"
             | "DescribeTableReplicaAutoScaling" => {
                 let request = DescribeTable { table_name: fields.table_name() };

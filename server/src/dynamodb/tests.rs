@@ -264,8 +264,8 @@ fn tables_are_checked_before_they_are_created() {
 #[test]
 fn unknown_operations_are_named() {
     let kind = "com.amazon.coral.service#UnknownOperationException".to_owned();
-    let text = "Stator does not support the operation UpdateContributorInsights".to_owned();
-    assert_eq!(refusal("UpdateContributorInsights", "{}"), (kind, Some(text)));
+    let text = "Stator does not support the operation UpdateTableReplicaAutoScaling".to_owned();
+    assert_eq!(refusal("UpdateTableReplicaAutoScaling", "{}"), (kind, Some(text)));
     assert!(Call::read(None, b"{}").is_err());
     assert!(Call::read(Some("Other.GetItem"), b"{}").is_err());
 }

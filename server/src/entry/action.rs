@@ -44,6 +44,12 @@ impl<'a> Action<'a> {
         Self { kind, access: kind.access(), memory: kind.memory(), bytes, scope }
     }
 
+    /// Whether a client reads or writes items.
+    pub(crate) fn uses_items(&self) -> bool {
+        matches!(self.access, Access::ReadItems | Access::WriteItems)
+            && self.kind != OperationKind::MergeItems
+    }
+
     /// The names of all tables that the request uses.
     pub(crate) fn table_names(&self) -> Vec<&'a str> {
         match &self.scope {

@@ -41,17 +41,24 @@ use crate::context::{CallContext, Caller, REQUEST_TIME_MAX};
 use crate::metrics::{Metrics, Outcome};
 use crate::parts::NodeParts;
 use crate::state::NodeState;
-use crate::telemetry::{RequestIds, SlowRequest};
+use crate::telemetry::{EndedRequest, RequestIds, logs_requests, shortened};
 
 /// The error of a request, in the form of its protocol.
 pub(crate) trait Failure: From<Error> {
     /// How the request counts in the metrics.
     fn outcome(&self) -> Outcome;
+
+    /// The name of the exception.
+    fn name(&self) -> &'static str;
 }
 
 impl Failure for Error {
     fn outcome(&self) -> Outcome {
         Outcome::of_kind(self.kind())
+    }
+
+    fn name(&self) -> &'static str {
+        self.kind().name()
     }
 }
 
@@ -95,6 +102,9 @@ impl Entry {
             let admitted = node.admission.admit(action.memory, action.bytes);
             let result = match admitted {
                 Ok(_permit) => {
+                    if let Some(trace) = &cx.trace {
+                        trace.stage("admission", cx.arrived_ns, node.clock.monotonic_ns());
+                    }
                     if node.tables.has_answered_changes() {
                         self.await_table_changes(&action, cx).await;
                     }
@@ -112,8 +122,10 @@ impl Entry {
             if let Some(counted) = counted {
                 counted.end(outcome, took);
             }
-            if node.slow_log.is_slow(took) {
-                self.log_slow(&action, cx, outcome, took);
+            #[cfg(feature = "server")]
+            self.count_activity(&action, cx, outcome, took);
+            if node.slow_log.is_slow(took) || cx.trace.is_some() || logs_requests() {
+                self.log(&action, cx, (outcome, result.as_ref().err().map(E::name)), took);
             }
             result
         }
@@ -143,16 +155,66 @@ impl Entry {
         Box::pin(self.node.tables.await_answered_changes(names, cx))
     }
 
+    /// Counts a client's request for items, for the console.
+    #[cfg(feature = "server")]
+    fn count_activity(
+        &self,
+        action: &Action<'_>,
+        cx: &CallContext,
+        outcome: Outcome,
+        took: Duration,
+    ) {
+        if matches!(cx.caller, Caller::Remote(..))
+            && action.uses_items()
+            && let Some(weight) = self.node.activity.count(took)
+            && outcome != Outcome::Refused
+        {
+            self.node.activity.sample(&action.needs(), action.access.writes(), weight);
+        }
+    }
+
+    /// Writes a request that has ended to the logs and the trace that want it.
     #[cold]
-    fn log_slow(&self, action: &Action<'_>, cx: &CallContext, outcome: Outcome, took: Duration) {
-        self.node.slow_log.write(&SlowRequest {
-            id: &cx.request_id,
-            caller: &cx.caller,
-            operation: action.kind.name(),
-            table: action.table_names().first().copied().unwrap_or_default(),
-            outcome,
-            took,
-        });
+    fn log(
+        &self,
+        action: &Action<'_>,
+        cx: &CallContext,
+        (outcome, error): (Outcome, Option<&'static str>),
+        took: Duration,
+    ) {
+        let table = shortened(action.table_names().first().copied().unwrap_or_default());
+        let (id, caller, operation) = (&cx.request_id, &cx.caller, action.kind.name());
+        let ended = EndedRequest { id, caller, operation, table, outcome, took };
+        ended.log(error);
+        if self.node.slow_log.is_slow(took) {
+            self.node.slow_log.write(&ended);
+        }
+        if let Some(trace) = &cx.trace {
+            trace.describe(operation, table, id, outcome);
+        }
+    }
+
+    /// Starts the trace of a request, if the node has a collector. `header` looks up the caller's
+    /// headers.
+    pub(crate) fn traced<'a>(
+        &self,
+        mut cx: CallContext,
+        header: impl Fn(&str) -> Option<&'a str>,
+    ) -> CallContext {
+        if let Some(tracer) = &self.node.status.tracer {
+            cx.trace = tracer.start(header, self.node.clock.monotonic_ns());
+        }
+        cx
+    }
+
+    /// Whether a caller has a permission. Unlike a request, this leaves no line in the audit log.
+    #[cfg(feature = "server")]
+    pub(crate) fn allows(
+        &self,
+        identity: &crate::context::Identity,
+        need: &stator_model::policy::Need<'_>,
+    ) -> bool {
+        permissions::allows(&self.node, identity, need)
     }
 
     /// Creates the context of a request. `timeout` defaults to `request_timeout`, and is capped at

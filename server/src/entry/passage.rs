@@ -110,13 +110,8 @@ impl<'a, 'r> Passage<'a, 'r> {
         node.limits.admit_items(&resources, (action.access.writes(), is_batch), cx).await
     }
 
-    fn uses_items(&self) -> bool {
-        matches!(self.action.access, Access::ReadItems | Access::WriteItems)
-            && self.action.kind != OperationKind::MergeItems
-    }
-
     fn is_charged(&self) -> bool {
-        self.cx.is_charged() && self.uses_items()
+        self.cx.is_charged() && self.action.uses_items()
     }
 
     fn refuse(&mut self, error: &Error) {
@@ -136,7 +131,7 @@ impl<'a, 'r> Passage<'a, 'r> {
             // Regions repeat their lists all the time. Their listener records what they change.
             _ if self.action.kind == OperationKind::ShareTable => None,
             Access::ChangeTables | Access::ChangeCluster => Some(Event::Change),
-            _ => (has_items && self.uses_items()).then_some(Event::Items),
+            _ => (has_items && self.action.uses_items()).then_some(Event::Items),
         }
     }
 }

@@ -60,6 +60,18 @@ pub(super) fn authorize(
     }
 }
 
+/// Whether a caller has a permission for all keys.
+pub(super) fn allows(node: &NodeParts, identity: &Identity, need: &Need<'_>) -> bool {
+    match identity {
+        Identity::Key(name) => node.access.valid_key(&name.id).is_some_and(|key| {
+            matches!(key.policy.decide(need.action, need.resource), Decision::Allowed)
+        }),
+        Identity::Region(_) => false,
+        Identity::Administrator(_) | Identity::Node(_) | Identity::FileKey(_) => true,
+        Identity::Anonymous => !node.access.is_required(),
+    }
+}
+
 fn authorize_anonymous(node: &NodeParts, kind: OperationKind) -> Result<()> {
     use OperationKind::{ChangeKey, CreateKey, ListKeys, RequireTls, RevokeCertificate};
     if node.config.anonymous_rate > 0 {

@@ -8,8 +8,9 @@ use tokio::sync::Notify;
 
 use super::gauges::gather;
 use crate::admin::{AdminSource, run_with};
-use crate::membership::description::describe_cluster;
+use crate::entry::Entry;
 use crate::parts::NodeParts;
+use crate::status::copies::count_copies;
 
 /// The timeout for asking the other nodes about their replicas, for the metrics.
 const COUNT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -32,9 +33,13 @@ impl Source {
             self.scraped.notified().await;
             let begun = tokio::time::Instant::now();
             let cx = service.background_context(COUNT_TIMEOUT);
-            if let Some(copies) = describe_cluster(membership, &cx).await.copies {
-                metrics.copies(copies, clock.wall_ms());
+            let cluster = membership.cluster_state(&cx).await;
+            if let Ok(records) = &cluster.records {
+                let tables = records.tables.values().filter(|it| it.settings.index_of.is_none());
+                let sizes: Vec<_> = tables.map(|it| (&*it.name, cluster.size_of(it))).collect();
+                metrics.cluster.tables(&sizes);
             }
+            metrics.copies(count_copies(&cluster), clock.wall_ms());
             // Every node reports all its replicas for a count, so large clusters count less often.
             tokio::time::sleep(COUNT_PAUSE.max(PAUSE_FACTOR * begun.elapsed())).await;
         }
@@ -54,13 +59,14 @@ impl AdminSource for Source {
 }
 
 /// Serves the admin port until the node stops.
-pub(crate) async fn serve_admin(node: Arc<NodeParts>, listener: TcpListener) {
+pub(crate) async fn serve_admin(node: Arc<NodeParts>, entry: Arc<Entry>, listener: TcpListener) {
+    let parts = Some((node.access.clone(), crate::console::router(entry)));
     let (stopping, metrics) = (node.clone(), node.metrics.clone());
     let shutdown = async move { stopping.state.stopping().await };
     let source = Arc::new(Source { node, scraped: Notify::new() });
     let served = tokio::select! {
         biased;
-        served = run_with(Some(source.node.access.clone()), listener, source.clone(), metrics, shutdown) => served,
+        served = run_with(parts, listener, source.clone(), metrics, shutdown) => served,
         () = source.count_copies_after_scrapes() => Ok(()),
     };
     if let Err(error) = served {

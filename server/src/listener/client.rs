@@ -13,6 +13,7 @@ use stator_proto::metadata::{
 };
 use stator_proto::operation::{Effect, WireOperation};
 use stator_proto::status::to_status;
+use stator_proto::v1::StatementResponse;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tonic::metadata::MetadataMap;
 use tonic::{Extensions, Response, Status};
@@ -22,6 +23,7 @@ use super::answers::{Outgoing, Reservation};
 use super::connections::ConnectionState;
 use crate::admission::Limit;
 use crate::context::{CallContext, Caller};
+use crate::dynamodb::inside::{Statements, execute};
 use crate::entry::{Action, Entry, Scope, Subject};
 use crate::parts::NodeParts;
 
@@ -89,7 +91,7 @@ impl ClientService {
         request: tonic::Request<O::RequestMessage>,
     ) -> Result<Response<O::ResponseMessage>, Status> {
         let (metadata, extensions, message) = request.into_parts();
-        let cx = self.context(&extensions, &metadata)?;
+        let cx = self.traced(self.context(&extensions, &metadata)?, &metadata);
         let cx = match message.capacity_level() {
             Ok(level) => cx.with_capacity(level),
             Err(error) => return Err(refusal(&error, &cx, &metadata)),
@@ -128,6 +130,7 @@ impl ClientService {
             let time = time(&metadata).unwrap_or(max).min(max);
             cx = self.entry.long_context(cx.caller, cx.request_id, time);
         }
+        let cx = self.traced(cx, &metadata);
         let [table, sender] =
             [message.table_name(), message.sender()].map(|it| it.map(str::to_owned));
         let detail = &message.detail();
@@ -140,6 +143,25 @@ impl ClientService {
         };
         let (answer, held) = result.await.map_err(|error| refusal(&error, &cx, &metadata))?;
         Ok(response(answer, held))
+    }
+
+    /// Processes statements of PartiQL. They enter the node as requests of DynamoDB's API.
+    pub(super) async fn answer_statements<Q: Statements>(
+        &self,
+        request: tonic::Request<Q>,
+    ) -> Result<Response<StatementResponse>, Status> {
+        let (metadata, extensions, message) = request.into_parts();
+        let cx = self.traced(self.context(&extensions, &metadata)?, &metadata);
+        let result = async {
+            let (answer, effect) = execute(&self.entry, &message, &cx).await?;
+            let bytes = prost::Message::encoded_len(&answer);
+            Ok(response(answer, reserve_answer(&self.entry, extensions.get(), effect, bytes)?))
+        };
+        result.await.map_err(|error| refusal(&error, &cx, &metadata))
+    }
+
+    fn traced(&self, cx: CallContext, metadata: &MetadataMap) -> CallContext {
+        self.entry.traced(cx, |name| metadata.get(name)?.to_str().ok())
     }
 
     /// Returns a function that reserves capacity for a request that asks all nodes for their

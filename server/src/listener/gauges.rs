@@ -1,5 +1,7 @@
 //! Reads the gauges from the parts of a node.
 
+use stator_replicas::feeds::Receiver;
+
 use crate::parts::NodeParts;
 
 /// Refreshes the gauges.
@@ -21,7 +23,16 @@ pub(crate) fn gather(node: &NodeParts) {
         node.metrics.access.set(&security.report(&node.metrics), node.clock.wall_ms());
     }
     node.metrics.ready(node.unready().is_empty());
-    node.metrics.lags(node.status.feeds.lags(&node.resources.replicas, node.clock.wall_ms()));
+    let lags = node.status.feeds.lags(&node.resources.replicas, node.clock.wall_ms());
+    let unreachable = node.status.events.unreachable_regions();
+    node.metrics.cluster.regions(lags.keys().filter_map(|(_, to)| match to {
+        Receiver::Region(name) => Some((name.as_str(), !unreachable.contains_key(name.as_str()))),
+        Receiver::Index(_) => None,
+    }));
+    node.metrics.lags(lags);
+    let others = node.peers.iter().flat_map(|peers| peers.nodes());
+    let (lost, alive): (Vec<_>, Vec<_>) = others.partition(|it| node.status.is_silent(*it));
+    node.metrics.cluster.nodes(alive.len() + 1, lost.len());
     let differing = replicas.iter().filter(|replica| replica.compared.last().differs).count();
     node.metrics.differing(differing as u64);
     node.metrics.log(&node.resources.log.stats(), node.config.log_budget.bytes());

@@ -205,6 +205,7 @@ impl LaneService for ClientLane {
         let name = self.0.request_ids().given_or_made(std::str::from_utf8(&name).ok());
         let time = processing_time(Duration::from_millis(left_ms.into()));
         let cx = self.0.context(self.1.clone(), name, Some(time));
+        let cx = self.0.traced(cx, |_| None);
         let answer = async {
             let Some(operation) = operation.filter(|operation| lane::serves(*operation)) else {
                 return Err(Error::new(

@@ -396,6 +396,13 @@ impl Peer for PeerService {
         Ok(Response::new(wire::ShareBucketsResponse { buckets }))
     }
 
+    async fn describe_activity(
+        &self,
+        _: tonic::Request<wire::DescribeActivityRequest>,
+    ) -> Result<Response<wire::NodeActivity>, Status> {
+        Ok(Response::new(self.node.activity.report_here().await))
+    }
+
     async fn send_snapshot(
         &self,
         request: tonic::Request<Streaming<wire::SnapshotFrame>>,

@@ -22,7 +22,7 @@ const FAILURES_MAX: usize = 20;
 
 impl Membership {
     /// Reads the catalog, and asks all nodes for their replicas.
-    pub(super) async fn cluster_state(&self, cx: &CallContext) -> ClusterState {
+    pub(crate) async fn cluster_state(&self, cx: &CallContext) -> ClusterState {
         ClusterState::read(&self.service, &self.status, || known_nodes(self), cx).await
     }
 }
@@ -79,10 +79,18 @@ pub(crate) async fn describe_cluster(
     membership: &Membership,
     cx: &CallContext,
 ) -> v1::DescribeClusterResponse {
-    let cluster = membership.cluster_state(cx).await;
+    describe_state(membership, &membership.cluster_state(cx).await, cx).await
+}
+
+/// Like [`describe_cluster`], for a state that has been read.
+pub(crate) async fn describe_state(
+    membership: &Membership,
+    cluster: &ClusterState,
+    cx: &CallContext,
+) -> v1::DescribeClusterResponse {
     let clocks = membership.time.compare();
     let wrong: BTreeMap<NodeId, i64> = clocks.wrong().collect();
-    let mut evacuations = evacuations(&cluster);
+    let mut evacuations = evacuations(cluster);
     let (mut nodes, mut removed_nodes) = (Vec::new(), Vec::new());
     for record in &cluster.nodes {
         let evacuation = evacuations.remove(&record.id);
@@ -95,12 +103,12 @@ pub(crate) async fn describe_cluster(
         list.push(v1::NodeDescription {
             clock_ahead_ms: wrong.get(&record.id).copied().unwrap_or(0),
             evacuation: is_evacuated.then(|| evacuation.unwrap_or_default()),
-            ..describe_node(membership, &cluster, record)
+            ..describe_node(membership, cluster, record)
         });
     }
     let catalog_leader = membership.router.leader_of(CATALOG_GROUP);
     let cluster_id = membership.peers.as_ref().and_then(|peers| peers.cluster_id());
-    let (partitions, partition_count) = describe_partitions(&cluster);
+    let (partitions, partition_count) = describe_partitions(cluster);
     let written = membership.catalog.written_format();
     let failures = match cluster.records {
         Ok(_) => membership.service.records(cx).failures(FAILURES_MAX).await.unwrap_or_default(),
@@ -117,11 +125,11 @@ pub(crate) async fn describe_cluster(
         partitions,
         partition_count: u32::try_from(partition_count).unwrap_or(u32::MAX),
         clocks_disagree: !clocks.is_agreed,
-        copies: Some(count_copies(&cluster)),
+        copies: Some(count_copies(cluster)),
         enforces_throughput: membership.catalog.enforces_throughput(),
-        backups: membership.status.describe_backups(&cluster),
+        backups: membership.status.describe_backups(cluster),
         backup_failures: failures.into_iter().map(|failure| failure.text).collect(),
-        upgrade: is_upgrading.then(|| pending_upgrade(&cluster, written + 1)),
+        upgrade: is_upgrading.then(|| pending_upgrade(cluster, written + 1)),
     }
 }
 
@@ -130,7 +138,8 @@ fn describe_node(
     cluster: &ClusterState,
     record: &NodeRecord,
 ) -> v1::NodeDescription {
-    let replicas = cluster.reports.get(&record.id).map_or(&[][..], |report| &report.groups);
+    let report = cluster.reports.get(&record.id);
+    let replicas = report.map_or(&[][..], |report| &report.groups);
     let leaders = replicas.iter().filter(|status| status.role() == wire::ReplicaRole::Leader);
     let (liveness, silent_ms) = membership.status.liveness.of(record.id, cluster.asked_ns);
     let (state, liveness) = match record.state {
@@ -151,10 +160,12 @@ fn describe_node(
         replicas: u32::try_from(replicas.len()).unwrap_or(u32::MAX),
         slow_disk: replicas.iter().any(|status| status.slow_disk),
         disk_full: cluster.has_full_disk(record.id),
-        is_rebuilding: cluster.reports.get(&record.id).is_some_and(|report| report.is_rebuilding),
-        transactions: cluster.reports.get(&record.id).and_then(|report| report.transactions),
-        security: cluster.reports.get(&record.id).and_then(|report| report.security.clone()),
-        lost_audit_lines: cluster.reports.get(&record.id).map_or(0, |it| it.lost_audit_lines),
+        is_rebuilding: report.is_some_and(|report| report.is_rebuilding),
+        transactions: report.and_then(|report| report.transactions),
+        security: report.and_then(|report| report.security.clone()),
+        lost_audit_lines: report.map_or(0, |it| it.lost_audit_lines),
+        unreachable_regions: report.map(|it| it.unreachable_regions.clone()).unwrap_or_default(),
+        trace_problem: report.and_then(|report| report.trace_problem.clone()),
         log_sync_us: replicas.iter().map(|status| status.log_sync_us).max().unwrap_or(0),
         ..v1::NodeDescription::default()
     }

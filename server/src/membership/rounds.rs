@@ -116,7 +116,9 @@ impl Membership {
         self.store_own_record(cx).await?;
         let records = self.service.records(cx);
         if self.peers.is_some() {
-            records.all_nodes().await?.iter().for_each(|record| self.record_node(record.into()));
+            let nodes = records.all_nodes().await?;
+            self.status.events.compare_nodes(&nodes);
+            nodes.iter().for_each(|record| self.record_node(record.into()));
             self.store_roster().await;
             if let Err(error) = self.store_identities(self.lengths()) {
                 tracing::warn!(%error, "cannot store the identities of the catalog's nodes");

@@ -6,7 +6,7 @@
 //! # Bounds
 //! Label values come from fixed sets (operation, result, host number, step), and are never keys or
 //! addresses. So the number of series is fixed when the node starts. Only tables and global indexes
-//! add series, see `copies` and `regions`.
+//! add series, see `cluster`, `copies` and `regions`.
 //!
 //! # Cost
 //! Requests and turns use handles that are looked up at the start, so they cost an atomic addition
@@ -23,12 +23,14 @@ use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::metrics::info::Info;
 use prometheus_client::registry::Registry;
 
+pub(crate) use self::process::resident_bytes;
 use self::registration::Registration;
 pub use self::requests::{Outcome, RequestGuard, RequestKind};
 pub use stator_replicas::SnapshotStep;
 
 mod access;
 mod backups;
+mod cluster;
 mod copies;
 mod process;
 mod record;
@@ -72,6 +74,10 @@ pub struct Metrics {
     pub(crate) transactions: transactions::TransactionMetrics,
     pub(crate) backups: backups::BackupMetrics,
     pub(crate) access: access::AccessMetrics,
+    pub(crate) cluster: cluster::ClusterMetrics,
+    /// The spans that were sent, and those that were lost.
+    #[cfg_attr(not(feature = "otlp"), expect(dead_code, reason = "nothing is traced"))]
+    pub(crate) spans: [Counter; 2],
     throttled: Counter,
     forwarded: Counter,
     forwarded_by_grpc: Counter,
@@ -206,6 +212,8 @@ impl Metrics {
             transactions: transactions::TransactionMetrics::register(t),
             backups: backups::BackupMetrics::register(t),
             access: access::AccessMetrics::register(t),
+            cluster: cluster::ClusterMetrics::register(t),
+            spans: t.labelled("trace_spans", "Spans of traces that were offered to the collector", "result", ["sent", "lost"]),
             index_waits: t.counter("index_waits", "Reads that waited for a global index"),
             failed_index_waits: t.counter(
                 "failed_index_waits",

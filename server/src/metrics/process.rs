@@ -39,8 +39,7 @@ impl Process {
 
     /// Reads the current values from the operating system.
     pub(super) fn refresh(&self) {
-        let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-        if let Some(bytes) = resident_in(&status) {
+        if let Some(bytes) = resident_bytes() {
             self.resident_bytes.set(bytes);
         }
         if let Ok(time) = Duration::try_from(clock_gettime(ClockId::ProcessCPUTime)) {
@@ -54,6 +53,11 @@ impl Process {
         }
         self.files_max.set(getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX >> 1));
     }
+}
+
+/// The memory that this process uses, if the operating system reports it.
+pub(crate) fn resident_bytes() -> Option<u64> {
+    resident_in(&std::fs::read_to_string("/proc/self/status").ok()?)
 }
 
 /// Parses the resident memory from Linux's `/proc/self/status`.

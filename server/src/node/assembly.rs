@@ -1,4 +1,4 @@
-//! The steps that build a node, in order: [`open_storage`], [`start_replication`],
+//! The steps that build a node after `open_storage`: [`start_replication`] and
 //! [`assemble_node`].
 
 use std::convert::Infallible;
@@ -6,55 +6,43 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use stator_catalog::records::NodeRecord;
-use stator_consensus::{Event, GroupId, NodeId};
+use stator_consensus::{Event, NodeId};
 use stator_machine::random;
 use stator_replicas::between_writes::BetweenWrites;
 use stator_replicas::disk_space::DiskSpace;
 use stator_replicas::feeds::FeedProgress;
 use stator_replicas::host::{NoPeers, Outbound};
-use stator_replicas::inventory::Inventory;
 use stator_replicas::lifecycle::Lifecycle;
 use stator_replicas::mailbox::Mailbox;
 use stator_replicas::runtime::Runtime;
 use stator_replicas::snapshots::outgoing::Order;
 use stator_replicas::wiring::{BatchSizes, LoopHandles, LoopOptions, connect};
 use stator_replicas::{Replicas, Resources};
-use stator_storage::Error;
-use stator_storage::engine::{Engine, noted_damage};
+use stator_storage::engine::noted_damage;
 use stator_storage::partition::{KnownItems, PartitionSpec};
 use tokio::sync::mpsc::UnboundedReceiver;
 
 use super::Node;
 use super::loops::{self, RunningLoop};
-use super::open::{OpenContext, Stores, open, refuse_losses};
-use super::storage::Storage;
+use super::open_storage::OpenStorage;
 use crate::admission::{Admission, AdmissionContext};
 use crate::backups::Backups;
-use crate::backups::store::BackupStore;
 use crate::catalog::state::Catalog;
 use crate::clock::Clock;
-use crate::clock::cluster::ClusterClock;
-use crate::clock::steady::Steady;
-use crate::config::NodeConfig;
-use crate::dir::DataDir;
-use crate::dir::runs::{History, PeerRuns};
 use crate::disk_pace::DiskPace;
 use crate::entry::Entry;
 use crate::errors::{StartError, refused};
-use crate::faults::Faults;
+use crate::events::Events;
 use crate::liveness::NodeLiveness;
 use crate::membership::Membership;
 use crate::membership::identity::NodeIdentity;
-use crate::metrics::Metrics;
 use crate::parts::NodeParts;
 use crate::peers::introduction::OwnIdentity;
-use crate::peers::runs::Runs;
 use crate::peers::{PeerContext, Peers};
 use crate::recovery::NodeRecovery;
-use crate::recovery::data_loss::logs::StoredLogs;
 use crate::regions::Regions;
 use crate::routing::{Router, RoutingState};
-use crate::runtime::{TokioExecutor, run_blocking};
+use crate::runtime::TokioExecutor;
 use crate::security::Security;
 use crate::serve::{Service, ServiceContext};
 use crate::snapshots::ReceivedSnapshots;
@@ -67,23 +55,6 @@ use crate::verify::{Verify, VerifyContext};
 /// How often the engine is flushed.
 const FLUSH_EVERY: Duration = Duration::from_millis(500);
 
-/// The open log and engine, with the settings, clock and metrics that they were opened with.
-pub(super) struct OpenStorage {
-    config: Arc<NodeConfig>,
-    faults: Faults,
-    time: Arc<ClusterClock>,
-    incarnation: u64,
-    metrics: Arc<Metrics>,
-    disks: Arc<dyn Storage>,
-    pub(super) stores: Stores,
-    runs: Arc<Runs>,
-    stored_logs: StoredLogs,
-    backup_store: Option<Arc<BackupStore>>,
-    #[cfg(feature = "server")]
-    audit: Option<crate::audit::AuditLog>,
-    dir: Option<Arc<DataDir>>,
-}
-
 /// The running loops of a node, and its connections to other nodes.
 pub(super) struct Replication {
     state: Arc<NodeState>,
@@ -95,75 +66,6 @@ pub(super) struct Replication {
     flusher: Mailbox<Infallible>,
     /// Whether an earlier run has found a damaged file in the engine.
     pub(super) is_engine_damaged: bool,
-}
-
-/// Opens the log and the engine, and finds the stored replicas.
-pub(super) async fn open_storage(
-    config: NodeConfig,
-    storage: Arc<dyn Storage>,
-    dir: Option<DataDir>,
-    is_rebuilt: bool,
-    identity: &NodeIdentity,
-) -> Result<(OpenStorage, Inventory), StartError> {
-    let faults = Faults::of(&config).map_err(refused)?;
-    let catalog = catalog_nodes(identity);
-    let is_alone = catalog == [identity.own];
-    let backup_store = BackupStore::open(&config, dir.is_none(), is_alone).map_err(refused)?;
-    let steady = dir.as_ref().and_then(|dir| Steady::read(dir.path())).unwrap_or_default();
-    let time = ClusterClock::new(faults.clock(), identity.own, catalog.clone(), steady);
-    let clock: Arc<dyn Clock> = time.clone();
-    let incarnation = dir.as_ref().map_or_else(random, |dir| dir.identity().incarnation);
-    let metrics = Arc::new(Metrics::new(1, clock.wall_ms()));
-    #[cfg(feature = "server")]
-    let audit = crate::audit::AuditLog::open(&config, &metrics)?;
-    let disks = storage.clone();
-    let opening = OpenContext {
-        storage,
-        salt: incarnation,
-        metrics: metrics.clone(),
-        faults: faults.clone(),
-        clock,
-    };
-    let have_others_data =
-        identity.members.catalog.as_ref().map_or(catalog.len(), |it| it.voters().count()) > 1;
-    let history = dir.as_ref().map(|dir| History::read(dir.path())).transpose().map_err(refused)?;
-    let others = dir.as_ref().map(|dir| PeerRuns::read(dir.path())).transpose().map_err(refused)?;
-    let (mut stores, inventory, config, dir) = run_blocking(move || {
-        let stores = open(&config, dir.as_ref(), is_rebuilt, history.unwrap_or_default(), &opening)
-            .map_err(refused)?;
-        let inventory = Inventory::take(stores.engine.as_ref(), &stores.recovery)
-            .map_err(|error| damaged(error, stores.engine.as_ref(), have_others_data))?;
-        if !is_rebuilt {
-            refuse_losses(&inventory, &stores.history.missing_groups).map_err(refused)?;
-        }
-        Ok::<_, StartError>((stores, inventory, config, dir))
-    })
-    .await
-    .map_err(|_| {
-        refused("cannot open the data directory: an internal error occurred, see the log")
-    })??;
-    let (config, dir) = (Arc::new(config), dir.map(Arc::new));
-    let mut history = std::mem::take(&mut stores.history);
-    history.missing_groups.retain(|group| inventory.lost.contains_key(&GroupId(*group)));
-    let runs =
-        Arc::new(Runs::new(history, others.unwrap_or_default(), stores.log.synced_position()));
-    let stored_logs = StoredLogs::of(&stores.recovery, &inventory);
-    let storage = OpenStorage {
-        config,
-        faults,
-        time,
-        incarnation,
-        metrics,
-        disks,
-        stores,
-        runs,
-        stored_logs,
-        backup_store: backup_store.map(Arc::new),
-        #[cfg(feature = "server")]
-        audit,
-        dir,
-    };
-    Ok((storage, inventory))
 }
 
 /// Sets up the connections to other nodes and starts the loops. Also returns the queue of snapshots
@@ -275,7 +177,7 @@ pub(super) fn assemble_node(
     let context = service_context(&storage, &replication, &catalog, &liveness, &feeds);
     let (router, admission) = (context.router.clone(), context.admission.clone());
     let (lifecycle, damage_found) = (context.lifecycle.clone(), context.damage_found.clone());
-    let archives = context.archives.clone();
+    let (archives, events) = (context.archives.clone(), context.events.clone());
     let service = Service::new(&replication.resources, context);
     let OpenStorage { config, time, incarnation, metrics, stores, stored_logs, dir, .. } = storage;
     let Replication { state, security, peers, resources, handles, threads, flusher, .. } =
@@ -295,6 +197,8 @@ pub(super) fn assemble_node(
         peers: peers.clone(),
         metrics: metrics.clone(),
         liveness,
+        events,
+        tracer: storage.tracer,
         admission: admission.clone(),
         feeds,
         archives,
@@ -324,7 +228,7 @@ pub(super) fn assemble_node(
         clock: clock.clone(),
         catalog: catalog.clone(),
         peers: peers.clone(),
-        links: crate::regions::links::Links::new(security.clone()),
+        links: crate::regions::links::Links::new(security.clone(), status.events.clone()),
         service: service.clone(),
     });
     #[cfg(not(feature = "server"))]
@@ -396,6 +300,8 @@ pub(super) fn assemble_node(
             service: service.clone(),
             state: Default::default(),
         }),
+        #[cfg(feature = "server")]
+        activity: Arc::new(crate::activity::Activity::new(catalog.clone(), status.clone())),
         request_ids: RequestIds::new(incarnation, random()),
         slow_log: SlowLog::new(own.0, config.slow_request),
         admission,
@@ -488,26 +394,13 @@ fn service_context(
         router,
         admission,
         metrics: metrics.clone(),
+        events: Arc::new(Events::new(clock.clone())),
         damage_found: Arc::default(),
         lifecycle,
     }
 }
 
 /// The nodes with the founding replicas of the catalog, in order of their rank.
-fn catalog_nodes(identity: &NodeIdentity) -> Vec<NodeId> {
+pub(super) fn catalog_nodes(identity: &NodeIdentity) -> Vec<NodeId> {
     identity.catalog.iter().map(|member| NodeId(member.node_id)).collect()
-}
-
-/// The error for an engine that cannot be read. A damaged file is recorded for the next start.
-fn damaged(error: Error, engine: &dyn Engine, have_others_data: bool) -> StartError {
-    let is_noted = matches!(error, Error::Corruption { .. })
-        && matches!(engine.find_damage(), Ok(Some(_)))
-        && have_others_data;
-    if is_noted {
-        refused(format!(
-            "{error}. Start the node again: it then gets its data from the other nodes"
-        ))
-    } else {
-        refused(error)
-    }
 }

@@ -18,6 +18,7 @@ mod fuzz;
 mod loops;
 mod metered_disk;
 mod open;
+mod open_storage;
 mod shutdown;
 mod sockets;
 mod standalone;

@@ -53,6 +53,9 @@ impl Node {
         if let Ok(Err(error)) = flushed {
             tracing::error!(%error, "cannot flush the engine at shutdown");
         }
+        if let Some(tracer) = self.inner.status.tracer.clone() {
+            let _ = run_blocking(move || tracer.close()).await;
+        }
     }
 
     /// Hands over the leadership of every group, if there are other nodes.

@@ -11,7 +11,8 @@ use futures::future::BoxFuture;
 use stator_machine::net::TcpListener;
 
 use super::Node;
-use super::assembly::{assemble_node, open_storage, start_replication};
+use super::assembly::{assemble_node, start_replication};
+use super::open_storage::open_storage;
 use super::sockets::Sockets;
 use super::storage::{FileStorage, Storage};
 use super::stored_replicas::{add_founders, load_stored_nodes, resume};
@@ -134,6 +135,14 @@ impl Node {
         self.listening = Some(listening);
         let http = sockets.http;
         self.http = http.as_ref().map(TcpListener::local_addr).transpose().map_err(refused)?;
+        let data = self.inner.dir.as_ref().map(|dir| dir.path().display().to_string());
+        self.inner.status.events.info(format!(
+            "node {} starts: version {}, at {listening}, with its data in {}",
+            self.id(),
+            env!("CARGO_PKG_VERSION"),
+            data.as_deref().unwrap_or("memory")
+        ));
+        self.until_stopped("the history of requests", self.inner.activity.clone().run());
         log_protection(&self.inner, listening);
         // Only a server for tests listens without being able to have peers.
         let answers_as_dynamodb_local = self.inner.peers.is_none();
@@ -149,7 +158,8 @@ impl Node {
         self.while_serving("the server for clients and nodes", started.then(|()| listener));
         if let Some(admin) = sockets.admin {
             self.admin = Some(admin.local_addr().map_err(refused)?);
-            let listener = crate::listener::serve_admin(self.inner.clone(), admin);
+            let listener =
+                crate::listener::serve_admin(self.inner.clone(), self.entry.clone(), admin);
             self.while_serving("the server for operators", listener);
         }
         Ok(())

@@ -29,6 +29,7 @@ use crate::runtime::fatal_on_panic;
 use crate::snapshots::send::SnapshotSender;
 use crate::upkeep::balance::Balancer;
 use crate::upkeep::disk_pace::DiskWatch;
+use crate::upkeep::events::EventWatch;
 use crate::upkeep::reclaim::Reclaimer;
 
 impl NodeParts {
@@ -170,6 +171,13 @@ impl Node {
                 "the endpoints of regions",
                 control!(EndpointTask { regions: node.regions.clone(), service: service.clone() }),
             ));
+            let events = EventWatch {
+                state: state.clone(),
+                catalog: node.catalog.clone(),
+                status: status.clone(),
+                service: service.clone(),
+            };
+            tasks.push(("the log of events", events.run().boxed()));
             let moves = MoveTask::new(replicas(), node.verify.clone());
             tasks.push(("the moves of replicas", control!(moves)));
             tasks.push(("the balance of leaders", node.balancer().run().boxed()));

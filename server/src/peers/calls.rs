@@ -246,6 +246,19 @@ impl Peers {
         self.call(node, timeout, |client| client.changed_tables(request)).await
     }
 
+    /// Asks a node for its recent requests and its resources.
+    ///
+    /// # Errors
+    /// The call failed, or the node runs an older version.
+    #[cfg(feature = "server")]
+    pub(crate) async fn describe_activity(
+        &self,
+        node: NodeId,
+        timeout: Duration,
+    ) -> Result<wire::NodeActivity, CallFailure> {
+        self.call(node, timeout, Client::describe_activity).await
+    }
+
     /// Makes a node drop its cached records of a table.
     ///
     /// # Errors

@@ -133,6 +133,10 @@ impl Client {
         into_result(self.0.share_buckets(request).await)
     }
 
+    pub(super) async fn describe_activity(mut self) -> Result<wire::NodeActivity, Failed> {
+        into_result(self.0.describe_activity(wire::DescribeActivityRequest {}).await)
+    }
+
     pub(super) async fn await_index(
         mut self,
         request: wire::AwaitIndexRequest,

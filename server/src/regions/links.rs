@@ -24,6 +24,7 @@ use tonic::codec::CompressionEncoding;
 use tonic::transport::Endpoint;
 use tonic::{Response, Status};
 
+use crate::events::Events;
 use crate::peers::grpc::PEER_MESSAGE_BYTES_MAX;
 use crate::security::Security;
 
@@ -43,6 +44,7 @@ const COMPRESSED_FROM: usize = 4 << 10;
 
 pub(crate) struct Links {
     security: Option<Arc<Security>>,
+    events: Arc<Events>,
     /// By region and endpoint, because a connection proves only that it leads to one region.
     channels: Mutex<BTreeMap<(String, String), Channel>>,
     /// The time of the last failure to reach each endpoint.
@@ -125,8 +127,8 @@ impl RemoteNode {
 }
 
 impl Links {
-    pub(crate) fn new(security: Option<Arc<Security>>) -> Self {
-        Self { security, channels: Mutex::default(), unreachable: Mutex::default() }
+    pub(crate) fn new(security: Option<Arc<Security>>, events: Arc<Events>) -> Self {
+        Self { security, events, channels: Mutex::default(), unreachable: Mutex::default() }
     }
 
     /// Sends a request to the first of a region's nodes that can be reached. The timeout is for
@@ -157,6 +159,7 @@ impl Links {
             let asked = tokio::time::timeout(timeout, ask(far, message.clone())).await;
             match asked {
                 Ok(Ok(response)) => {
+                    self.events.region_answered(region);
                     let served_by = response.metadata().get(FORWARDED_TO);
                     let served_by = served_by.and_then(|it| it.to_str().ok()).unwrap_or(endpoint);
                     let endpoint = served_by.to_owned();
@@ -174,6 +177,7 @@ impl Links {
             }
         }
         let what = format!("Cannot reach any node of the other region: {last}");
+        self.events.region_failed(region, last);
         let error = Error::new(ErrorKind::Unavailable, what).with_applied(Applied::Unknown);
         Err(error.with_code(ErrorCode::RegionUnreachable))
     }

@@ -155,6 +155,8 @@ impl Router {
             let what = "The request timed out";
             return Attempt::Done(Err(Error::new(ErrorKind::DeadlineExceeded, what)));
         }
+        let name = || self.replicas.name_of(partition.group);
+        let span = cx.trace.as_ref().map(|trace| Box::new(trace.forward(to.0, name())));
         let message = wire::ForwardRequest {
             operation: operation.into(),
             request: bytes,
@@ -167,6 +169,7 @@ impl Router {
             page_bytes_max: cx.page_room(),
             leader_node_id: 0,
             returns_usage: table_name.is_some(),
+            trace_parent: span.as_ref().map(|span| span.as_parent()).unwrap_or_default(),
         };
         self.metrics.forwarded();
         let sent = self.send_to_leader(peers, to, message, left);

@@ -26,6 +26,7 @@ use crate::context::{CallContext, Freshness};
 use crate::routing::{Attempt, not_here};
 use crate::runtime::may_block;
 use crate::serve::Service;
+use crate::serve::stages::TracedStages;
 
 /// How long a read waits before it checks whether a full disk keeps the engine from applying
 /// entries. If so, the read fails.
@@ -220,7 +221,11 @@ impl Service {
         event: impl FnOnce(Token) -> HostEvent,
     ) -> HostReply {
         let (token, mut answer) = oneshot::channel();
-        let claim = Claim::default();
+        let claim = if cx.trace.is_some() { Claim::timed() } else { Claim::default() };
+        let _stages = cx.trace.as_deref().map(|trace| {
+            let (clock, claim) = (&*self.clock, claim.clone());
+            Box::new(TracedStages { trace, clock, asked_ns: clock.monotonic_ns(), claim })
+        });
         let event = event(Token { answer: token, claim: claim.clone() });
         if may_linger {
             replica.defer(event);

@@ -17,6 +17,7 @@ mod recent_writes;
 pub(crate) mod records;
 mod remote_clocks;
 mod settings;
+mod stages;
 pub(crate) mod streams;
 mod transactions;
 mod upkeep;
@@ -48,6 +49,7 @@ use crate::clock::Clock;
 use crate::clock::cluster::ClusterClock;
 use crate::config::NodeConfig;
 use crate::context::{CallContext, Caller};
+use crate::events::Events;
 use crate::faults::Faults;
 use crate::metrics::Metrics;
 use crate::routing::Router;
@@ -78,6 +80,7 @@ pub(crate) struct Service {
     router: Arc<Router>,
     admission: Arc<Admission>,
     metrics: Arc<Metrics>,
+    events: Arc<Events>,
     faults: Faults,
     /// Notified when a read finds damaged data.
     damage_found: Arc<Notify>,
@@ -99,6 +102,7 @@ pub(crate) struct ServiceContext {
     pub(crate) router: Arc<Router>,
     pub(crate) admission: Arc<Admission>,
     pub(crate) metrics: Arc<Metrics>,
+    pub(crate) events: Arc<Events>,
     pub(crate) faults: Faults,
     pub(crate) damage_found: Arc<Notify>,
     pub(crate) lifecycle: Arc<Lifecycle>,
@@ -129,6 +133,7 @@ impl Service {
             router: context.router,
             admission: context.admission,
             metrics: context.metrics,
+            events: context.events,
             faults: context.faults,
             damage_found: context.damage_found,
             background_requests: AtomicU64::new(0),

@@ -31,12 +31,14 @@ use tokio::sync::OwnedSemaphorePermit;
 
 use crate::admission::Admission;
 use crate::disk_pace::DiskPace;
+use crate::events::Events;
 use crate::liveness::NodeLiveness;
 use crate::metrics::Metrics;
 use crate::peers::CallFailure;
 use crate::peers::Peers;
 use crate::runtime::run_on_storage;
 use crate::security::Security;
+use crate::traces::Tracer;
 
 /// How long another node may take to report its state.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
@@ -52,6 +54,8 @@ pub(crate) struct StatusReader {
     pub(crate) peers: Option<Arc<Peers>>,
     pub(crate) security: Option<Arc<Security>>,
     pub(crate) liveness: Arc<NodeLiveness>,
+    pub(crate) events: Arc<Events>,
+    pub(crate) tracer: Option<Arc<Tracer>>,
     pub(crate) admission: Arc<Admission>,
     pub(crate) feeds: Arc<FeedProgress>,
     pub(crate) archives: Arc<Archives>,
@@ -114,6 +118,8 @@ impl StatusReader {
             transactions: Some(self.metrics.transactions.counts()),
             security: self.security.as_ref().map(|security| security.report(&self.metrics)),
             lost_audit_lines: self.metrics.access.lost_audit_lines.get(),
+            unreachable_regions: self.events.unreachable_regions(),
+            trace_problem: self.tracer.as_ref().and_then(|tracer| tracer.problem()),
         }
     }
 

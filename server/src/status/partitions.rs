@@ -31,6 +31,12 @@ impl ClusterState {
         self.tables().flat_map(|table| self.partitions_of(table))
     }
 
+    /// The number of items in a table and their size, as far as their nodes answer.
+    pub(crate) fn size_of(&self, table: &TableRecord) -> (u64, u64) {
+        let sizes = self.partitions_of(table).map(|partition| partition.size());
+        sizes.fold((0, 0), |sum, size| (sum.0 + size.0, sum.1 + size.1))
+    }
+
     pub(crate) fn partitions_of<'a>(
         &'a self,
         table: &'a TableRecord,
@@ -126,7 +132,14 @@ impl PartitionState<'_> {
         self.members.voters().any(|voter| voter.node == node) && !self.has_quorum(Some(node))
     }
 
-    pub(super) fn describe(&self) -> v1::PartitionDescription {
+    /// The number of items and their size, on the replica that has applied the most.
+    pub(crate) fn size(&self) -> (u64, u64) {
+        let running = self.members.voters().filter_map(|member| self.running(member));
+        let newest = running.max_by_key(|status| status.applied_index);
+        newest.map_or((0, 0), |status| (status.item_count, status.size_bytes))
+    }
+
+    pub(crate) fn describe(&self) -> v1::PartitionDescription {
         let leader = self.leader();
         let running = || self.members.voters().filter_map(|member| self.running(member));
         // Take the commit index from the leader, or else the highest of any replica. The applied

@@ -49,6 +49,15 @@ pub fn install(format: LogFormat, filter: &str) -> Result<(), ConfigError> {
     installed.map_err(|error| ConfigError::text(format!("cannot set up the log: {error}")))
 }
 
+/// The target of the request log, which has one line at the level `debug` for each request.
+const REQUEST_LOG: &str = "stator::requests";
+
+/// Returns a filter for [`install`] that also enables the request log, if it is wanted.
+#[must_use]
+pub fn with_requests(filter: &str, is_wanted: bool) -> String {
+    if is_wanted { format!("{filter},{REQUEST_LOG}=debug") } else { filter.to_owned() }
+}
+
 /// The longest request id that a client can set, in bytes.
 pub const REQUEST_ID_BYTES_MAX: usize = 64;
 
@@ -148,7 +157,7 @@ impl SlowLog {
     ) -> bool {
         let (operation, table) = (RequestKind::of(request).name(), request.table_name());
         let slow =
-            SlowRequest { id: request_id, caller: &"unknown", operation, table, outcome, took };
+            EndedRequest { id: request_id, caller: &"unknown", operation, table, outcome, took };
         self.is_slow(took) && self.write(&slow)
     }
 
@@ -157,8 +166,8 @@ impl SlowLog {
     }
 
     /// Logs a slow request if the rate limit allows it. Returns whether it did.
-    pub(crate) fn write(&self, slow: &SlowRequest<'_>) -> bool {
-        let SlowRequest { id: request_id, caller, operation, table, outcome, took } = *slow;
+    pub(crate) fn write(&self, slow: &EndedRequest<'_>) -> bool {
+        let EndedRequest { id: request_id, caller, operation, table, outcome, took } = *slow;
         let Some(unwritten) = self.lines.take(self.begun.elapsed().as_secs()) else {
             return false;
         };
@@ -178,9 +187,9 @@ impl SlowLog {
     }
 }
 
-/// The facts in the line about a slow request.
+/// The facts in the line about a request.
 #[derive(Clone, Copy)]
-pub(crate) struct SlowRequest<'a> {
+pub(crate) struct EndedRequest<'a> {
     pub(crate) id: &'a str,
     pub(crate) caller: &'a dyn std::fmt::Display,
     pub(crate) operation: &'a str,
@@ -189,8 +198,41 @@ pub(crate) struct SlowRequest<'a> {
     pub(crate) took: Duration,
 }
 
+impl EndedRequest<'_> {
+    /// Writes the line of the request log, if that is enabled.
+    pub(crate) fn log(&self, error: Option<&str>) {
+        tracing::debug!(
+            target: REQUEST_LOG,
+            request_id = self.id,
+            caller = %self.caller,
+            operation = self.operation,
+            table = self.table,
+            result = self.outcome.name(),
+            error,
+            took_us = u64::try_from(self.took.as_micros()).unwrap_or(u64::MAX),
+            "request"
+        );
+    }
+}
+
+/// Writes the line of a request that could not be decoded.
+pub(crate) fn log_invalid_request(
+    id: &str,
+    caller: &dyn std::fmt::Display,
+    operation: &str,
+    error: &str,
+) {
+    let (operation, outcome, took) = (shortened(operation), Outcome::Refused, Duration::ZERO);
+    EndedRequest { id, caller, operation, table: "", outcome, took }.log(Some(error));
+}
+
+/// Whether the request log is enabled.
+pub(crate) fn logs_requests() -> bool {
+    tracing::enabled!(target: REQUEST_LOG, tracing::Level::DEBUG)
+}
+
 /// Cuts the name of a table to the longest valid length.
-fn shortened(name: &str) -> &str {
+pub(crate) fn shortened(name: &str) -> &str {
     let mut ends = (0..=name.len().min(TABLE_NAME_BYTES_MAX)).rev();
     let end = ends.find(|end| name.is_char_boundary(*end));
     &name[..end.unwrap_or(0)]

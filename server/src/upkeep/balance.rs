@@ -222,8 +222,9 @@ impl Pass<'_> {
             let needed = committed.max(replica.view.applied());
             let reports = self.statuses(candidates, group.0).await;
             if let Some(to) = best_successor(&reports, group.0, replica.spec.replica, needed, why) {
-                let (group, target) = (group.0, to.0);
-                tracing::warn!(group, to = target, disk = ?why, "handing leadership to another node");
+                let target = replica.configuration().all().find(|member| member.replica == to);
+                let (partition, to_node) = (replica.spec.name(), target.map(|it| it.node.0));
+                tracing::warn!(partition, to_node, disk = ?why, "handing leadership to another node");
                 hand_over(&replica, to).await;
             }
         }

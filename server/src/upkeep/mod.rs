@@ -9,4 +9,5 @@
 
 pub(crate) mod balance;
 pub(crate) mod disk_pace;
+pub(crate) mod events;
 pub(crate) mod reclaim;

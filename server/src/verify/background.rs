@@ -143,7 +143,7 @@ impl Verify {
                 Attempt::Done(Ok(found)) => found,
                 // Continue with the other pieces.
                 Attempt::Done(Err(error)) => {
-                    tracing::info!(group = group.0, %error, "cannot compare part of a partition with its replicas");
+                    tracing::info!(partition = replica.spec.name(), %error, "cannot compare part of a partition with its replicas");
                     is_equal = false;
                     tokio::time::sleep(REFUSED_PAUSE).await;
                     continue;

@@ -298,10 +298,10 @@ impl Verify {
         else {
             return;
         };
-        let (group, table, index) = (spec.group.0, &*spec.table_name, comparison.index);
+        let (partition, index) = (spec.name(), comparison.index);
         if !comparison.differs {
             if before.differs {
-                tracing::info!(group, table, index, "the replicas of a partition match again");
+                tracing::info!(partition, index, "the replicas of a partition match again");
             }
             return;
         }
@@ -313,15 +313,13 @@ impl Verify {
         let suspects: Vec<u64> = suspects.map(|member| member.node.0).collect();
         if suspects.is_empty() {
             tracing::error!(
-                group,
-                table,
+                partition,
                 index,
                 "the replicas of a partition differ, and there is no majority to tell which are wrong"
             );
         } else {
             tracing::error!(
-                group,
-                table,
+                partition,
                 index,
                 nodes = ?suspects,
                 "the replicas of a partition differ: those on these nodes differ from the majority and stop serving"
@@ -338,10 +336,15 @@ impl ComparedReplicas {
 
     /// Logs why some replicas could not be compared.
     pub(super) fn log_missing(&self, replica: &Replica) {
-        let group = replica.spec.group.0;
+        let partition = replica.spec.name();
         for (member, summed) in self.members.iter().zip(&self.sums) {
             if let ChecksumResult::Unknown(why_not) = summed {
-                tracing::info!(group, node = member.node.0, why_not, "cannot compare a replica");
+                tracing::info!(
+                    partition,
+                    node = member.node.0,
+                    why_not,
+                    "cannot compare a replica"
+                );
             }
         }
     }

@@ -225,6 +225,10 @@ impl Shared {
                 None => print_status(format_args!("node {n}: not running")),
             }
         }
+        let mut running = record.admin.iter().zip(&record.pids).filter(|(_, pid)| pid.is_some());
+        if let Some((admin, _)) = running.next() {
+            print_status(format_args!("console: {admin}"));
+        }
         // Suggest `STATOR_ENDPOINTS` only for a non-default directory. Commands find a cluster in
         // the default one automatically.
         if self.plan.dir != Path::new(CLUSTER_DIR) {

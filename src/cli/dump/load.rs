@@ -15,7 +15,7 @@ use super::skipped::Skipped;
 use super::sources::{Files, Opened, is_stdin};
 use super::target::{Plan, add_indexes, columns, table_for};
 use crate::cli::endpoints::Endpoints;
-use crate::cli::output::{Failure, note};
+use crate::cli::output::{Failure, counted, note};
 use crate::cli::table::key;
 
 /// The number of items to load between two saves of the progress file.
@@ -298,8 +298,13 @@ async fn write_all(
         note(text);
     }
     match deleted {
-        0 => note(format_args!("{loaded} items loaded into {table}")),
-        _ => note(format_args!("{loaded} items loaded into {table}, {deleted} deleted")),
+        0 => note(format_args!("{} loaded into {table}", counted(loaded, "item"))),
+        _ => {
+            note(format_args!(
+                "{} loaded into {table}, {deleted} deleted",
+                counted(loaded, "item")
+            ));
+        }
     }
     Ok(())
 }

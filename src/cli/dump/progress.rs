@@ -14,7 +14,7 @@ use serde_json::Value;
 use stator_files::Compression;
 
 use super::write::DumpFormat;
-use crate::cli::output::{Failure, note};
+use crate::cli::output::{Failure, counted, note};
 use crate::cli::stop::Stop;
 
 const REPORT_EVERY: Duration = Duration::from_secs(60);
@@ -293,7 +293,7 @@ impl<T: Progress> State<T> {
         } else {
             T::WITHOUT_FILE
         };
-        format!("Interrupted after {items} items. {advice}")
+        format!("Interrupted after {}. {advice}", counted(items, "item"))
     }
 }
 

@@ -17,7 +17,7 @@ use stator_proto::json::{item_from_dynamodb_json, item_to_dynamodb_json, item_to
 use super::progress::{DumpProgress, ProgressFile, Tracker};
 use super::{csv, extension};
 use crate::cli::endpoints::{Connection, Endpoints};
-use crate::cli::output::{Failure, note};
+use crate::cli::output::{Failure, counted, note};
 
 /// Write a table's items to a file
 ///
@@ -143,7 +143,7 @@ pub(crate) async fn dump(dump: Dump) -> Result<(), Failure> {
             "The items have sets or binaries, which plain JSON shows as lists and text. --format dynamodb-json keeps their types. `stator load --types` restores only those that are not within a map or a list.",
         );
     }
-    note(format_args!("{} items dumped", lines.items));
+    note(format_args!("{} dumped", counted(lines.items, "item")));
     Ok(())
 }
 

@@ -4,9 +4,11 @@ use std::ffi::OsString;
 
 /// The flags of `stator local` that take a value. Flags may have one dash, too, like the arguments
 /// around them.
-const OPTIONS: [&str; 6] = ["port", "host", "dir", "cors", "admin-port", "log-filter"];
+const OPTIONS: [&str; 7] =
+    ["otlp-endpoint", "port", "host", "dir", "cors", "admin-port", "log-filter"];
 /// Its flags without a value.
-const SWITCHES: [&str; 4] = ["in-memory", "json", "help", "version"];
+const SWITCHES: [&str; 6] =
+    ["insecure-console", "log-requests", "in-memory", "json", "help", "version"];
 
 /// What an argument of DynamoDB Local becomes.
 enum Translation<'a> {

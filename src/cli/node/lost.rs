@@ -7,7 +7,7 @@ use stator_proto::v1::{DescribeClusterResponse, LostPartition, Obstacle};
 use super::progress::follow_replacement;
 use crate::cli::copies::{ADD_NODE, list_nodes};
 use crate::cli::endpoints::Connection;
-use crate::cli::output::{Failure, Question, print};
+use crate::cli::output::{Failure, Question, counted, print};
 
 pub(super) async fn remove(
     connection: &Connection,
@@ -34,7 +34,7 @@ pub(super) async fn remove(
     }
     let restored = request(Some(&shown)).await;
     let restored = restored.map_err(|failure| failure.and("The command can be repeated."))?;
-    print(format_args!("removed {names}, and restored {} partitions", restored.len()))?;
+    print(format_args!("removed {names}, and restored {}", counted(restored.len(), "partition")))?;
     for node in nodes {
         follow_replacement(connection, *node).await?;
     }
@@ -100,9 +100,12 @@ fn losses(partitions: &[LostPartition]) -> Vec<String> {
             "the catalog: the latest changes of tables and nodes may be lost".to_owned()
         }
         count if has_survivor => {
-            format!("table {name}: the latest writes to {count} partitions may be lost")
+            format!(
+                "table {name}: the latest writes to {} may be lost",
+                counted(count, "partition")
+            )
         }
-        count => format!("table {name}: ALL ITEMS of {count} partitions are lost"),
+        count => format!("table {name}: ALL ITEMS of {} are lost", counted(count, "partition")),
     });
     lines.collect()
 }

@@ -7,7 +7,7 @@ use stator_proto::v1::{DescribeClusterResponse, NodeDescription, NodeState, Obst
 
 use crate::cli::copies::{ADD_NODE, require_complete, solution_in, upgrade_advice};
 use crate::cli::endpoints::Connection;
-use crate::cli::output::{Failure, note, print};
+use crate::cli::output::{Failure, counted, note, print};
 use crate::cli::stop::Stop;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -123,13 +123,14 @@ impl<'a> Progress<'a> {
         let Some(evacuation) = &node.evacuation else { return Ok(Some(node.clone())) };
         let left = evacuation.replicas_left;
         if self.replicas_left.replace(left) != Some(left) && left > 0 {
-            note(format_args!("node {}: {left} replicas left", self.node));
+            note(format_args!("node {}: {} left", self.node, counted(left, "replica")));
             self.blockers.retain(|blocker, since| *blocker != DISK_FULL || since.is_none());
         }
         let blocked = evacuation.blocked.iter().map(|blocked| {
             let (count, tables) = (blocked.replicas, blocked.table_names.join(", "));
             let text = format!(
-                "{count} replicas ({tables}): {}",
+                "{} ({tables}): {}",
+                counted(count, "replica"),
                 solution_in(&cluster, blocked.obstacle())
             );
             (Blocker::Partitions(blocked.obstacle()), text)

@@ -2,8 +2,9 @@
 
 use serde_json::{Value, json};
 use stator_proto::v1::{DescribeClusterResponse, TableBackups};
+use stator_server::advice::{backup_warnings, gap};
 
-use crate::cli::output::{Failure, time};
+use crate::cli::output::Failure;
 
 pub(super) fn to_json(table: &TableBackups) -> Value {
     json!({
@@ -18,49 +19,6 @@ pub(super) fn to_json(table: &TableBackups) -> Value {
     })
 }
 
-fn gap(table: &TableBackups) -> Option<[String; 2]> {
-    Some([time(table.gap_from_ms?), time(table.gap_to_ms?)])
-}
-
-pub(super) fn lines(cluster: &DescribeClusterResponse) -> Vec<String> {
-    let mut lines = Vec::new();
-    let recovered = || cluster.backups.iter().filter(|table| table.recovery_days.is_some());
-    if let Some(age_ms) = recovered().map(|table| table.age_ms).max() {
-        let (count, age) = (recovered().count(), age_ms.div_ceil(1000));
-        let tables = if count == 1 { "1 table".to_owned() } else { format!("{count} tables") };
-        lines.push(format!("recovery of {tables}: the last restorable moment is {age} s old"));
-    }
-    for table in &cluster.backups {
-        let (name, backups) = (&table.table_name, table.backups_in_progress);
-        if table.is_restoring {
-            lines.push(format!("{name} is being filled"));
-        }
-        if backups > 0 {
-            lines.push(format!("{name} has backups in progress: {backups}"));
-        }
-        lines.extend(warnings(table).map(|warning| format!("WARNING: {warning}")));
-    }
-    lines.extend(cluster.backup_failures.iter().map(|failure| format!("WARNING: {failure}")));
-    lines
-}
-
-fn warnings(table: &TableBackups) -> impl Iterator<Item = String> {
-    let name = &table.table_name;
-    let late = table.is_late.then(|| {
-        format!("the last {} s of {name} cannot be restored yet", table.age_ms.div_ceil(1000))
-    });
-    let problem = table.problem.as_ref().map(|why| match table.is_deleting {
-        true => format!(
-            "the deletion of {name} waits for its last backup: {why}. `stator table update {name} \
-             --recovery off` deletes it without one"
-        ),
-        false => format!("{name} waits for the backup store: {why}"),
-    });
-    let gap = gap(table)
-        .map(|[from, to]| format!("no moment of {name} between {from} and {to} can be restored"));
-    [late, problem, gap].into_iter().flatten()
-}
-
 /// Fails if a table cannot be restored as far as it should.
 pub(super) fn check(cluster: &DescribeClusterResponse) -> Result<(), Failure> {
     // A gap stays for the whole period of recovery, but needs attention only once.
@@ -69,7 +27,10 @@ pub(super) fn check(cluster: &DescribeClusterResponse) -> Result<(), Failure> {
     let troubled = cluster.backups.iter().filter(|table| {
         table.is_late || table.problem.is_some() || table.gap_to_ms.is_some_and(is_recent)
     });
-    troubled.flat_map(warnings).next().map_or(Ok(()), |why| Err(Failure::under_replicated(why)))
+    troubled
+        .flat_map(backup_warnings)
+        .next()
+        .map_or(Ok(()), |why| Err(Failure::under_replicated(why)))
 }
 
 #[cfg(test)]
@@ -90,8 +51,10 @@ mod tests {
         let codes = [&well, &gap(9000), &gap(stator_machine::wall_ms()), &late]
             .map(|table| check(&cluster(table)).err().map(|failure| failure.code()));
         assert_eq!(codes, [None, None, Some(5), Some(5)]);
+        let troubled = cluster(&TableBackups { is_late: true, age_ms: 200_000, ..gap(9000) });
+        let findings = stator_server::advice::findings(&troubled, 0);
         assert_eq!(
-            lines(&cluster(&TableBackups { is_late: true, age_ms: 200_000, ..gap(9000) })),
+            Vec::from_iter(findings.iter().map(ToString::to_string)),
             [
                 "recovery of 1 table: the last restorable moment is 200 s old",
                 "WARNING: the last 200 s of music cannot be restored yet",

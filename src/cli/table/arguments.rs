@@ -23,6 +23,15 @@ pub(crate) fn key(text: &str) -> Result<(String, KeyType), String> {
     if name.is_empty() { Err(allowed()) } else { Ok((name.to_owned(), kind)) }
 }
 
+/// A partition key, and perhaps a sort key.
+pub(super) type PrimaryKey = ((String, KeyType), Option<(String, KeyType)>);
+
+/// Parses `artist:S` or `artist:S,song:S`.
+pub(super) fn primary_key(text: &str) -> Result<PrimaryKey, String> {
+    let (partition, sort) = text.split_once(',').map_or((text, None), |(a, b)| (a, Some(b)));
+    Ok((key(partition)?, sort.map(key).transpose()?))
+}
+
 /// A local index: its name, its sort key's name and type, and its projection.
 pub(super) type LocalIndex = (String, (String, KeyType), IndexProjection);
 

@@ -4,7 +4,7 @@ use stator_client::{TableDescription, TableStatus};
 
 use super::{NOTE_AFTER, describe, note_regions};
 use crate::cli::endpoints::{Connection, Endpoints};
-use crate::cli::output::{Failure, Question, note};
+use crate::cli::output::{Failure, Question, counted, note};
 
 /// Delete a table and its items
 #[derive(Debug, clap::Args)]
@@ -73,7 +73,7 @@ pub(crate) async fn wait_until_deleted(
 pub(super) fn question(table: &TableDescription) -> Question {
     let (name, items) = (&table.table_name, table.item_count);
     Question {
-        text: format!("Delete the table {name} and its {items} items?"),
+        text: format!("Delete the table {name} and its {}?", counted(items, "item")),
         what: "to delete the table",
         declined: "nothing was deleted",
     }

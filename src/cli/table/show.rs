@@ -1,12 +1,14 @@
 //! Prints the description of a table.
 
 use serde_json::{Value, json};
+use stator_client::api::DescribeTimeToLiveAnswer;
 use stator_client::{IndexProjection, IndexStatus, KeyType, TableDescription};
+use stator_files::grid::line;
 use stator_model::schema::{ReplicaDescription, ReplicaStatus};
 use stator_proto::v1::TableCopies;
 
 use crate::cli::copies;
-use crate::cli::output::{Failure, Format, Output, note, print, print_columns};
+use crate::cli::output::{Failure, Format, Output, counted, note, print, print_columns, time};
 
 /// Formats an index projection as on the command line, such as `/KEYS_ONLY`.
 fn has(projection: &IndexProjection) -> String {
@@ -22,15 +24,37 @@ pub(super) fn show(table: &TableDescription, output: Output) -> Result<(), Failu
     print_description(&to_json(table), output)
 }
 
-/// Prints a table's description with its replica counts, if known, and advice about missing
-/// replicas.
-pub(super) fn show_with_copies(
+/// One row for each table. The first row has the headings.
+pub(super) fn summaries(tables: &[TableDescription]) -> Vec<[String; 7]> {
+    const FIELDS: [&str; 7] = ["name", "status", "key", "sort", "partitions", "items", "bytes"];
+    let rows = tables.iter().map(to_json).map(|fields| FIELDS.map(|name| text(&fields[name])));
+    std::iter::once(FIELDS.map(str::to_uppercase)).chain(rows).collect()
+}
+
+fn text(value: &Value) -> String {
+    match value {
+        Value::String(text) => line(text, usize::MAX),
+        Value::Null => "-".to_owned(),
+        Value::Array(all) if all.is_empty() => "-".to_owned(),
+        Value::Array(all) => all.iter().filter_map(Value::as_str).collect::<Vec<_>>().join(" "),
+        other => other.to_string(),
+    }
+}
+
+/// Prints a table's description with its replica counts and its expiry, as far as they are known,
+/// and advice about missing replicas.
+pub(super) fn show_in_full(
     table: &TableDescription,
-    counted: Option<&TableCopies>,
+    copies: Option<&TableCopies>,
+    expiry: Option<DescribeTimeToLiveAnswer>,
     output: Output,
 ) -> Result<(), Failure> {
-    print_description(&copies::with_numbers(to_json(table), counted), output)?;
-    copies::advice(counted).into_iter().for_each(note);
+    let mut fields = copies::with_numbers(to_json(table), copies);
+    if let Some(expiry) = expiry {
+        fields["expires_by"] = expiry.attribute_name.into();
+    }
+    print_description(&fields, output)?;
+    copies::advice(copies).into_iter().for_each(note);
     Ok(())
 }
 
@@ -54,7 +78,7 @@ fn to_json(table: &TableDescription) -> Value {
             IndexStatus::Active => String::new(),
             // Show the entry count as the progress of the backfill.
             IndexStatus::Creating => {
-                format!(" (CREATING, {} entries so far)", described.item_count)
+                format!(" (CREATING, {} so far)", counted(described.item_count, "entry"))
             }
             other => format!(" ({})", other.name()),
         };
@@ -76,6 +100,7 @@ fn to_json(table: &TableDescription) -> Value {
         "partitions": table.partitions,
         "items": table.item_count,
         "bytes": table.size_bytes,
+        "created": time(table.created_ms),
         "created_ms": table.created_ms,
         "deletion_protection": table.deletion_protection,
         "regions": table.replicas.iter().map(region).collect::<Vec<_>>(),
@@ -94,17 +119,11 @@ fn print_description(fields: &Value, output: Output) -> Result<(), Failure> {
         "global_indexes",
         "regions",
         "stream",
+        "expires_by",
         "deletion_protection",
-        "created_ms",
+        "created",
         "id",
     ];
-    let text = |value: &Value| match value {
-        Value::String(text) => text.clone(),
-        Value::Null => "-".to_owned(),
-        Value::Array(all) if all.is_empty() => "-".to_owned(),
-        Value::Array(all) => all.iter().filter_map(Value::as_str).collect::<Vec<_>>().join(" "),
-        other => other.to_string(),
-    };
     // One index per line, because they are long.
     let rows = |name: &'static str| {
         let (value, has_lines) = (&fields[name], name.ends_with("_indexes"));
@@ -115,6 +134,7 @@ fn print_description(fields: &Value, output: Output) -> Result<(), Failure> {
         let names = std::iter::once(name).chain(std::iter::repeat(""));
         names.zip(lines).map(|(name, line)| [name.to_owned(), line])
     };
-    let copies = copies::FIELDS.into_iter().filter(|name| fields.get(name).is_some());
-    print_columns(&first.into_iter().chain(copies).chain(rest).flat_map(rows).collect::<Vec<_>>())
+    let names = first.into_iter().chain(copies::FIELDS).chain(rest);
+    let known = names.filter(|name| fields.get(name).is_some());
+    print_columns(&known.flat_map(rows).collect::<Vec<_>>())
 }

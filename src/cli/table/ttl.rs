@@ -12,7 +12,7 @@ pub(super) struct Ttl {
     /// Name of the table
     table: String,
 
-    /// Expire items by this attribute: a whole number, in seconds since the Unix epoch
+    /// Expire items by this attribute: a number of seconds since the Unix epoch
     #[arg(long, value_name = "ATTRIBUTE")]
     by: Option<String>,
 

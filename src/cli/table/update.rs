@@ -9,7 +9,7 @@ use stator_model::schema::ReplicaStatus;
 use stator_proto::v1::TableCopies;
 
 use super::arguments::{global_index, switch};
-use super::show::{show, show_with_copies};
+use super::show::{show, show_in_full};
 use super::{NOTE_AFTER, POLL_EVERY, describe, note_regions};
 use crate::cli::backup::note_shared_disk;
 use crate::cli::copies::{self, TableSetting};
@@ -104,7 +104,7 @@ impl Update {
             true => Some(wait_for_copies(&connection, table.table_id).await?),
             false => copies::read(&connection, table.table_id).await,
         };
-        show_with_copies(&table, copies.as_ref(), self.output)
+        show_in_full(&table, copies.as_ref(), None, self.output)
     }
 
     async fn update_recovery(

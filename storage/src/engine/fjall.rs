@@ -26,7 +26,8 @@
 //!   them: a read without a snapshot could show more than the next read with one.
 //! - *Memtables.* fjall stores their size when the keyspace is created, and ignores later settings.
 //!   So this engine rotates them. Each has a quarter of the configured buffer size, and up to four
-//!   exist while flushes lag.
+//!   exist while flushes lag. Every fourth flush makes fjall rewrite the whole next level, so a
+//!   bulk load gets fewer and larger memtables.
 //! - *Bursts.* fjall syncs a new file at its end, all at once, and the log has to wait. So files
 //!   are also synced while they grow: see `early_sync.rs`. For the journal, [`Engine::flush_ahead`]
 //!   does the same.
@@ -197,7 +198,7 @@ impl Engine for FjallEngine {
                 Change::Delete(key) => changes.remove(&open.keyspace, key.clone()),
             }
         }
-        if open.commit(changes)? {
+        if open.commit(changes, bytes)? {
             // Count new files at each memtable rotation. Most files outlive several rotations, so
             // few are missed.
             let mut tables = self.tables();

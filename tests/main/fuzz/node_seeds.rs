@@ -189,6 +189,7 @@ fn peers() -> Vec<(&'static str, Vec<Call>)> {
         page_bytes_max: 0,
         leader_node_id: 0,
         returns_usage: true,
+        trace_parent: String::new(),
     };
     let join = wire::JoinRequest {
         address: "127.0.0.1:2".into(),

@@ -67,7 +67,9 @@ fn the_page_of_metrics_is_current_and_its_alerts_use_real_metrics() {
     // Some series appear only after their first measurement. To add such a metric to the page,
     // name it there by hand.
     let page = read("docs/reference/metrics.md");
-    let mut missing = named_metrics(&page);
+    let uses =
+        ["packaging/monitoring/alerts.yml", "docs/operations/monitoring.md"].map(read).concat();
+    let mut missing = [named_metrics(&page), named_metrics(&uses)].concat();
     let admin = texts(&eu["admin"])[0].replace("http://", "");
     let is_complete = eventually(|| {
         add_families(&mut families, &http_get(&admin, "/metrics"));

@@ -2,6 +2,7 @@
 
 mod callers;
 mod certificates;
+mod console;
 mod keys;
 mod limits;
 mod permissions;

@@ -241,6 +241,8 @@ methods! {
         create_key: CreateKeyRequest => KeyResponse;
         change_key: ChangeKeyRequest => KeyResponse;
         list_keys: ListKeysRequest => ListKeysResponse;
+        execute_statement: ExecuteStatementRequest => StatementResponse;
+        execute_transaction: ExecuteTransactionRequest => StatementResponse;
         revoke_certificate: RevokeCertificateRequest => AdoptionResponse;
         require_tls: RequireTlsRequest => AdoptionResponse;
     }

@@ -35,6 +35,7 @@ pub(super) fn tables_of(kind: OperationKind) -> &'static [&'static str] {
         Kind::ListStreams
         | Kind::ListTagsOfResource
         | Kind::ListBackups
+        | Kind::ListContributorInsights
         | Kind::ListExports
         | Kind::ListImports => &["songs"],
         _ if kind.name().starts_with("List") => &[],
@@ -178,6 +179,14 @@ pub(super) fn message(operation: &str) -> Vec<u8> {
         (None, "ShareTable") => {
             v1::ShareTableRequest { table_name, ..Default::default() }.encode_to_vec()
         }
+        (None, "ExecuteStatement") => {
+            v1::ExecuteStatementRequest { statement: DELETE.into(), ..Default::default() }
+                .encode_to_vec()
+        }
+        (None, "ExecuteTransaction") => {
+            let statements = vec![DELETE.replace("songs", "more"), DELETE.into()];
+            v1::ExecuteTransactionRequest { statements, ..Default::default() }.encode_to_vec()
+        }
         (None, _) => Vec::new(),
     }
 }
@@ -223,6 +232,7 @@ pub(super) fn json(operation: &str) -> String {
         json!({"S3Bucket": "files", "InputFormat": "DYNAMODB_JSON", "OutputType": ["ERROR"]});
     for (name, value) in [
         ("PointInTimeRecoverySpecification", json!({"PointInTimeRecoveryEnabled": true})),
+        ("ContributorInsightsAction", "ENABLE".into()),
         ("BackupName", "first".into()),
         ("BackupArn", BACKUP_ARN.into()),
         ("SourceTableName", "songs".into()),

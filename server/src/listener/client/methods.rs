@@ -77,6 +77,20 @@ macro_rules! methods {
                 self.pages(request, next)
             }
 
+            async fn execute_statement(
+                &self,
+                request: tonic::Request<v1::ExecuteStatementRequest>,
+            ) -> Result<Response<v1::StatementResponse>, Status> {
+                self.answer_statements(request).await
+            }
+
+            async fn execute_transaction(
+                &self,
+                request: tonic::Request<v1::ExecuteTransactionRequest>,
+            ) -> Result<Response<v1::StatementResponse>, Status> {
+                self.answer_statements(request).await
+            }
+
             async fn describe_routes(
                 &self,
                 request: tonic::Request<v1::DescribeRoutesRequest>,

@@ -10,12 +10,13 @@ use stator_proto::operation::Effect;
 use super::coding::Coding;
 use crate::context::Caller;
 use crate::dynamodb::{Call, ClientInfo, Refusal, Region};
-use crate::entry::Entry;
+use crate::entry::{Entry, Failure as _};
 use crate::listener::answers::Reservation;
 use crate::listener::client::reserve_answer;
 use crate::listener::connections::ConnectionState;
 use crate::request_head::RequestHead;
 use crate::signature;
+use crate::telemetry::log_invalid_request;
 
 pub(super) const JSON: &str = "application/x-amz-json-1.0";
 /// The content type that some clients use. Their answers get the same type.
@@ -65,13 +66,18 @@ pub(super) struct Decoded {
 impl Exchange<'_> {
     /// Reads a body that is not compressed.
     pub(super) fn decode(&self, caller: Caller, body: &[u8]) -> Result<Decoded, Refusal> {
-        let call = Call::read(self.head.text("x-amz-target"), body)?;
+        let target = self.head.text("x-amz-target");
+        let call = Call::read(target, body).inspect_err(|refusal| {
+            let operation = target.and_then(|it| it.rsplit('.').next()).unwrap_or_default();
+            log_invalid_request(self.id, &caller, operation, refusal.name());
+        })?;
         Ok(Decoded { call, caller, body_bytes: body.len() })
     }
 
     pub(super) async fn run(&self, decoded: &Decoded) -> Result<Answer, Refusal> {
         let Decoded { call, caller, body_bytes } = decoded;
         let cx = self.entry.context(caller.clone(), self.id.clone(), None);
+        let cx = self.entry.traced(cx, |name| self.head.text(name));
         // An answer grows as JSON, and must fit into memory. SDKs ask for the remaining items.
         let cx = cx.with_message_bytes_max(ANSWER_BYTES_DEFAULT).with_capacity(call.capacity);
         let signed_for = call.has_arns().then(|| signature::region(self.head)).flatten();

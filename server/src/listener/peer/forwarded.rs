@@ -52,6 +52,9 @@ impl PeerService {
         let request_id = self.node.request_ids.given_or_made(Some(&message.request_id));
         let timeout = Duration::from_millis(message.deadline_ms.into());
         let mut cx = self.entry.context(Caller::Node(from), request_id, Some(timeout));
+        if !message.trace_parent.is_empty() {
+            cx = self.entry.traced(cx, |_| Some(&message.trace_parent));
+        }
         if message.operation() == wire::Operation::Scan {
             cx = cx.with_page_budget(message.page_bytes_max);
         }

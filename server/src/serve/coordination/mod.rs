@@ -123,7 +123,7 @@ impl Service {
             freshness: Freshness::Strong,
             prefers_leader: false,
             serve: |replica: Arc<Replica>, ()| async move {
-                self.serve_call(&replica, call.clone(), cx.deadline_ns).await
+                self.serve_call(&replica, call.clone(), cx).await
             },
             request: || call,
             answer: |reply| self.admit_reply(reply),
@@ -161,7 +161,7 @@ impl Service {
             }
             Call::Finish(..) | Call::Ask(_) | Call::Close => None,
         };
-        match self.serve_call(replica, call, cx.deadline_ns).await {
+        match self.serve_call(replica, call, cx).await {
             Attempt::Done(reply) => wire::encode_reply(reply?),
             _ => Err(not_here(None)),
         }
@@ -172,11 +172,16 @@ impl Service {
         &'a self,
         replica: &'a Arc<Replica>,
         call: Call,
-        deadline_ns: u64,
+        cx: &'a CallContext,
     ) -> BoxFuture<'a, Attempt<Option<Reply>>> {
         Box::pin(async move {
-            let served = async { self.transactions()?.serve(replica, call, deadline_ns).await };
-            match served.await {
+            let traced = cx.trace.as_ref().map(|trace| (trace, self.clock.monotonic_ns()));
+            let served = async { self.transactions()?.serve(replica, call, cx.deadline_ns).await };
+            let served = served.await;
+            if let Some((trace, begun_ns)) = traced {
+                trace.stage("transaction", begun_ns, self.clock.monotonic_ns());
+            }
+            match served {
                 Err(Failure::Gone) => Attempt::Done(Ok(None)),
                 served => served.map(Some).into(),
             }

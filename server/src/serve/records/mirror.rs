@@ -78,9 +78,20 @@ impl Service {
         if changes.is_complete {
             let records = changes.names.iter().map(|name| self.table_record(name, cx));
             let records = try_join_all(records).await?;
-            changes.names.iter().zip(records).for_each(|(name, new)| state.tables.set(name, new));
+            for (name, new) in changes.names.iter().zip(records) {
+                self.events.compare_tables(state.tables.get(name), new.as_ref());
+                state.tables.set(name, new);
+            }
         } else {
-            state.tables = self.records(cx).tables().await?.into_iter().collect();
+            let tables: TableMirror = self.records(cx).tables().await?.into_iter().collect();
+            let (old, new) = (std::mem::replace(&mut state.tables, tables), &state.tables);
+            // The tables that a node finds at its start are not new.
+            if state.update > 0 {
+                let deleted = old.all().filter(|table| new.get(&table.name).is_none());
+                for table in deleted.chain(new.all()) {
+                    self.events.compare_tables(old.get(&table.name), new.get(&table.name));
+                }
+            }
             self.metrics.catalog_listed();
         }
         state.index = changes.index;

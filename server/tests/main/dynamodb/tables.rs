@@ -182,7 +182,7 @@ async fn tags_and_settings_over_http() {
     assert_eq!(destinations, json!({"TableName": "songs", "KinesisDataStreamDestinations": []}));
     let policy = client.call("GetResourcePolicy", &resource).await.json();
     assert_eq!(policy["__type"], "com.amazonaws.dynamodb.v20120810#PolicyNotFoundException");
-    let refused = client.refused("UpdateContributorInsights", json!({})).await;
+    let refused = client.refused("UpdateTableReplicaAutoScaling", json!({})).await;
     assert!(refused.starts_with("Stator does not support the operation Update"), "{refused}");
 }
 

@@ -219,6 +219,7 @@ async fn forwarded(
         page_bytes_max: 0,
         leader_node_id: 0,
         returns_usage: false,
+        trace_parent: String::new(),
     };
     let answer = from.client(node).await.forward(message).await.expect("an answer");
     answer.into_inner().result.expect("a result")

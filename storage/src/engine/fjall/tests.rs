@@ -307,7 +307,7 @@ fn slow_scans_cause_a_rotation_of_the_memtable() {
         for item in 0..50u8 {
             changes.insert(&open.keyspace, [1, item], n.to_be_bytes().repeat(20));
         }
-        open.commit(changes).unwrap()
+        open.commit(changes, 0).unwrap()
     };
     let slow = || open.slow_scans.record(100, 4 << 10, SCAN_SLOW * 200);
     slow();
@@ -338,7 +338,7 @@ fn old_versions_are_not_written_to_the_disk() {
         for item in 0..50u8 {
             changes.insert(&open.keyspace, [1, item], n.to_be_bytes());
         }
-        open.commit(changes).unwrap()
+        open.commit(changes, 0).unwrap()
     };
     let until_rotated = |from| (from..).find(|n| write(*n)).expect("the memtable fills up");
     let (mut last, mut seen) = (0, BTreeSet::new());
@@ -362,7 +362,7 @@ fn sorted_files_are_in_the_expected_directory() {
     let (open, _) = OpenDatabase::new(dir.path(), &EngineOptions::default()).unwrap();
     let mut changes = open.db.batch();
     changes.insert(&open.keyspace, [1], [1]);
-    open.commit(changes).unwrap();
+    open.commit(changes, 0).unwrap();
     open.keyspace.rotate_memtable_and_wait().unwrap();
     let mut tables = FileCounter::default();
     tables.count_new(&open);
@@ -370,4 +370,19 @@ fn sorted_files_are_in_the_expected_directory() {
     let ids: BTreeSet<u64> = names.map(|name| name.to_str().unwrap().parse().unwrap()).collect();
     assert!(!ids.is_empty());
     assert_eq!(ids, tables.present);
+}
+
+#[test]
+fn a_bulk_load_fills_three_quarters_of_the_buffer_before_a_flush() {
+    for (batch_bytes, quarters) in [(64 << 10, 1), (256 << 10, 3)] {
+        let dir = TempDir::new().unwrap();
+        let options = EngineOptions { buffer_bytes: 4 << 20, ..EngineOptions::default() };
+        let (open, _) = OpenDatabase::new(dir.path(), &options).unwrap();
+        let is_full = |number: &usize| {
+            let mut changes = open.db.batch();
+            changes.insert(&open.keyspace, number.to_be_bytes(), vec![7; batch_bytes]);
+            open.commit(changes, batch_bytes).unwrap()
+        };
+        assert_eq!((1..).find(is_full), Some((quarters << 20) / batch_bytes));
+    }
 }

@@ -90,6 +90,12 @@ pub struct PartitionSpec {
 }
 
 impl PartitionSpec {
+    /// The name of the partition for people, such as `music/0`.
+    #[must_use]
+    pub fn name(&self) -> String {
+        self.group.name_in(&self.table_name)
+    }
+
     /// Whether this partition belongs to a global index instead of a table.
     #[must_use]
     pub const fn is_index(&self) -> bool {

@@ -4,16 +4,15 @@ use std::collections::BTreeSet;
 
 use stator_proto::v1::{DescribeClusterResponse, Obstacle, TableCopies};
 
-use super::is_under_replicated;
+use super::{Finding, Level, counted, list_nodes};
 
 /// How to add a node, as the end of a sentence.
-pub(in crate::cli) const ADD_NODE: &str =
-    "add a node with `stator serve --join` or `stator cluster add-node`";
+pub const ADD_NODE: &str = "add a node with `stator serve --join` or `stator cluster add-node`";
 
-/// Formats ids as `node 1` or `nodes 1, 2`.
-pub(in crate::cli) fn list_nodes(nodes: &[impl ToString]) -> String {
-    let ids: Vec<_> = nodes.iter().map(ToString::to_string).collect();
-    format!("{} {}", if ids.len() == 1 { "node" } else { "nodes" }, ids.join(", "))
+/// Whether a table has fewer copies than it should.
+#[must_use]
+pub const fn is_under_replicated(table: &TableCopies) -> bool {
+    table.copies < table.copies_wanted && !table.in_transition
 }
 
 /// Describes an obstacle and its solution.
@@ -46,7 +45,7 @@ fn solution(obstacle: Obstacle) -> String {
 }
 
 /// Describes an obstacle and its solution, with the nodes whose disks cause it.
-pub(in crate::cli) fn solution_in(cluster: &DescribeClusterResponse, obstacle: Obstacle) -> String {
+pub fn solution_in(cluster: &DescribeClusterResponse, obstacle: Obstacle) -> String {
     match (obstacle, full_disks(cluster)) {
         (Obstacle::DiskFull | Obstacle::NoSpace, Some(nodes)) => {
             format!("{} (the disk is nearly full on {nodes})", solution(obstacle))
@@ -56,11 +55,11 @@ pub(in crate::cli) fn solution_in(cluster: &DescribeClusterResponse, obstacle: O
 }
 
 /// Names the nodes that refuse writes because of their disks, if there are any.
-pub(in crate::cli) fn full_disk_warning(cluster: &DescribeClusterResponse) -> Option<String> {
+pub(super) fn full_disk_warning(cluster: &DescribeClusterResponse) -> Option<Finding> {
     let nodes = full_disks(cluster)?;
-    Some(format!(
-        "WARNING: the disk is nearly full on {nodes}, so writes are refused there: free space, or {ADD_NODE}. Replicas move to nodes that have space"
-    ))
+    Some(Level::Warning.of(format!(
+        "the disk is nearly full on {nodes}, so writes are refused there: free space, or {ADD_NODE}. Replicas move to nodes that have space"
+    )))
 }
 
 fn full_disks(cluster: &DescribeClusterResponse) -> Option<String> {
@@ -70,7 +69,7 @@ fn full_disks(cluster: &DescribeClusterResponse) -> Option<String> {
 }
 
 /// Says which nodes the upgrade of the cluster waits for, if any.
-pub(in crate::cli) fn upgrade_advice(cluster: &DescribeClusterResponse) -> Option<String> {
+pub fn upgrade_advice(cluster: &DescribeClusterResponse) -> Option<String> {
     let upgrade = cluster.upgrade.as_ref()?;
     let mut steps = Vec::new();
     if !upgrade.outdated_node_ids.is_empty() {
@@ -87,42 +86,45 @@ pub(in crate::cli) fn upgrade_advice(cluster: &DescribeClusterResponse) -> Optio
 }
 
 /// Returns one line for each cause of missing copies, with its solution.
-pub(in crate::cli) fn advice<'a>(tables: impl IntoIterator<Item = &'a TableCopies>) -> Vec<String> {
+pub fn missing_copies<'a>(tables: impl IntoIterator<Item = &'a TableCopies>) -> Vec<Finding> {
     let tables: Vec<_> = tables.into_iter().filter(|table| is_under_replicated(table)).collect();
     let nodes = |of: fn(&TableCopies) -> &[u64]| {
         tables.iter().flat_map(|table| of(table)).collect::<BTreeSet<_>>()
     };
     let mut lines = Vec::new();
     for node in nodes(|table| &table.silent_node_ids) {
-        lines.push(format!(
-            "WARNING: the copies on node {node} cannot be reached: start node {node}. If it is lost for good, run `stator node remove {node}`"
-        ));
+        lines.push(Level::Warning.of(format!(
+            "the copies on node {node} cannot be reached: start node {node}. If it is lost for good, run `stator node remove {node}`"
+        )));
     }
     for node in nodes(|table| &table.removed_node_ids) {
-        lines.push(format!(
-            "WARNING: the copies on the removed node {node} are not replaced yet: `stator node remove {node}` shows the progress"
-        ));
+        lines.push(Level::Warning.of(format!(
+            "the copies on the removed node {node} are not replaced yet: `stator node remove {node}` shows the progress"
+        )));
     }
     for node in nodes(|table| &table.damaged_node_ids) {
-        lines.push(format!(
-            "WARNING: node {node} has stopped or suspect replicas: restart it once with --rebuild-engine. This needs a majority of the copies on \
+        lines.push(Level::Warning.of(format!(
+            "node {node} has stopped or suspect replicas: restart it once with --rebuild-engine. This needs a majority of the copies on \
              other nodes: see \"A node's data is damaged\" in docs/operations/recovery.md"
-        ));
+        )));
     }
     for node in nodes(|table| &table.lacking_node_ids) {
-        lines.push(format!("WARNING: node {node} has replicas that lack data: wait until they have caught up. If its disk is full, free space"));
+        lines.push(Level::Warning.of(format!(
+            "node {node} has replicas that lack data: wait until they have caught up. If its disk is full, free space"
+        )));
     }
     let differ =
         tables.iter().any(|table| table.replicas_differ).then_some(Obstacle::ReplicasDiffer);
     let obstacles: BTreeSet<_> =
         tables.iter().flat_map(|it| it.obstacles()).chain(differ).collect();
-    lines.extend(obstacles.into_iter().map(|it| format!("WARNING: {}", solution(it))));
+    lines.extend(obstacles.into_iter().map(|it| Level::Warning.of(solution(it))));
     let raised =
         tables.iter().filter(|table| table.too_few_replicas && table.table_id != 0).count();
     if raised > 0 {
-        lines.push(format!(
-            "NOTE: the cluster is raising the number of copies of {raised} tables. To keep fewer, run `stator table update TABLE --copies N`"
-        ));
+        let tables = counted(raised, "table");
+        lines.push(Level::Note.of(format!(
+            "the cluster is raising the number of copies of {tables}. To keep fewer, run `stator table update TABLE --copies N`"
+        )));
     }
     lines
 }
@@ -149,7 +151,7 @@ mod tests {
                 .into(),
             ..TableCopies::default()
         };
-        let lines = advice([&table, &table]);
+        let lines = missing_copies([&table, &table]);
         let solutions = [
             "stator node remove 1",
             "stator node remove 4",
@@ -161,8 +163,8 @@ mod tests {
             "raising",
         ];
         assert_eq!(lines.len(), solutions.len());
-        assert!(lines.iter().zip(solutions).all(|(line, it)| line.contains(it)), "{lines:?}");
-        assert!(advice([&TableCopies { in_transition: true, ..table }]).is_empty());
+        assert!(lines.iter().zip(solutions).all(|(line, it)| line.text.contains(it)), "{lines:?}");
+        assert!(missing_copies([&TableCopies { in_transition: true, ..table }]).is_empty());
     }
 
     #[test]
@@ -172,7 +174,7 @@ mod tests {
         let cluster =
             DescribeClusterResponse { nodes: [1, 2, 3].map(node).into(), ..Default::default() };
         let warning = full_disk_warning(&cluster).expect("two disks are full");
-        for text in [warning, solution_in(&cluster, Obstacle::DiskFull)] {
+        for text in [warning.text, solution_in(&cluster, Obstacle::DiskFull)] {
             assert!(text.contains("nearly full on nodes 1, 3"), "{text}");
         }
         assert_eq!(full_disk_warning(&DescribeClusterResponse::default()), None);

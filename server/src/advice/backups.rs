@@ -1,0 +1,51 @@
+//! The findings about recovery, backups and restores.
+
+use stator_proto::v1::{DescribeClusterResponse, TableBackups};
+
+use super::{Finding, Level, counted, time};
+
+/// The start and the end of a table's last gap.
+#[must_use]
+pub fn gap(table: &TableBackups) -> Option<[String; 2]> {
+    Some([time(table.gap_from_ms?), time(table.gap_to_ms?)])
+}
+
+pub(super) fn findings(cluster: &DescribeClusterResponse) -> Vec<Finding> {
+    let mut all = Vec::new();
+    let recovered = || cluster.backups.iter().filter(|table| table.recovery_days.is_some());
+    if let Some(age_ms) = recovered().map(|table| table.age_ms).max() {
+        let (tables, age) = (counted(recovered().count(), "table"), age_ms.div_ceil(1000));
+        let text = format!("recovery of {tables}: the last restorable moment is {age} s old");
+        all.push(Level::Info.of(text));
+    }
+    for table in &cluster.backups {
+        let (name, backups) = (&table.table_name, table.backups_in_progress);
+        if table.is_restoring {
+            all.push(Level::Info.of(format!("{name} is being filled")));
+        }
+        if backups > 0 {
+            all.push(Level::Info.of(format!("{name} has backups in progress: {backups}")));
+        }
+        all.extend(backup_warnings(table).map(|warning| Level::Warning.of(warning)));
+    }
+    all.extend(cluster.backup_failures.iter().map(|failure| Level::Warning.of(failure)));
+    all
+}
+
+/// Why a table cannot be restored as far as it should.
+pub fn backup_warnings(table: &TableBackups) -> impl Iterator<Item = String> {
+    let name = &table.table_name;
+    let late = table.is_late.then(|| {
+        format!("the last {} s of {name} cannot be restored yet", table.age_ms.div_ceil(1000))
+    });
+    let problem = table.problem.as_ref().map(|why| match table.is_deleting {
+        true => format!(
+            "the deletion of {name} waits for its last backup: {why}. `stator table update {name} \
+             --recovery off` deletes it without one"
+        ),
+        false => format!("{name} waits for the backup store: {why}"),
+    });
+    let gap = gap(table)
+        .map(|[from, to]| format!("no moment of {name} between {from} and {to} can be restored"));
+    [late, problem, gap].into_iter().flatten()
+}

@@ -1,0 +1,184 @@
+//! The console: web pages on the admin port, rendered on the node.
+//!
+//! Each page calls the node's [`Entry`] as its visitor, so permissions, limits and the audit log
+//! apply as they do to other clients. `maud` escapes every value in a page. The pages work without
+//! JavaScript; `assets/console.js` only refreshes their live parts.
+//!
+//! - `guard` keeps other web pages out, `session` signs visitors in, and `visit` calls the node.
+//! - `snapshot` reads the state of the cluster once for all visitors.
+//! - `pages` has one file for each page. They share `layout`, `charts` and `format`.
+
+mod charts;
+mod format;
+mod guard;
+mod layout;
+mod pages;
+mod session;
+mod snapshot;
+mod visit;
+
+use std::sync::Arc;
+
+use axum::Router;
+use axum::body::to_bytes;
+use axum::extract::{Request, State};
+use axum::http::request::Parts;
+use axum::http::{Method, StatusCode, header};
+use axum::response::{IntoResponse as _, Redirect, Response};
+use axum::routing::get;
+use stator_model::{Error, ErrorKind, Result};
+
+use self::layout::Page;
+use self::pages::{backups, changes, cluster, item, items, sql, table, tables};
+use self::session::Sessions;
+use self::snapshot::Snapshots;
+use self::visit::{Form, Visit};
+use crate::admin::Remote;
+use crate::entry::Entry;
+
+/// The largest form. An item of 400 KB grows as JSON, and again in a form's encoding.
+const FORM_BYTES_MAX: usize = 4 << 20;
+
+struct Console {
+    entry: Arc<Entry>,
+    sessions: Sessions,
+    snapshots: Snapshots,
+}
+
+/// The answer to a visit.
+enum Reply {
+    Page(Page),
+    /// A change has succeeded. The browser loads this path next, so a reload does not repeat it.
+    Redirect(String),
+}
+
+impl From<Page> for Reply {
+    fn from(page: Page) -> Self {
+        Self::Page(page)
+    }
+}
+
+/// The routes of the console. They take every path that the admin port does not have.
+pub(crate) fn router(entry: Arc<Entry>) -> Router {
+    let asset =
+        |kind, text: &'static str| get(async move || ([(header::CONTENT_TYPE, kind)], text));
+    let console = Console { entry, sessions: Sessions::default(), snapshots: Snapshots::default() };
+    Router::new()
+        .route("/console.css", asset("text/css", include_str!("assets/console.css")))
+        .route("/console.js", asset("text/javascript", include_str!("assets/console.js")))
+        .route("/icon.svg", asset("image/svg+xml", include_str!("assets/icon.svg")))
+        .fallback(async |State(console): State<Arc<Console>>, request: Request| {
+            guard::with_headers(console.respond(request).await)
+        })
+        .with_state(Arc::new(console))
+}
+
+impl Console {
+    async fn respond(&self, request: Request) -> Response {
+        let (head, body) = request.into_parts();
+        let Some(remote) = head.extensions.get::<Remote>() else {
+            return StatusCode::INTERNAL_SERVER_ERROR.into_response();
+        };
+        if let Err(error) = guard::check(&self.entry, remote, &head) {
+            return (StatusCode::FORBIDDEN, format!("{}\n", error.message())).into_response();
+        }
+        match (&head.method, head.uri.path()) {
+            (&Method::POST, "/sign-in") => {
+                return session::sign_in(self, remote, &head, body).await;
+            }
+            (&Method::POST, "/sign-out") => return session::sign_out(self, &head),
+            _ => {}
+        }
+        let Some(identity) = session::identify(self, remote, &head) else {
+            return session::form(None).respond(None);
+        };
+        let form = match head.method {
+            Method::POST => to_bytes(body, FORM_BYTES_MAX).await.map(|body| Form::read(&body)),
+            _ => Ok(Form::read(head.uri.query().unwrap_or_default().as_bytes())),
+        };
+        let Ok(form) = form else {
+            let error = Error::validation("The form is longer than 4 MB");
+            return Page::of_error(&error).respond(None);
+        };
+        let visit = Visit::new(self, identity, remote.0, form);
+        match route(&visit, &head).await {
+            Ok(Reply::Page(page)) => page.respond(visit.key_name()),
+            Ok(Reply::Redirect(path)) => {
+                self.snapshots.invalidate();
+                Redirect::to(&path).into_response()
+            }
+            Err(error) => Page::of_error(&error).respond(visit.key_name()),
+        }
+    }
+}
+
+/// Finds the page for a path. Only `POST` changes anything.
+async fn route(visit: &Visit<'_>, head: &Parts) -> Result<Reply> {
+    const GET: Method = Method::GET;
+    const POST: Method = Method::POST;
+    let path: Vec<&str> = head.uri.path().split('/').filter(|part| !part.is_empty()).collect();
+    let method = if head.method == Method::HEAD { GET } else { head.method.clone() };
+    // Each page is boxed, so that a connection does not pay for all of them.
+    macro_rules! page {
+        ($future:expr) => {
+            Box::pin($future).await.map(Reply::from)
+        };
+    }
+    match (method, &path[..]) {
+        (GET, []) => page!(cluster::show(visit)),
+        (GET, ["tables"]) => page!(tables::list(visit, None)),
+        (POST, ["tables"]) => page!(tables::create(visit)),
+        (GET, ["tables", name]) => page!(table::show(visit, name)),
+        (POST, ["tables", name, "delete"]) => page!(tables::delete(visit, name)),
+        (POST, ["tables", name, "insights"]) => page!(table::switch_insights(visit, name)),
+        (GET, ["tables", name, "items"]) => page!(items::list(visit, name)),
+        (GET, ["tables", name, "item"]) => page!(item::show(visit, name)),
+        (POST, ["tables", name, "item"]) => page!(item::save(visit, name)),
+        (POST, ["tables", name, "item", "delete"]) => page!(item::delete(visit, name)),
+        (GET | POST, ["tables", name, "changes"]) => page!(changes::show(visit, name)),
+        (POST, ["tables", name, "stream"]) => page!(changes::enable(visit, name)),
+        (GET, ["sql"]) => page!(sql::show(visit, false)),
+        (POST, ["sql"]) => page!(sql::show(visit, true)),
+        (GET, ["backups"]) => page!(backups::list(visit)),
+        (POST, ["backups"]) => page!(backups::create(visit)),
+        (POST, ["backups", "restore"]) => page!(backups::restore(visit)),
+        _ => Err(Error::new(ErrorKind::ResourceNotFound, "The console has no such page")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::NodeConfig;
+    use crate::security::Transport;
+    use crate::testing::new_table;
+
+    #[tokio::test]
+    async fn other_machines_use_data_only_with_the_flag() {
+        for (insecure_console, expected) in
+            [(false, [200, 403, 403, 403]), (true, [200, 200, 200, 303])]
+        {
+            let config = NodeConfig { insecure_console, ..NodeConfig::default() };
+            let node = crate::Node::embedded(config, true).await.expect("a node in memory");
+            node.wait_ready(std::time::Duration::from_secs(60)).await.expect("ready");
+            node.call(&new_table("songs").into(), "test".into(), None).await.expect("created");
+            let (sessions, snapshots) = Default::default();
+            let console = Console { entry: node.entry.clone(), sessions, snapshots };
+            let requests = [
+                ("GET", "/tables/songs", ""),
+                ("GET", "/tables/songs/items", ""),
+                ("POST", "/sql", "statement=SELECT+*+FROM+songs"),
+                ("POST", "/tables/songs/delete", "name=songs"),
+            ];
+            for ((method, path, body), status) in requests.into_iter().zip(expected) {
+                let request = Request::builder().method(method).uri(path);
+                let request =
+                    request.header("host", "10.0.0.1").header("origin", "http://10.0.0.1");
+                let request = request.extension(Remote([10, 0, 0, 2].into(), Transport::Plain));
+                let answer = console.respond(request.body(body.into()).expect("valid")).await;
+                assert_eq!(answer.status().as_u16(), status, "{path}");
+            }
+            node.shutdown().await;
+        }
+    }
+}

@@ -1,0 +1,162 @@
+//! Shows, edits and deletes one item.
+//!
+//! The editor uses plain JSON if that keeps all types of the item, and else DynamoDB's.
+
+use maud::html;
+use stator_files::item::{from_dynamodb_json, from_plain_json, is_plain};
+use stator_model::api::{DeleteItem, GetItem, PutItem};
+use stator_model::schema::{KeySchema, KeyType};
+use stator_model::{AttributeValue, EncodedItem, Error, ErrorKind, Item, Result};
+use stator_proto::json::{
+    item_from_dynamodb_json, item_to_dynamodb_json, item_to_plain_json, parse,
+};
+use xxhash_rust::xxh3::xxh3_64;
+
+use crate::console::Reply;
+use crate::console::format::link;
+use crate::console::layout::{Page, error_box};
+use crate::console::visit::Visit;
+
+/// The primary key of an item. `None` if the item lacks a part of it.
+pub(super) fn key_of(item: &Item, schema: &KeySchema) -> Option<Item> {
+    schema.own_keys().map(|key| Some((key.name.clone(), item.get(&key.name)?.clone()))).collect()
+}
+
+/// A key as the value of a field.
+pub(super) fn write_key(key: &Item) -> String {
+    item_to_dynamodb_json(key).to_string()
+}
+
+pub(super) fn read_key(text: &str) -> Result<Item> {
+    item_from_dynamodb_json(&parse(text.as_bytes())?)
+}
+
+/// What the editor has.
+struct Draft<'a> {
+    /// The key of the item that was opened. `None` for a new item.
+    key: Option<&'a str>,
+    /// The hash of the item that was opened.
+    version: &'a str,
+    text: &'a str,
+    is_typed: bool,
+}
+
+pub(in crate::console) async fn show(visit: &Visit<'_>, name: &str) -> Result<Page> {
+    let key = visit.form.given("key");
+    let item = match key {
+        Some(key) => get(visit, name, read_key(key)?).await?.ok_or_else(|| {
+            Error::new(ErrorKind::ResourceNotFound, "The table has no item with this key")
+        })?,
+        None => blank(&visit.table(name).await?.key_schema),
+    };
+    let is_typed = !item.values().all(is_plain) || visit.form.get("format") == "typed";
+    let json = if is_typed { item_to_dynamodb_json(&item) } else { item_to_plain_json(&item) };
+    let draft = Draft { key, version: &version(&item), text: &format!("{json:#}"), is_typed };
+    Ok(editor(visit, name, &draft, None))
+}
+
+async fn get(visit: &Visit<'_>, name: &str, key: Item) -> Result<Option<Item>> {
+    let get =
+        GetItem { table_name: name.to_owned(), key, consistent_read: true, ..GetItem::default() };
+    visit.call(get).await?.item.as_ref().map(EncodedItem::decode).transpose()
+}
+
+fn version(item: &Item) -> String {
+    format!("{:x}", xxh3_64(EncodedItem::encode(item).as_bytes()))
+}
+
+/// An item with empty keys, to fill in.
+fn blank(schema: &KeySchema) -> Item {
+    let value = |key_type| match key_type {
+        KeyType::S => AttributeValue::from(""),
+        KeyType::N => 0.into(),
+        KeyType::B => AttributeValue::B(Default::default()),
+    };
+    schema.own_keys().map(|key| (key.name.clone(), value(key.key_type))).collect()
+}
+
+fn editor(visit: &Visit<'_>, name: &str, draft: &Draft<'_>, error: Option<&Error>) -> Page {
+    let (path, key) = (format!("/tables/{name}/item"), draft.key.unwrap_or_default());
+    let body = html! {
+        form .card.stack method="post" action=(path) {
+            h2 { @if draft.key.is_some() { "Item" } @else { "New item" } }
+            @if visit.form.given("saved").is_some() { p .finding.good role="status" { "The item is saved." } }
+            (error_box(error))
+            input type="hidden" name="key" value=(key);
+            input type="hidden" name="version" value=(draft.version);
+            input type="hidden" name="format" value=(if draft.is_typed { "typed" } else { "plain" });
+            label .wide {
+                @if draft.is_typed { "DynamoDB's JSON, which names each type" } @else { "JSON" }
+                textarea name="item" rows="18" spellcheck="false" { (draft.text) }
+            }
+            div .inline {
+                button .primary { "Save" }
+                @if !draft.is_typed {
+                    a href=(link(&path, &[("key", key), ("format", "typed")])) { "Edit with types, for sets and binaries" }
+                }
+            }
+        }
+        @if draft.key.is_some() {
+            details .card {
+                summary { "Delete the item" }
+                form method="post" action={ (path) "/delete" } {
+                    input type="hidden" name="key" value=(key);
+                    button .danger { "Delete the item" }
+                }
+            }
+        }
+    };
+    Page::of_table(name, "/items", &body).with_error(error)
+}
+
+pub(in crate::console) async fn save(visit: &Visit<'_>, name: &str) -> Result<Reply> {
+    let form = &visit.form;
+    let is_typed = form.get("format") == "typed";
+    let draft = Draft {
+        key: form.given("key"),
+        version: form.get("version"),
+        text: form.get("item"),
+        is_typed,
+    };
+    Ok(match put(visit, name, &draft).await {
+        Ok(key) => {
+            let fields = [("key", &*write_key(&key)), ("saved", "yes")];
+            Reply::Redirect(link(&format!("/tables/{name}/item"), &fields))
+        }
+        Err(error) => editor(visit, name, &draft, Some(&error)).into(),
+    })
+}
+
+/// Writes the item, and returns its key. It replaces only the item that was opened, and only if
+/// nobody has changed that while the editor was open.
+async fn put(visit: &Visit<'_>, name: &str, draft: &Draft<'_>) -> Result<Item> {
+    let json = parse(draft.text.as_bytes())?;
+    let item = if draft.is_typed { from_dynamodb_json(&json) } else { from_plain_json(&json) };
+    let (item, schema) = (item.map_err(Error::validation)?, visit.table(name).await?.key_schema);
+    let key = key_of(&item, &schema)
+        .ok_or_else(|| Error::validation("The item lacks an attribute of its key"))?;
+    let mut put = PutItem {
+        table_name: name.to_owned(),
+        item: EncodedItem::encode(&item),
+        ..PutItem::default()
+    };
+    if draft.key.map(read_key).transpose()?.as_ref() != Some(&key) {
+        put.condition_expression = Some("attribute_not_exists(#k)".to_owned());
+        put.expression_attribute_names.insert("#k".to_owned(), schema.partition.name);
+    } else if get(visit, name, key.clone()).await?.is_none_or(|now| version(&now) != draft.version)
+    {
+        let why =
+            "The item has changed since you opened it. Copy your text, and open the item again";
+        return Err(Error::new(ErrorKind::ConditionalCheckFailed, why));
+    }
+    visit.call(put).await.map(|_| key).map_err(|error| match error.kind() {
+        ErrorKind::ConditionalCheckFailed => error.with_message("Another item has this key"),
+        _ => error,
+    })
+}
+
+pub(in crate::console) async fn delete(visit: &Visit<'_>, name: &str) -> Result<Reply> {
+    let key = read_key(visit.form.get("key"))?;
+    visit.call(DeleteItem { table_name: name.to_owned(), key, ..DeleteItem::default() }).await?;
+    Ok(Reply::Redirect(format!("/tables/{name}/items")))
+}

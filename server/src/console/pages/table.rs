@@ -1,0 +1,148 @@
+//! The overview of one table.
+
+use maud::{Markup, html};
+use serde_json::json;
+use stator_catalog::records::TableRecord;
+use stator_model::Result;
+use stator_model::api::OperationKind;
+use stator_model::schema::{KeyAttribute, TableDescription};
+
+use super::{hot_keys, partitions};
+use crate::activity::insights::switches;
+use crate::advice::counted;
+use crate::console::Reply;
+use crate::console::format::{bytes, count, figure, moment};
+use crate::console::layout::{Page, badge, grid, tile};
+use crate::console::visit::Visit;
+use crate::dynamodb::inside;
+
+const KEYS_SHOWN: usize = 10;
+
+pub(in crate::console) async fn show(visit: &Visit<'_>, name: &str) -> Result<Page> {
+    let table = visit.table(name).await?;
+    let snapshot = visit.snapshot().await?;
+    let known = snapshot.as_deref().and_then(|snapshot| Some((snapshot, snapshot.record(name)?)));
+    let body = html! {
+        dl #tiles .tiles data-live {
+            (tile("Items", &count(table.item_count)))
+            (tile("Size", &bytes(table.size_bytes)))
+            (tile("Partitions", &table.partitions.to_string()))
+            @if let Some((snapshot, _)) = known { (tile("Requests/s", &figure(snapshot.table_rate(name)))) }
+        }
+        div #partitions data-live {
+            @if let Some((snapshot, record)) = known {
+                section .card { h2 { "Partitions and replicas" } (partitions::map(snapshot, record)) }
+            }
+        }
+        div .columns {
+            section #settings .card data-live { h2 { "Settings" } (settings(&table, known.map(|it| it.1))) }
+            div #keys data-live {
+                @if let Some((snapshot, record)) = known {
+                    @let keys = snapshot.hot_keys.iter().filter(|it| it.table_name.split(':').next() == Some(name));
+                    section .card {
+                        h2 { "Hottest keys" }
+                        (hot_keys::list(visit, snapshot, keys.take(KEYS_SHOWN)))
+                        (insights_form(record))
+                    }
+                }
+            }
+        }
+        div #indexes data-live { (indexes(&table)) }
+        details .card {
+            summary { "Create a backup" }
+            form .row method="post" action="/backups" {
+                input type="hidden" name="table" value=(name);
+                label { "Name of the backup" input name="name" required minlength="3"; }
+                button .primary { "Create the backup" }
+            }
+        }
+        details .card {
+            summary { "Delete the table" }
+            form .row method="post" action={ "/tables/" (name) "/delete" } {
+                label { "Type its name to delete it and all its items" input name="name" required autocomplete="off"; }
+                button .danger { "Delete the table" }
+            }
+        }
+    };
+    Ok(Page::of_table(name, "", &body))
+}
+
+/// The status of a table or an index, from DynamoDB's name for it.
+pub(super) fn status(name: &str) -> Markup {
+    badge(if name == "ACTIVE" { "good" } else { "plain" }, &name.to_lowercase())
+}
+
+fn keys<'a>(keys: impl IntoIterator<Item = &'a KeyAttribute>) -> Markup {
+    let keys: Vec<_> = keys.into_iter().collect();
+    html! {
+        @for key in &keys { code { (key.name) } " " span .soft { (key.key_type.attribute_type().name()) } " " }
+        @if keys.is_empty() { "none" }
+    }
+}
+
+fn settings(table: &TableDescription, record: Option<&TableRecord>) -> Markup {
+    let stream = table.latest_stream.as_ref().filter(|stream| stream.is_on);
+    let regions: Vec<_> = table.replicas.iter().map(|replica| &*replica.region_name).collect();
+    html! {
+        dl .facts {
+            dt { "State" } dd { (status(table.status.name())) }
+            dt { "Partition key" } dd { (keys(table.key_schema.partition_keys())) }
+            dt { "Sort key" } dd { (keys(table.key_schema.sort_keys())) }
+            dt { "Stream" } dd { (stream.map_or("off", |stream| stream.view.name())) }
+            @if let Some(record) = record {
+                dt { "Expiry" }
+                dd { @if let Some(name) = &record.settings.expires_by { "by " code { (name) } } @else { "off" } }
+                @let recovery = record.settings.archive.as_ref().and_then(|it| it.recovery.as_ref());
+                dt { "Recovery" } dd { (recovery.map_or_else(|| "off".to_owned(), |it| counted(it.days, "day"))) }
+                dt { "Copies" } dd { (record.copies.map_or_else(|| "as the cluster".to_owned(), |it| it.to_string())) }
+            }
+            dt { "Other regions" } dd { @if regions.is_empty() { "none" } @else { (regions.join(", ")) } }
+            dt { "Deletion protection" } dd { @if table.deletion_protection { "on" } @else { "off" } }
+            dt { "Created" } dd { (moment(table.created_ms)) }
+        }
+    }
+}
+
+fn indexes(table: &TableDescription) -> Markup {
+    let rows = html! {
+        @for described in &table.global_indexes {
+            @let index = &described.index;
+            tr {
+                th scope="row" { (index.name) } td { "global" }
+                td { (keys(index.partition_keys())) } td { (keys(index.sort_keys())) }
+                td { (index.projection.name()) } td { (status(described.status.name())) }
+                td .number { (count(described.item_count)) }
+            }
+        }
+        @for index in &table.key_schema.local_indexes {
+            tr {
+                th scope="row" { (index.name) } td { "local" }
+                td { (keys([&table.key_schema.partition])) } td { (keys([&index.sort])) }
+                td { (index.projection.name()) } td { (status("ACTIVE")) } td {}
+            }
+        }
+    };
+    let heads = ["Index", "Kind", "Partition key", "Sort key", "Attributes", "State", ">Entries"];
+    html! { @if !rows.0.is_empty() { section .card { h2 { "Indexes" } (grid(&heads, &rows)) } } }
+}
+
+fn insights_form(table: &TableRecord) -> Markup {
+    let switch = switches(table).get("").map(|switch| switch.is_enabled);
+    html! {
+        form .inline method="post" action={ "/tables/" (table.name) "/insights" } {
+            span .soft {
+                "Keys are sampled "
+                @match switch { Some(true) => "always.", Some(false) => "without their values.", None => "while a console is open." }
+            }
+            @if switch != Some(true) { button name="action" value="ENABLE" { "Always sample" } }
+            @if switch != Some(false) { button name="action" value="DISABLE" { "Hide keys" } }
+        }
+    }
+}
+
+pub(in crate::console) async fn switch_insights(visit: &Visit<'_>, name: &str) -> Result<Reply> {
+    let body = json!({"TableName": name, "ContributorInsightsAction": visit.form.get("action")});
+    let kind = OperationKind::UpdateContributorInsights;
+    inside::call(visit.entry(), kind, &body, &visit.data_context()?).await?;
+    Ok(Reply::Redirect(format!("/tables/{name}")))
+}

@@ -1,0 +1,128 @@
+//! One request to the console: who has sent it, its fields, and its calls to the node.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use stator_model::api::{DescribeTable, Operation, OperationKind};
+use stator_model::schema::TableDescription;
+use stator_model::{Error, ErrorKind, Request, Result};
+
+use super::Console;
+use super::snapshot::Snapshot;
+use crate::context::{CallContext, Caller, Identity};
+use crate::entry::{Action, Entry, Scope, Subject};
+use crate::routing::answer_of;
+
+/// No form of the console has more fields.
+const FIELDS_MAX: usize = 32;
+
+/// The fields of a form, or of a query string.
+pub(super) struct Form(BTreeMap<String, String>);
+
+impl Form {
+    pub(super) fn read(bytes: &[u8]) -> Self {
+        Self(form_urlencoded::parse(bytes).into_owned().take(FIELDS_MAX).collect())
+    }
+
+    /// A missing field is empty.
+    pub(super) fn get(&self, name: &str) -> &str {
+        self.0.get(name).map_or("", String::as_str)
+    }
+
+    /// `None` if the field is missing or empty.
+    pub(super) fn given(&self, name: &str) -> Option<&str> {
+        Some(self.get(name)).filter(|value| !value.is_empty())
+    }
+}
+
+pub(super) struct Visit<'a> {
+    console: &'a Console,
+    identity: Identity,
+    address: IpAddr,
+    pub(super) form: Form,
+}
+
+impl<'a> Visit<'a> {
+    pub(super) const fn new(
+        console: &'a Console,
+        identity: Identity,
+        address: IpAddr,
+        form: Form,
+    ) -> Self {
+        Self { console, identity, address, form }
+    }
+
+    pub(super) fn entry(&self) -> &Entry {
+        &self.console.entry
+    }
+
+    pub(super) fn key_name(&self) -> Option<&str> {
+        if let Identity::Key(key) = &self.identity { Some(&key.name) } else { None }
+    }
+
+    /// Whether the visitor may see items and change anything, as far as its permissions allow.
+    pub(super) fn may_use_data(&self) -> bool {
+        self.identity != Identity::Anonymous
+            || self.address.is_loopback()
+            || self.entry().config().insecure_console
+    }
+
+    /// The context of a call that reads items or changes something.
+    ///
+    /// # Errors
+    /// `AccessDeniedException` unless the visitor [may use data](Self::may_use_data).
+    pub(super) fn data_context(&self) -> Result<CallContext> {
+        let why = "Without TLS, only the node's own machine may view and change data here. To allow \
+                   it for others, start the node with --insecure-console";
+        self.may_use_data()
+            .then(|| self.context())
+            .ok_or_else(|| Error::new(ErrorKind::AccessDenied, why))
+    }
+
+    fn context(&self) -> CallContext {
+        let caller = Caller::Remote(self.identity.clone(), self.address);
+        self.entry().context(caller, self.entry().request_ids().make(), None)
+    }
+
+    /// Sends a typed request.
+    ///
+    /// # Errors
+    /// Those of the operation, and of [`Self::data_context`] unless it only describes tables.
+    pub(super) async fn call<O: Operation>(&self, request: O) -> Result<O::Answer> {
+        let request: Request = request.into();
+        let only_describes = request.kind().access() == stator_model::api::Access::ReadTables;
+        let cx = if only_describes { self.context() } else { self.data_context()? };
+        answer_of::<O>(
+            Box::pin(self.entry().answer(&request, request.estimated_bytes(), &cx)).await?,
+        )
+    }
+
+    pub(super) async fn table(&self, name: &str) -> Result<TableDescription> {
+        Ok(self.call(DescribeTable { table_name: name.to_owned() }).await?.table)
+    }
+
+    /// Whether the visitor has the permission for an operation. Pages leave out what it may not see.
+    pub(super) fn may(&self, kind: OperationKind, table: Option<&str>) -> bool {
+        self.entry().allows(&self.identity, &kind.need(table))
+    }
+
+    /// Whether the visitor may see the keys of a table, or of its index `TABLE:INDEX`.
+    pub(super) fn may_see_keys(&self, name: &str) -> bool {
+        self.may_use_data() && self.may(OperationKind::Scan, name.split(':').next())
+    }
+
+    /// The state of the cluster, if the visitor may see it.
+    ///
+    /// # Errors
+    /// The node has no capacity.
+    pub(super) async fn snapshot(&self) -> Result<Option<Arc<Snapshot>>> {
+        const KIND: OperationKind = OperationKind::DescribeCluster;
+        if !self.may(KIND, None) {
+            return Ok(None);
+        }
+        let (action, cx) = (Action::new(KIND, Scope::Other(Subject::default()), 0), self.context());
+        let read = async |node| Ok(Some(self.console.snapshots.get(node, &cx).await));
+        self.entry().enter(action, &cx, read).await
+    }
+}

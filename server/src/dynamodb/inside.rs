@@ -1,0 +1,85 @@
+//! Calls DynamoDB's API from inside the node, for the operations that have no typed request. gRPC
+//! and the console run PartiQL in this way.
+
+use serde_json::{Value, json};
+use stator_model::api::OperationKind;
+use stator_model::{EncodedItem, Error, Item, Result};
+use stator_proto::json::{item_from_dynamodb_json, parse};
+use stator_proto::operation::Effect;
+use stator_proto::v1::{ExecuteStatementRequest, ExecuteTransactionRequest, StatementResponse};
+
+use super::{Call, ClientInfo, Region, operations};
+use crate::context::CallContext;
+use crate::entry::Entry;
+
+/// Enters with a request in DynamoDB's JSON. Returns the answer, and what the request has done.
+///
+/// # Errors
+/// Those of the operation.
+pub(crate) async fn call(
+    entry: &Entry,
+    kind: OperationKind,
+    body: &Value,
+    cx: &CallContext,
+) -> Result<(Value, Effect)> {
+    let (target, body) = (format!("{}{}", operations::DYNAMODB, kind.name()), body.to_string());
+    let call = {
+        let _permit = entry.admit_decoding(body.len())?;
+        Call::read(Some(&target), body.as_bytes())?
+    };
+    let client = ClientInfo { host: "", region: Region::new(None) };
+    let answer = Box::pin(call.answer(entry, client, body.len(), cx)).await?;
+    Ok((parse(&answer)?, call.effect()))
+}
+
+/// A request with statements of PartiQL.
+pub(crate) trait Statements {
+    const KIND: OperationKind;
+
+    fn to_json(&self) -> Value;
+}
+
+impl Statements for ExecuteStatementRequest {
+    const KIND: OperationKind = OperationKind::ExecuteStatement;
+
+    fn to_json(&self) -> Value {
+        json!({
+            "Statement": self.statement,
+            "ConsistentRead": self.consistent_read,
+            "Limit": self.limit,
+            "NextToken": self.next_token,
+        })
+    }
+}
+
+impl Statements for ExecuteTransactionRequest {
+    const KIND: OperationKind = OperationKind::ExecuteTransaction;
+
+    fn to_json(&self) -> Value {
+        let statements = self.statements.iter().map(|text| json!({"Statement": text}));
+        json!({
+            "TransactStatements": Value::from_iter(statements),
+            "ClientRequestToken": self.client_request_token,
+        })
+    }
+}
+
+/// Runs statements. Returns their items, and whether they read or write.
+///
+/// # Errors
+/// Those of the operation.
+pub(crate) async fn execute<Q: Statements>(
+    entry: &Entry,
+    request: &Q,
+    cx: &CallContext,
+) -> Result<(StatementResponse, Effect)> {
+    let (answer, effect) = call(entry, Q::KIND, &request.to_json(), cx).await?;
+    let list = |name: &str| answer[name].as_array().into_iter().flatten();
+    let items = list("Items").chain(list("Responses").map(|response| &response["Item"]));
+    let items = items.map(|json| {
+        let item = if json.is_null() { Item::new() } else { item_from_dynamodb_json(json)? };
+        Ok::<_, Error>(EncodedItem::encode(&item).into_bytes())
+    });
+    let next_token = answer["NextToken"].as_str().map(str::to_owned);
+    Ok((StatementResponse { items: items.collect::<Result<_>>()?, next_token }, effect))
+}

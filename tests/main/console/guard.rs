@@ -1,0 +1,54 @@
+//! Other web pages and other machines cannot use the console, and users' texts stay text.
+
+use serde_json::json;
+
+use super::pages::music;
+use super::{Answer, form};
+
+#[test]
+fn other_web_pages_are_refused() {
+    let (_server, console, database) = music(&[]);
+    let own = format!("host: {}\r\n", console.0);
+    for (line, headers) in [
+        ("GET /tables", "host: page.example\r\n".to_owned()),
+        ("GET /tables", format!("{own}origin: http://page.example\r\n")),
+        ("GET /tables", format!("{own}sec-fetch-site: same-site\r\nsec-fetch-dest: iframe\r\n")),
+        ("POST /tables/music/delete", own.clone()),
+        ("POST /tables/music/delete", format!("{own}origin: null\r\n")),
+        ("POST /tables/music/delete", format!("{own}origin: http://127.0.0.1:3000\r\n")),
+        (
+            "POST /tables/music/delete",
+            "host: page.example\r\norigin: http://page.example\r\n".to_owned(),
+        ),
+    ] {
+        let answer = console.send(line, &headers, "");
+        assert!(answer.status == 403 && !answer.body.contains("music"), "{headers}: {answer:?}");
+    }
+    assert_eq!(console.get("/tables/music/delete?name=music").status, 404);
+    assert_eq!(database.run(&["table", "list"]).ok(), "music\n");
+    let linked = format!("{own}sec-fetch-site: cross-site\r\nsec-fetch-dest: document\r\n");
+    let page = console.send("GET /tables", &linked, "");
+    let policy = page.shows(200, "music").header("content-security-policy").expect("a policy");
+    assert!(policy.starts_with("default-src 'none'") && !policy.contains("unsafe"), "{policy}");
+}
+
+#[test]
+fn names_and_values_stay_text() {
+    const TEXT: &str = r#""></textarea><img src=x>"#;
+    let (_server, console, _) = music(&[]);
+    console.post("/tables", &[("name", "odd"), ("key", TEXT), ("stream", "on")]);
+    let place = console.get("/tables/odd/changes").field("place");
+    let pages = [
+        console.post("/tables/odd/item", &[("item", &json!({ TEXT: TEXT }).to_string())]),
+        console.post("/tables/odd/changes", &[("place", &place)]),
+        console.post("/tables", &[("name", TEXT), ("key", TEXT)]),
+        console.post("/sql", &[("statement", TEXT)]),
+        console.post("/sql", &[("statement", "SELECT * FROM odd")]),
+        console.get(&format!("/tables/odd/items?{}", form(&[("key", TEXT)]))),
+        console.wait_for("/", &["<img src=x> odd"]),
+        console.get("/tables/odd"),
+    ];
+    for Answer { body, .. } in pages {
+        assert!(body.contains("&lt;img src=x&gt;") && !body.contains("<img src=x"), "{body}");
+    }
+}

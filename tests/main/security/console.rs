@@ -1,0 +1,77 @@
+//! The console of a secure cluster asks for a key, and obeys its permissions.
+
+use stator::AccessKey;
+use stator_test_support::secure::{dialer, exchange};
+
+use super::{Secure, addresses, until};
+use crate::console::{Answer, form, request};
+
+impl Secure {
+    async fn visit(&self, line: &str, cookie: &str, fields: &[(&str, &str)]) -> Answer {
+        let admin = &addresses(&self.running.ready["admin"])[0];
+        let headers = format!("host: {admin}\r\norigin: https://{admin}\r\ncookie: {cookie}\r\n");
+        let request = request(line, &headers, &form(fields));
+        Answer::parse(&exchange(&dialer(&self.certs, false), admin, &request).await)
+    }
+
+    /// Returns the cookie.
+    async fn sign_in(&self, key: &AccessKey) -> String {
+        let answer =
+            self.visit("POST /sign-in", "", &[("id", key.id()), ("secret", key.secret())]).await;
+        let cookie = answer.header("set-cookie").unwrap_or_else(|| panic!("{answer:?}"));
+        assert!(
+            cookie.ends_with("Secure; HttpOnly; SameSite=Strict") && !cookie.contains(key.secret())
+        );
+        cookie.split(';').next().expect("a value").to_owned()
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_visitor_sees_and_changes_only_what_its_key_allows() {
+    let cluster = Secure::start(1, &[]);
+    cluster.table("songs", "");
+    cluster.run(r#"item put songs --item {"id":"private"}"#).ok();
+    let (reader, monitor) =
+        (cluster.key("reader --role read"), cluster.key("watcher --role monitor"));
+
+    assert!(cluster.page("/tables", None, None).await.contains("requires TLS"));
+    for path in ["GET /", "GET /tables/songs/items", "POST /tables/songs/delete"] {
+        let page = cluster.visit(path, "", &[]).await;
+        assert!(!page.shows(401, "Sign in").body.contains("songs"));
+    }
+    let wrong = [("id", reader.id()), ("secret", monitor.secret())];
+    assert_eq!(
+        cluster
+            .visit("POST /sign-in", "", &wrong)
+            .await
+            .shows(401, "is invalid")
+            .header("set-cookie"),
+        None
+    );
+
+    let (reads, watches) = (cluster.sign_in(&reader).await, cluster.sign_in(&monitor).await);
+    cluster.visit("GET /", &reads, &[]).await.shows(200, "needs a key with the role monitor");
+    cluster.visit("GET /tables/songs/items", &reads, &[]).await.shows(200, "private");
+    cluster
+        .visit("POST /tables/songs/delete", &reads, &[("name", "songs")])
+        .await
+        .shows(403, "dynamodb:DeleteTable");
+    let delete = [("statement", "DELETE FROM songs WHERE id = 'private'")];
+    cluster.visit("POST /sql", &reads, &delete).await.shows(403, "dynamodb:PartiQLDelete");
+    let is_denial =
+        |line: &str| ["key:reader", "DeleteTable", "denied"].iter().all(|it| line.contains(it));
+    until("the audit log", async || cluster.file("data/audit.log").lines().any(is_denial)).await;
+
+    until("a hot key", async || {
+        cluster.run("item get songs private").ok();
+        let page = cluster.visit("GET /", &watches, &[]).await;
+        assert!(!page.body.contains("private"), "a monitor reads no keys");
+        page.text().contains("(hidden) songs")
+    })
+    .await;
+
+    cluster.visit("POST /sign-out", &watches, &[]).await;
+    cluster.visit("GET /", &watches, &[]).await.shows(401, "Sign in");
+    cluster.run("key disable reader").ok();
+    cluster.visit("GET /tables/songs/items", &reads, &[]).await.shows(401, "Sign in");
+}
