@@ -208,7 +208,7 @@ async fn verify(connection: &Connection, backup: &BackupDescription) -> Result<(
     }
     let (name, bytes) = (&backup.backup_name, HumanBytes(bar.position()));
     drop(bar);
-    print(format_args!("{name} is intact: {records} items and changes in {bytes}"))
+    print(format_args!("{name} is intact: {} in {bytes}", output::counted(records, "record")))
 }
 
 async fn delete(

@@ -13,7 +13,7 @@ pub(crate) use stator_server::advice::{counted, time};
 use super::stop::StopSource;
 
 /// A table of items shows at most so many attributes, and so many characters of each value.
-const COLUMNS_MAX: usize = 50;
+const ATTRIBUTES_SHOWN: usize = 50;
 const CELL_CHARS_MAX: usize = 80;
 
 /// Why a command failed, and its exit code.
@@ -249,8 +249,8 @@ fn print_table(mut rows: impl Iterator<Item = Vec<String>>) -> Result<(), Failur
 /// Prints items as a table, with the attributes in `keys` first.
 pub(crate) fn print_items(items: &[Item], keys: &[String]) -> Result<(), Failure> {
     let mut names = grid::columns(items, &Vec::from_iter(keys.iter().map(String::as_str)));
-    let hidden = names.len().saturating_sub(COLUMNS_MAX);
-    names.truncate(COLUMNS_MAX);
+    let hidden = names.len().saturating_sub(ATTRIBUTES_SHOWN);
+    names.truncate(ATTRIBUTES_SHOWN);
     let cell = |item: &Item, name: &str| item.get(name).map(|it| grid::cell(it, CELL_CHARS_MAX));
     let heads = names.iter().map(|name| grid::line(name, CELL_CHARS_MAX)).collect();
     let rows = items

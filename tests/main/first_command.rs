@@ -90,6 +90,7 @@ fn the_first_command_prints_all_endpoints_and_stops_with_ctrl_c() {
         ));
         pids.push(line.trim_end_matches(')').parse::<u64>().expect("a process"));
     }
+    assert_eq!(cluster.line(), format!("console: http://127.0.0.1:{}", base + 1));
     assert!(cluster.line().starts_with("Stop the cluster with Ctrl-C, or with `kill "));
     let list = format!("aws dynamodb list-tables --endpoint-url http://127.0.0.1:{base}");
     assert!(cluster.line().ends_with(&list));

@@ -88,7 +88,7 @@ fn a_cluster_of_one_founder_gets_more_copies_when_nodes_join() {
     assert!(eventually(|| has_three(&describe()) && has_three(&check().json()["catalog"])));
 
     third.kill();
-    assert!(eventually(|| check().err.contains("the catalog and 1 of 1 tables")));
+    assert!(eventually(|| check().err.contains("the catalog and 1 of 1 table")));
     let metrics = || http_get(&address(&first.process, "admin"), "/metrics");
     assert!(eventually(|| metrics().contains("stator_table_copies{table=\"music\"} 2\n")));
     assert!(metrics().contains("stator_table_copies_wanted{table=\"music\"} 3\n"));

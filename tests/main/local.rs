@@ -29,7 +29,7 @@ fn it_takes_the_command_line_of_dynamodb_local_and_writes_no_file() {
     let dir = directory();
     let arguments = ["-jar", "DynamoDBLocal.jar", "-inMemory", "-sharedDb", "-cors", "*"];
     let server = Running::start(local(dir.path(), &arguments));
-    assert!(server.ready["admin"].is_null(), "no other port has to be free");
+    crate::console::Port::of(&server, "admin").get("/").shows(200, "1 node · 0 tables");
     let health = http_get(endpoint(&server).trim_start_matches("http://"), "/");
     assert!(health.starts_with("HTTP/1.1 400"), "{health}");
     let database = Database::at(endpoint(&server));

@@ -17,6 +17,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use stator_catalog::indexes::entries_of;
 use stator_consensus::NodeId;
+use stator_model::AttributeValue;
 use stator_model::key::{hash64, partition_prefix};
 use stator_model::policy::{Need, Resource};
 use stator_proto::peer::v1 as wire;
@@ -35,6 +36,8 @@ use crate::status::StatusReader;
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(700);
 /// A console counts as open for this long after it has asked for a report.
 const WATCHED_NS: u64 = 60_000_000_000;
+/// Only a statement can name more keys than this.
+const REQUEST_KEYS_MAX: usize = 100;
 /// A sampled key is cut to this many characters.
 const KEY_CHARS_MAX: usize = 100;
 
@@ -69,26 +72,16 @@ impl Activity {
         self.keys.selects(self.history.count(took))
     }
 
-    /// Samples one key of a request that stands for `weight` requests.
+    /// Samples the keys of a request that stands for `weight` requests.
     #[cold]
     pub(crate) fn sample(&self, needs: &[Need<'_>], is_write: bool, weight: u32) {
-        let draw = stator_machine::random() as usize;
-        let Some(need) = needs.get(draw % needs.len().max(1)) else { return };
-        let weight = weight as usize * needs.len();
-        self.keys.add(self.key_of(need, draw / needs.len(), is_write, weight));
+        let keys = needs.iter().filter_map(|need| self.keys_of(need, is_write, weight));
+        self.keys.add(keys.flatten().collect());
     }
 
     /// `None` if the request has no single keys, like a scan.
-    fn key_of(
-        &self,
-        need: &Need<'_>,
-        draw: usize,
-        is_write: bool,
-        weight: usize,
-    ) -> Option<SampledKey> {
+    fn keys_of(&self, need: &Need<'_>, is_write: bool, weight: u32) -> Option<Vec<SampledKey>> {
         let table = self.catalog.tables.last_known(need.resource.table_name()?)?;
-        let values = need.keys.leading(table.schema(), &table.global_indexes())?;
-        let value = values.get(draw % values.len().max(1))?;
         let (index, used) = match need.resource {
             Resource::Index(name, index) if table.schema().local_index(index).is_none() => {
                 (index, self.catalog.tables.last_known(&entries_of(name, index))?)
@@ -96,21 +89,25 @@ impl Activity {
             _ => ("", table.clone()),
         };
         // A key of several attributes has a hash that the first one does not show.
-        let has_one_attribute = used.schema().partition_keys().count() == 1;
-        let prefix = partition_prefix(used.schema(), std::slice::from_ref(value));
-        let hash = hash64(&prefix.ok().filter(|_| has_one_attribute)?);
-        let switch = insights::switches(&table.record).remove(index);
+        if used.schema().partition_keys().count() > 1 {
+            return None;
+        }
         let is_watched = self.now_ns() < self.watched_until_ns.load(Relaxed);
-        Some(SampledKey {
-            table_name: used.record.name.clone(),
-            group: used.partitions()[used.index_of(hash)].group.0,
-            hash,
-            key: switch
-                .map_or(is_watched, |switch| switch.is_enabled)
-                .then(|| stator_files::grid::cell(value, KEY_CHARS_MAX)),
-            is_write,
-            weight: (weight * values.len()) as f64,
-        })
+        let switch = insights::switches(&table.record).remove(index);
+        let keeps_values = switch.map_or(is_watched, |switch| switch.is_enabled);
+        let sampled = |value: &AttributeValue| {
+            let hash = hash64(&partition_prefix(used.schema(), std::slice::from_ref(value)).ok()?);
+            Some(SampledKey {
+                table_name: used.record.name.clone(),
+                group: used.partitions()[used.index_of(hash)].group.0,
+                hash,
+                key: keeps_values.then(|| stator_files::grid::cell(value, KEY_CHARS_MAX)),
+                is_write,
+                weight: weight.into(),
+            })
+        };
+        let values = need.keys.leading(table.schema(), &table.global_indexes())?;
+        values.iter().take(REQUEST_KEYS_MAX).map(sampled).collect()
     }
 
     fn now_ns(&self) -> u64 {

@@ -13,7 +13,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 use super::history::INTERVAL;
 
 /// The number of samples that an interval aims at.
-const PER_INTERVAL: u32 = 256;
+const PER_INTERVAL: usize = 256;
 /// The rates are those of this many intervals.
 const INTERVALS: usize = 5;
 /// A report has at most so many keys.
@@ -33,8 +33,8 @@ pub(super) struct SampledKey {
 #[derive(Default)]
 struct Samples {
     current: Vec<SampledKey>,
-    /// The requests that were selected in this interval, including those without keys.
-    selected: u32,
+    /// The keys that were selected with the current stride. A request without any counts as one.
+    selected: usize,
     ended: VecDeque<Vec<SampledKey>>,
 }
 
@@ -55,12 +55,13 @@ impl KeySample {
         (draw as u32 & (stride - 1) == 0).then_some(stride)
     }
 
-    /// Records a selected request, and its key if it has one.
-    pub(super) fn add(&self, key: Option<SampledKey>) {
+    /// Records the keys of a selected request.
+    pub(super) fn add(&self, keys: Vec<SampledKey>) {
         let mut samples = self.lock();
-        samples.current.extend(key);
-        samples.selected += 1;
-        if samples.selected.is_multiple_of(PER_INTERVAL) {
+        samples.selected += keys.len().max(1);
+        samples.current.extend(keys);
+        if samples.selected >= PER_INTERVAL {
+            samples.selected = 0;
             self.set_stride_bits(self.stride_bits.load(Relaxed) + 1);
         }
     }
@@ -72,7 +73,7 @@ impl KeySample {
         samples.ended.truncate(INTERVALS - 1);
         samples.ended.push_front(ended);
         samples.selected = 0;
-        self.set_stride_bits(requests.div_ceil(PER_INTERVAL.into()).next_power_of_two().ilog2());
+        self.set_stride_bits(requests.div_ceil(PER_INTERVAL as u64).next_power_of_two().ilog2());
         self.seed.fetch_add(1, Relaxed);
     }
 
@@ -131,14 +132,14 @@ mod tests {
                 let Some(stride) = sample.selects(number) else { continue };
                 let hash = if number % 2 == 0 { 0 } else { number };
                 let (table_name, weight) = ("music".to_owned(), stride.into());
-                sample.add(Some(SampledKey {
+                sample.add(vec![SampledKey {
                     table_name,
                     group: 7,
                     hash,
                     key: None,
                     is_write: true,
                     weight,
-                }));
+                }]);
             }
             assert!(sample.lock().current.len() < 4000);
             sample.end_interval(REQUESTS);

@@ -79,6 +79,14 @@ impl Console {
         let Some(remote) = head.extensions.get::<Remote>() else {
             return StatusCode::INTERNAL_SERVER_ERROR.into_response();
         };
+        // A gRPC client with the wrong port would take any body for a message.
+        if head
+            .headers
+            .get(header::CONTENT_TYPE)
+            .is_some_and(|it| it.as_bytes().starts_with(b"application/grpc"))
+        {
+            return StatusCode::NOT_FOUND.into_response();
+        }
         if let Err(error) = guard::check(&self.entry, remote, &head) {
             return (StatusCode::FORBIDDEN, format!("{}\n", error.message())).into_response();
         }

@@ -24,7 +24,7 @@ fn operations_count_in_the_slice_in_which_they_end() {
     let done: Vec<_> = slices.iter().map(|slice| slice.done).collect();
     assert_eq!(done, [2, 0, 1, 0, 0, 0]);
     assert_eq!(slices.iter().map(|slice| slice.errors).sum::<u64>(), 1);
-    assert!((slices[0].latencies.max_ms() - 500.0).abs() < 10.0);
+    assert!((slices[0].latencies.max_ms() - 10.0).abs() < 1.0, "without the one from the warm-up");
     assert!((slices[2].latencies.max_ms() - 710.0).abs() < 10.0);
 }
 

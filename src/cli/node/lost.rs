@@ -129,7 +129,7 @@ mod tests {
         ];
         let expected = [
             "the catalog: the latest changes of tables and nodes may be lost",
-            "table music: ALL ITEMS of 1 partitions are lost",
+            "table music: ALL ITEMS of 1 partition are lost",
             "table music: the latest writes to 2 partitions may be lost",
         ];
         assert_eq!(losses(&partitions), expected);

@@ -23,7 +23,7 @@ fn a_damaged_or_missing_object_fails_a_restore_with_its_name() {
     let dir = directory();
     let (_node, database) = start(dir.path());
     database.run(&["backup", "create", "music", "--name", "first"]).ok();
-    assert!(database.run(&["backup", "verify", "first"]).ok().contains("intact: 1 items"));
+    assert!(database.run(&["backup", "verify", "first"]).ok().contains("intact: 1 record"));
     let store = dir.path().join("store");
     let object =
         files(&store).into_iter().find(|it| it.parent().is_some_and(|it| it.ends_with("items")));

@@ -87,7 +87,7 @@ fn invalid_items_are_named_or_skipped() {
     let found = run(database, "load rows in.jsonl --skip-invalid all").refused(1);
     assert!(found.contains("no item is valid") && !found.contains("table delete"), "{found}");
     write(database, "in.jsonl", &valid.to_string());
-    assert_eq!(notes(database, "load rows in.jsonl --resume"), "1 items loaded into rows\n");
+    assert_eq!(notes(database, "load rows in.jsonl --resume"), "1 item loaded into rows\n");
     let found = run(database, "load wrong in.jsonl --key ID:S --skip-invalid wrong").refused(1);
     assert!(found.contains("`stator table delete wrong`"), "{found}");
     for types in ["price:NUMBER,qty:N", "n:n,x:N"] {

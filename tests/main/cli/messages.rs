@@ -80,7 +80,7 @@ fn an_invalid_command_line_is_explained_in_one_line() {
             "bench --workload z",
             &["--workload", "[possible values: put, ", "a, b, c, d, e, f, churn, "],
         ),
-        ("table create", &["not provided", "--key <NAME:TYPE>", "<TABLE>"]),
+        ("table create", &["not provided", "--key <NAME:TYPE", "<TABLE>"]),
         ("table create t --key a:S --partitions 1025", &["--partitions", "from 1 to 1024"]),
         ("table list --timeout 0", &["--timeout", "from 1 to 3600"]),
         ("table burn", &["'burn'"]),

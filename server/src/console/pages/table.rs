@@ -130,7 +130,7 @@ fn insights_form(table: &TableRecord) -> Markup {
     let switch = switches(table).get("").map(|switch| switch.is_enabled);
     html! {
         form .inline method="post" action={ "/tables/" (table.name) "/insights" } {
-            span .soft {
+            span .soft.whole {
                 "Keys are sampled "
                 @match switch { Some(true) => "always.", Some(false) => "without their values.", None => "while a console is open." }
             }
