@@ -74,10 +74,13 @@ train() {
 plain() {
   local records=50000 workload
   bench --workload put
-  for workload in get a churn; do bench --no-load --workload "$workload"; done
+  for workload in get a; do bench --no-load --workload "$workload"; done
   bench --no-load --workload a --grpc-only
-  for workload in put put get get get-eventual a f churn; do http --no-load --workload "$workload"; done
+  for workload in put put get get get-eventual a f; do http --no-load --workload "$workload"; done
   http --no-load --workload a --clients 1
+  # These delete records, so the table is loaded again after each.
+  bench --no-load --workload churn
+  http --workload churn
   records=5000
   bench --workload e
   http --no-load --workload e

@@ -266,7 +266,9 @@ fn silent(partitions: &[PartitionDescription]) -> BTreeMap<u64, usize> {
 fn text(cluster: &DescribeClusterResponse, output: Output) -> Result<(), Failure> {
     let leader = cluster.catalog_leader_node_id;
     let leader = leader.map_or_else(|| "no node".to_owned(), |leader| format!("node {leader}"));
-    print(format_args!("cluster {}, catalog led by {leader}", cluster.cluster_id))?;
+    // A server for tests has no id.
+    let name = format!("cluster {}", cluster.cluster_id);
+    print(format_args!("{}, catalog led by {leader}", name.trim_end()))?;
     output.columns(&node_rows(cluster.nodes.iter()))?;
     copies::print_all(cluster.copies.as_ref(), output)?;
     findings(cluster, stator_machine::wall_ms()).into_iter().try_for_each(print)?;

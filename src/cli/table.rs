@@ -241,9 +241,10 @@ pub(super) async fn print_description(
 ) -> Result<(), Failure> {
     let table = describe(connection, name).await?;
     let copies = copies::read(connection, table.table_id).await;
-    // A key may lack the permission for this.
+    // A key may lack the permissions for these.
     let expiry = connection.client.describe_time_to_live().table_name(name).send().await;
-    show_in_full(&table, copies.as_ref(), expiry.ok(), output)
+    let recovery = connection.client.describe_continuous_backups().table_name(name).send().await;
+    show_in_full(&table, copies.as_ref(), expiry.ok(), recovery.ok(), output)
 }
 
 /// Reads the names of all tables.

@@ -293,19 +293,6 @@ mod programs {
         Ok(())
     }
 
-    /// This is only compiled, because it would open a directory where the tests run.
-    #[rustfmt::skip]
-    #[expect(dead_code, reason = "it is compiled only")]
-    pub(super) async fn open() -> Result<stator::Client, Box<dyn std::error::Error>> {
-        use stator::KeyType;
-
-        let client = stator::open("./data").await?.client();
-        let table = client.create_table().table_name("music").partition_key("artist", KeyType::S);
-        table.sort_key("song", KeyType::S).send().await?;
-        client.wait_until_active("music").await?;
-        Ok(client)
-    }
-
     #[rustfmt::skip]
     pub(super) async fn create(client: &stator::Client) -> stator_client::Result<()> {
         use stator::KeyType;
@@ -316,6 +303,7 @@ mod programs {
         Ok(())
     }
 
+    /// This is only compiled, because it would open a directory where the tests run.
     #[rustfmt::skip]
     #[expect(dead_code, reason = "it is compiled only")]
     pub(super) async fn embedded() -> Result<stator::Client, Box<dyn std::error::Error>> {
@@ -362,5 +350,5 @@ fn the_rust_examples_match_their_compiled_copies() {
             count += 1;
         }
     }
-    assert_eq!(count, 7);
+    assert_eq!(count, 6);
 }

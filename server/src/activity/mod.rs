@@ -93,7 +93,9 @@ impl Activity {
             return None;
         }
         let is_watched = self.now_ns() < self.watched_until_ns.load(Relaxed);
-        let switch = insights::switches(&table.record).remove(index);
+        let switches = insights::switches(&table.record);
+        // A table that hides its keys also hides those of its indexes, unless they have a switch.
+        let switch = switches.get(index).or(switches.get("").filter(|switch| !switch.is_enabled));
         let keeps_values = switch.map_or(is_watched, |switch| switch.is_enabled);
         let sampled = |value: &AttributeValue| {
             let hash = hash64(&partition_prefix(used.schema(), std::slice::from_ref(value)).ok()?);

@@ -20,7 +20,6 @@ mod visit;
 use std::sync::Arc;
 
 use axum::Router;
-use axum::body::to_bytes;
 use axum::extract::{Request, State};
 use axum::http::request::Parts;
 use axum::http::{Method, StatusCode, header};
@@ -32,12 +31,9 @@ use self::layout::Page;
 use self::pages::{backups, changes, cluster, item, items, sql, table, tables};
 use self::session::Sessions;
 use self::snapshot::Snapshots;
-use self::visit::{Form, Visit};
+use self::visit::Visit;
 use crate::admin::Remote;
 use crate::entry::Entry;
-
-/// The largest form. An item of 400 KB grows as JSON, and again in a form's encoding.
-const FORM_BYTES_MAX: usize = 4 << 20;
 
 struct Console {
     entry: Arc<Entry>,
@@ -100,19 +96,17 @@ impl Console {
         let Some(identity) = session::identify(self, remote, &head) else {
             return session::form(None).respond(None);
         };
-        let form = match head.method {
-            Method::POST => to_bytes(body, FORM_BYTES_MAX).await.map(|body| Form::read(&body)),
-            _ => Ok(Form::read(head.uri.query().unwrap_or_default().as_bytes())),
+        let mut visit = Visit::new(self, identity, remote.0);
+        let _permit = match visit.read_form(&head, body).await {
+            Ok(permit) => permit,
+            Err(error) => return Page::of_error(&error).respond(visit.key_name()),
         };
-        let Ok(form) = form else {
-            let error = Error::validation("The form is longer than 4 MB");
-            return Page::of_error(&error).respond(None);
-        };
-        let visit = Visit::new(self, identity, remote.0, form);
         match route(&visit, &head).await {
             Ok(Reply::Page(page)) => page.respond(visit.key_name()),
             Ok(Reply::Redirect(path)) => {
-                self.snapshots.invalidate();
+                if head.method == Method::POST {
+                    self.snapshots.invalidate();
+                }
                 Redirect::to(&path).into_response()
             }
             Err(error) => Page::of_error(&error).respond(visit.key_name()),
@@ -134,6 +128,7 @@ async fn route(visit: &Visit<'_>, head: &Parts) -> Result<Reply> {
     }
     match (method, &path[..]) {
         (GET, []) => page!(cluster::show(visit)),
+        (GET, ["open"]) => page!(tables::open(visit)),
         (GET, ["tables"]) => page!(tables::list(visit, None)),
         (POST, ["tables"]) => page!(tables::create(visit)),
         (GET, ["tables", name]) => page!(table::show(visit, name)),

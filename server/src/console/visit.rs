@@ -4,18 +4,27 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use axum::body::{Body, to_bytes};
+use axum::http::Method;
+use axum::http::request::Parts;
 use stator_model::api::{DescribeTable, Operation, OperationKind};
 use stator_model::schema::TableDescription;
 use stator_model::{Error, ErrorKind, Request, Result};
 
 use super::Console;
 use super::snapshot::Snapshot;
+use crate::admission::Permit;
 use crate::context::{CallContext, Caller, Identity};
 use crate::entry::{Action, Entry, Scope, Subject};
 use crate::routing::answer_of;
 
 /// No form of the console has more fields.
 const FIELDS_MAX: usize = 32;
+
+/// The longest form, except for an item.
+const FORM_BYTES_MAX: usize = 128 << 10;
+/// An item of 400 KB grows as JSON, and again in a form's encoding.
+const ITEM_FORM_BYTES_MAX: usize = 4 << 20;
 
 /// The fields of a form, or of a query string.
 pub(super) struct Form(BTreeMap<String, String>);
@@ -44,13 +53,29 @@ pub(super) struct Visit<'a> {
 }
 
 impl<'a> Visit<'a> {
-    pub(super) const fn new(
-        console: &'a Console,
-        identity: Identity,
-        address: IpAddr,
-        form: Form,
-    ) -> Self {
-        Self { console, identity, address, form }
+    pub(super) const fn new(console: &'a Console, identity: Identity, address: IpAddr) -> Self {
+        Self { console, identity, address, form: Form(BTreeMap::new()) }
+    }
+
+    /// Reads the fields. Returns the capacity that they take.
+    ///
+    /// # Errors
+    /// The form is too long, or the node has no capacity.
+    pub(super) async fn read_form(&mut self, head: &Parts, body: Body) -> Result<Option<Permit>> {
+        if head.method != Method::POST {
+            self.form = Form::read(head.uri.query().unwrap_or_default().as_bytes());
+            return Ok(None);
+        }
+        let edited =
+            head.uri.path().strip_prefix("/tables/").and_then(|it| it.strip_suffix("/item"));
+        let may_save =
+            edited.is_some() && self.may_use_data() && self.may(OperationKind::PutItem, edited);
+        let bytes_max = if may_save { ITEM_FORM_BYTES_MAX } else { FORM_BYTES_MAX };
+        let permit = self.entry().admit_decoding(bytes_max)?;
+        let too_long =
+            |_| Error::validation(format!("The form is longer than {} KB", bytes_max >> 10));
+        self.form = Form::read(&to_bytes(body, bytes_max).await.map_err(too_long)?);
+        Ok(Some(permit))
     }
 
     pub(super) fn entry(&self) -> &Entry {

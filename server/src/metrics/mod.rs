@@ -23,6 +23,7 @@ use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::metrics::info::Info;
 use prometheus_client::registry::Registry;
 
+#[cfg(feature = "server")]
 pub(crate) use self::process::resident_bytes;
 use self::registration::Registration;
 pub use self::requests::{Outcome, RequestGuard, RequestKind};

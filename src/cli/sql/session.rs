@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use stator_client::{Item, ModelError};
 use stator_model::EncodedItem;
-use stator_model::partiql::Statement;
+use stator_model::partiql::{Statement, TransactStatement};
 use stator_model::policy::Resource;
 use stator_proto::v1::{ExecuteStatementRequest, ExecuteTransactionRequest, StatementResponse};
 
@@ -51,8 +51,8 @@ impl<'a> Session<'a> {
 
     async fn run(&mut self, statement: String) -> Result<(), Failure> {
         let words: Vec<_> = statement.split_whitespace().take(3).map(str::to_uppercase).collect();
-        match (&*words.join(" "), &mut self.transaction) {
-            ("BEGIN" | "BEGIN TRANSACTION" | "START TRANSACTION", open) => match open {
+        match (words.join(" ").trim_end_matches(" TRANSACTION"), &mut self.transaction) {
+            ("BEGIN" | "START", open) => match open {
                 Some(_) => {
                     return Err(Failure::usage(
                         "a transaction is open: end it with COMMIT or ROLLBACK",
@@ -68,7 +68,14 @@ impl<'a> Session<'a> {
                 let statements = open.take().unwrap_or_default();
                 return self.commit(statements).await;
             }
-            (_, Some(statements)) => statements.push(statement),
+            (_, Some(statements)) => {
+                TransactStatement::parse(&statement, &[])
+                    .map_err(|it| self.connection.failure(it))?;
+                statements.push(statement);
+                if self.is_shell {
+                    note(format_args!("statement {} runs at COMMIT", statements.len()));
+                }
+            }
             (_, None) => {
                 let parsed = Statement::parse(&statement, &[]).map_err(|it| self.failure(it))?;
                 let is_read = parsed.is_read();

@@ -1,7 +1,7 @@
 //! Prints the description of a table.
 
 use serde_json::{Value, json};
-use stator_client::api::DescribeTimeToLiveAnswer;
+use stator_client::api::{ContinuousBackupsAnswer, DescribeTimeToLiveAnswer};
 use stator_client::{IndexProjection, IndexStatus, KeyType, TableDescription};
 use stator_files::grid::line;
 use stator_model::schema::{ReplicaDescription, ReplicaStatus};
@@ -41,17 +41,21 @@ fn text(value: &Value) -> String {
     }
 }
 
-/// Prints a table's description with its replica counts and its expiry, as far as they are known,
-/// and advice about missing replicas.
+/// Prints a table's description with its replica counts, expiry and recovery, as far as they are
+/// known, and advice about missing replicas.
 pub(super) fn show_in_full(
     table: &TableDescription,
     copies: Option<&TableCopies>,
     expiry: Option<DescribeTimeToLiveAnswer>,
+    recovery: Option<ContinuousBackupsAnswer>,
     output: Output,
 ) -> Result<(), Failure> {
     let mut fields = copies::with_numbers(to_json(table), copies);
     if let Some(expiry) = expiry {
         fields["expires_by"] = expiry.attribute_name.into();
+    }
+    if let Some(recovery) = recovery {
+        fields["recovery_days"] = recovery.recovery_days.into();
     }
     print_description(&fields, output)?;
     copies::advice(copies).into_iter().for_each(note);
@@ -120,6 +124,7 @@ fn print_description(fields: &Value, output: Output) -> Result<(), Failure> {
         "regions",
         "stream",
         "expires_by",
+        "recovery_days",
         "deletion_protection",
         "created",
         "id",

@@ -104,7 +104,7 @@ impl Update {
             true => Some(wait_for_copies(&connection, table.table_id).await?),
             false => copies::read(&connection, table.table_id).await,
         };
-        show_in_full(&table, copies.as_ref(), None, self.output)
+        show_in_full(&table, copies.as_ref(), None, None, self.output)
     }
 
     async fn update_recovery(

@@ -85,6 +85,9 @@ use crate::error::{Error, Result};
 
 /// `flush_ahead` syncs the journal only if it has at least this many unsynced bytes.
 const AHEAD_BYTES: u64 = 256 << 10;
+/// The fewest changes in a batch of a bulk load.
+const BULK_CHANGES: usize = 128;
+
 /// The engine on fjall.
 pub struct FjallEngine {
     slot: Slot<OpenDatabase>,
@@ -154,6 +157,12 @@ impl FjallEngine {
     }
 }
 
+/// Whether a batch belongs to a bulk load: a restore or a snapshot has many keys, nearly in order.
+fn is_bulk(batch: &Batch) -> bool {
+    let descents = batch.changes.windows(2).filter(|pair| pair[0].key() > pair[1].key());
+    batch.changes.len() >= BULK_CHANGES && descents.count() <= batch.changes.len() / 16
+}
+
 impl Reader for FjallEngine {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>> {
         if !is_key(key) {
@@ -198,7 +207,7 @@ impl Engine for FjallEngine {
                 Change::Delete(key) => changes.remove(&open.keyspace, key.clone()),
             }
         }
-        if open.commit(changes, bytes)? {
+        if open.commit(changes, is_bulk(batch))? {
             // Count new files at each memtable rotation. Most files outlive several rotations, so
             // few are missed.
             let mut tables = self.tables();

@@ -76,8 +76,11 @@ fn a_store_that_has_lost_its_contents_fails_a_backup_and_can_be_used_again() {
     database.run(&["backup", "create", "music", "--name", "lost"]).ok();
     assert!(eventually(|| fs::remove_dir_all(dir.path().join("store/stator")).is_ok()));
     assert_ne!(database.run(&["backup", "create", "music"]).code, Some(0));
+    let days = || database.run(&["table", "describe", "music", "-o", "json"]).json();
     recovery("off");
+    assert!(days()["recovery_days"].is_null());
     recovery("1");
+    assert_eq!(days()["recovery_days"], 1);
     database.run(&["backup", "create", "music", "--name", "new"]).ok();
     database.run(&["backup", "verify", "new"]).ok();
 }

@@ -26,7 +26,7 @@ fn statements_and_transactions_run_from_an_argument_and_from_input() {
         error.contains("TransactionCanceledException") && error.contains("statement 2: "),
         "{error}"
     );
-    database.run(&["sql", &format!("BEGIN; {} ROLLBACK", insert("d"))]).ok();
+    database.run(&["sql", &format!("BEGIN; {} ROLLBACK TRANSACTION", insert("d"))]).ok();
     assert!(
         database.run(&["sql", &format!("BEGIN; {}", insert("d"))]).refused(2).contains("no COMMIT")
     );

@@ -29,6 +29,8 @@ fn an_item_is_created_edited_and_deleted() {
     console.post("/tables/music/item", &[("item", item)]).shows(400, "Another item has this key");
     console.post("/tables/music/item", &[("item", "{my text")]).shows(400, "{my text");
 
+    let many = format!("[{}0]", "0,".repeat(420_000));
+    console.post("/tables/music/item", &[("item", &many)]).shows(400, "maximum allowed size");
     let (key, version) = (&opened.field("key"), &opened.field("version"));
     let typed = r#"{"artist": {"S": "Acme"}, "year": {"N": "1971"}, "tags": {"SS": ["a"]}}"#;
     let edit = [("key", &**key), ("version", version), ("format", "typed"), ("item", typed)];
@@ -107,7 +109,8 @@ fn changes_are_followed_and_a_backup_is_restored() {
 
 #[test]
 fn contributor_insights_switch_the_sample_of_keys() {
-    let (server, console, _) = music(&[]);
+    let (server, console, database) = music(&[]);
+    database.run(&["table", "update", "music", "--add-index", "by-mail=mail:S", "--wait"]).ok();
     let api = Port::of(&server, "endpoint");
     let call =
         |operation: &str, body| api.call(&format!("{operation}ContributorInsights"), "", &body);
@@ -120,12 +123,13 @@ fn contributor_insights_switch_the_sample_of_keys() {
             json!({"TableName": "music", "Key": {"artist": {"S": artist}, "year": {"N": "1"}}});
         assert!(eventually(|| {
             api.call("GetItem", "", &get);
+            database.run(&["query", "music", artist, "--index", "by-mail"]).ok();
             console.get("/tables/music").text().contains(shown)
         }));
     };
     assert_eq!(state(), "DISABLED");
     switch("DISABLE");
-    use_until("secret", "(hidden) music");
+    use_until("secret", "(hidden) music:by-mail");
     assert!(!console.get("/tables/music").body.contains("secret"));
     assert_eq!(call("List", json!({}))["ContributorInsightsSummaries"], json!([]));
 

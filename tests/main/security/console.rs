@@ -58,6 +58,17 @@ async fn a_visitor_sees_and_changes_only_what_its_key_allows() {
         .shows(403, "dynamodb:DeleteTable");
     let delete = [("statement", "DELETE FROM songs WHERE id = 'private'")];
     cluster.visit("POST /sql", &reads, &delete).await.shows(403, "dynamodb:PartiQLDelete");
+    let long = "[".repeat(50_000);
+    cluster
+        .visit("POST /tables/songs/item", &reads, &[("item", &long)])
+        .await
+        .shows(400, "longer than 128 KB");
+    let narrow = cluster.sign_in(&cluster.key("narrow --role read --table songs")).await;
+    cluster.visit("GET /tables", &narrow, &[]).await.shows(200, "Name one");
+    assert_eq!(
+        cluster.visit("GET /open?name=songs", &narrow, &[]).await.header("location"),
+        Some("/tables/songs")
+    );
     let is_denial =
         |line: &str| ["key:reader", "DeleteTable", "denied"].iter().all(|it| line.contains(it));
     until("the audit log", async || cluster.file("data/audit.log").lines().any(is_denial)).await;

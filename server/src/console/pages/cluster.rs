@@ -29,12 +29,13 @@ pub(in crate::console) async fn show(visit: &Visit<'_>) -> Result<Page> {
         return Ok(Page::new("Cluster", Section::Cluster, body));
     };
     let cluster = &snapshot.cluster;
-    let tables = cluster.copies.as_ref().map_or(0, |copies| copies.tables.len());
+    let tables = cluster.copies.as_ref().filter(|copies| copies.tables_known);
     let body = html! {
         div #title .title data-live {
             h1 { "Cluster" }
             p .soft {
-                (counted(cluster.nodes.len(), "node")) " · " (counted(tables, "table")) " · "
+                (counted(cluster.nodes.len(), "node")) " · "
+                @if let Some(copies) = tables { (counted(copies.tables.len(), "table")) " · " }
                 "seen from node " (cluster.answering_node_id)
             }
         }

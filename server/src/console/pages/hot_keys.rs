@@ -59,11 +59,11 @@ pub(super) fn problems(visit: &Visit<'_>, snapshot: &Snapshot) -> impl Iterator<
         html! {
             "the key " (name(visit, key)) " is hot: it gets "
             (format!("{:.0}%", 100.0 * share(snapshot, key))) " of the requests for " (table_link(key))
-            ", and one node serves it. "
+            ". "
             @if key.writes > key.reads {
-                "Spread its writes over several keys, for example with a suffix"
+                "One node leads all its writes: spread them over several keys, as with a suffix"
             } @else {
-                "Use eventually consistent reads, which every replica serves, or cache it"
+                "Cache it, and avoid strongly consistent reads, which only one node serves"
             }
         }
     })

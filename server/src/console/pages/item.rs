@@ -3,7 +3,7 @@
 //! The editor uses plain JSON if that keeps all types of the item, and else DynamoDB's.
 
 use maud::html;
-use stator_files::item::{from_dynamodb_json, from_plain_json, is_plain};
+use stator_files::item::{from_dynamodb_json, from_plain_json, is_plain, may_fit, too_large};
 use stator_model::api::{DeleteItem, GetItem, PutItem};
 use stator_model::schema::{KeySchema, KeyType};
 use stator_model::{AttributeValue, EncodedItem, Error, ErrorKind, Item, Result};
@@ -17,6 +17,13 @@ use crate::console::format::link;
 use crate::console::layout::{Page, error_box};
 use crate::console::visit::Visit;
 
+/// The JSON of the longest valid key is shorter.
+const KEY_BYTES_MAX: usize = 64 << 10;
+/// A longer text is not indented, so that it fits into a form.
+const INDENTED_BYTES_MAX: usize = 1 << 20;
+/// A condition has room to compare so many attributes.
+const COMPARED_MAX: usize = 100;
+
 /// The primary key of an item. `None` if the item lacks a part of it.
 pub(super) fn key_of(item: &Item, schema: &KeySchema) -> Option<Item> {
     schema.own_keys().map(|key| Some((key.name.clone(), item.get(&key.name)?.clone()))).collect()
@@ -28,6 +35,9 @@ pub(super) fn write_key(key: &Item) -> String {
 }
 
 pub(super) fn read_key(text: &str) -> Result<Item> {
+    if text.len() > KEY_BYTES_MAX {
+        return Err(Error::validation("The key is too long"));
+    }
     item_from_dynamodb_json(&parse(text.as_bytes())?)
 }
 
@@ -51,7 +61,13 @@ pub(in crate::console) async fn show(visit: &Visit<'_>, name: &str) -> Result<Pa
     };
     let is_typed = !item.values().all(is_plain) || visit.form.get("format") == "typed";
     let json = if is_typed { item_to_dynamodb_json(&item) } else { item_to_plain_json(&item) };
-    let draft = Draft { key, version: &version(&item), text: &format!("{json:#}"), is_typed };
+    let text = Some(format!("{json:#}")).filter(|text| text.len() <= INDENTED_BYTES_MAX);
+    let draft = Draft {
+        key,
+        version: &version(&item),
+        text: &text.unwrap_or_else(|| json.to_string()),
+        is_typed,
+    };
     Ok(editor(visit, name, &draft, None))
 }
 
@@ -128,8 +144,11 @@ pub(in crate::console) async fn save(visit: &Visit<'_>, name: &str) -> Result<Re
 }
 
 /// Writes the item, and returns its key. It replaces only the item that was opened, and only if
-/// nobody has changed that while the editor was open.
+/// that is unchanged. No condition notices an attribute that is added between the read and the put.
 async fn put(visit: &Visit<'_>, name: &str, draft: &Draft<'_>) -> Result<Item> {
+    if !may_fit(draft.text, 1) {
+        return Err(Error::validation(too_large()));
+    }
     let json = parse(draft.text.as_bytes())?;
     let item = if draft.is_typed { from_dynamodb_json(&json) } else { from_plain_json(&json) };
     let (item, schema) = (item.map_err(Error::validation)?, visit.table(name).await?.key_schema);
@@ -140,17 +159,31 @@ async fn put(visit: &Visit<'_>, name: &str, draft: &Draft<'_>) -> Result<Item> {
         item: EncodedItem::encode(&item),
         ..PutItem::default()
     };
-    if draft.key.map(read_key).transpose()?.as_ref() != Some(&key) {
-        put.condition_expression = Some("attribute_not_exists(#k)".to_owned());
+    let is_new = draft.key.map(read_key).transpose()?.as_ref() != Some(&key);
+    let conflict = match is_new {
+        true => "Another item has this key",
+        false => {
+            "The item has changed since you opened it. Copy your text, and open the item again"
+        }
+    };
+    let conflict = || Error::new(ErrorKind::ConditionalCheckFailed, conflict);
+    let mut conditions = Vec::new();
+    if is_new {
+        conditions.push("attribute_not_exists(#k)".to_owned());
         put.expression_attribute_names.insert("#k".to_owned(), schema.partition.name);
-    } else if get(visit, name, key.clone()).await?.is_none_or(|now| version(&now) != draft.version)
-    {
-        let why =
-            "The item has changed since you opened it. Copy your text, and open the item again";
-        return Err(Error::new(ErrorKind::ConditionalCheckFailed, why));
+    } else {
+        let now = get(visit, name, key.clone()).await?.filter(|now| version(now) == draft.version);
+        for (at, (name, value)) in
+            now.ok_or_else(conflict)?.into_iter().take(COMPARED_MAX).enumerate()
+        {
+            conditions.push(format!("#a{at} = :a{at}"));
+            put.expression_attribute_names.insert(format!("#a{at}"), name);
+            put.expression_attribute_values.insert(format!(":a{at}"), value);
+        }
     }
+    put.condition_expression = Some(conditions.join(" AND "));
     visit.call(put).await.map(|_| key).map_err(|error| match error.kind() {
-        ErrorKind::ConditionalCheckFailed => error.with_message("Another item has this key"),
+        ErrorKind::ConditionalCheckFailed => conflict(),
         _ => error,
     })
 }

@@ -1,7 +1,7 @@
 //! Lists, creates and deletes tables.
 
 use maud::{Markup, html};
-use stator_model::api::{CreateTable, DeleteTable, ListTables};
+use stator_model::api::{CreateTable, DeleteTable, ListTables, OperationKind};
 use stator_model::schema::{KeyAttribute, KeySchema, KeyType, StreamView};
 use stator_model::{Error, Result};
 
@@ -18,6 +18,17 @@ const KEY_TYPES: [(&str, KeyType); 3] =
 
 /// `error` is that of a table that could not be created.
 pub(in crate::console) async fn list(visit: &Visit<'_>, error: Option<&Error>) -> Result<Page> {
+    if !visit.may(OperationKind::ListTables, None) {
+        let body = html! {
+            h1 { "Tables" }
+            (error_box(error))
+            form .card.row action="/open" {
+                label { "Your key may not list tables. Name one" input name="name" required autofocus; }
+                button .primary { "Open" }
+            }
+        };
+        return Ok(Page::new("Tables", Section::Tables, body).with_error(error));
+    }
     let (filter, after) = (visit.form.get("filter"), visit.form.get("after"));
     let mut names = names(visit).await?;
     let total = names.len();
@@ -47,6 +58,11 @@ pub(in crate::console) async fn list(visit: &Visit<'_>, error: Option<&Error>) -
         }
     };
     Ok(Page::new("Tables", Section::Tables, body).with_error(error))
+}
+
+pub(in crate::console) async fn open(visit: &Visit<'_>) -> Result<Reply> {
+    let table = visit.table(visit.form.get("name").trim()).await?;
+    Ok(Reply::Redirect(format!("/tables/{}", table.table_name)))
 }
 
 async fn names(visit: &Visit<'_>) -> Result<Vec<String>> {

@@ -37,8 +37,6 @@ const MIN_JOURNAL_BYTES: u64 = 64 << 20;
 /// own limits are 4 and 30, where a commit may block forever.
 const SEALED_MAX: usize = 2;
 const RUNS_MAX: usize = 24;
-/// A batch of this many bytes belongs to a bulk load, such as a restore.
-const BULK_BYTES: usize = 128 << 10;
 /// During a bulk load, a memtable may take this many quarters of the buffer.
 const BULK_QUARTERS: u64 = 3;
 /// fjall recomputes the oldest open snapshot each time this many snapshots have been closed.
@@ -162,13 +160,8 @@ impl OpenDatabase {
         }
     }
 
-    /// Commits a batch of `batch_bytes`. Returns whether the memtable was full, so that a new one
-    /// was started.
-    pub(super) fn commit(
-        &self,
-        changes: fjall::OwnedWriteBatch,
-        batch_bytes: usize,
-    ) -> Result<bool> {
+    /// Commits a batch. Returns whether the memtable was full, so that a new one was started.
+    pub(super) fn commit(&self, changes: fjall::OwnedWriteBatch, is_bulk: bool) -> Result<bool> {
         let commits = self.commits.lock().unwrap_or_else(PoisonError::into_inner);
         changes.commit().map_err(|e| fault("writing", e))?;
         let is_flushing = self.keyspace.tree.sealed_memtable_count() > 0;
@@ -177,7 +170,7 @@ impl OpenDatabase {
         }
         self.renew_view(&commits);
         let bytes = self.keyspace.tree.active_memtable().size();
-        let quarters = if batch_bytes >= BULK_BYTES && !is_flushing { BULK_QUARTERS } else { 1 };
+        let quarters = if is_bulk && !is_flushing { BULK_QUARTERS } else { 1 };
         let is_full = bytes > quarters * self.memtable_bytes
             || self.slow_scans.needs_rotation(bytes, || self.keyspace.tree.disk_space());
         let has_room = !is_flushing
