@@ -334,7 +334,7 @@ impl Shared {
                     node.report_failure();
                     reasons.push(format!("{}: {}", node.url(), status.message()));
                 }
-                Ok(Ok(Err(status))) => {
+                Ok(Ok(Err(status))) if !has_timed_out(&status) => {
                     let error = from_status(&status, effect).error;
                     // During an upgrade, another node may know the method.
                     if ![ErrorKind::Unavailable, ErrorKind::UnknownOperation]
@@ -348,7 +348,7 @@ impl Shared {
                     node.report_failure();
                     reasons.push(format!("{}: {reason}", node.url()));
                 }
-                Err(_) => {
+                Ok(Ok(Err(_))) | Err(_) => {
                     node.report_failure();
                     answered = Some(no_answer(effect, node.url()));
                 }
@@ -361,6 +361,11 @@ impl Shared {
         }
         Err(answered.unwrap_or_else(|| no_node_reached(&reasons)))
     }
+}
+
+/// Whether the request's own timeout has ended the call. A status from a node has no source.
+fn has_timed_out(status: &tonic::Status) -> bool {
+    status.code() == tonic::Code::Cancelled && std::error::Error::source(status).is_some()
 }
 
 /// Clears a table's `refreshing` flag on drop. Otherwise the flag would stay set forever if the

@@ -234,6 +234,23 @@ async fn a_call_to_a_silent_node_ends_at_the_deadline() {
 }
 
 #[tokio::test]
+async fn a_call_to_any_node_passes_over_a_frozen_one() {
+    let (frozen, node) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), Fake::start().await);
+    let frozen = format!("http://{}", frozen.local_addr().unwrap());
+    let transport = transport(&[&frozen, &node.endpoint]);
+    let call = |node: Arc<Node>| {
+        let mut request = tonic::Request::new(v1::DescribeClusterRequest {});
+        if node.url().contains(&frozen) {
+            // The request's own timeout comes first.
+            request.set_timeout(Duration::from_millis(10));
+        }
+        async move { Ok(node.client().await?.describe_cluster(request).await) }
+    };
+    let cluster = transport.shared.call_any_node(Duration::from_secs(60), call).await;
+    assert_eq!(cluster.unwrap().cluster_id, "c");
+}
+
+#[tokio::test]
 async fn statuses_without_detail_do_not_rule_out_a_write() {
     let node = Fake::start().await;
     let transport = transport(&[&node.endpoint]);

@@ -5,6 +5,7 @@
 //! tried first the next time.
 
 use std::collections::BTreeMap;
+use std::error::Error as _;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -15,7 +16,7 @@ use stator_proto::access::Access;
 use stator_proto::channel::Channel;
 use stator_proto::metadata::FORWARDED_TO;
 use stator_proto::operation::Effect;
-use stator_proto::status::{from_status, never_served};
+use stator_proto::status::from_status;
 use stator_proto::v1;
 use stator_proto::v1::region_client::RegionClient;
 use stator_proto::v1::stator_client::StatorClient;
@@ -165,7 +166,9 @@ impl Links {
                     let endpoint = served_by.to_owned();
                     return Ok(Reply { answer: response.into_inner(), endpoint });
                 }
-                Ok(Err(status)) if never_served(&status) => {
+                // Only a status from this side has a source: a failed connection, or the timeout
+                // of the request itself.
+                Ok(Err(status)) if status.source().is_some() => {
                     self.mark_unreachable(endpoint);
                     last = format!("{endpoint}: {}", status.message());
                 }
@@ -218,4 +221,28 @@ impl Links {
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::clock::RealClock;
+
+    #[tokio::test]
+    async fn frozen_nodes_are_all_tried_and_reported() {
+        let frozen = [(); 2].map(|()| std::net::TcpListener::bind("127.0.0.1:0").unwrap());
+        let endpoints = frozen.each_ref().map(|it| format!("http://{}", it.local_addr().unwrap()));
+        let events = Arc::new(Events::new(Arc::new(RealClock)));
+        let links = Links::new(None, Arc::clone(&events));
+        // The request's own timeout comes first.
+        let ask = |far: RemoteNode, message| {
+            RemoteNode { timeout: Duration::from_millis(10), ..far }.list_regions(message)
+        };
+        for _ in 0..2 {
+            let message = v1::ListRegionsRequest::default();
+            let reply = links.call("us", &endpoints, Duration::from_secs(60), message, ask).await;
+            assert!(reply.is_err());
+        }
+        assert!(events.unreachable_regions()["us"].starts_with(&endpoints[1]));
+    }
 }
