@@ -1,6 +1,6 @@
 //! External faults of a node: full disks, and damaged or foreign data.
 
-mod full_disk;
+pub(crate) mod full_disk;
 mod full_nodes;
 mod paused;
 mod refusals;

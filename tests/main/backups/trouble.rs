@@ -1,14 +1,18 @@
 //! A store that is damaged or gone.
 
 use std::fs;
+use std::path::Path;
 
 use stator_test_support::process::{Database, Running, directory, eventually, serve};
 
 use super::files;
+use crate::console::Port;
+use crate::faults::full_disk::metric;
+use crate::logs::three_nodes;
 
-fn start(dir: &std::path::Path) -> (Running, Database) {
+fn start(dir: &Path) -> (Running, Database) {
     let mut command = serve(dir, "data");
-    command.args(["--backup-store", "store", "--backup-interval", "1s"]);
+    command.args(["--backup-store=store", "--backup-interval=1s", "--change-log-budget=64KiB"]);
     let node = Running::start(command);
     let database = Database::at(node.ready["endpoint"].as_str().expect("an endpoint"));
     database
@@ -43,28 +47,63 @@ fn a_damaged_or_missing_object_fails_a_restore_with_its_name() {
     }
 }
 
+/// Enables recovery, and runs `write` while the store is gone.
+fn without_store(dir: &Path, database: &Database, write: impl FnOnce()) {
+    database.run(&["table", "update", "music", "--recovery", "1"]).ok();
+    database.run(&["backup", "create", "music"]).ok();
+    let [store, away] = ["store", "away"].map(|name| dir.join(name));
+    fs::rename(&store, &away).expect("moved");
+    fs::remove_dir_all(&store).ok();
+    fs::write(&store, "no folder").expect("written");
+    write();
+    fs::remove_file(&store).expect("removed");
+    fs::rename(&away, &store).expect("moved");
+}
+
 #[test]
 fn writes_continue_while_the_store_is_gone_and_reach_it_afterwards() {
     let dir = directory();
     let (_node, database) = start(dir.path());
-    database.run(&["table", "update", "music", "--recovery", "1"]).ok();
-    database.run(&["backup", "create", "music"]).ok();
-    let [store, away] = ["store", "away"].map(|name| dir.path().join(name));
-    fs::rename(&store, &away).expect("moved");
-    fs::remove_dir_all(&store).ok();
-    fs::write(&store, "no folder").expect("written");
-
-    database.run(&["item", "put", "music", "--item", r#"{"id": 2}"#]).ok();
     let check = || database.run(&["status", "--check"]);
-    assert!(eventually(|| check().code == Some(5)));
-    assert!(check().out.contains("WARNING: music waits for the backup store"), "{:?}", check());
-    database.run(&["item", "put", "music", "--item", r#"{"id": 3}"#]).ok();
-
-    fs::remove_file(&store).expect("removed");
-    fs::rename(&away, &store).expect("moved");
+    without_store(dir.path(), &database, || {
+        database.run(&["item", "put", "music", "--item", r#"{"id": 2}"#]).ok();
+        assert!(eventually(|| check().code == Some(5)));
+        assert!(check().out.contains("WARNING: music waits for the backup store"), "{:?}", check());
+        database.run(&["item", "put", "music", "--item", r#"{"id": 3}"#]).ok();
+    });
     assert!(eventually(|| check().code == Some(0)));
     let restored = database.run(&["restore", "music", "--to", "now"]).ok();
     assert!(restored.starts_with("restored music-restored: 3 items"), "{restored}");
+}
+
+#[test]
+fn changes_beyond_the_budget_leave_a_gap_and_later_moments_are_whole() {
+    let dir = directory();
+    let (node, database) = start(dir.path());
+    without_store(dir.path(), &database, || {
+        for id in 2..=9 {
+            let item = serde_json::json!({"id": id, "text": "x".repeat(100_000)}).to_string();
+            database.run(&["item", "put", "music", "--item", &item]).ok();
+        }
+        // The node measures the log before each trim.
+        let is_too_large = || metric(&node, "stator_change_log_bytes") > 64 << 10;
+        assert!(eventually(is_too_large) && eventually(|| !is_too_large()));
+    });
+    let check = || database.run(&["status", "--check"]);
+    assert!(eventually(|| check().out.contains("WARNING: no moment of music between")));
+    assert_eq!(check().code, Some(5));
+    // The gap ends when the items have been copied again.
+    assert!(eventually(|| database.run(&["restore", "music", "--to", "now"]).code == Some(0)));
+    assert_eq!(database.run(&["scan", "music-restored"]).lines().len(), 9);
+}
+
+#[test]
+fn a_node_without_a_store_names_the_setting() {
+    let dir = directory();
+    let (nodes, _) = three_nodes(dir.path(), |_, _| {});
+    let joined = Database::at(Port::of(&nodes[1], "endpoint").0);
+    let error = joined.run(&["backup", "create", "songs"]).refused(1);
+    assert!(error.contains("give all nodes of the cluster the same --backup-store"), "{error}");
 }
 
 #[test]

@@ -245,7 +245,7 @@ async fn assert_none_missing(client: &Client, ids: &BTreeSet<String>) {
     }
 }
 
-fn metric(node: &Running, name: &str) -> u64 {
+pub(crate) fn metric(node: &Running, name: &str) -> u64 {
     let admin = node.ready["admin"].as_str().expect("an admin port").to_owned();
     let address = admin.trim_start_matches("http://").to_owned();
     let text = http_get(&address, "/metrics");
