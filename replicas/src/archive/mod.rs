@@ -29,7 +29,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The shortest and the longest pause after a failure.
 const PAUSE_MIN: Duration = Duration::from_millis(50);
 const PAUSE_MAX: Duration = Duration::from_secs(2);
-/// How many partitions of a node hold an object in memory at the same time, for each kind of work.
+/// The most partitions of a node that hold an object in memory at a time, for each kind of work.
 const AT_ONCE: usize = 4;
 
 /// When and in which portions a node uploads.
@@ -94,7 +94,7 @@ impl Archives {
             problems: Mutex::default(),
             has_work: Notify::new(),
             uploads: Semaphore::new(AT_ONCE),
-            bases: Semaphore::new(AT_ONCE / 2),
+            bases: Semaphore::new(1),
             restores: Semaphore::new(AT_ONCE / 2),
         }
     }

@@ -6,6 +6,8 @@
 //! - A base needs all changes up to the end of its copy. Only the first base of a history can undo
 //!   them, so a later one contains no moment before that end (R58).
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use stator_backup::names::{self, Name};
 use stator_backup::{Base, Chunk, Error, History, Mark, Object, document};
@@ -28,6 +30,9 @@ const MERGE_SHARE: u64 = 32;
 const MERGE_BYTES: (u64, u64) = (16 << 20, 128 << 20);
 /// The memory that a restore needs for a run, besides its block.
 const RUN_BYTES: u64 = 1024;
+/// After a run of a base, a node pauses this many times as long as reading it took, up to a limit.
+/// That leaves most of the CPU and the disk to requests.
+const BASE_PAUSE: (u32, Duration) = (3, Duration::from_secs(1));
 
 /// What a leader knows about its uploads, besides the state in the partition.
 #[derive(Default)]
@@ -170,7 +175,10 @@ impl Uploader {
         let read = move |reader: &dyn Reader, _: &PartitionSpec| {
             bulk::run(bytes as u64, || reading::items(reader, &range, bytes))
         };
+        let runtime = &leader.node.runtime;
+        let begun = runtime.now();
         let items = leader.read(read).await?;
+        let pause = (runtime.since(begun) * BASE_PAUSE.0).min(BASE_PAUSE.1);
         if items.count > 0 {
             let name = Name::Items { index: copy.from.index, sum: items.run.sum };
             let object = leader.put(name, &folder, items.run.bytes).await?;
@@ -178,6 +186,9 @@ impl Uploader {
             copy.base.chunks.push(Chunk { object, items: items.count, last_hash });
         }
         copy.rest = items.rest;
+        if copy.rest.is_some() {
+            runtime.sleep(pause).await;
+        }
         Ok(())
     }
 

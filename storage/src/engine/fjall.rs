@@ -26,8 +26,7 @@
 //!   them: a read without a snapshot could show more than the next read with one.
 //! - *Memtables.* fjall stores their size when the keyspace is created, and ignores later settings.
 //!   So this engine rotates them. Each has a quarter of the configured buffer size, and up to four
-//!   exist while flushes lag. Every fourth flush makes fjall rewrite the whole next level, so a
-//!   bulk load gets fewer and larger memtables.
+//!   exist while flushes lag.
 //! - *Bursts.* fjall syncs a new file at its end, all at once, and the log has to wait. So files
 //!   are also synced while they grow: see `early_sync.rs`. For the journal, [`Engine::flush_ahead`]
 //!   does the same.
@@ -85,9 +84,6 @@ use crate::error::{Error, Result};
 
 /// `flush_ahead` syncs the journal only if it has at least this many unsynced bytes.
 const AHEAD_BYTES: u64 = 256 << 10;
-/// The fewest changes in a batch of a bulk load.
-const BULK_CHANGES: usize = 128;
-
 /// The engine on fjall.
 pub struct FjallEngine {
     slot: Slot<OpenDatabase>,
@@ -157,12 +153,6 @@ impl FjallEngine {
     }
 }
 
-/// Whether a batch belongs to a bulk load: a restore or a snapshot has many keys, nearly in order.
-fn is_bulk(batch: &Batch) -> bool {
-    let descents = batch.changes.windows(2).filter(|pair| pair[0].key() > pair[1].key());
-    batch.changes.len() >= BULK_CHANGES && descents.count() <= batch.changes.len() / 16
-}
-
 impl Reader for FjallEngine {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>> {
         if !is_key(key) {
@@ -207,7 +197,7 @@ impl Engine for FjallEngine {
                 Change::Delete(key) => changes.remove(&open.keyspace, key.clone()),
             }
         }
-        if open.commit(changes, is_bulk(batch))? {
+        if open.commit(changes)? {
             // Count new files at each memtable rotation. Most files outlive several rotations, so
             // few are missed.
             let mut tables = self.tables();

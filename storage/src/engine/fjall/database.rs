@@ -37,8 +37,6 @@ const MIN_JOURNAL_BYTES: u64 = 64 << 20;
 /// own limits are 4 and 30, where a commit may block forever.
 const SEALED_MAX: usize = 2;
 const RUNS_MAX: usize = 24;
-/// During a bulk load, a memtable may take this many quarters of the buffer.
-const BULK_QUARTERS: u64 = 3;
 /// fjall recomputes the oldest open snapshot each time this many snapshots have been closed.
 const SNAPSHOTS_CLOSED: u32 = 10_000;
 /// A stalled write sleeps for `STALL` at most this many times (a minute in total), and then fails.
@@ -161,7 +159,7 @@ impl OpenDatabase {
     }
 
     /// Commits a batch. Returns whether the memtable was full, so that a new one was started.
-    pub(super) fn commit(&self, changes: fjall::OwnedWriteBatch, is_bulk: bool) -> Result<bool> {
+    pub(super) fn commit(&self, changes: fjall::OwnedWriteBatch) -> Result<bool> {
         let commits = self.commits.lock().unwrap_or_else(PoisonError::into_inner);
         changes.commit().map_err(|e| fault("writing", e))?;
         let is_flushing = self.keyspace.tree.sealed_memtable_count() > 0;
@@ -170,8 +168,7 @@ impl OpenDatabase {
         }
         self.renew_view(&commits);
         let bytes = self.keyspace.tree.active_memtable().size();
-        let quarters = if is_bulk && !is_flushing { BULK_QUARTERS } else { 1 };
-        let is_full = bytes > quarters * self.memtable_bytes
+        let is_full = bytes > self.memtable_bytes
             || self.slow_scans.needs_rotation(bytes, || self.keyspace.tree.disk_space());
         let has_room = !is_flushing
             && bytes < self.memtable_bytes / 64 * 63
@@ -230,10 +227,7 @@ impl OpenDatabase {
         let tree = &self.keyspace.tree;
         for _ in 0..STALLS {
             let runs = tree.l0_run_count();
-            let sealed = tree.sealed_memtable_count();
-            // The memtable of a bulk load leaves room for only one more.
-            let fits = sealed < SEALED_MAX || self.db.write_buffer_size() < 4 * self.memtable_bytes;
-            if sealed <= SEALED_MAX && fits && runs < RUNS_MAX {
+            if tree.sealed_memtable_count() <= SEALED_MAX && runs < RUNS_MAX {
                 return Ok(());
             }
             // Fail if a background thread of fjall has died. `persist` is the only call besides a

@@ -307,7 +307,7 @@ fn slow_scans_cause_a_rotation_of_the_memtable() {
         for item in 0..50u8 {
             changes.insert(&open.keyspace, [1, item], n.to_be_bytes().repeat(20));
         }
-        open.commit(changes, false).unwrap()
+        open.commit(changes).unwrap()
     };
     let slow = || open.slow_scans.record(100, 4 << 10, SCAN_SLOW * 200);
     slow();
@@ -338,7 +338,7 @@ fn old_versions_are_not_written_to_the_disk() {
         for item in 0..50u8 {
             changes.insert(&open.keyspace, [1, item], n.to_be_bytes());
         }
-        open.commit(changes, false).unwrap()
+        open.commit(changes).unwrap()
     };
     let until_rotated = |from| (from..).find(|n| write(*n)).expect("the memtable fills up");
     let (mut last, mut seen) = (0, BTreeSet::new());
@@ -362,7 +362,7 @@ fn sorted_files_are_in_the_expected_directory() {
     let (open, _) = OpenDatabase::new(dir.path(), &EngineOptions::default()).unwrap();
     let mut changes = open.db.batch();
     changes.insert(&open.keyspace, [1], [1]);
-    open.commit(changes, false).unwrap();
+    open.commit(changes).unwrap();
     open.keyspace.rotate_memtable_and_wait().unwrap();
     let mut tables = FileCounter::default();
     tables.count_new(&open);
@@ -370,24 +370,4 @@ fn sorted_files_are_in_the_expected_directory() {
     let ids: BTreeSet<u64> = names.map(|name| name.to_str().unwrap().parse().unwrap()).collect();
     assert!(!ids.is_empty());
     assert_eq!(ids, tables.present);
-}
-
-#[test]
-fn a_bulk_load_fills_three_quarters_of_the_buffer_before_a_flush() {
-    const BATCH_BYTES: usize = 256 << 10;
-    for (is_sorted, quarters) in [(false, 1), (true, 3)] {
-        let dir = TempDir::new().unwrap();
-        let options = EngineOptions { buffer_bytes: 4 << 20, ..EngineOptions::default() };
-        let (engine, _) = FjallEngine::new(dir.path(), &options).unwrap();
-        let is_flushed = |number: &usize| {
-            let mut batch = Batch::default();
-            for at in 0..=u8::MAX {
-                let key = vec![1, *number as u8, if is_sorted { at } else { at.reverse_bits() }];
-                batch.put(key, vec![7; BATCH_BYTES / 256]);
-            }
-            engine.write(&batch).unwrap();
-            engine.slot.get().unwrap().keyspace.tree.active_memtable().is_empty()
-        };
-        assert_eq!((1..).find(is_flushed), Some((quarters << 20) / BATCH_BYTES));
-    }
 }

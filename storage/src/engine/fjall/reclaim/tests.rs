@@ -142,7 +142,7 @@ fn the_output_of_a_failed_compaction_is_removed() {
     let reader = open.view();
     let mut changes = open.db.batch();
     changes.remove(&open.keyspace, [1]);
-    open.commit(changes, false).unwrap();
+    open.commit(changes).unwrap();
     open.keyspace.rotate_memtable_and_wait().unwrap();
     open.remove_orphans().unwrap();
     assert!(

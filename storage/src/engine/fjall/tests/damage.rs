@@ -97,7 +97,7 @@ fn sorted(dir: &TempDir) -> (Arc<dyn Engine>, PathBuf) {
     for n in 0..200u8 {
         let mut changes = open.db.batch();
         changes.insert(&open.keyspace, [n], [n; 1_000]);
-        open.commit(changes, false).unwrap();
+        open.commit(changes).unwrap();
     }
     open.keyspace.rotate_memtable_and_wait().unwrap();
     let files: Vec<_> = fs::read_dir(open.tables_dir()).unwrap().collect();

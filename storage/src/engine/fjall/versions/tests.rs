@@ -12,7 +12,7 @@ fn write(open: &OpenDatabase, n: u32) -> bool {
     for item in 0..50u8 {
         changes.insert(&open.keyspace, [1, item], n.to_be_bytes().repeat(500));
     }
-    open.commit(changes, false).unwrap()
+    open.commit(changes).unwrap()
 }
 
 fn read(open: &OpenDatabase, view: &fjall::Snapshot) -> Vec<u32> {
