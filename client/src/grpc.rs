@@ -37,7 +37,7 @@ use stator_model::api::{AnswerDetails, ConsumedCapacity, RequestOptions, ReturnC
 use stator_model::error::{Applied, Cause, Error, ErrorKind, Result, Retry};
 use stator_model::{Answer, Request};
 use stator_proto::operation::Effect;
-use stator_proto::status::{Received, from_status, never_served};
+use stator_proto::status::{Received, from_status, is_unanswered, never_served};
 use stator_proto::v1;
 use tokio::time::{Instant, timeout_at};
 
@@ -363,9 +363,9 @@ impl Shared {
     }
 }
 
-/// Whether the request's own timeout has ended the call. A status from a node has no source.
+/// Whether the request's own timeout has ended the call.
 fn has_timed_out(status: &tonic::Status) -> bool {
-    status.code() == tonic::Code::Cancelled && std::error::Error::source(status).is_some()
+    status.code() == tonic::Code::Cancelled && is_unanswered(status)
 }
 
 /// Clears a table's `refreshing` flag on drop. Otherwise the flag would stay set forever if the

@@ -150,6 +150,14 @@ fn from_code(status: &Status, effect: Effect) -> Error {
     }
 }
 
+/// Whether a status is not a node's answer: the connection has failed, or the request's own timeout
+/// has ended the call.
+#[doc(hidden)]
+#[must_use]
+pub fn is_unanswered(status: &Status) -> bool {
+    std::error::Error::source(status).is_some()
+}
+
 /// Whether a call was certainly not processed: connecting failed, or the node rejected the call
 /// with `REFUSED_STREAM` or a graceful `GOAWAY`.
 #[must_use]

@@ -16,7 +16,7 @@
 //! | items | `serve`, `routing`, `admission` |
 //! | knowledge of the cluster | `snapshots`, `peers`, `catalog`, `liveness`, `events`, `disk_pace`, `security`, `audit`, `context`, `wire` |
 //! | the process | `runtime`, `state`, `traces`, [`telemetry`], [`metrics`], `faults`, [`clock`], [`dir`], [`config`] |
-//! | definitions | `advice`, `errors`, `formats`, `planted`, [`text`] |
+//! | definitions | `advice`, `errors`, `formats`, `planted`, `sync`, [`text`] |
 //!
 //! # Invariants
 //! - Several nodes can run in one process: there is no global state.
@@ -98,6 +98,7 @@ mod signature;
 mod snapshots;
 mod state;
 mod status;
+mod sync;
 mod tables;
 pub mod telemetry;
 #[cfg(test)]

@@ -40,22 +40,28 @@ pub(crate) struct AccessKey {
     pub(crate) last_derived: DerivedKey,
 }
 
+/// An HMAC that has consumed its key.
+#[cfg(feature = "server")]
+pub(crate) type SigningKey = hmac::Hmac<sha2::Sha256>;
+#[cfg(not(feature = "server"))]
+pub(crate) type SigningKey = [u8; 32];
+
 /// The key that was last derived from a secret, and its scope: a day and a region. It does not
 /// count in comparisons.
 #[derive(Clone, Default)]
-pub(crate) struct DerivedKey(Arc<RwLock<(String, [u8; 32])>>);
+pub(crate) struct DerivedKey(Arc<RwLock<Option<(String, SigningKey)>>>);
 
+#[cfg(feature = "server")]
 impl DerivedKey {
-    pub(crate) fn get(&self, scope: &str, derive: impl FnOnce() -> [u8; 32]) -> [u8; 32] {
+    pub(crate) fn get(&self, scope: &str, derive: impl FnOnce() -> SigningKey) -> SigningKey {
         if let Ok(last) = self.0.read()
-            && last.0 == scope
-            && !scope.is_empty()
+            && let Some((_, key)) = last.as_ref().filter(|(last, _)| last == scope)
         {
-            return last.1;
+            return key.clone();
         }
         let key = derive();
         if let Ok(mut last) = self.0.write() {
-            *last = (scope.to_owned(), key);
+            *last = Some((scope.to_owned(), key.clone()));
         }
         key
     }

@@ -20,6 +20,8 @@ use std::time::Duration;
 pub use stator_storage::engine::EngineKind;
 
 pub use self::access_keys::AccessKeys;
+#[cfg(feature = "server")]
+pub(crate) use self::access_keys::SigningKey;
 pub use self::error::ConfigError;
 #[cfg(feature = "server")]
 pub(crate) use self::layers::keys_in;

@@ -6,13 +6,14 @@
 mod tables;
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use stator_catalog::nodes::NodeState;
 use stator_catalog::records::{NodeRecord, TableRecord};
 use stator_consensus::NodeId;
 
 use crate::clock::Clock;
+use crate::sync::lock;
 
 /// How many events a node remembers.
 const RECENT_MAX: usize = 100;
@@ -125,8 +126,4 @@ impl Events {
         outages.retain(|_, it| self.clock.monotonic_ns().saturating_sub(it.failed_ns) < OUTAGE_NS);
         outages
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

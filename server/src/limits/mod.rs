@@ -14,7 +14,7 @@ mod buckets;
 mod sharing;
 mod throughput;
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use stator_model::error::Retry;
@@ -32,6 +32,7 @@ use crate::metrics::Metrics;
 use crate::peers::Peers;
 use crate::routing::Router;
 use crate::serve::Service;
+use crate::sync::lock;
 
 /// The rate limits of a node.
 pub(crate) struct Limits {
@@ -86,7 +87,3 @@ impl Limits {
 
 /// The pause that a refused caller is advised to make.
 const RETRY_AFTER: Duration = Duration::from_millis(100);
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}

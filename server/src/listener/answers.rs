@@ -20,7 +20,7 @@
 
 use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -35,6 +35,7 @@ use tonic::codegen::http::Response;
 
 use super::connections::ConnectionState;
 use crate::metrics::Metrics;
+use crate::sync::lock;
 
 /// Answers up to this size are not counted: an HTTP/2 stream alone uses as much.
 const SMALL: usize = 1 << 10;
@@ -351,10 +352,6 @@ impl Outgoing {
         let mut held = lock(&self.held);
         if is_last { held.take() } else { held.as_mut().map(|held| held.split(bytes)) }
     }
-}
-
-fn lock<T>(of: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
-    of.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Wraps the body of a response that carries an `Outgoing`, so that its reserved space is freed

@@ -13,7 +13,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Mutex, OnceLock};
 
 use stator_consensus::NodeId;
 use stator_proto::peer::v1 as wire;
@@ -23,6 +23,7 @@ use tokio::sync::Notify;
 use super::introduction::Rejection;
 use crate::dir::DirError;
 use crate::dir::runs::{History, PeerRun, PeerRuns, Run};
+use crate::sync::lock;
 
 /// How far the check of this node's data directory is.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -62,10 +63,6 @@ pub(crate) struct Runs {
     phase_changed: Notify,
     /// Whether `phase` is `Serving`. Every request checks this flag, which needs no lock.
     is_serving: AtomicBool,
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Runs {

@@ -5,8 +5,7 @@
 //! tried first the next time.
 
 use std::collections::BTreeMap;
-use std::error::Error as _;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use prost::Message as _;
@@ -16,7 +15,7 @@ use stator_proto::access::Access;
 use stator_proto::channel::Channel;
 use stator_proto::metadata::FORWARDED_TO;
 use stator_proto::operation::Effect;
-use stator_proto::status::from_status;
+use stator_proto::status::{from_status, is_unanswered};
 use stator_proto::v1;
 use stator_proto::v1::region_client::RegionClient;
 use stator_proto::v1::stator_client::StatorClient;
@@ -28,6 +27,7 @@ use tonic::{Response, Status};
 use crate::events::Events;
 use crate::peers::grpc::PEER_MESSAGE_BYTES_MAX;
 use crate::security::Security;
+use crate::sync::lock;
 
 /// Clusters can be far apart, so connecting may take this long.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -166,9 +166,7 @@ impl Links {
                     let endpoint = served_by.to_owned();
                     return Ok(Reply { answer: response.into_inner(), endpoint });
                 }
-                // Only a status from this side has a source: a failed connection, or the timeout
-                // of the request itself.
-                Ok(Err(status)) if status.source().is_some() => {
+                Ok(Err(status)) if is_unanswered(&status) => {
                     self.mark_unreachable(endpoint);
                     last = format!("{endpoint}: {}", status.message());
                 }
@@ -217,10 +215,6 @@ impl Links {
         channels.insert(key, channel.clone());
         Ok(channel)
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

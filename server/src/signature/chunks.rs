@@ -12,9 +12,9 @@
 
 use bytes::Bytes;
 use hmac::Mac as _;
-use sha2::{Digest, Sha256};
 
-use super::{Denial, hex, mac, unhex};
+use super::{Denial, Hex, unhex};
+use crate::config::SigningKey;
 
 /// The maximum length of a chunk's header line or a trailer line, in bytes.
 const LINE_BYTES_MAX: usize = 1024;
@@ -22,24 +22,24 @@ const TRAILER_LINES_MAX: usize = 16;
 
 /// Verifies the signatures of chunks. Each signature covers its chunk and the previous signature.
 pub(super) struct Chain {
-    signing_key: [u8; 32],
+    signing_key: SigningKey,
     /// The time and the scope, which are part of each text to sign.
     context: String,
-    previous: String,
+    previous: Hex,
 }
 
 impl Chain {
-    pub(super) fn new(signing_key: [u8; 32], time: &str, scope: &str, first: &[u8; 32]) -> Self {
-        Self { signing_key, context: format!("{time}\n{scope}"), previous: hex(first) }
+    pub(super) fn new(signing_key: SigningKey, time: &str, scope: &str, first: &[u8; 32]) -> Self {
+        Self { signing_key, context: format!("{time}\n{scope}"), previous: Hex::of(*first) }
     }
 
     fn check(&mut self, what: &str, hashes: &str, signature: Option<&str>) -> Result<(), Denial> {
         let signature = signature.and_then(unhex).ok_or_else(Denial::mismatch)?;
-        let (context, previous) = (&self.context, &self.previous);
+        let (context, previous) = (&self.context, &*self.previous);
         let signed = format!("AWS4-HMAC-SHA256-{what}\n{context}\n{previous}\n{hashes}");
-        let signed = mac(&self.signing_key, signed.as_bytes());
+        let signed = self.signing_key.clone().chain_update(signed);
         signed.verify_slice(&signature).map_err(|_| Denial::mismatch())?;
-        self.previous = hex(&signature);
+        self.previous = Hex::of(signature);
         Ok(())
     }
 }
@@ -53,7 +53,7 @@ pub(super) fn join(mut body: &[u8], mut chain: Option<Chain>) -> Result<Bytes, D
         let size = usize::from_str_radix(size, 16).map_err(|_| Denial::malformed_chunks())?;
         let (data, behind) = body.split_at_checked(size).ok_or_else(Denial::malformed_chunks)?;
         if let Some(chain) = &mut chain {
-            let hashes = [Sha256::digest(b""), Sha256::digest(data)].map(|hash| hex(&hash));
+            let hashes = [&[], data].map(|bytes| Hex::of_hash(bytes).to_owned());
             chain.check("PAYLOAD", &hashes.join("\n"), rest.strip_prefix("chunk-signature="))?;
         }
         body = behind;
@@ -80,7 +80,7 @@ fn check_trailer(mut body: &[u8], chain: Option<Chain>) -> Result<(), Denial> {
             return match chain {
                 _ if !is_end => Err(Denial::malformed_chunks()),
                 Some(mut chain) if !headers.is_empty() => {
-                    chain.check("TRAILER", &hex(&Sha256::digest(&headers)), signature)
+                    chain.check("TRAILER", &Hex::of_hash(headers.as_bytes()), signature)
                 }
                 _ => Ok(()),
             };

@@ -19,6 +19,7 @@ mod authorization;
 mod canonical;
 mod chunks;
 mod fuzz;
+mod hex;
 #[cfg(test)]
 mod tests;
 mod verifier;
@@ -27,18 +28,18 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use hmac::{Hmac, KeyInit, Mac};
+use hmac::{KeyInit, Mac};
 use jiff::Timestamp;
 use jiff::civil::DateTime;
 use jiff::tz::Offset;
-use sha2::{Digest, Sha256};
 
 use self::authorization::Authorization;
 use self::canonical::Host;
 use self::chunks::Chain;
 pub use self::fuzz::fuzz_signature;
+use self::hex::{Hex, unhex};
 pub(crate) use self::verifier::Verifier;
-use crate::config::AccessKeys;
+use crate::config::{AccessKeys, SigningKey};
 use crate::request_head::RequestHead;
 
 const ALGORITHM: &str = "AWS4-HMAC-SHA256";
@@ -213,20 +214,17 @@ fn verify(
     credential.check(time)?;
     let key = keys.get(credential.id).ok_or_else(Denial::unrecognized)?;
 
-    let hash = match form {
-        Form::Whole => hex(&Sha256::digest(body)),
-        _ => head.text(CONTENT_HASH).unwrap_or_default().to_owned(),
-    };
+    let own_hash = (form == Form::Whole).then(|| Hex::of_hash(body));
+    let hash = own_hash.as_deref().or_else(|| head.text(CONTENT_HASH)).unwrap_or_default();
     let signing_key =
         key.last_derived.get(credential.scope, || credential.signing_key(&key.secret));
     let signature = unhex(&authorization.signature).ok_or_else(Denial::mismatch)?;
     let is_signed = |host| {
-        let request = canonical::request(head, &authorization.signed_headers, &hash, host);
+        let request = canonical::request(head, &authorization.signed_headers, hash, host);
         request.is_some_and(|request| {
-            let signed = credential.to_sign(time, &request);
             // The comparison takes constant time, so that the response time does not help to guess
             // a signature.
-            mac(&signing_key, signed.as_bytes()).verify_slice(&signature).is_ok()
+            credential.sign(&signing_key, time, &request).verify_slice(&signature).is_ok()
         })
     };
     if !is_signed(Host::AsSent) && !is_signed(Host::WithoutPort) {
@@ -235,8 +233,8 @@ fn verify(
     let is_known = match (&key.session_token, &authorization.token) {
         (None, None) => true,
         (Some(expected), Some(given)) => {
-            let given = mac(&signing_key, given.as_bytes()).finalize().into_bytes();
-            mac(&signing_key, expected.as_bytes()).verify_slice(&given).is_ok()
+            let given = signing_key.clone().chain_update(&**given).finalize().into_bytes();
+            signing_key.clone().chain_update(expected).verify_slice(&given).is_ok()
         }
         _ => false,
     };
@@ -347,42 +345,19 @@ impl<'a> Credential<'a> {
         if wrong.is_empty() { Ok(()) } else { Err(Denial::invalid(wrong.concat())) }
     }
 
-    fn signing_key(&self, secret: &str) -> [u8; 32] {
-        let parts = [self.date, self.region, self.service, self.terminator];
-        let first = format!("AWS4{secret}");
-        let mut key = mac(first.as_bytes(), parts[0].as_bytes()).finalize().into_bytes();
-        for part in &parts[1..] {
-            key = mac(&key, part.as_bytes()).finalize().into_bytes();
+    fn signing_key(&self, secret: &str) -> SigningKey {
+        let keyed = |key: &[u8]| SigningKey::new_from_slice(key).expect("HMAC takes any length");
+        let derive = |key: SigningKey, part| keyed(&key.chain_update(part).finalize().into_bytes());
+        let first = keyed(format!("AWS4{secret}").as_bytes());
+        [self.date, self.region, self.service, self.terminator].into_iter().fold(first, derive)
+    }
+
+    /// The HMAC that is the signature of a canonical request.
+    fn sign(&self, key: &SigningKey, time: &str, request: &[u8]) -> SigningKey {
+        let mut mac = key.clone();
+        for part in [ALGORITHM, "\n", time, "\n", self.scope, "\n", &Hex::of_hash(request)] {
+            mac.update(part.as_bytes());
         }
-        key.into()
+        mac
     }
-
-    /// The text whose HMAC is the signature.
-    fn to_sign(&self, time: &str, request: &[u8]) -> String {
-        [ALGORITHM, time, self.scope, &hex(&Sha256::digest(request))].join("\n")
-    }
-}
-
-fn mac(key: &[u8], message: &[u8]) -> Hmac<Sha256> {
-    let mut mac = Hmac::<Sha256>::new_from_slice(key).expect("HMAC has keys of any length");
-    mac.update(message);
-    mac
-}
-
-fn hex(bytes: &[u8]) -> String {
-    const DIGITS: &[u8; 16] = b"0123456789abcdef";
-    let pairs: Vec<_> =
-        bytes.iter().map(|byte| [byte >> 4, byte & 15].map(|it| DIGITS[usize::from(it)])).collect();
-    String::from_utf8(pairs.into_flattened()).unwrap_or_default()
-}
-
-fn unhex(text: &str) -> Option<[u8; 32]> {
-    let digits = <&[u8; 64]>::try_from(text.as_bytes()).ok()?;
-    let mut bytes = [0; 32];
-    for (byte, pair) in bytes.iter_mut().zip(digits.chunks_exact(2)) {
-        let digit =
-            |digit: u8| char::from(digit).to_digit(16).and_then(|digit| u8::try_from(digit).ok());
-        *byte = digit(pair[0])? << 4 | digit(pair[1])?;
-    }
-    Some(bytes)
 }

@@ -5,10 +5,9 @@ mod published;
 use bytes::Bytes;
 use hmac::Mac as _;
 use proptest::prelude::*;
-use sha2::{Digest, Sha256};
 
 use super::fuzz::{KEYS, NOW_MS, fuzz_signature, open, request};
-use super::{Authorization, Chain, Credential, Host, canonical, chunks, hex, mac, region, unhex};
+use super::{Authorization, Chain, Credential, Hex, Host, canonical, chunks, region, unhex};
 use crate::config::AccessKeys;
 use crate::request_head::RequestHead;
 
@@ -25,8 +24,9 @@ fn signature(text: &str, secret: &str, hash: &str) -> String {
     let authorization = Authorization::read(&head).expect("complete").expect("a signature");
     let credential = Credential::read(&authorization.credential).expect("five parts");
     let canonical = canonical::request(&head, &authorization.signed_headers, hash, Host::AsSent);
-    let signed = credential.to_sign(&authorization.time, &canonical.expect("sorted"));
-    hex(&mac(&credential.signing_key(secret), signed.as_bytes()).finalize().into_bytes())
+    let key = credential.signing_key(secret);
+    let signed = credential.sign(&key, &authorization.time, &canonical.expect("sorted"));
+    Hex::of(signed.finalize().into_bytes().into()).to_owned()
 }
 
 fn keys() -> AccessKeys {
@@ -58,7 +58,7 @@ fn a_request_of_boto3_is_accepted() {
 
 #[test]
 fn the_host_may_be_signed_without_its_port() {
-    let hash = hex(&Sha256::digest(request(PUT.as_bytes()).1));
+    let hash = Hex::of_hash(request(PUT.as_bytes()).1).to_owned();
     let old = signature(PUT, SECRET, &hash);
     for (signed, sent, is_accepted) in [
         ("127.0.0.1", "127.0.0.1:7400", true),
@@ -208,7 +208,7 @@ fn presigned_urls_are_accepted_until_they_expire() {
         )
     };
     let signed = |token: &str| {
-        let hash = hex(&Sha256::digest(b"{}"));
+        let hash = Hex::of_hash(b"{}").to_owned();
         presigned(token, &signature(&presigned(token, "a"), SECRET, &hash))
     };
     let text = signed("TOKEN%2Fa%2Bb%3D%3D");

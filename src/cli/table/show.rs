@@ -21,7 +21,7 @@ fn has(projection: &IndexProjection) -> String {
 
 /// Prints a table's description.
 pub(super) fn show(table: &TableDescription, output: Output) -> Result<(), Failure> {
-    print_description(&to_json(table), output)
+    print_fields(&to_json(table), output)
 }
 
 /// One row for each table. The first row has the headings.
@@ -57,7 +57,7 @@ pub(super) fn show_in_full(
     if let Some(recovery) = recovery {
         fields["recovery_days"] = recovery.recovery_days.into();
     }
-    print_description(&fields, output)?;
+    print_fields(&fields, output)?;
     copies::advice(copies).into_iter().for_each(note);
     Ok(())
 }
@@ -112,7 +112,7 @@ fn to_json(table: &TableDescription) -> Value {
     })
 }
 
-fn print_description(fields: &Value, output: Output) -> Result<(), Failure> {
+fn print_fields(fields: &Value, output: Output) -> Result<(), Failure> {
     if output.json(Format::Text) {
         return print(fields);
     }
@@ -127,6 +127,7 @@ fn print_description(fields: &Value, output: Output) -> Result<(), Failure> {
         "recovery_days",
         "deletion_protection",
         "created",
+        "created_ms",
         "id",
     ];
     // One index per line, because they are long.

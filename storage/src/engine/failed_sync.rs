@@ -8,7 +8,7 @@ use std::sync::OnceLock;
 
 use crate::error::{Error, Result};
 
-/// The first failed sync of an open database.
+/// The first failed sync of an open database, or its first failed merge.
 #[derive(Debug, Default)]
 pub(super) struct FailedSync(OnceLock<Error>);
 

@@ -16,9 +16,10 @@
 //! - *Errors reported once.* A thread of fjall may get the error of a failed write before a flush
 //!   does. See `journal_files.rs`.
 //! - *Endless waits.* A commit of fjall sleeps until its threads have flushed and compacted enough,
-//!   even if these threads have died of an error. Also, nothing starts a compaction while all
-//!   writers wait. So this engine waits first, before fjall's own limits are reached. It checks for
-//!   poisoning, helps with compaction, and gives up after a while.
+//!   even if these threads have died of an error. So this engine waits first, before fjall's own
+//!   limits are reached. It checks for poisoning, and gives up after a while.
+//! - *Early merges.* fjall rewrites a whole level for every four memtables. So a thread of this
+//!   engine decides when they are merged: see `merger.rs`.
 //! - *Half a batch in a snapshot.* When a flush or compaction ends, it makes all sequence numbers
 //!   up to its own visible, also those of a batch that is still being written to the memtable. A
 //!   snapshot opened at that moment shows half of the batch. So snapshots are opened only between
@@ -56,6 +57,7 @@ mod faults;
 mod journal;
 mod journal_files;
 mod memtables;
+mod merger;
 mod merges;
 mod reclaim;
 mod slow_scans;
@@ -70,7 +72,6 @@ use bytes::Bytes;
 use fjall::{AbstractTree, Readable};
 
 use self::database::OpenDatabase;
-use self::early_sync::EarlySync;
 use self::faults::{fault, read_fault};
 use self::reclaim::Reclaim;
 use self::slow_scans::thread_cpu_time;
@@ -93,7 +94,6 @@ pub struct FjallEngine {
     /// The value of `journal_written_bytes` when the journal was last synced.
     journal_synced_bytes: AtomicU64,
     tables: Mutex<FileCounter>,
-    early_sync: EarlySync,
     reclaim: Reclaim,
 }
 
@@ -135,7 +135,6 @@ impl FjallEngine {
             journal_written_bytes: AtomicU64::new(0),
             journal_synced_bytes: AtomicU64::new(0),
             tables: Mutex::new(tables),
-            early_sync: EarlySync::new(),
             reclaim: Reclaim::default(),
         };
         Ok((engine, cut_bytes))
@@ -200,11 +199,7 @@ impl Engine for FjallEngine {
         if open.commit(changes)? {
             // Count new files at each memtable rotation. Most files outlive several rotations, so
             // few are missed.
-            let mut tables = self.tables();
-            tables.count_new(&open);
-            // The rotation starts a flush and perhaps compactions. Sync their files while they
-            // grow.
-            self.early_sync.start(open.tables_dir(), &tables.present);
+            self.tables().count_new(&open);
         }
         self.journal_written_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
         Ok(())
@@ -244,9 +239,7 @@ impl Engine for FjallEngine {
 
     fn reclaim(&self, is_disk_short: bool) -> Result<bool> {
         let open = self.slot.get()?;
-        self.reclaim.step(&open, is_disk_short, || {
-            self.early_sync.start(open.tables_dir(), &self.tables().present);
-        })
+        self.reclaim.step(&open, is_disk_short, || open.merger.sync_new_files())
     }
 
     fn bytes_to_merge(&self) -> u64 {
@@ -333,6 +326,7 @@ fn walk(
             bytes += v.len();
             visit(k, v)
         });
+    open.merger.note_scan();
     // Do not record scans of a local index, whose values are empty. Their time includes the lookups
     // of the items, so it does not show a slow memtable.
     if bytes > 0 {

@@ -7,8 +7,8 @@ const SECRET_OF_S3: &str = "wJalrXUtnFEMI/K7MDENG/bPxRfiCYEXAMPLEKEY";
 
 #[test]
 fn the_published_examples() {
-    let empty = hex(&Sha256::digest(b""));
-    let form = hex(&Sha256::digest("Param1=value1"));
+    let empty = Hex::of_hash(b"").to_owned();
+    let form = Hex::of_hash(b"Param1=value1").to_owned();
     for (first, headers, signed, hash, expected) in [
         (
             "GET /",
@@ -108,8 +108,9 @@ fn the_published_examples_of_chunks() {
         ("4f232c4386841ef735655705268965c44a0e4690baa4adea153f7db9fa80a0a9", plain),
         ("106e2a8a18243abcf37539882f36619c00e2dfc72633413f02d3b74544bfeb8e", with_trailer),
     ] {
-        let chain =
-            || Some(Chain::new(key, "20130524T000000Z", scope, &unhex(seed).expect("a hash")));
+        let chain = || {
+            Some(Chain::new(key.clone(), "20130524T000000Z", scope, &unhex(seed).expect("a hash")))
+        };
         let joined = chunks::join(body.as_bytes(), chain()).expect("signed");
         assert_eq!(joined, "a".repeat(66560));
         // A flipped bit must be detected in either chunk, and in the last signature.

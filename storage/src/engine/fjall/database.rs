@@ -16,6 +16,7 @@ use super::faults::fault;
 use super::journal;
 use super::journal_files::JournalFiles;
 use super::memtables::SealedMemtables;
+use super::merger::{FILES_MAX, Merger, own_strategy};
 use super::slow_scans::SlowScans;
 use super::versions::ReadSnapshots;
 use crate::engine::EngineOptions;
@@ -51,8 +52,7 @@ pub(super) struct OpenDatabase {
     pub(super) in_use_snapshots: ReadSnapshots,
     /// Locked while a batch is committed and the next snapshot is opened.
     pub(super) commits: Mutex<()>,
-    /// Locked during the compactions that `wait_for_room` and `reclaim.rs` run.
-    pub(super) merging: Mutex<()>,
+    pub(super) merger: Merger,
     pub(super) keyspace: Keyspace,
     pub(super) db: Database,
     /// The size at which a memtable is rotated.
@@ -67,7 +67,7 @@ pub(super) struct OpenDatabase {
     had_room: AtomicBool,
     /// Locked during a sync, because only one of two concurrent syncs would get an error.
     syncing: Mutex<()>,
-    pub(super) failed: FailedSync,
+    pub(super) failed: Arc<FailedSync>,
     pub(super) sealed: SealedMemtables,
 }
 
@@ -108,6 +108,7 @@ impl OpenDatabase {
         let create = || {
             KeyspaceCreateOptions::default()
                 .max_memtable_size(u64::MAX)
+                .compaction_strategy(Arc::new(own_strategy()))
                 .index_block_partitioning_policy(PartitioningPolicy::new(PARTITIONED_INDEXES))
         };
         let keyspace = db.keyspace(KEYSPACE, create).map_err(|e| fault("opening", e))?;
@@ -115,13 +116,13 @@ impl OpenDatabase {
         // for their flush.
         let memtable_bytes = options.buffer_bytes / 4;
         let view = RwLock::new(Arc::new(db.snapshot()));
-        let (in_use_snapshots, commits, merging, slow_scans, failed) = Default::default();
+        let (in_use_snapshots, commits, slow_scans, failed) = Default::default();
         let journal_files = JournalFiles::new(data)?;
         Ok(Self {
             view,
             in_use_snapshots,
             commits,
-            merging,
+            merger: Merger::start(&db, &keyspace, &failed)?,
             keyspace,
             db,
             memtable_bytes,
@@ -135,9 +136,8 @@ impl OpenDatabase {
         })
     }
 
-    /// The directory of the sorted files, which are named by their ids.
     pub(super) fn tables_dir(&self) -> PathBuf {
-        self.keyspace.path().join("tables")
+        tables_dir(&self.keyspace)
     }
 
     pub(super) fn view(&self) -> Arc<fjall::Snapshot> {
@@ -172,7 +172,7 @@ impl OpenDatabase {
             || self.slow_scans.needs_rotation(bytes, || self.keyspace.tree.disk_space());
         let has_room = !is_flushing
             && bytes < self.memtable_bytes / 64 * 63
-            && self.keyspace.tree.l0_run_count() < RUNS_MAX / 2;
+            && self.keyspace.tree.l0_run_count() < usize::from(FILES_MAX);
         self.had_room.store(has_room, Ordering::Relaxed);
         if is_full {
             self.rotate(&commits)?;
@@ -212,6 +212,7 @@ impl OpenDatabase {
         self.had_room.store(false, Ordering::Relaxed);
         self.close_snapshots();
         self.keyspace.rotate_memtable().map_err(|e| fault("rotating the memtable", e))?;
+        self.merger.note_rotation();
         Ok(())
     }
 
@@ -221,28 +222,32 @@ impl OpenDatabase {
         (0..SNAPSHOTS_CLOSED).for_each(|_| drop(self.db.snapshot()));
     }
 
+    /// Fails if a background thread has died of an error.
+    pub(super) fn check_threads(&self, what: &str) -> Result<()> {
+        self.failed.check()?;
+        // Besides a write, only this call reports fjall's threads.
+        self.db.persist(PersistMode::Buffer).map_err(|e| fault(what, e))
+    }
+
     /// Waits until flushes and compactions have caught up. Otherwise, the commit would stall inside
     /// fjall, which has no timeout.
     pub(super) fn wait_for_room(&self) -> Result<()> {
         let tree = &self.keyspace.tree;
         for _ in 0..STALLS {
-            let runs = tree.l0_run_count();
-            if tree.sealed_memtable_count() <= SEALED_MAX && runs < RUNS_MAX {
+            if tree.sealed_memtable_count() <= SEALED_MAX && tree.l0_run_count() < RUNS_MAX {
                 return Ok(());
             }
-            // Fail if a background thread of fjall has died. `persist` is the only call besides a
-            // write that reports this.
-            self.db.persist(PersistMode::Buffer).map_err(|e| fault("waiting", e))?;
-            if runs >= RUNS_MAX {
-                let strategy = Arc::clone(&self.keyspace.config.compaction_strategy);
-                let _merging = self.merging.lock().unwrap_or_else(PoisonError::into_inner);
-                // Zero keeps all versions, because only fjall knows the oldest snapshot.
-                tree.compact(strategy, 0).map_err(|e| fault("compacting", e.into()))?;
-            }
+            self.check_threads("waiting")?;
+            self.merger.wake();
             sleep(STALL);
         }
         Err(Error::Engine("fjall: flushes and compactions do not keep up, or have stopped".into()))
     }
+}
+
+/// The directory of the sorted files, which are named by their ids.
+pub(super) fn tables_dir(keyspace: &Keyspace) -> PathBuf {
+    keyspace.path().join("tables")
 }
 
 /// Opens the database. Converts a panic to an error, because fjall's debug assertions panic on

@@ -39,8 +39,8 @@ impl EarlySync {
 
     /// Makes the thread sync new files in `dir`, and skip those whose ids are in `complete`.
     /// Returns false if the thread is already running; it then finds the new files by itself.
-    pub(super) fn start(&self, dir: PathBuf, complete: &BTreeSet<u64>) -> bool {
-        self.0.try_send((dir, complete.clone())).is_ok()
+    pub(super) fn start(&self, dir: PathBuf, complete: BTreeSet<u64>) -> bool {
+        self.0.try_send((dir, complete)).is_ok()
     }
 }
 

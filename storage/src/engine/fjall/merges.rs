@@ -6,6 +6,7 @@
 
 use std::collections::BTreeSet;
 use std::fs;
+use std::path::Path;
 
 use fjall::AbstractTree;
 
@@ -13,9 +14,14 @@ use super::OpenDatabase;
 
 /// fjall merges a level into the next one when it is larger than this, or than ten times the level
 /// above it.
-const LEVEL_BYTES: u64 = 256 << 20;
+pub(super) const LEVEL_BYTES: u64 = 256 << 20;
 /// fjall merges at most 50 files of the lower level.
 const OVERLAP_BYTES_MAX: u64 = 51 * (64 << 20);
+
+/// The free space of the disk that has `path`, or 0 if it is unknown.
+pub(super) fn free_bytes(path: &Path) -> u64 {
+    rustix::fs::statvfs(path).map_or(0, |disk| disk.f_bavail.saturating_mul(disk.f_frsize))
+}
 
 /// The files of one level.
 #[derive(Clone, Copy, Debug, Default)]
@@ -42,7 +48,7 @@ impl OpenDatabase {
     /// Bytes of the files that are still being written: those with an id above `newest` that are
     /// not in the tree yet.
     fn bytes_after(&self, newest: u64) -> u64 {
-        if self.db.active_compactions() == 0 && self.merging.try_lock().is_ok() {
+        if !self.merger.is_merging() {
             return 0;
         }
         let version = self.keyspace.tree.current_version();
@@ -129,19 +135,20 @@ mod tests {
             let files = fs::read_dir(open.tables_dir()).expect("listed").flatten();
             files.filter_map(|file| Some(file.metadata().ok()?.len())).sum::<u64>()
         };
-        for round in 0..12_u8 {
+        for round in 0..18_u8 {
             for n in 0..500_u32 {
                 let key = [&n.to_be_bytes()[..], &[round % 4]].concat();
                 open.keyspace.insert(key, vec![round; 4_000]).expect("written");
             }
             let limit = bytes() + open.bytes_to_merge() + open.db.write_buffer_size();
             open.keyspace.rotate_memtable_and_wait().expect("flushed");
+            open.merger.note_rotation();
             for _ in 0..50 {
                 let now = bytes();
                 assert!(now <= limit + (1 << 20), "{now} bytes, more than {limit}");
                 sleep(Duration::from_millis(2));
             }
         }
-        assert!(open.keyspace.tree.l0_run_count() < 12, "nothing was merged");
+        assert!(open.keyspace.tree.l0_run_count() < 16, "nothing was merged");
     }
 }

@@ -27,9 +27,10 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::{fs, io};
 
 use bytes::Bytes;
+use fjall::AbstractTree;
 use fjall::compaction::Leveled;
-use fjall::{AbstractTree, PersistMode};
 
+use super::merges::free_bytes;
 use super::{OpenDatabase, fault, read_fault};
 use crate::engine::open::remove;
 use crate::engine::{Batch, Change, KeyRange, bounds};
@@ -121,8 +122,7 @@ impl Reclaim {
         prepare: impl FnOnce(),
     ) -> Result<bool> {
         let mut run = self.run.lock().unwrap_or_else(PoisonError::into_inner);
-        // Reports whether a thread of fjall has died of an error.
-        let is_alive = open.db.persist(PersistMode::Buffer).map_err(|e| fault("reclaiming", e));
+        let is_alive = open.check_threads("reclaiming");
         let stepped = is_alive.and_then(|()| self.advance(&mut run, open, is_disk_short, prepare));
         if let Err(error) = &stepped {
             // After a full disk, the run is repeated later. After any other failure, the next run
@@ -172,7 +172,7 @@ impl Reclaim {
             return Ok(true);
         };
         // Skip this step while fjall's own threads flush or compact.
-        if tree.sealed_memtable_count() > 0 || open.db.active_compactions() > 0 {
+        if tree.sealed_memtable_count() > 0 || open.merger.is_merging() {
             return Ok(true);
         }
         if run.steps_left == 0 || run.idle_steps == IDLE_STEPS_MAX || open.pending_tombstones() == 0
@@ -231,11 +231,9 @@ impl OpenDatabase {
     fn merge_down(&self) -> Result<()> {
         self.release()?;
         self.close_snapshots();
-        let free_bytes = rustix::fs::statvfs(self.tables_dir())
-            .map_or(0, |disk| disk.f_bavail.saturating_mul(disk.f_frsize));
         let version = self.keyspace.tree.current_version();
         let level_bytes: Vec<_> = version.iter_levels().map(|level| level.size()).collect();
-        let file_bytes = merged_file_bytes(&level_bytes, free_bytes);
+        let file_bytes = merged_file_bytes(&level_bytes, free_bytes(&self.tables_dir()));
         // With a threshold of zero, every level but the last counts as too large, so fjall merges
         // the deepest of them that has files.
         self.compact(Leveled::default().with_l0_threshold(0).with_table_target_size(file_bytes))
@@ -244,7 +242,7 @@ impl OpenDatabase {
     fn compact(&self, strategy: Leveled) -> Result<()> {
         let tree = &self.keyspace.tree;
         let oldest = self.db.supervisor.snapshot_tracker.get_seqno_safe_to_gc();
-        let _merging = self.merging.lock().unwrap_or_else(PoisonError::into_inner);
+        let _merging = self.merger.pause();
         // Use `read_fault`, so that a damaged input file is reported as corruption.
         tree.compact(Arc::new(strategy), oldest).map_err(|e| read_fault("reclaiming", e.into()))
     }
@@ -294,7 +292,7 @@ impl OpenDatabase {
         let listed = fs::read_dir(&dir).and_then(Iterator::collect::<io::Result<Vec<_>>>);
         let listed = listed.map_err(|e| failed(&e))?;
         self.release()?;
-        let _merging = self.merging.lock().unwrap_or_else(PoisonError::into_inner);
+        let _merging = self.merger.pause();
         let _flushing = tree.get_flush_lock();
         // Remove nothing while a compaction writes files, or while a reader may open the files of
         // an old tree version.

@@ -31,7 +31,7 @@ fn the_thread_stops_by_itself_and_can_start_again() {
     let early_sync = EarlySync::new();
     let starts = |_| {
         sleep(INTERVAL);
-        early_sync.start(dir.path().to_owned(), &BTreeSet::new())
+        early_sync.start(dir.path().to_owned(), BTreeSet::new())
     };
     for _ in 0..2 {
         assert!((0..3000).any(starts), "the thread stays busy");
