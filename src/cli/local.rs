@@ -3,9 +3,7 @@
 mod dynamodb_local;
 
 use std::net::{IpAddr, SocketAddr, TcpListener};
-use std::os::unix::process::CommandExt as _;
 use std::path::PathBuf;
-use std::process::Command;
 
 use clap::error::{ContextKind, ErrorKind};
 use stator::LocalOptions;
@@ -120,19 +118,6 @@ impl Local {
         }
         let origins = self.cors.iter().map(|origin| origin.trim().trim_end_matches('/'));
         origins.filter(|origin| !origin.is_empty()).fold(options, LocalOptions::allow_origin)
-    }
-}
-
-/// Replaces the process by one whose allocator uses no huge pages, which take 20 MB in an idle
-/// server. The allocator reads its settings before `main`.
-pub(super) fn avoid_huge_pages() {
-    const SETTING: &str = "MIMALLOC_ALLOW_THP";
-    if cfg!(target_os = "linux")
-        && std::env::var_os(SETTING).is_none()
-        && let Ok(program) = std::env::current_exe()
-    {
-        // If this fails, the process continues as it is.
-        let _ = Command::new(program).args(std::env::args_os().skip(1)).env(SETTING, "0").exec();
     }
 }
 

@@ -25,6 +25,7 @@
 //! | 130, 143 | a dump, a load or the wait for a drain was stopped by Ctrl-C or SIGTERM |
 
 mod admin;
+mod allocator;
 mod arguments;
 mod aws;
 mod backup;
@@ -129,8 +130,8 @@ enum Command {
 
 /// Runs the command line.
 pub(crate) fn main() -> ExitCode {
-    if std::env::args_os().nth(1).is_some_and(|command| command == "local") {
-        local::avoid_huge_pages();
+    if std::env::args_os().nth(1).is_some_and(|command| command == "local" || command == "serve") {
+        allocator::avoid_huge_pages();
     }
     let (arguments, ignored) =
         local::translate_arguments(arguments::normalize(std::env::args_os()));

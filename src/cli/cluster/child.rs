@@ -5,7 +5,6 @@ use std::io;
 use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
-use stator_server::config::ByteSize;
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::process::{ChildStdin, ChildStdout, Command};
 
@@ -41,14 +40,6 @@ pub(super) fn remove_variables(command: &mut Command, names: &[&str]) {
         }
     }
 }
-
-/// The environment setting that makes mimalloc keep freed memory until the system needs it.
-/// Otherwise, zeroing new pages accounts for a tenth of the cost of a write.
-const KEEP_FREED: (&str, &str) = ("MIMALLOC_PURGE_DECOMMITS", "0");
-/// Nodes with a memory limit below this return freed memory to the system at once. Keeping it could
-/// push them over their limit.
-const KEEP_FREED_MIN: ByteSize = ByteSize::mib(512);
-const RETURN_FREED: (&str, &str) = ("MIMALLOC_PURGE_DELAY", "0");
 
 /// The process of a node. The node ends when this is dropped, because its pipe closes.
 pub(super) struct Child {
@@ -98,11 +89,7 @@ impl Child {
         if let Some(memory) = plan.memory {
             command.arg(format!("--memory={memory}"));
         }
-        let is_small = plan.memory.is_some_and(|memory| memory < KEEP_FREED_MIN);
-        let (variable, value) = if is_small { RETURN_FREED } else { KEEP_FREED };
-        if std::env::var_os(variable).is_none() {
-            command.env(variable, value);
-        }
+        command.envs(crate::cli::allocator::for_node(plan.memory));
         remove_variables(&mut command, &NOT_PASSED_ON);
         if !plan.is_first {
             remove_variables(&mut command, &SINGLE_NODE_VARIABLES);

@@ -18,8 +18,8 @@
 //! - *Endless waits.* A commit of fjall sleeps until its threads have flushed and compacted enough,
 //!   even if these threads have died of an error. So this engine waits first, before fjall's own
 //!   limits are reached. It checks for poisoning, and gives up after a while.
-//! - *Early merges.* fjall rewrites a whole level for every four memtables. So a thread of this
-//!   engine decides when they are merged: see `merger.rs`.
+//! - *Early merges.* fjall rewrites a whole level for every four memtables. So threads of this
+//!   engine decide when they are merged: see `merger.rs`.
 //! - *Half a batch in a snapshot.* When a flush or compaction ends, it makes all sequence numbers
 //!   up to its own visible, also those of a batch that is still being written to the memtable. A
 //!   snapshot opened at that moment shows half of the batch. So snapshots are opened only between
@@ -27,7 +27,7 @@
 //!   them: a read without a snapshot could show more than the next read with one.
 //! - *Memtables.* fjall stores their size when the keyspace is created, and ignores later settings.
 //!   So this engine rotates them. Each has a quarter of the configured buffer size, and up to four
-//!   exist while flushes lag.
+//!   exist while flushes and merges run.
 //! - *Bursts.* fjall syncs a new file at its end, all at once, and the log has to wait. So files
 //!   are also synced while they grow: see `early_sync.rs`. For the journal, [`Engine::flush_ahead`]
 //!   does the same.
@@ -57,6 +57,7 @@ mod faults;
 mod journal;
 mod journal_files;
 mod memtables;
+mod merge_plan;
 mod merger;
 mod merges;
 mod reclaim;
@@ -211,7 +212,7 @@ impl Engine for FjallEngine {
 
     fn flush_ahead(&self) {
         let Ok(open) = self.slot.get() else { return };
-        open.sealed.free_unused();
+        open.free_flushed();
         let written = self.journal_written_bytes.load(Ordering::Relaxed);
         if written >= self.journal_synced_bytes.load(Ordering::Relaxed) + AHEAD_BYTES {
             self.journal_synced_bytes.store(written, Ordering::Relaxed);

@@ -92,9 +92,8 @@ impl EngineOptions {
     #[must_use]
     pub fn within(budget_bytes: u64) -> Self {
         let budget = budget_bytes.max(Self::MIN_BUDGET_BYTES);
-        // Use three threads. fjall reserves one for flushes, which busy-waits while all others are
-        // compacting and more work is queued. With only two threads, that would happen during every
-        // compaction.
+        // One thread flushes, and two merge. While all of fjall's merging threads are busy and more
+        // work is queued, its flushing one busy-waits. With two threads, every merge would cause that.
         Self { cache_bytes: budget / 2, buffer_bytes: budget / 4, threads: 3 }
     }
 }

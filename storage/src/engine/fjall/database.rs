@@ -16,7 +16,8 @@ use super::faults::fault;
 use super::journal;
 use super::journal_files::JournalFiles;
 use super::memtables::SealedMemtables;
-use super::merger::{FILES_MAX, Merger, own_strategy};
+use super::merge_plan::{FILES_MAX, last_resort};
+use super::merger::Merger;
 use super::slow_scans::SlowScans;
 use super::versions::ReadSnapshots;
 use crate::engine::EngineOptions;
@@ -36,7 +37,7 @@ const MIN_JOURNAL_BYTES: u64 = 64 << 20;
 
 /// Writes wait if more memtables than this are sealed, or if level 0 has `RUNS_MAX` runs. fjall's
 /// own limits are 4 and 30, where a commit may block forever.
-const SEALED_MAX: usize = 2;
+const SEALED_MAX: usize = 1;
 const RUNS_MAX: usize = 24;
 /// fjall recomputes the oldest open snapshot each time this many snapshots have been closed.
 const SNAPSHOTS_CLOSED: u32 = 10_000;
@@ -108,12 +109,12 @@ impl OpenDatabase {
         let create = || {
             KeyspaceCreateOptions::default()
                 .max_memtable_size(u64::MAX)
-                .compaction_strategy(Arc::new(own_strategy()))
+                .compaction_strategy(Arc::new(last_resort()))
                 .index_block_partitioning_policy(PartitioningPolicy::new(PARTITIONED_INDEXES))
         };
         let keyspace = db.keyspace(KEYSPACE, create).map_err(|e| fault("opening", e))?;
-        // Four memtables share the buffer: the active one, and up to three sealed ones that wait
-        // for their flush.
+        // Four memtables share the buffer: two that are written or flushed, and two that running
+        // merges keep in memory.
         let memtable_bytes = options.buffer_bytes / 4;
         let view = RwLock::new(Arc::new(db.snapshot()));
         let (in_use_snapshots, commits, slow_scans, failed) = Default::default();
@@ -122,7 +123,7 @@ impl OpenDatabase {
             view,
             in_use_snapshots,
             commits,
-            merger: Merger::start(&db, &keyspace, &failed)?,
+            merger: Merger::start((&db, &keyspace), &failed, options.threads.max(2) - 1)?,
             keyspace,
             db,
             memtable_bytes,
@@ -222,6 +223,19 @@ impl OpenDatabase {
         (0..SNAPSHOTS_CLOSED).for_each(|_| drop(self.db.snapshot()));
     }
 
+    /// Frees the memtables that were flushed since the last rotation.
+    pub(super) fn free_flushed(&self) {
+        let tree = &self.keyspace.tree;
+        if self.sealed.count() > tree.sealed_memtable_count()
+            && tree.version_free_list_len() > 0
+            && let Ok(commits) = self.commits.try_lock()
+        {
+            // The next rotation tries again, and reports a failure.
+            let _ = self.drop_versions(&commits);
+        }
+        self.sealed.free_unused();
+    }
+
     /// Fails if a background thread has died of an error.
     pub(super) fn check_threads(&self, what: &str) -> Result<()> {
         self.failed.check()?;
@@ -254,8 +268,10 @@ pub(super) fn tables_dir(keyspace: &Keyspace) -> PathBuf {
 /// damaged data.
 pub(super) fn open_database(data: &Path, options: &EngineOptions) -> Result<Database> {
     let open = || {
+        // fjall counts the bytes of its cached blocks. The allocator rounds each up from about 4.3
+        // to 5 KiB, and its entry in the cache takes more.
         Database::builder(data)
-            .cache_size(options.cache_bytes)
+            .cache_size(options.cache_bytes / 5 * 4)
             .max_journaling_size(MIN_JOURNAL_BYTES.max(options.buffer_bytes.saturating_mul(4)))
             .worker_threads(options.threads.max(1))
             .open()

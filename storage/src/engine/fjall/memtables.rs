@@ -15,6 +15,10 @@ impl SealedMemtables {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).push(memtable);
     }
 
+    pub(super) fn count(&self) -> usize {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).len()
+    }
+
     /// Frees the memtables that fjall has dropped.
     pub(super) fn free_unused(&self) {
         let mut sealed = self.0.lock().unwrap_or_else(PoisonError::into_inner);

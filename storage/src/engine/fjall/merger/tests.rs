@@ -35,8 +35,9 @@ impl Fixture {
         }
     }
 
-    fn files(&self) -> usize {
-        self.engine.slot.get().unwrap().keyspace.tree.current_version().l0().table_count()
+    fn files(&self) -> u64 {
+        let open = self.engine.slot.get().unwrap();
+        open.keyspace.tree.current_version().l0().table_count() as u64
     }
 
     /// Fills the first level to one file less than is due, and checks that they stay.
@@ -88,7 +89,7 @@ fn files_are_merged_after_the_writes_have_ended() {
     let Some(fixture) = Fixture::new() else { return };
     fixture.fill();
     let open = fixture.engine.slot.get().unwrap();
-    open.merger.shared.quiet_checks.store(QUIET_CHECKS - 2, Ordering::Relaxed);
+    *open.merger.shared.rotated() = (now() + 2 * INTERVAL).checked_sub(QUIET);
     until("the merge", || fixture.files() == 0);
 }
 
@@ -98,12 +99,4 @@ fn files_that_waited_are_merged_after_a_restart() {
     fixture.fill();
     fixture.engine.reopen().unwrap();
     until("the merge", || fixture.files() == 0);
-}
-
-#[test]
-fn a_full_second_level_is_merged_while_the_first_one_waits() {
-    let waits =
-        |first_files, mib: u64| Levels { first_files, second_bytes: mib << 20 }.should_wait();
-    assert!(waits(4, 256) && waits(8, 500) && waits(13, 0));
-    assert!(!waits(3, 0) && !waits(4, 300) && !waits(8, 600) && !waits(14, 0));
 }
