@@ -269,9 +269,9 @@ pub(super) fn tables_dir(keyspace: &Keyspace) -> PathBuf {
 pub(super) fn open_database(data: &Path, options: &EngineOptions) -> Result<Database> {
     let open = || {
         // fjall counts the bytes of its cached blocks. The allocator rounds each up from about 4.3
-        // to 5 KiB, and its entry in the cache takes more.
+        // to 5 KiB, and evicted blocks leave gaps in its pages.
         Database::builder(data)
-            .cache_size(options.cache_bytes / 5 * 4)
+            .cache_size(options.cache_bytes / 5 * 3)
             .max_journaling_size(MIN_JOURNAL_BYTES.max(options.buffer_bytes.saturating_mul(4)))
             .worker_threads(options.threads.max(1))
             .open()
