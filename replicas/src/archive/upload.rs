@@ -85,7 +85,11 @@ impl Uploader {
             || archive.backlog.merge_bytes
                 > (archive.base_bytes / MERGE_SHARE).clamp(MERGE_BYTES.0, MERGE_BYTES.1);
         match left {
-            Some(_) if self.new_bytes < 2 * options.object_bytes as u64 && needs_base => {
+            Some(left) if self.new_bytes < 2 * options.object_bytes as u64 && needs_base => {
+                // Changes are uploaded in time, however many partitions wait for their turn.
+                let Some(_permit) = runtime.timeout(left, archives.bases.acquire()).await else {
+                    return Ok(());
+                };
                 self.copy_items(leader, archive).await
             }
             Some(left) if self.new_bytes < 2 * options.object_bytes as u64 => {
@@ -171,7 +175,6 @@ impl Uploader {
         let Some(range) = copy.rest.clone() else {
             return self.complete_base(leader, archive).await;
         };
-        let _permit = leader.archives.bases.acquire().await;
         let read = move |reader: &dyn Reader, _: &PartitionSpec| {
             bulk::run(bytes as u64, || reading::items(reader, &range, bytes))
         };

@@ -58,7 +58,7 @@ fn a_request_of_boto3_is_accepted() {
 
 #[test]
 fn the_host_may_be_signed_without_its_port() {
-    let hash = Hex::of_hash(request(PUT.as_bytes()).1).to_owned();
+    let hash = Hex::of_hash(&request(PUT.as_bytes()).1).to_owned();
     let old = signature(PUT, SECRET, &hash);
     for (signed, sent, is_accepted) in [
         ("127.0.0.1", "127.0.0.1:7400", true),

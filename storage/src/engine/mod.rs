@@ -10,7 +10,7 @@
 //! that call (R16).
 
 #[cfg(any(feature = "engine-fjall", feature = "engine-sled"))]
-mod failed_sync;
+mod first_failure;
 #[cfg(feature = "engine-fjall")]
 pub mod fjall;
 pub mod memory;

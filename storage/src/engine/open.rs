@@ -92,8 +92,8 @@ impl EngineOptions {
     #[must_use]
     pub fn within(budget_bytes: u64) -> Self {
         let budget = budget_bytes.max(Self::MIN_BUDGET_BYTES);
-        // One thread flushes, and two merge. While all of fjall's merging threads are busy and more
-        // work is queued, its flushing one busy-waits. With two threads, every merge would cause that.
+        // With three, two merges can run beside a flush. If fjall's own threads merge, and there are
+        // only two, the flushing one busy-waits during every merge.
         Self { cache_bytes: budget / 2, buffer_bytes: budget / 4, threads: 3 }
     }
 }

@@ -46,7 +46,7 @@ use sled::{Db, IVec};
 
 use self::boot::Boot;
 use self::faults::{corruption, fault, read_fault};
-use super::failed_sync::FailedSync;
+use super::first_failure::FirstFailure;
 use super::open::{DAMAGED, noted_damage, remove, write_file};
 use super::slot::Slot;
 use super::{
@@ -100,7 +100,7 @@ struct OpenDatabase {
     /// A separate descriptor of sled's data file. The operating system reports a failed write once
     /// per descriptor, so sled's own syncs cannot hide the error from this one.
     file: File,
-    failed: FailedSync,
+    failed: FirstFailure,
 }
 
 /// Identifies the pieces into which a large value is split.
@@ -183,7 +183,7 @@ impl OpenDatabase {
                 Ok(db) => {
                     let file = File::open(&path)
                         .map_err(|e| Error::io(format!("opening {}", path.display()), &e))?;
-                    return Ok(Self { db, file, failed: FailedSync::default() });
+                    return Ok(Self { db, file, failed: FirstFailure::default() });
                 }
                 Err(e)
                     if tried < OPEN_RETRIES && e.to_string().contains("could not acquire lock") => {

@@ -21,7 +21,7 @@ use super::merger::Merger;
 use super::slow_scans::SlowScans;
 use super::versions::ReadSnapshots;
 use crate::engine::EngineOptions;
-use crate::engine::failed_sync::FailedSync;
+use crate::engine::first_failure::FirstFailure;
 use crate::error::{Error, Result};
 
 /// The name of the only keyspace. fjall stores the keyspace's options with it. This file ignores
@@ -42,7 +42,9 @@ const RUNS_MAX: usize = 24;
 /// fjall recomputes the oldest open snapshot each time this many snapshots have been closed.
 const SNAPSHOTS_CLOSED: u32 = 10_000;
 /// A stalled write sleeps for `STALL` at most this many times (a minute in total), and then fails.
+/// While a merge runs, it waits `MERGE_PATIENCE` times as long.
 const STALLS: u32 = 12_000;
+const MERGE_PATIENCE: u32 = 10;
 const STALL: Duration = Duration::from_millis(5);
 
 /// An open fjall database. Its directory stays locked until both `db` and `keyspace` are dropped.
@@ -68,7 +70,7 @@ pub(super) struct OpenDatabase {
     had_room: AtomicBool,
     /// Locked during a sync, because only one of two concurrent syncs would get an error.
     syncing: Mutex<()>,
-    pub(super) failed: Arc<FailedSync>,
+    pub(super) failed: Arc<FirstFailure>,
     pub(super) sealed: SealedMemtables,
 }
 
@@ -113,8 +115,8 @@ impl OpenDatabase {
                 .index_block_partitioning_policy(PartitioningPolicy::new(PARTITIONED_INDEXES))
         };
         let keyspace = db.keyspace(KEYSPACE, create).map_err(|e| fault("opening", e))?;
-        // Four memtables share the buffer: two that are written or flushed, and two that running
-        // merges keep in memory.
+        // Four memtables share the buffer: two that are written or flushed, and about two that
+        // running merges keep in memory.
         let memtable_bytes = options.buffer_bytes / 4;
         let view = RwLock::new(Arc::new(db.snapshot()));
         let (in_use_snapshots, commits, slow_scans, failed) = Default::default();
@@ -123,7 +125,7 @@ impl OpenDatabase {
             view,
             in_use_snapshots,
             commits,
-            merger: Merger::start((&db, &keyspace), &failed, options.threads.max(2) - 1)?,
+            merger: Merger::start((&db, &keyspace), &failed, options)?,
             keyspace,
             db,
             memtable_bytes,
@@ -247,13 +249,15 @@ impl OpenDatabase {
     /// fjall, which has no timeout.
     pub(super) fn wait_for_room(&self) -> Result<()> {
         let tree = &self.keyspace.tree;
-        for _ in 0..STALLS {
+        let mut waited = 0;
+        while waited < STALLS * MERGE_PATIENCE {
             if tree.sealed_memtable_count() <= SEALED_MAX && tree.l0_run_count() < RUNS_MAX {
                 return Ok(());
             }
             self.check_threads("waiting")?;
             self.merger.wake();
             sleep(STALL);
+            waited += if self.merger.is_merging() { 1 } else { MERGE_PATIENCE };
         }
         Err(Error::Engine("fjall: flushes and compactions do not keep up, or have stopped".into()))
     }
@@ -268,8 +272,8 @@ pub(super) fn tables_dir(keyspace: &Keyspace) -> PathBuf {
 /// damaged data.
 pub(super) fn open_database(data: &Path, options: &EngineOptions) -> Result<Database> {
     let open = || {
-        // fjall counts the bytes of its cached blocks. The allocator rounds each up from about 4.3
-        // to 5 KiB, and evicted blocks leave gaps in its pages.
+        // fjall counts the bytes of its cached blocks. They take up to two thirds more, because the
+        // allocator rounds each up, and evicted ones leave gaps in its pages.
         Database::builder(data)
             .cache_size(options.cache_bytes / 5 * 3)
             .max_journaling_size(MIN_JOURNAL_BYTES.max(options.buffer_bytes.saturating_mul(4)))

@@ -1,7 +1,7 @@
 //! Decides which strategy runs the next merge, or that it waits.
 //!
 //! A merge of the first level rewrites the whole second level, about 256 MiB, however little it
-//! adds. fjall's default strategy starts one after every four memtables. Collecting [`FILES_DUE`]
+//! adds. fjall's default strategy starts one after every four flushed files. Collecting [`FILES_DUE`]
 //! of them halves the bytes that these merges write.
 //!
 //! Such a large merge writes small files. A restore fills a few ranges of keys, each in order. A
@@ -20,7 +20,8 @@ const PARTS: u8 = 10;
 /// With this many files in the first level, fjall's own threads merge it, and commits slow down.
 pub(super) const FILES_MAX: u8 = 20;
 
-/// The strategy of fjall's own threads. They only merge what is far behind.
+/// The strategy of fjall's own threads. They only merge when the first level is far behind. Its
+/// levels are five times as large, because fjall derives their sizes from the number of files.
 pub(super) fn last_resort() -> Leveled {
     Leveled::default().with_l0_threshold(FILES_MAX)
 }

@@ -19,20 +19,24 @@ use fjall::{AbstractTree, Database, Keyspace};
 use super::database::tables_dir;
 use super::early_sync::EarlySync;
 use super::faults::fault;
-use super::merge_plan::{FILES_DUE, Plan};
+use super::merge_plan::Plan;
 use super::merges::free_bytes;
 use crate::clock::now;
-use crate::engine::failed_sync::FailedSync;
+use crate::engine::EngineOptions;
+use crate::engine::first_failure::FirstFailure;
 use crate::error::{Error, Result};
 
-/// A merge does not wait after this many scans since the last one.
+/// A merge does not wait after this many scans since the first level was merged.
 const SCANS_DUE: u32 = 1000;
-/// A merge does not wait if the disk has less free space.
-const FREE_BYTES_MIN: u64 = 4 << 30;
+/// A merge waits only if the disk has room for this many write buffers, or for `FREE_BYTES_AMPLE`.
+const FREE_BUFFERS: u64 = 40;
+const FREE_BYTES_AMPLE: u64 = 4 << 30;
 /// The writes have ended if no memtable was full for this long.
 const QUIET: Duration = Duration::from_secs(10);
 /// The interval between two checks while a merge waits.
 const INTERVAL: Duration = Duration::from_millis(50);
+/// A merge waits for the end of a flush for this many fifths of `INTERVAL` at most.
+const FLUSH_CHECKS: u32 = 50;
 
 /// The threads. Dropping this waits for the running merges.
 pub(super) struct Merger {
@@ -43,11 +47,12 @@ pub(super) struct Merger {
 struct Shared {
     keyspace: Keyspace,
     db: Database,
-    failed: Arc<FailedSync>,
+    failed: Arc<FirstFailure>,
     early_sync: EarlySync,
     /// Each thread has a read lock while it merges.
     merging: RwLock<()>,
-    /// The scans since the last merge.
+    free_bytes_min: u64,
+    /// The scans since the first level was merged.
     scans: AtomicU32,
     /// When the memtable was last rotated.
     rotated: Mutex<Option<Instant>>,
@@ -58,8 +63,8 @@ impl Merger {
     /// Starts the threads. A merge that fails is recorded in `failed`.
     pub(super) fn start(
         (db, keyspace): (&Database, &Keyspace),
-        failed: &Arc<FailedSync>,
-        threads: usize,
+        failed: &Arc<FirstFailure>,
+        options: &EngineOptions,
     ) -> Result<Self> {
         let shared = Arc::new(Shared {
             keyspace: keyspace.clone(),
@@ -67,12 +72,13 @@ impl Merger {
             failed: failed.clone(),
             early_sync: EarlySync::new(),
             merging: RwLock::default(),
+            free_bytes_min: options.buffer_bytes.saturating_mul(FREE_BUFFERS).min(FREE_BYTES_AMPLE),
             scans: AtomicU32::new(0),
             rotated: Mutex::default(),
             is_closed: AtomicBool::new(false),
         });
         let mut merger = Self { shared, threads: Vec::new() };
-        for _ in 0..threads {
+        for _ in 1..options.threads.max(2) {
             let shared = merger.shared.clone();
             let thread = thread::Builder::new().name("stator-merge".to_owned());
             let thread = thread.spawn(move || shared.run());
@@ -150,19 +156,20 @@ impl Shared {
         self.failed.check()?;
         let tree = &self.keyspace.tree;
         // A merge keeps all memtables in memory that exist when it starts.
-        let is_flushing = tree.sealed_memtable_count() > 0;
-        let plan = self.plan();
-        let Some(strategy) = plan.strategy().filter(|_| !is_flushing || self.is_behind()) else {
-            return Ok(Next::Soon);
-        };
-        // A merge of fjall may leave work behind, and wakes nobody.
-        let is_changing = is_flushing || self.db.active_compactions() > 0;
+        let is_flushing = || tree.sealed_memtable_count() > 0;
+        (0..FLUSH_CHECKS).take_while(|_| is_flushing()).for_each(|_| thread::sleep(INTERVAL / 5));
+        // A flush or a merge of fjall may leave work behind, and wakes nobody.
+        let is_changing = is_flushing() || self.db.active_compactions() > 0;
+        let Some(strategy) = self.plan().strategy() else { return Ok(Next::Soon) };
         let _merging = self.merging.read().unwrap_or_else(PoisonError::into_inner);
-        let before = tree.current_version().id();
+        let first_files = || tree.current_version().l0().table_count();
+        let (before, files_before) = (tree.current_version().id(), first_files());
         self.sync_new_files();
-        self.scans.store(0, Ordering::Relaxed);
         let oldest = self.db.supervisor.snapshot_tracker.get_seqno_safe_to_gc();
         tree.compact(Arc::new(strategy), oldest).map_err(|e| fault("compacting", e.into()))?;
+        if first_files() < files_before {
+            self.scans.store(0, Ordering::Relaxed);
+        }
         Ok(match tree.current_version().id() == before {
             true if is_changing => Next::Soon,
             true => Next::WhenWoken,
@@ -182,12 +189,7 @@ impl Shared {
         let rotated = *self.rotated();
         rotated.is_some_and(|rotated| now() - rotated < QUIET)
             && self.scans.load(Ordering::Relaxed) < SCANS_DUE
-            && free_bytes(self.keyspace.path()) >= FREE_BYTES_MIN
-    }
-
-    /// Whether flushes follow each other so closely that no merge could start in between.
-    fn is_behind(&self) -> bool {
-        self.keyspace.tree.l0_run_count() as u64 > FILES_DUE
+            && free_bytes(self.keyspace.path()) >= self.free_bytes_min
     }
 
     fn sync_new_files(&self) {

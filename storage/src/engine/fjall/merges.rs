@@ -11,12 +11,15 @@ use std::path::Path;
 use fjall::AbstractTree;
 
 use super::OpenDatabase;
+use super::merge_plan::{FILES_DUE, FILES_MAX};
 
 /// fjall merges a level into the next one when it is larger than this, or than ten times the level
 /// above it.
 pub(super) const LEVEL_BYTES: u64 = 256 << 20;
+/// The size at which fjall ends a file.
+pub(super) const FILE_BYTES: u64 = 64 << 20;
 /// fjall merges at most 50 files of the lower level.
-const OVERLAP_BYTES_MAX: u64 = 51 * (64 << 20);
+const OVERLAP_BYTES_MAX: u64 = 51 * FILE_BYTES;
 
 /// The free space of the disk that has `path`, or 0 if it is unknown.
 pub(super) fn free_bytes(path: &Path) -> u64 {
@@ -67,9 +70,15 @@ impl OpenDatabase {
 fn parallel_merges(memtable_bytes: u64, levels: &[Level]) -> u64 {
     let [first, others @ ..] = levels else { return 0 };
     let others: Vec<_> = others.iter().filter(|level| level.files > 0).collect();
-    // A merge reads the whole first level, and what overlaps with it in the next level that has
-    // files. If that level is large, fjall starts a new level above it instead.
-    let below = others.first().map_or(0, |level| level.bytes.min(2 * LEVEL_BYTES));
+    // A merge reads the whole first level, and the next one that has files. If that is the last
+    // level and is large, a new level is started above it instead. fjall's own threads do so later.
+    let is_behind = first.files + memtable_bytes / FILE_BYTES >= FILES_DUE;
+    let last_max = if is_behind { u64::from(FILES_MAX) * FILE_BYTES } else { 2 * LEVEL_BYTES };
+    let below = match others[..] {
+        [] => 0,
+        [last] => last.bytes.min(last_max),
+        [next, ..] => next.bytes,
+    };
     let from_first = memtable_bytes + first.bytes + below;
     // A merge from a deeper level reads one file and the overlapping files of the next level. fjall
     // selects the file with the least overlap.
@@ -125,6 +134,17 @@ mod tests {
         assert_eq!(merged(none), 40 + 512);
         assert_eq!(merged(level(10, 1)), 50, "it is too small to be merged down");
         assert_eq!(merged(level(257, 1)), OVERLAP_BYTES_MAX >> 20);
+    }
+
+    #[test]
+    fn files_that_have_waited_are_merged_with_a_larger_level() {
+        let none = Level::default();
+        let merged = |first, next| {
+            parallel_merges(0, &[first, none, none, none, none, next, level(2_000, 32)]) >> 20
+        };
+        assert_eq!(merged(level(312, 13), level(800, 13)), 312 + 800);
+        assert_eq!(merged(level(312, 13), none), 312 + 512);
+        assert_eq!(merged(level(336, 14), none), 336 + 1_280);
     }
 
     #[test]

@@ -30,7 +30,7 @@ use bytes::Bytes;
 use fjall::AbstractTree;
 use fjall::compaction::Leveled;
 
-use super::merges::free_bytes;
+use super::merges::{FILE_BYTES, free_bytes};
 use super::{OpenDatabase, fault, read_fault};
 use crate::engine::open::remove;
 use crate::engine::{Batch, Change, KeyRange, bounds};
@@ -43,9 +43,7 @@ const DEAD_BYTES_MIN: u64 = 16 << 20;
 const DEAD_PART: u64 = 4;
 /// The minimum bytes of deleted data that start a run of compactions if the disk is short of space.
 const DEAD_BYTES_MIN_SHORT: u64 = 1 << 20;
-/// The target size of merged files, as in fjall. On a nearly full disk, it shrinks down to
-/// `MERGED_FILE_BYTES_MIN`.
-const FILE_BYTES: u64 = 64 << 20;
+/// On a nearly full disk, merged files shrink from `FILE_BYTES` down to this size.
 const MERGED_FILE_BYTES_MIN: u64 = 4 << 20;
 /// The first level is split into at least this many files, so that each overlaps with little of the
 /// last level.
@@ -171,7 +169,7 @@ impl Reclaim {
             *current = Some(Run { dead_bytes, steps_left, idle_steps: 0 });
             return Ok(true);
         };
-        // Skip this step while fjall's own threads flush or compact.
+        // Skip this step while other threads flush or compact.
         if tree.sealed_memtable_count() > 0 || open.merger.is_merging() {
             return Ok(true);
         }

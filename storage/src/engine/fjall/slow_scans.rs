@@ -16,8 +16,8 @@ const SCAN_SLOW_KIB: Duration = Duration::from_micros(2);
 pub(super) const SLOW_SCANS: u64 = 3;
 const MEMTABLE_BYTES_MIN: u64 = 128 << 10;
 const ROTATED_EVERY: Duration = Duration::from_millis(500);
-/// The most data that one merge is assumed to rewrite. Every four early memtable rotations cause a
-/// merge, so they are spaced out to stay within `REWRITTEN_BYTES_PER_SECOND`.
+/// The most data that one merge is assumed to rewrite. Scans let every four early rotations cause
+/// a merge, so they are spaced out to stay within `REWRITTEN_BYTES_PER_SECOND`.
 const MERGED_BYTES_MAX: u64 = 256 << 20;
 const REWRITTEN_BYTES_PER_SECOND: u64 = 16 << 20;
 

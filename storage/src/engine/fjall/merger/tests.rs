@@ -1,26 +1,30 @@
+use std::fs::File;
 use std::ops::ControlFlow;
+use std::os::unix::fs::FileExt as _;
 
 use tempfile::TempDir;
 
 use super::*;
 use crate::engine::fjall::FjallEngine;
-use crate::engine::{Batch, Direction, Engine as _, EngineOptions, KeyRange, Reader as _};
+use crate::engine::fjall::merge_plan::FILES_DUE;
+use crate::engine::{Batch, Direction, Engine as _, KeyRange, Reader as _};
 
 /// An engine whose files all overlap.
 struct Fixture {
     engine: FjallEngine,
-    dir: TempDir,
+    _dir: TempDir,
 }
 
 impl Fixture {
-    /// `None` if the disk is so full that no merge would wait.
-    fn new() -> Option<Self> {
+    fn new() -> Self {
         let dir = TempDir::new().unwrap();
-        let (engine, _) = FjallEngine::new(dir.path(), &EngineOptions::default()).unwrap();
-        let fixture = Self { engine, dir };
-        // The first file may move to the last level.
+        let options = EngineOptions { buffer_bytes: 1 << 20, ..EngineOptions::default() };
+        let (engine, _) = FjallEngine::new(dir.path(), &options).unwrap();
+        let fixture = Self { engine, _dir: dir };
+        // The first file moves to the last level.
         fixture.add_files(1);
-        (free_bytes(fixture.dir.path()) >= FREE_BYTES_MIN).then_some(fixture)
+        until("the move", || fixture.files() == 0);
+        fixture
     }
 
     fn add_files(&self, count: usize) {
@@ -66,7 +70,7 @@ fn until(what: &str, is_done: impl Fn() -> bool) {
 
 #[test]
 fn many_memtables_are_merged_at_once() {
-    let Some(fixture) = Fixture::new() else { return };
+    let fixture = Fixture::new();
     fixture.fill();
     fixture.add_files(1);
     fixture.merges_during_writes();
@@ -74,7 +78,7 @@ fn many_memtables_are_merged_at_once() {
 
 #[test]
 fn a_merge_does_not_wait_while_scans_need_it() {
-    let Some(fixture) = Fixture::new() else { return };
+    let fixture = Fixture::new();
     fixture.fill();
     let all = KeyRange { start: b"a"[..].into(), end: None };
     for _ in 0..SCANS_DUE {
@@ -86,7 +90,7 @@ fn a_merge_does_not_wait_while_scans_need_it() {
 
 #[test]
 fn files_are_merged_after_the_writes_have_ended() {
-    let Some(fixture) = Fixture::new() else { return };
+    let fixture = Fixture::new();
     fixture.fill();
     let open = fixture.engine.slot.get().unwrap();
     *open.merger.shared.rotated() = (now() + 2 * INTERVAL).checked_sub(QUIET);
@@ -95,8 +99,42 @@ fn files_are_merged_after_the_writes_have_ended() {
 
 #[test]
 fn files_that_waited_are_merged_after_a_restart() {
-    let Some(fixture) = Fixture::new() else { return };
+    let fixture = Fixture::new();
     fixture.fill();
     fixture.engine.reopen().unwrap();
     until("the merge", || fixture.files() == 0);
+}
+
+#[test]
+fn a_failed_merge_stops_writes_until_the_engine_is_reopened() {
+    let fixture = Fixture::new();
+    fixture.fill();
+    let open = fixture.engine.slot.get().unwrap();
+    let id = open.keyspace.tree.current_version().l0().iter().next().unwrap()[0].id();
+    let path = open.tables_dir().join(id.to_string());
+    let (file, intact) = (File::options().write(true).open(&path), std::fs::read(&path).unwrap());
+    let file = file.unwrap();
+    file.write_all_at(&[0; 32], 0).unwrap();
+    *open.merger.shared.rotated() = None;
+    drop(open);
+    let write = || fixture.engine.write(&Batch::default());
+    until("the failure", || write().is_err());
+    assert!(write().unwrap_err().to_string().contains("compacting"));
+    assert!(fixture.engine.flush().is_err());
+
+    file.write_all_at(&intact, 0).unwrap();
+    fixture.engine.reopen().unwrap();
+    until("the merge", || fixture.files() == 0);
+    write().unwrap();
+}
+
+#[test]
+fn a_flushed_memtable_is_freed_before_the_next_rotation() {
+    let fixture = Fixture::new();
+    fixture.add_files(1);
+    until("the memtable is freed", || {
+        fixture.engine.flush().unwrap();
+        fixture.engine.flush_ahead();
+        fixture.engine.slot.get().unwrap().sealed.count() == 0
+    });
 }

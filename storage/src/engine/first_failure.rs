@@ -1,4 +1,4 @@
-//! Remembers a failed sync, because the next sync cannot repair it.
+//! Remembers a failed sync or merge, which stops the writes of an open database.
 //!
 //! The operating system reports a failed page write only once, and then treats the page as clean.
 //! The next sync succeeds, although the page is not on the disk. So after a failed sync, the
@@ -8,17 +8,17 @@ use std::sync::OnceLock;
 
 use crate::error::{Error, Result};
 
-/// The first failed sync of an open database, or its first failed merge.
+/// The first failed sync or merge of an open database.
 #[derive(Debug, Default)]
-pub(super) struct FailedSync(OnceLock<Error>);
+pub(super) struct FirstFailure(OnceLock<Error>);
 
-impl FailedSync {
+impl FirstFailure {
     /// Returns the failure, if there was one.
     pub(super) fn check(&self) -> Result<()> {
         self.0.get().map_or(Ok(()), |error| Err(error.clone()))
     }
 
-    /// Records the result of a sync. Returns the first failure, if there was one.
+    /// Records a result. Returns the first failure, if there was one.
     pub(super) fn record(&self, synced: Result<()>) -> Result<()> {
         if let Err(error) = synced {
             self.0.get_or_init(|| error);
