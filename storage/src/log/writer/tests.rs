@@ -369,8 +369,10 @@ fn the_next_segment_is_filled_before_it_is_used() {
     let zeros = vec![0; (options.segment_bytes - 4096) as usize];
     let filled = || {
         let events = events.0.lock().unwrap();
-        events.iter().find_map(|event| match event {
-            Event::Written(file, data) if *data == zeros => Some(file.clone()),
+        events.iter().enumerate().find_map(|(at, event)| match event {
+            Event::Written(file, data) if *data == zeros => {
+                events[at..].contains(&Event::Synced(file.clone())).then(|| file.clone())
+            }
             _ => None,
         })
     };
