@@ -130,8 +130,10 @@ enum Command {
 
 /// Runs the command line.
 pub(crate) fn main() -> ExitCode {
-    if std::env::args_os().nth(1).is_some_and(|command| command == "local" || command == "serve") {
-        allocator::avoid_huge_pages();
+    match std::env::args_os().nth(1) {
+        Some(command) if command == "local" => allocator::restart_without_huge_pages(),
+        Some(command) if command == "serve" => allocator::avoid_huge_pages(),
+        _ => {}
     }
     let (arguments, ignored) =
         local::translate_arguments(arguments::normalize(std::env::args_os()));
