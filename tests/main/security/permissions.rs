@@ -101,3 +101,33 @@ async fn a_tenant_reaches_only_its_own_items() {
     let error = cluster.run("key create other --policy policy.json").refused(2);
     assert!(error.contains("\"dynamodb:Attributes\" is not supported"), "{error}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_table_of_a_request_needs_its_permission() {
+    let cluster = Secure::start(1, &[]);
+    let tables = ["earlier", "granted", "later"];
+    tables.iter().for_each(|table| cluster.table(table, ""));
+    let key = cluster.key("app --role admin --table granted");
+    let id = json!({"id": {"S": "a"}});
+    let requests = |tables: &[&str]| {
+        let list = |of: &dyn Fn(&str) -> Value| tables.iter().map(|it| of(it)).collect::<Value>();
+        let map = |part: Value| tables.iter().map(|it| (*it, part.clone())).collect::<Value>();
+        let get = |table: &str| json!({"Get": {"TableName": table, "Key": id}});
+        let put = |table: &str| json!({"Put": {"TableName": table, "Item": id}});
+        let select = |it: &str| json!({"Statement": format!("SELECT * FROM {it} WHERE id = 'a'")});
+        [
+            ("BatchGetItem", json!({"RequestItems": map(json!({"Keys": [id]}))})),
+            ("BatchWriteItem", json!({"RequestItems": map(json!([{"PutRequest": {"Item": id}}]))})),
+            ("TransactGetItems", json!({"TransactItems": list(&get)})),
+            ("TransactWriteItems", json!({"TransactItems": list(&put)})),
+            ("BatchExecuteStatement", json!({"Statements": list(&select)})),
+            ("ExecuteTransaction", json!({"TransactStatements": list(&select)})),
+        ]
+    };
+    for (named, expected) in [(&tables[1..2], ""), (&tables[..2], DENIED), (&tables[1..], DENIED)] {
+        for (operation, body) in requests(named) {
+            let answer = cluster.call(&key, operation, &body).await;
+            assert_eq!(exception(&answer), expected, "{operation} of {named:?}: {answer}");
+        }
+    }
+}
