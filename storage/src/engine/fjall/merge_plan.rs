@@ -5,7 +5,8 @@
 //! of them halves the bytes that these merges write.
 //!
 //! Such a large merge writes small files. A restore fills a few ranges of keys, each in order. A
-//! small file mostly lies within one of them, so it moves down without being written again.
+//! file that spans two of them overlaps much of the next level, and small files put fewer bytes
+//! into such files.
 
 use fjall::compaction::Leveled;
 
