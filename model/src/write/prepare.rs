@@ -247,6 +247,9 @@ fn parse_condition(
     names: &Names,
     values: &Values,
 ) -> Result<Option<Condition>> {
+    if text.is_none() && names.is_empty() && values.is_empty() {
+        return Ok(None);
+    }
     let mut substitutions = Substitutions::new(names, values)?;
     let condition = text
         .map(|text| Condition::parse(ExpressionKind::Condition, text, &mut substitutions))

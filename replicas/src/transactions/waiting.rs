@@ -111,8 +111,12 @@ impl Transactions {
         deadline_ns: u64,
     ) -> Result<StepOutcome, Failure> {
         let request = PartitionRequest::Transaction(Box::new(step));
-        let outcome = self.service.submit(replica, request, deadline_ns).await?;
-        let (step, key) = match self.after_locks(replica, outcome, waiter, deadline_ns).await? {
+        let mut outcome = self.service.submit(replica, request, deadline_ns).await?;
+        if matches!(outcome, PartitionOutcome::Locked { .. }) {
+            // Boxed, because every transaction would carry and move this rare future.
+            outcome = Box::pin(self.after_locks(replica, outcome, waiter, deadline_ns)).await?;
+        }
+        let (step, key) = match outcome {
             PartitionOutcome::Transaction(outcome) => return Ok(outcome),
             PartitionOutcome::Locked { request, key, .. } => match *request {
                 PartitionRequest::Transaction(step) => (step, key),

@@ -65,7 +65,10 @@ impl TransactAction {
         }
         let expressions =
             [(ExpressionKind::Update, parts.update), (ExpressionKind::Condition, parts.condition)];
-        parse(parts.names, parts.values, &expressions)?;
+        // Without an expression, `check_placeholders` has refused all placeholders.
+        if has_expression {
+            parse(parts.names, parts.values, &expressions)?;
+        }
         let texts = [parts.update, parts.condition].into_iter().flatten().map(str::len);
         let names = parts.names.iter().map(|(placeholder, name)| placeholder.len() + name.len());
         Ok(target_bytes + texts.chain(names).sum::<usize>() + item_size(parts.values))

@@ -1,6 +1,5 @@
 //! Checks the items of a transaction against their tables, in DynamoDB's order of errors.
 
-use std::collections::HashSet;
 use std::sync::Arc;
 
 use stator_model::api::TransactAction;
@@ -28,6 +27,12 @@ impl<P> Planned<P> {
     /// The index of the item's partition in its table.
     pub(super) fn partition(&self) -> usize {
         self.table.index_of(self.key.hash())
+    }
+
+    fn is_same_item(&self, other: &Self) -> bool {
+        self.key.hash() == other.key.hash()
+            && self.table.record.id == other.table.record.id
+            && self.key.bytes() == other.key.bytes()
     }
 }
 
@@ -59,8 +64,8 @@ impl Service {
                 Err(error) => misfit = Some((at, error)),
             }
         }
-        let mut seen = HashSet::with_capacity(items.len());
-        if !items.iter().all(|item| seen.insert((item.table.record.id, item.key.bytes()))) {
+        // There are at most a hundred items, and usually two or three.
+        if (1..items.len()).any(|at| items[..at].iter().any(|it| it.is_same_item(&items[at]))) {
             return Err(Error::validation(
                 "Transaction request cannot include multiple operations on one item",
             ));

@@ -69,8 +69,11 @@ fn by_partition<P>(items: &[Planned<P>]) -> Vec<Vec<usize>> {
 }
 
 /// Sorts the results of the partitions by their positions. `None` unless each item has one.
-fn in_order(partitions: &[Vec<usize>], results: Vec<Results>) -> Option<Results> {
+fn in_order(partitions: &[Vec<usize>], mut results: Vec<Results>) -> Option<Results> {
     partitions.iter().map(Vec::len).eq(results.iter().map(Vec::len)).then(|| {
+        if let [only] = &mut results[..] {
+            return std::mem::take(only);
+        }
         let mut all: Vec<_> =
             partitions.iter().flatten().zip(results.into_iter().flatten()).collect();
         all.sort_unstable_by_key(|(at, _)| **at);

@@ -157,6 +157,9 @@ impl PartitionEvaluator {
             return Ok(StepOutcome::Evaluated(part));
         }
 
+        // Only archives and other partitions depend on the clock. Without them, a commit leaves it
+        // alone, as a single write does, and saves every replica a record.
+        let is_timed = part.time > 0 || !places.is_empty() || self.state.settings.archive.is_some();
         part.time = self.next_commit_time(&part);
         if writes.len() > 1 {
             self.ledger.table.land(writes.iter().map(|(key, ..)| key.clone()), draft.index);
@@ -172,7 +175,9 @@ impl PartitionEvaluator {
             self.set_token(key, Some(TokenRecord { fingerprint, wall_ms }), draft);
         }
         self.forget_commits(FORGOTTEN_BY_COMMIT, draft);
-        self.advance_commit_time(part.time, draft);
+        if is_timed {
+            self.advance_commit_time(part.time, draft);
+        }
         Ok(StepOutcome::Evaluated(part))
     }
 
