@@ -4,18 +4,21 @@
 //! is the old item of its first change if that has one, and otherwise the item of the base (R58).
 
 use std::cmp::Reverse;
-use std::collections::{BinaryHeap, VecDeque};
+use std::collections::BinaryHeap;
 
 use bytes::Bytes;
+use futures::stream::BoxStream;
 use futures::{StreamExt as _, TryStreamExt as _};
 use stator_storage::partition::archive::end_of;
 
 use crate::run::{Old, Reader, Record};
-use crate::{Chunk, Error, Object, Part, Result, Store};
+use crate::{Chunk, Error, Part, Result, Store};
 
-/// The bytes that all runs of changes read ahead together, and that the base does.
+/// The bytes that all runs of changes read ahead together, and the most that a run of the base does.
 const READ_BYTES: u64 = 8 << 20;
-/// How many runs are opened at the same time.
+/// How many runs of the base are read at the same time, to hide the latency of the store.
+const CHUNKS_AT_ONCE: usize = 4;
+/// How many runs of changes are opened at the same time.
 const OPENED_AT_ONCE: usize = 16;
 /// How often a read is tried. A new cut reads all runs of changes from their start.
 const ATTEMPTS: u32 = 4;
@@ -36,13 +39,11 @@ pub struct Version {
 /// Reads the items of a partition in the order of their keys. After an error, a new one continues
 /// behind the last key.
 pub struct Cut<'a> {
-    store: &'a dyn Store,
-    folder: &'a str,
     /// The last commit times of the two moments.
     ends: [u64; 2],
     after: Bytes,
-    /// The runs of the base that are not opened yet.
-    chunks: VecDeque<Object>,
+    /// The next runs of the base.
+    chunks: BoxStream<'a, Result<Option<Open<'a>>>>,
     /// The open run of the base, and then the runs of changes, each with its next record.
     runs: Vec<Option<Open<'a>>>,
     /// The key of each next record, with the position of its run.
@@ -61,8 +62,12 @@ impl<'a> Cut<'a> {
         after: Bytes,
     ) -> Result<Self> {
         let (folder, first_hash) = (part.folder.as_str(), Chunk::hash_of(&after));
-        let chunks = part.base(store).await?.chunks.into_iter();
-        let chunks = chunks.filter(|it| it.last_hash >= first_hash).map(|it| it.object).collect();
+        let mut chunks = part.base(store).await?.chunks;
+        chunks.retain(|chunk| chunk.last_hash >= first_hash);
+        let chunks = futures::stream::iter(chunks).map(move |chunk| async move {
+            with_next(Reader::new(store, folder, &chunk.object, READ_BYTES)?.into()).await
+        });
+        let chunks = chunks.buffered(CHUNKS_AT_ONCE).boxed();
         let read_bytes = READ_BYTES / part.changes.len().max(1) as u64;
         let open = |at: usize| async move {
             with_next(Reader::new(store, folder, &part.changes[at], read_bytes)?.into()).await
@@ -73,7 +78,7 @@ impl<'a> Cut<'a> {
         let keys = runs.iter().enumerate().filter_map(|(at, run)| Some((&run.as_ref()?.1.key, at)));
         let order = keys.map(|(key, at)| Reverse((key.clone(), at))).collect();
         let ends = moments_ms.map(end_of);
-        let mut cut = Self { store, folder, ends, after, chunks, runs, order };
+        let mut cut = Self { ends, after, chunks, runs, order };
         cut.continue_with(0, None).await?;
         Ok(cut)
     }
@@ -115,10 +120,9 @@ impl<'a> Cut<'a> {
     async fn continue_with(&mut self, at: usize, mut run: Option<Open<'a>>) -> Result<()> {
         while at == 0
             && run.is_none()
-            && let Some(chunk) = self.chunks.pop_front()
+            && let Some(chunk) = self.chunks.next().await
         {
-            run =
-                with_next(Reader::new(self.store, self.folder, &chunk, READ_BYTES)?.into()).await?;
+            run = chunk?;
         }
         self.order.extend(run.as_ref().map(|(_, record)| Reverse((record.key.clone(), at))));
         self.runs[at] = run;

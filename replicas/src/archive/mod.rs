@@ -12,7 +12,7 @@ mod restore;
 mod upload;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use stator_backup::{Error, Store};
@@ -22,7 +22,7 @@ use tokio::sync::{Notify, Semaphore};
 
 use crate::runtime::OwnedTask;
 use crate::upkeep::UpkeepService;
-use crate::{Replica, Resources};
+use crate::{Replica, Resources, lock};
 
 /// How often to check which partitions this node leads, and how much they have written.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -77,10 +77,6 @@ pub struct Archives {
     uploads: Semaphore,
     bases: Semaphore,
     restores: Semaphore,
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Archives {

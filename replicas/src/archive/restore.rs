@@ -1,18 +1,32 @@
 //! Loads the items of a new partition from a manifest, in the order of their keys (R62).
+//!
+//! The partitions of a table take turns, so that a node's engine gets the whole table in the order
+//! of its keys. It can then move most files down without rewriting them. Several entries are in
+//! flight, so one partition alone keeps the nodes busy.
+
+use std::time::Duration;
 
 use bytes::Bytes;
-use futures::future::join;
+use futures::future::{join, join_all};
 use stator_backup::{Cut, Error, Manifest, Part, Version, document, names};
 use stator_model::EncodedItem;
 use stator_model::api::PutItem;
 use stator_model::write::PreparedWrite;
-use stator_storage::partition::ArchiveStep;
 use stator_storage::partition::archive::Restore;
+use stator_storage::partition::{ArchiveStep, Settings};
 
-use super::{Failure, Leader};
+use super::{Failure, Leader, PAUSE_MIN};
+use crate::Replica;
 
-/// The items for an entry, and the key of the last one.
+/// The most entries of a partition that are in flight.
+const ENTRIES_AT_ONCE: usize = 8;
+/// A partition stops waiting for its turn if no earlier one has made progress for this long.
+const PATIENCE: Duration = Duration::from_secs(30);
+
+/// The items for an entry.
 struct Batch {
+    /// The key of the last item before these.
+    after: Bytes,
     items: Vec<PreparedWrite>,
     last_key: Bytes,
 }
@@ -20,6 +34,7 @@ struct Batch {
 impl Leader {
     /// Loads the remaining items, and ends the restore unless the failure is temporary.
     pub(super) async fn restore(&self, restore: Restore) -> Result<(), Failure> {
+        self.await_turn().await;
         let _permit = self.archives.restores.acquire().await;
         let end = match self.load(restore).await {
             Ok(()) => Ok(()),
@@ -29,26 +44,81 @@ impl Leader {
         self.submit(ArchiveStep::EndRestore(end)).await.map(drop)
     }
 
+    /// Waits until this node has loaded its replicas of the table's earlier partitions. Partitions
+    /// on other nodes do not matter, so a larger cluster loads several at a time.
+    async fn await_turn(&self) {
+        let (runtime, own) = (&self.node.runtime, &self.replica.spec);
+        let mut earlier = self.node.replicas.matching(|replica| {
+            replica.spec.table_id == own.table_id && replica.spec.hash_start < own.hash_start
+        });
+        earlier.sort_by_key(|replica| replica.spec.hash_start);
+        let all_loaded = async || {
+            for replica in &earlier {
+                while self.is_loading(replica) {
+                    runtime.sleep(PAUSE_MIN).await;
+                }
+            }
+        };
+        let progress = || earlier.iter().map(|replica| replica.view.applied()).collect::<Vec<_>>();
+        let mut before = progress();
+        while runtime.timeout(PATIENCE, all_loaded()).await.is_none() && before != progress() {
+            before = progress();
+        }
+    }
+
+    /// Whether a replica of the table lacks items. Its restore may not even have begun.
+    fn is_loading(&self, replica: &Replica) -> bool {
+        let group = replica.spec.group;
+        self.node.replicas.get(group).is_some()
+            && Settings::read(self.node.engine.as_ref(), group)
+                .is_ok_and(|settings| settings.restore.is_none_or(|it| it.end.is_none()))
+    }
+
     async fn load(&self, restore: Restore) -> Result<(), Failure> {
         let (store, spec) = (self.store()?, &self.replica.spec);
         let Manifest { moment_ms, parts, .. } = document::get(store, &restore.manifest).await?;
         let own = names::partition("", spec.hash_start, spec.hash_end);
         let part = parts.into_iter().find(|part| part.folder.ends_with(&own));
         let part = part.ok_or_else(|| Error::damaged(&restore.manifest, "it lacks a partition"))?;
-        let mut cut = Cut::open(store, &part, [moment_ms; 2], restore.after).await?;
-        let mut batch = self.next_batch(&mut cut, &part).await?;
-        while !batch.items.is_empty() {
-            let (written, next) = join(self.write(batch), self.next_batch(&mut cut, &part)).await;
+        let mut cut = Cut::open(store, &part, [moment_ms; 2], restore.after.clone()).await?;
+        let mut batches = self.next_batches(&mut cut, &part, restore.after).await?;
+        while let Some(last) = batches.last() {
+            let next = self.next_batches(&mut cut, &part, last.last_key.clone());
+            let (written, next) = join(self.write(&batches), next).await;
             written?;
             self.succeeded();
-            batch = next?;
+            batches = next?;
         }
         Ok(())
     }
 
-    async fn next_batch(&self, cut: &mut Cut<'_>, part: &Part) -> Result<Batch, Error> {
+    async fn next_batches(
+        &self,
+        cut: &mut Cut<'_>,
+        part: &Part,
+        mut after: Bytes,
+    ) -> Result<Vec<Batch>, Error> {
+        let mut batches = Vec::new();
+        while batches.len() < ENTRIES_AT_ONCE {
+            let batch = self.next_batch(cut, part, after).await?;
+            if batch.items.is_empty() {
+                break;
+            }
+            after = batch.last_key.clone();
+            batches.push(batch);
+        }
+        Ok(batches)
+    }
+
+    async fn next_batch(
+        &self,
+        cut: &mut Cut<'_>,
+        part: &Part,
+        after: Bytes,
+    ) -> Result<Batch, Error> {
         let spec = &self.replica.spec;
-        let (mut batch, mut bytes) = (Batch { items: Vec::new(), last_key: Bytes::new() }, 0);
+        let (mut batch, mut bytes) =
+            (Batch { after, items: Vec::new(), last_key: Bytes::new() }, 0);
         while bytes < self.node.batches.delivery_bytes
             && let Some(Version { key, item, .. }) = cut.next().await?
         {
@@ -67,18 +137,22 @@ impl Leader {
         Ok(batch)
     }
 
-    /// Writes a batch in as many entries as it needs. The partition skips what it has already.
-    async fn write(&self, batch: Batch) -> Result<(), Failure> {
-        loop {
-            let outcome = self.submit(ArchiveStep::Load(batch.items.clone())).await;
+    /// Writes batches in as many entries as they need. The partition skips what it has already,
+    /// and all batches behind an incomplete one.
+    async fn write(&self, mut batches: &[Batch]) -> Result<(), Failure> {
+        while !batches.is_empty() {
+            let outcomes = join_all(batches.iter().map(|Batch { after, items, .. }| {
+                self.submit(ArchiveStep::Load { after: after.clone(), items: items.clone() })
+            }))
+            .await;
             let restore = self.settings()?.restore.filter(|restore| restore.end.is_none());
-            if restore.ok_or(Failure::Replica)?.after >= batch.last_key {
-                return Ok(());
-            }
+            let loaded = restore.ok_or(Failure::Replica)?.after;
+            batches = &batches[batches.partition_point(|batch| batch.last_key <= loaded)..];
             // A busy log refuses entries. Reading the store again would cost more than waiting.
-            if outcome.is_err() {
-                self.node.runtime.sleep(super::PAUSE_MIN).await;
+            if outcomes.iter().any(Result::is_err) {
+                self.node.runtime.sleep(PAUSE_MIN).await;
             }
         }
+        Ok(())
     }
 }

@@ -17,9 +17,9 @@ use stator_storage::partition::archive::{Archive, Backlog, Start};
 use stator_storage::partition::{ArchiveStep, ChangeLog, Closed, PartitionOutcome, PartitionSpec};
 
 use super::reading::{self, NextChanges};
-use super::{ArchiveEvent, Failure, Leader, PAUSE_MIN, POLL_INTERVAL, lock};
-use crate::bulk;
+use super::{ArchiveEvent, Failure, Leader, PAUSE_MIN, POLL_INTERVAL};
 use crate::runtime::Instant;
+use crate::{bulk, lock};
 
 /// A run of changes counts as this share of `rebase_bytes` at least, because each one costs a
 /// restore a request.

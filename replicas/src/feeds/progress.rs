@@ -2,13 +2,15 @@
 //! other regions.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Mutex;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use stator_consensus::GroupId;
 use stator_storage::item::Region;
 use stator_storage::partition::{OtherRegion, TableIndex};
+
+use crate::lock;
 use tokio::sync::Notify;
 
 use crate::Replicas;
@@ -68,10 +70,6 @@ pub(crate) struct FeedStatus {
     pub(crate) oldest_ms: Option<u64>,
     /// Whether the last read found nothing more to send.
     pub(crate) is_all: bool,
-}
-
-pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl FeedProgress {

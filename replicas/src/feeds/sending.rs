@@ -32,8 +32,8 @@ use tokio::sync::futures::Notified;
 use self::shared::Shared;
 use self::tasks::FeedSpec;
 pub(crate) use self::tasks::run;
-use super::progress::lock;
 use super::{FeedProgress, FeedTransport, Target};
+use crate::lock;
 use crate::runtime::{Instant, Runtime, until};
 use crate::{Replica, Resources};
 

@@ -5,7 +5,8 @@ use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 use tokio::sync::Notify;
 
 use super::FeedProgress;
-use super::progress::{Receiver, lock};
+use super::progress::Receiver;
+use crate::lock;
 use crate::{Clock, Replica};
 
 /// A feed has a backlog if its oldest undelivered change is older than this.

@@ -17,8 +17,9 @@ use stator_storage::partition::{
     Heard, OtherRegion, PartitionRequest, PartitionSpec, Settings, Sources, source, tombstone,
 };
 
-use super::progress::{ReplicationState, lock};
+use super::progress::ReplicationState;
 use crate::Replica;
+use crate::lock;
 use crate::upkeep::Upkeep;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);

@@ -30,7 +30,7 @@ impl UpkeepService for Endpoint {
             PartitionRequest::Trim(_) => "change logs trimmed",
             PartitionRequest::Forget { .. } => "tombstones removed",
             PartitionRequest::Queue { .. } => "items queued for expiry",
-            PartitionRequest::Archive(ArchiveStep::Load(_)) => "entries of a restore",
+            PartitionRequest::Archive(ArchiveStep::Load { .. }) => "entries of a restore",
             PartitionRequest::Archive(ArchiveStep::Restart(_)) => "gaps in archives",
             PartitionRequest::Archive(_) => "steps of archives",
             _ => "items expired",

@@ -1,5 +1,7 @@
 //! A cluster is lost under load, and a new one is filled from the store alone.
 
+use std::sync::mpsc;
+
 use futures::TryFutureExt as _;
 use hyper::service::{Service as _, service_fn};
 use rustix::process::Signal;
@@ -11,17 +13,21 @@ use super::*;
 const ACCOUNTS: i64 = 8;
 const TABLES: [&str; 2] = ["checking", "savings"];
 
-/// Runs an S3 server with the bucket `backups`, and returns the URL of a store in it.
-async fn bucket(root: &Path) -> String {
+/// Runs an S3 server with the bucket `backups`. Returns the URL of a store in it, and a channel
+/// with the paths of the objects that are read.
+async fn bucket(root: &Path) -> (String, mpsc::Receiver<String>) {
     std::fs::create_dir(root.join("backups")).expect("a bucket");
     let mut service =
         s3s::service::S3ServiceBuilder::new(s3s_fs::FileSystem::new(root).expect("opens"));
     service.set_auth(s3s::auth::SimpleAuth::from_single("dummy", "dummy"));
     let service = service.build().into_shared();
-    let root = root.to_owned();
+    let (root, (read, reads)) = (root.to_owned(), mpsc::channel());
     // The server stores an object, and then fails to store its metadata if the key has more than
     // 160 bytes.
     let service = service_fn(move |request: hyper::Request<_>| {
+        if request.method() == "GET" {
+            drop(read.send(request.uri().path().to_owned()));
+        }
         let file = (request.method() == "PUT").then(|| root.join(&request.uri().path()[1..]));
         service.call(request).map_ok(move |mut answer| {
             if answer.status() == 500 && file.is_some_and(|file| file.exists()) {
@@ -42,7 +48,7 @@ async fn bucket(root: &Path) -> String {
             );
         }
     });
-    url
+    (url, reads)
 }
 
 async fn start(dir: &Path, store: &str) -> (Running, Database, Client) {
@@ -144,5 +150,29 @@ async fn a_lost_cluster_comes_back_from_a_folder() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lost_cluster_comes_back_from_a_bucket() {
     let root = directory();
-    lose_and_restore(&bucket(root.path()).await).await;
+    lose_and_restore(&bucket(root.path()).await.0).await;
+}
+
+/// In any other order, the engines rewrite the items several times.
+#[tokio::test(flavor = "multi_thread")]
+async fn partitions_are_restored_in_the_order_of_their_keys() {
+    let (dir, root) = (directory(), directory());
+    let (store, reads) = bucket(root.path()).await;
+    let (_supervisor, database, client) = start(dir.path(), &store).await;
+    run(&database, "table create notes --key id:N --partitions 9 --wait");
+    for id in 0..100 {
+        client.put_item().table_name("notes").item("id", id).send().await.expect("written");
+    }
+    run(&database, "backup create notes --name first");
+    reads.try_iter().for_each(drop);
+    run(&database, "restore --backup first --as copy");
+    assert_eq!(items(&client, "copy").await, items(&client, "notes").await);
+
+    // The folder of a partition is named by its hashes.
+    let mut folders: Vec<_> = reads
+        .try_iter()
+        .filter_map(|path| Some(path.split_once("/items/")?.0.to_owned()))
+        .collect();
+    folders.dedup();
+    assert!(folders.len() == 9 && folders.is_sorted(), "{folders:#?}");
 }

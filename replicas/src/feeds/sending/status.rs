@@ -3,7 +3,8 @@
 use stator_storage::partition::{ChangePosition, FeedPlace, Source, change_log};
 
 use super::{Feeder, Target};
-use crate::feeds::progress::{FeedStatus, lock};
+use crate::feeds::progress::FeedStatus;
+use crate::lock;
 
 impl Feeder {
     pub(super) fn status(&self, known: Option<&Source>, oldest_ms: Option<u64>) -> FeedStatus {

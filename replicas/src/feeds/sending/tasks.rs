@@ -12,8 +12,8 @@ use stator_storage::item::Region;
 use stator_storage::partition::{Follower, Settings};
 
 use super::Feeder;
-use crate::feeds::progress::lock;
 use crate::feeds::{FeedProgress, FeedTransport, Receiver};
+use crate::lock;
 use crate::runtime::OwnedTask;
 use crate::{Replica, Resources};
 

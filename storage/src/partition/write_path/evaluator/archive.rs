@@ -2,7 +2,8 @@
 //!
 //! # Invariants
 //! - A time is closed only by an entry of the log, so a deposed leader closes nothing (R57).
-//! - The position of a restore is in the same entry as its items, so no item is loaded twice (R62).
+//! - The position of a restore is in the same entry as its items, so no item is loaded twice, and
+//!   none is skipped (R62).
 
 use bytes::Bytes;
 use stator_model::write::{Action, PreparedWrite};
@@ -33,9 +34,13 @@ pub enum ArchiveStep {
     /// If the state of the archive is still the first one, begin a new history behind the moments
     /// of the second one, because changes are lost (R59).
     Restart(Box<[Archive; 2]>),
-    /// Add the items that come after the last loaded one, as many as fit into the entry. They are
-    /// puts, sorted by hash and key.
-    Load(Vec<PreparedWrite>),
+    /// Add the items that come after the last loaded one, as many as fit into the entry.
+    Load {
+        /// The position before the items. The step does nothing until the restore has reached it.
+        after: Bytes,
+        /// Puts, sorted by hash and key.
+        items: Vec<PreparedWrite>,
+    },
     /// End the restore.
     EndRestore(std::result::Result<(), String>),
 }
@@ -53,7 +58,7 @@ pub struct Closed {
 
 impl PartitionEvaluator {
     pub(super) fn archive_weight(&self, step: &ArchiveStep) -> usize {
-        let ArchiveStep::Load(items) = step else { return STEP_BYTES };
+        let ArchiveStep::Load { items, .. } = step else { return STEP_BYTES };
         let bytes: usize = items.iter().map(|item| self.write_weight(item)).sum();
         STEP_BYTES + bytes.min(self.image_budget_max)
     }
@@ -85,7 +90,9 @@ impl PartitionEvaluator {
             (ArchiveStep::Restart(states), Some(archive), _) if *archive == states[0] => {
                 *archive = states[1].restarted(draft.index, time(self));
             }
-            (ArchiveStep::Load(items), _, Some(restore)) => self.load(items, restore, draft)?,
+            (ArchiveStep::Load { after, items }, _, Some(restore)) if after <= restore.after => {
+                self.load(items, restore, draft)?;
+            }
             (ArchiveStep::EndRestore(end), _, Some(restore)) => {
                 restore.end = Some(end.map_err(shortened));
             }

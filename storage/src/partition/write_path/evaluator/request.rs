@@ -66,7 +66,7 @@ impl PartitionRequest {
     pub fn makes_room(&self, is_scarce: bool) -> bool {
         match self {
             Self::Configure(_) | Self::Trim(_) | Self::Forget { .. } => true,
-            Self::Archive(step) => !matches!(step, ArchiveStep::Load(_)),
+            Self::Archive(step) => !matches!(step, ArchiveStep::Load { .. }),
             Self::Expire(_) => !is_scarce,
             Self::Transaction(step) => !step.adds_work(),
             Self::Write(write) => !is_scarce && matches!(write.action, Action::Delete),
@@ -109,7 +109,7 @@ impl PartitionRequest {
     pub fn writes_items(&self) -> bool {
         match self {
             Self::Write(_) | Self::Writes(_) | Self::Merge(_) => true,
-            Self::Archive(step) => matches!(step, ArchiveStep::Load(_)),
+            Self::Archive(step) => matches!(step, ArchiveStep::Load { .. }),
             Self::Transaction(step) => step.writes_items(),
             Self::Metered(request) => request.writes_items(),
             _ => false,

@@ -356,23 +356,42 @@ fn deletes_free_space_and_puts_do_not() {
     assert!(!makes_room(&[&delete], true), "deletes are refused when space is scarce");
 }
 
-/// R62. A leader repeats a step whose outcome is unknown.
-#[test]
-fn a_repeated_load_adds_no_item_twice() {
+/// Submits steps of a restore with six items, and returns how many the partition has then.
+fn restore(steps: &[std::ops::Range<usize>]) -> u64 {
     let mut leader = Leader::on_memory();
+    let key = |write: &PreparedWrite| item_key(spec().table_id, &write.key);
     let mut items: Vec<_> = (0..6).map(|s| put("p", s, s)).collect();
-    items.sort_by_key(|write| item_key(spec().table_id, &write.key));
+    items.sort_by_key(key);
     let settings = crate::partition::TableSettings {
         version: 1,
         restore: Some("manifest".to_owned()),
         ..Default::default()
     };
-    let load = |items: &[PreparedWrite]| PartitionRequest::Archive(ArchiveStep::Load(items.into()));
-    for request in [PartitionRequest::Configure(settings), load(&items[..4]), load(&items)] {
+    let loads = steps.iter().map(|range| {
+        let before = items[..range.start].last().map(key);
+        let after = before.map(|key| crate::partition::expiry::after_table_id(&key));
+        let (after, items) = (after.unwrap_or_default(), items[range.clone()].into());
+        PartitionRequest::Archive(ArchiveStep::Load { after, items })
+    });
+    for request in std::iter::once(PartitionRequest::Configure(settings)).chain(loads) {
         leader.evaluator.evaluate(request, &mut leader.draft).unwrap();
-        leader.propose();
     }
+    leader.propose();
     leader.apply_all();
-    assert_eq!(leader.applier.record().unwrap().counters.item_count, 6);
-    assert!((0..6).all(|s| leader.get("p", s).is_some()));
+    let count = leader.applier.record().unwrap().counters.item_count;
+    assert_eq!((0..6).filter(|s| leader.get("p", *s).is_some()).count() as u64, count);
+    count
+}
+
+/// R62. A leader repeats a step whose outcome is unknown.
+#[test]
+fn a_repeated_load_adds_no_item_twice() {
+    assert_eq!(restore(&[0..4, 0..6]), 6);
+}
+
+/// R62. Several steps are in flight, and any of them can be refused.
+#[test]
+fn a_load_after_a_missing_one_skips_no_item() {
+    assert_eq!(restore(&[0..2, 4..6]), 2);
+    assert_eq!(restore(&[0..2, 4..6, 2..4, 4..6]), 6);
 }
