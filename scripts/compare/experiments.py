@@ -118,8 +118,9 @@ def transactions(lab: Lab, rows: set[str], folder: Path) -> None:
                 loads = [
                     replace(lab.load(it), clients=clients) for it in (PUT, LOCAL, TRANSFER, TEN)
                 ]
-                turns = {it.workload: functools.partial(client.measure, it) for it in loads}
-                lab.take_turns(callers, turns)
+                for name, bench in ((HTTP, http), (CLIENT, client)):
+                    turns = {it.workload: functools.partial(bench.measure, it) for it in loads}
+                    lab.take_turns(f"{callers}, {name}", turns)
         if "transfer" in rows:
             databases: dict[str, Database] = {CLIENT: client, HTTP: http}
             if ETCD not in lab.missing:

@@ -43,11 +43,18 @@ TARGETS = [
     Target("put", "put", ex.HTTP, ex.POSTGRES, 1.2, 2),
     Target("get", "get", ex.HTTP, ex.POSTGRES, 1, 1.5),
     Target("grpc", "put", ex.GRPC, ex.ETCD, 1.7, 2.5),
-    Target("transactions", ex.MANY_CALLERS, ex.LOCAL, ex.PUT, 0.6, None),
-    Target("transactions", ex.MANY_CALLERS, ex.TRANSFER, ex.PUT, 0.2, 0.3),
-    Target("transactions", ex.MANY_CALLERS, ex.TEN, ex.PUT, 0.05, 0.08),
     *(
-        Target("transactions", ex.ONE_CALLER, workload, ex.PUT, bar, None, "p50_ms", "at most")
+        Target("transactions", f"{ex.MANY_CALLERS}, {name}", workload, ex.PUT, bar, goal)
+        for name in (ex.HTTP, ex.CLIENT)
+        for workload, bar, goal in (
+            (ex.LOCAL, 0.6, None),
+            (ex.TRANSFER, 0.2, 0.3),
+            (ex.TEN, 0.05, 0.08),
+        )
+    ),
+    *(
+        Target("transactions", load, workload, ex.PUT, bar, None, "p50_ms", "at most")
+        for load in (f"{ex.ONE_CALLER}, {name}" for name in (ex.HTTP, ex.CLIENT))
         for workload, bar in ((ex.LOCAL, 1.5), (ex.TRANSFER, 3), (ex.TEN, 5))
     ),
     *(

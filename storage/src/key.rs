@@ -8,7 +8,7 @@
 //! | `04` [`EngineKey::Settings`] | group, 8 bytes | what the partition stores besides its items, and for which consumers, see [`settings`](crate::partition::settings) | from the table's first setting until the replica's range is deleted |
 //! | `05` [`EngineKey::ChangeLog`] | group, 8 bytes | the size of the partition's change log, and how far it was trimmed | from its first change on; written by every batch with changes |
 //! | `06` [`EngineKey::Source`] | group, 8 bytes · the source's group, 8 bytes · its region | how far the partition has received the changes of a partition in another region, or of the table that it is an index of (R20), see [`source`](crate::partition::source) | from the first delivery until the table leaves that region |
-//! | `07` [`EngineKey::Transactions`] | group, 8 bytes | the partition's highest commit time (R46), and whether it is closed (R54), see [`records`](crate::partition::transactions::records) | from its first transaction on |
+//! | `07` [`EngineKey::Transactions`] | group, 8 bytes | the partition's highest commit time (R46), and whether it is closed (R54), see [`records`](crate::partition::transactions::records) | from its first commit time on |
 //! | `08`..`0f` | | reserved for other data of a group: its highest stamp (R19), its tombstone | |
 //! | `10` [`EngineKey::Item`] | table id, 4 bytes · hash of the partition key, 8 bytes · primary key, as `stator_model::key` encodes it | an item, or an entry of a global index, which is a table of its own, see [`item`](crate::item) | from its put to its delete |
 //! | `11` [`EngineKey::Change`] | group, 8 bytes · index of the entry, 8 bytes · ordinal in it, 4 bytes (R10) | a change of an item, see [`change`](crate::partition::change) | until it is trimmed |

@@ -58,8 +58,8 @@ mod journal;
 mod journal_files;
 mod memtables;
 mod merge_plan;
+mod merge_space;
 mod merger;
-mod merges;
 mod reclaim;
 mod slow_scans;
 mod versions;
@@ -182,19 +182,21 @@ impl Engine for FjallEngine {
         open.wait_for_room()?;
         self.reclaim.count_deletes(&open, batch);
         let mut changes = open.db.batch();
-        let mut bytes = 0;
-        for change in last_changes(batch) {
-            bytes += change.key().len();
+        let last = last_changes(batch);
+        // Copies the keys, because they are compared often: in one buffer they lie close together
+        // in the processor's caches, while the originals are spread over the entries of the log.
+        let mut bytes = last.iter().map(|change| change.key().len()).sum();
+        let mut keys = Vec::with_capacity(bytes);
+        last.iter().for_each(|change| keys.extend_from_slice(change.key()));
+        let mut keys = Bytes::from(keys);
+        for change in last {
+            let key = keys.split_to(change.key().len());
             match change {
-                Change::Put(key, value) => {
+                Change::Put(_, value) => {
                     bytes += value.len();
-                    // Copies the keys, because they are compared often: copies lie close together
-                    // in the processor's caches, while the originals are spread over the entries of
-                    // the log.
-                    let key = Bytes::copy_from_slice(key);
                     changes.insert(&open.keyspace, key, value.clone());
                 }
-                Change::Delete(key) => changes.remove(&open.keyspace, key.clone()),
+                Change::Delete(_) => changes.remove(&open.keyspace, key),
             }
         }
         if open.commit(changes)? {

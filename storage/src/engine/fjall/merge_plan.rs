@@ -4,13 +4,13 @@
 //! adds. fjall's default strategy starts one after every four flushed files. Collecting [`FILES_DUE`]
 //! of them halves the bytes that these merges write.
 //!
-//! Such a large merge writes small files. A restore fills a few ranges of keys, each in order. A
-//! file that spans two of them overlaps much of the next level, and small files put fewer bytes
-//! into such files.
+//! Such a large merge writes small files. A restore fills a range of keys in order, so most files
+//! move down without a rewrite. The file that spans the gap before that range does not, and it has
+//! fewer bytes if it is small.
 
 use fjall::compaction::Leveled;
 
-use super::merges::LEVEL_BYTES;
+use super::merge_space::LEVEL_BYTES;
 
 /// With fewer files in the first level, fjall's default strategy does not merge it.
 const FILES_MIN: u64 = 4;

@@ -20,7 +20,7 @@ use super::database::tables_dir;
 use super::early_sync::EarlySync;
 use super::faults::fault;
 use super::merge_plan::Plan;
-use super::merges::free_bytes;
+use super::merge_space::free_bytes;
 use crate::clock::now;
 use crate::engine::EngineOptions;
 use crate::engine::first_failure::FirstFailure;
@@ -62,21 +62,13 @@ struct Shared {
 impl Merger {
     /// Starts the threads. A merge that fails is recorded in `failed`.
     pub(super) fn start(
-        (db, keyspace): (&Database, &Keyspace),
+        tree: (&Database, &Keyspace),
         failed: &Arc<FirstFailure>,
         options: &EngineOptions,
     ) -> Result<Self> {
-        let shared = Arc::new(Shared {
-            keyspace: keyspace.clone(),
-            db: db.clone(),
-            failed: failed.clone(),
-            early_sync: EarlySync::new(),
-            merging: RwLock::default(),
-            free_bytes_min: options.buffer_bytes.saturating_mul(FREE_BUFFERS).min(FREE_BYTES_AMPLE),
-            scans: AtomicU32::new(0),
-            rotated: Mutex::default(),
-            is_closed: AtomicBool::new(false),
-        });
+        let free_bytes_min =
+            options.buffer_bytes.saturating_mul(FREE_BUFFERS).min(FREE_BYTES_AMPLE);
+        let shared = Arc::new(Shared::new(tree, failed, free_bytes_min));
         let mut merger = Self { shared, threads: Vec::new() };
         for _ in 1..options.threads.max(2) {
             let shared = merger.shared.clone();
@@ -138,6 +130,24 @@ enum Next {
 }
 
 impl Shared {
+    fn new(
+        (db, keyspace): (&Database, &Keyspace),
+        failed: &Arc<FirstFailure>,
+        free_bytes_min: u64,
+    ) -> Self {
+        Self {
+            keyspace: keyspace.clone(),
+            db: db.clone(),
+            failed: failed.clone(),
+            early_sync: EarlySync::new(),
+            merging: RwLock::default(),
+            free_bytes_min,
+            scans: AtomicU32::new(0),
+            rotated: Mutex::default(),
+            is_closed: AtomicBool::new(false),
+        }
+    }
+
     fn run(&self) {
         while !self.is_closed.load(Ordering::Relaxed) {
             // fjall's debug assertions panic on damaged data.

@@ -30,7 +30,7 @@ use bytes::Bytes;
 use fjall::AbstractTree;
 use fjall::compaction::Leveled;
 
-use super::merges::{FILE_BYTES, free_bytes};
+use super::merge_space::{FILE_BYTES, free_bytes};
 use super::{OpenDatabase, fault, read_fault};
 use crate::engine::open::remove;
 use crate::engine::{Batch, Change, KeyRange, bounds};

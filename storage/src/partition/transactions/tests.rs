@@ -12,7 +12,9 @@ use crate::item::WALL_SHIFT;
 use crate::key::item_key;
 use crate::machine::{Draft, Evaluator};
 use crate::partition::testing::*;
-use crate::partition::{AppliedRecord, PartitionOutcome, PartitionRequest, checksum};
+use crate::partition::{
+    AppliedRecord, PartitionOutcome, PartitionRequest, TableSettings, checksum,
+};
 
 fn owner(serial: u64) -> Owner {
     let attempt = AttemptId { table_id: 99, hash: 5, term: 1, serial };
@@ -273,6 +275,30 @@ fn a_waiting_request_goes_before_later_transactions() {
     };
     assert_eq!(prepare(3), Err(ErrorKind::TransactionConflict));
     assert_eq!(prepare(2), Ok(()));
+}
+
+/// R46.
+#[test]
+fn a_commit_stores_its_time_only_for_an_archive_or_other_partitions() {
+    let stores_time = |archive: Option<&str>, prepared, places| {
+        let mut leader = Leader::on_memory();
+        let archive = archive.map(str::to_owned);
+        let settings = TableSettings { version: 1, archive, ..TableSettings::default() };
+        leader.serve(PartitionRequest::Configure(settings));
+        let table = leader.evaluator.lock_table();
+        let running = table.begin(7, 0, None).unwrap();
+        // Without a write, only the token is stored.
+        let token = Some(Token { text: "t".into(), fingerprint: 1 });
+        let part = Part { time: prepared, ..part([]) };
+        let step = Commit { token, places, ..commit(running.attempt(), part) };
+        let time = leader.evaluated(Step::Commit(step)).time;
+        let summary = Summary::read(leader.engine.as_ref(), &Summary::key(spec().group)).unwrap();
+        summary.is_some_and(|summary| summary.commit_time == time)
+    };
+    assert!(!stores_time(None, 0, Vec::new()));
+    assert!(stores_time(Some("folder"), 0, Vec::new()));
+    assert!(stores_time(None, 5, Vec::new()));
+    assert!(stores_time(None, 0, vec![owner(1).home()]));
 }
 
 #[test]

@@ -89,6 +89,18 @@ fn a_merge_does_not_wait_while_scans_need_it() {
 }
 
 #[test]
+fn a_merge_does_not_wait_on_a_short_disk() {
+    let fixture = Fixture::new();
+    let open = fixture.engine.slot.get().unwrap();
+    let may_wait = |free_bytes_min| {
+        let shared = Shared::new((&open.db, &open.keyspace), &open.failed, free_bytes_min);
+        *shared.rotated() = Some(now());
+        shared.may_wait()
+    };
+    assert_eq!([may_wait(0), may_wait(u64::MAX)], [true, false]);
+}
+
+#[test]
 fn files_are_merged_after_the_writes_have_ended() {
     let fixture = Fixture::new();
     fixture.fill();
