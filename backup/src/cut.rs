@@ -16,7 +16,7 @@ use crate::{Chunk, Error, Part, Result, Store};
 
 /// The bytes that all runs of changes read ahead together, and the most that a run of the base does.
 const READ_BYTES: u64 = 8 << 20;
-/// How many runs of the base are read at the same time, to hide the latency of the store.
+/// While a cut waits for a run of the base, it reads so many at the same time.
 const CHUNKS_AT_ONCE: usize = 4;
 /// How many runs of changes are opened at the same time.
 const OPENED_AT_ONCE: usize = 16;

@@ -41,12 +41,17 @@ pub struct ArchiveOptions {
     pub object_bytes: usize,
     /// A partition gets a new base when its changes exceed both the last base and this size.
     pub rebase_bytes: u64,
+    /// The most entries that a restored partition has in flight.
+    pub restore_entries: usize,
 }
 
 impl ArchiveOptions {
+    /// The options for a node with this much memory.
     #[must_use]
-    pub const fn new(interval: Duration) -> Self {
-        Self { interval, object_bytes: 2 << 20, rebase_bytes: 64 << 20 }
+    pub fn new(interval: Duration, memory_bytes: u64) -> Self {
+        // Two restores then take a third of the bytes that a node may have in flight.
+        let restore_entries = (memory_bytes >> 26).clamp(1, 8) as usize;
+        Self { interval, object_bytes: 2 << 20, rebase_bytes: 64 << 20, restore_entries }
     }
 }
 

@@ -1,7 +1,7 @@
 //! Loads the items of a new partition from a manifest, in the order of their keys (R62).
 //!
-//! The partitions of a table take turns, so that a node's engine gets the whole table in the order
-//! of its keys. It can then move most files down without rewriting them. Several entries are in
+//! The partitions of a table take turns. A node that has them all then gets the table in the order
+//! of its keys, and its engine moves most files down without rewriting them. Several entries are in
 //! flight, so one partition alone keeps the nodes busy.
 
 use std::time::Duration;
@@ -13,14 +13,13 @@ use stator_model::EncodedItem;
 use stator_model::api::PutItem;
 use stator_model::write::PreparedWrite;
 use stator_storage::partition::archive::Restore;
+use stator_storage::partition::evaluator::local_index_weight;
 use stator_storage::partition::{ArchiveStep, Settings};
 
 use super::{Failure, Leader, PAUSE_MIN};
 use crate::Replica;
 
-/// The most entries of a partition that are in flight.
-const ENTRIES_AT_ONCE: usize = 8;
-/// A partition stops waiting for its turn if no earlier one has made progress for this long.
+/// If no earlier partition makes progress, a partition waits this long for each that is not loaded.
 const PATIENCE: Duration = Duration::from_secs(30);
 
 /// The items for an entry.
@@ -34,7 +33,9 @@ struct Batch {
 impl Leader {
     /// Loads the remaining items, and ends the restore unless the failure is temporary.
     pub(super) async fn restore(&self, restore: Restore) -> Result<(), Failure> {
-        self.await_turn().await;
+        if restore.after.is_empty() {
+            self.await_turn().await;
+        }
         let _permit = self.archives.restores.acquire().await;
         let end = match self.load(restore).await {
             Ok(()) => Ok(()),
@@ -44,29 +45,33 @@ impl Leader {
         self.submit(ArchiveStep::EndRestore(end)).await.map(drop)
     }
 
-    /// Waits until this node has loaded its replicas of the table's earlier partitions. Partitions
+    /// Waits until this node has loaded its replica of the table's previous partition. Partitions
     /// on other nodes do not matter, so a larger cluster loads several at a time.
     async fn await_turn(&self) {
         let (runtime, own) = (&self.node.runtime, &self.replica.spec);
-        let mut earlier = self.node.replicas.matching(|replica| {
+        let earlier = self.node.replicas.matching(|replica| {
             replica.spec.table_id == own.table_id && replica.spec.hash_start < own.hash_start
         });
-        earlier.sort_by_key(|replica| replica.spec.hash_start);
-        let all_loaded = async || {
-            for replica in &earlier {
-                while self.is_loading(replica) {
+        let Some(previous) = earlier.iter().max_by_key(|it| it.spec.hash_start) else { return };
+        let progress = || earlier.iter().map(|replica| replica.view.applied()).collect::<Vec<_>>();
+        let mut before = Vec::new();
+        while before != progress() {
+            before = progress();
+            // Only the next partition gives up on a stalled one, and the others follow it.
+            let ahead: u32 =
+                earlier.iter().map(|replica| u32::from(self.is_loading(replica))).sum();
+            let is_loaded = async {
+                while self.is_loading(previous) {
                     runtime.sleep(PAUSE_MIN).await;
                 }
+            };
+            if ahead == 0 || runtime.timeout(PATIENCE * ahead, is_loaded).await.is_some() {
+                return;
             }
-        };
-        let progress = || earlier.iter().map(|replica| replica.view.applied()).collect::<Vec<_>>();
-        let mut before = progress();
-        while runtime.timeout(PATIENCE, all_loaded()).await.is_none() && before != progress() {
-            before = progress();
         }
     }
 
-    /// Whether a replica of the table lacks items. Its restore may not even have begun.
+    /// Whether a replica's restore has not ended. It may not even have begun.
     fn is_loading(&self, replica: &Replica) -> bool {
         let group = replica.spec.group;
         self.node.replicas.get(group).is_some()
@@ -99,7 +104,7 @@ impl Leader {
         mut after: Bytes,
     ) -> Result<Vec<Batch>, Error> {
         let mut batches = Vec::new();
-        while batches.len() < ENTRIES_AT_ONCE {
+        while batches.len() < self.archives.options.restore_entries {
             let batch = self.next_batch(cut, part, after).await?;
             if batch.items.is_empty() {
                 break;
@@ -123,17 +128,22 @@ impl Leader {
             && let Some(Version { key, item, .. }) = cut.next().await?
         {
             let Some(item) = item else { continue };
-            bytes += key.len() + item.len();
-            let put = PutItem { item: EncodedItem::from_bytes(item), ..PutItem::default() };
+            bytes += size_of::<PreparedWrite>() + key.len() + item.len();
+            // A slice would keep its whole object in memory, however few of its items are left.
+            let item = EncodedItem::from_bytes(Bytes::copy_from_slice(&item));
+            let put = PutItem { item, ..PutItem::default() };
             let has_key = |write: &PreparedWrite| {
                 let hash = write.key.hash();
                 spec.owns(hash) && key.strip_prefix(&hash.to_be_bytes()) == Some(write.key.bytes())
             };
             let write = put.prepare(&spec.key_schema).ok().filter(has_key);
             let invalid = || Error::damaged(&part.folder, "an item does not fit the table");
-            batch.items.push(write.ok_or_else(invalid)?);
+            let write = write.ok_or_else(invalid)?;
+            bytes += local_index_weight(spec, &write);
+            batch.items.push(write);
             batch.last_key = key;
         }
+        batch.last_key = Bytes::copy_from_slice(&batch.last_key);
         Ok(batch)
     }
 

@@ -6,9 +6,11 @@
 //! - A base needs all changes up to the end of its copy. Only the first base of a history can undo
 //!   them, so a later one contains no moment before that end (R58).
 
+use std::pin::pin;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::{Either, select};
 use stator_backup::names::{self, Name};
 use stator_backup::{Base, Chunk, Error, History, Mark, Object, document};
 use stator_storage::engine::{KeyRange, Reader};
@@ -86,8 +88,14 @@ impl Uploader {
                 > (archive.base_bytes / MERGE_SHARE).clamp(MERGE_BYTES.0, MERGE_BYTES.1);
         match left {
             Some(left) if self.new_bytes < 2 * options.object_bytes as u64 && needs_base => {
+                if self.copy.as_ref().is_some_and(|copy| copy.rest.is_none()) {
+                    return self.complete_base(leader, archive).await;
+                }
                 // Changes are uploaded in time, however many partitions wait for their turn.
-                let Some(_permit) = runtime.timeout(left, archives.bases.acquire()).await else {
+                let (turn, has_work) = (pin!(archives.bases.acquire()), pin!(has_work));
+                let Some(Either::Left((_permit, _))) =
+                    runtime.timeout(left, select(turn, has_work)).await
+                else {
                     return Ok(());
                 };
                 self.copy_items(leader, archive).await
@@ -160,7 +168,7 @@ impl Uploader {
         Ok((archive, closed))
     }
 
-    /// Uploads the next run of a base, or completes it.
+    /// Uploads the next run of a base.
     async fn copy_items(&mut self, leader: &Leader, archive: Archive) -> Result<(), Failure> {
         let (folder, bytes) = (leader.folder(&archive), leader.archives.options.object_bytes);
         let copy = self.copy.get_or_insert_with(|| Copy {
@@ -172,9 +180,7 @@ impl Uploader {
             base: Base::default(),
             rest: Some(leader.replica.spec.items()),
         });
-        let Some(range) = copy.rest.clone() else {
-            return self.complete_base(leader, archive).await;
-        };
+        let Some(range) = copy.rest.clone() else { return Ok(()) };
         let read = move |reader: &dyn Reader, _: &PartitionSpec| {
             bulk::run(bytes as u64, || reading::items(reader, &range, bytes))
         };

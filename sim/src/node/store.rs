@@ -103,6 +103,7 @@ impl World {
             interval: Duration::from_millis(self.rng.pick(&[200, 700, 2000])),
             object_bytes: self.rng.pick(&[1000, 20_000]),
             rebase_bytes: 30_000,
+            restore_entries: 4,
         };
         Arc::new(Archives::new(Ok(Arc::new(store)), options))
     }

@@ -15,7 +15,7 @@ const TABLES: [&str; 2] = ["checking", "savings"];
 
 /// Runs an S3 server with the bucket `backups`. Returns the URL of a store in it, and a channel
 /// with the paths of the objects that are read.
-async fn bucket(root: &Path) -> (String, mpsc::Receiver<String>) {
+pub(super) async fn bucket(root: &Path) -> (String, mpsc::Receiver<String>) {
     std::fs::create_dir(root.join("backups")).expect("a bucket");
     let mut service =
         s3s::service::S3ServiceBuilder::new(s3s_fs::FileSystem::new(root).expect("opens"));
@@ -51,7 +51,7 @@ async fn bucket(root: &Path) -> (String, mpsc::Receiver<String>) {
     (url, reads)
 }
 
-async fn start(dir: &Path, store: &str) -> (Running, Database, Client) {
+pub(super) async fn start(dir: &Path, store: &str) -> (Running, Database, Client) {
     let arguments = ["--base-port", "0", "--no-restart", "--backup-store", store];
     let mut command = crate::cluster::cluster(dir, &arguments);
     command.env("STATOR_BACKUP_INTERVAL", "1s").env("AWS_EC2_METADATA_DISABLED", "true");
@@ -62,7 +62,7 @@ async fn start(dir: &Path, store: &str) -> (Running, Database, Client) {
     (supervisor, Database::at(endpoints.join(",")), client)
 }
 
-fn run(database: &Database, command: &str) -> String {
+pub(super) fn run(database: &Database, command: &str) -> String {
     database.run(&command.split(' ').collect::<Vec<_>>()).ok()
 }
 
@@ -151,28 +151,4 @@ async fn a_lost_cluster_comes_back_from_a_folder() {
 async fn a_lost_cluster_comes_back_from_a_bucket() {
     let root = directory();
     lose_and_restore(&bucket(root.path()).await.0).await;
-}
-
-/// In any other order, the engines rewrite the items several times.
-#[tokio::test(flavor = "multi_thread")]
-async fn partitions_are_restored_in_the_order_of_their_keys() {
-    let (dir, root) = (directory(), directory());
-    let (store, reads) = bucket(root.path()).await;
-    let (_supervisor, database, client) = start(dir.path(), &store).await;
-    run(&database, "table create notes --key id:N --partitions 9 --wait");
-    for id in 0..100 {
-        client.put_item().table_name("notes").item("id", id).send().await.expect("written");
-    }
-    run(&database, "backup create notes --name first");
-    reads.try_iter().for_each(drop);
-    run(&database, "restore --backup first --as copy");
-    assert_eq!(items(&client, "copy").await, items(&client, "notes").await);
-
-    // The folder of a partition is named by its hashes.
-    let mut folders: Vec<_> = reads
-        .try_iter()
-        .filter_map(|path| Some(path.split_once("/items/")?.0.to_owned()))
-        .collect();
-    folders.dedup();
-    assert!(folders.len() == 9 && folders.is_sorted(), "{folders:#?}");
 }

@@ -1,6 +1,7 @@
 //! Backups, recovery, exports and imports.
 
 mod disaster;
+mod loading;
 mod moments;
 mod transfers;
 mod trouble;

@@ -279,8 +279,8 @@ fn a_waiting_request_goes_before_later_transactions() {
 
 /// R46.
 #[test]
-fn a_commit_stores_its_time_only_for_an_archive_or_other_partitions() {
-    let stores_time = |archive: Option<&str>, prepared, places| {
+fn a_commit_stores_its_time_only_if_others_need_it_or_the_clock_lags() {
+    let stores_time = |archive: Option<&str>, (prepared, now_ms), places| {
         let mut leader = Leader::on_memory();
         let archive = archive.map(str::to_owned);
         let settings = TableSettings { version: 1, archive, ..TableSettings::default() };
@@ -289,16 +289,17 @@ fn a_commit_stores_its_time_only_for_an_archive_or_other_partitions() {
         let running = table.begin(7, 0, None).unwrap();
         // Without a write, only the token is stored.
         let token = Some(Token { text: "t".into(), fingerprint: 1 });
-        let part = Part { time: prepared, ..part([]) };
+        let part = Part { time: prepared, agreed_ms: Some(now_ms), ..part([]) };
         let step = Commit { token, places, ..commit(running.attempt(), part) };
         let time = leader.evaluated(Step::Commit(step)).time;
         let summary = Summary::read(leader.engine.as_ref(), &Summary::key(spec().group)).unwrap();
         summary.is_some_and(|summary| summary.commit_time == time)
     };
-    assert!(!stores_time(None, 0, Vec::new()));
-    assert!(stores_time(Some("folder"), 0, Vec::new()));
-    assert!(stores_time(None, 5, Vec::new()));
-    assert!(stores_time(None, 0, vec![owner(1).home()]));
+    assert!(!stores_time(None, (0, 999), Vec::new()));
+    assert!(stores_time(None, (0, 1000), Vec::new()));
+    assert!(stores_time(Some("folder"), (0, 0), Vec::new()));
+    assert!(stores_time(None, (5, 0), Vec::new()));
+    assert!(stores_time(None, (0, 0), vec![owner(1).home()]));
 }
 
 #[test]

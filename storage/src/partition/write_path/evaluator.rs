@@ -76,7 +76,7 @@ use locks::Ledger;
 pub use merge::{Merge, Merged, Version};
 pub use request::{PartitionOutcome, PartitionRequest, WriteAnswer, WriteError, WriteOutcome};
 use upkeep::EXPIRY_WEIGHT_BYTES;
-pub use write::{UPDATE_WEIGHT_BYTES, too_large_for_stream};
+pub use write::{UPDATE_WEIGHT_BYTES, local_index_weight, too_large_for_stream};
 
 use crate::engine::Engine;
 use crate::error::{Error, Result};

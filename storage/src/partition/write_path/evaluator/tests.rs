@@ -357,7 +357,7 @@ fn deletes_free_space_and_puts_do_not() {
 }
 
 /// Submits steps of a restore with six items, and returns how many the partition has then.
-fn restore(steps: &[std::ops::Range<usize>]) -> u64 {
+fn restore(steps: &[std::ops::Range<usize>], shares_entry: bool) -> u64 {
     let mut leader = Leader::on_memory();
     let key = |write: &PreparedWrite| item_key(spec().table_id, &write.key);
     let mut items: Vec<_> = (0..6).map(|s| put("p", s, s)).collect();
@@ -375,6 +375,9 @@ fn restore(steps: &[std::ops::Range<usize>]) -> u64 {
     });
     for request in std::iter::once(PartitionRequest::Configure(settings)).chain(loads) {
         leader.evaluator.evaluate(request, &mut leader.draft).unwrap();
+        if !shares_entry {
+            leader.propose();
+        }
     }
     leader.propose();
     leader.apply_all();
@@ -386,12 +389,16 @@ fn restore(steps: &[std::ops::Range<usize>]) -> u64 {
 /// R62. A leader repeats a step whose outcome is unknown.
 #[test]
 fn a_repeated_load_adds_no_item_twice() {
-    assert_eq!(restore(&[0..4, 0..6]), 6);
+    for shares_entry in [false, true] {
+        assert_eq!(restore(&[0..4, 0..6], shares_entry), 6);
+    }
 }
 
 /// R62. Several steps are in flight, and any of them can be refused.
 #[test]
 fn a_load_after_a_missing_one_skips_no_item() {
-    assert_eq!(restore(&[0..2, 4..6]), 2);
-    assert_eq!(restore(&[0..2, 4..6, 2..4, 4..6]), 6);
+    for shares_entry in [false, true] {
+        assert_eq!(restore(&[0..2, 4..6], shares_entry), 2);
+        assert_eq!(restore(&[0..2, 4..6, 2..4, 4..6], shares_entry), 6);
+    }
 }

@@ -29,6 +29,9 @@ const RECORD_BYTES: usize = 128;
 /// Estimated bytes that finishing adds to an entry.
 const FINISH_WEIGHT_BYTES: usize = 1024;
 
+/// Every commit advances a partition's clock that lags by this much.
+const CLOCK_LAG_MS: u64 = 1000;
+
 /// How many commit records of finished attempts a commit deletes, and how many `Forget` does.
 const FORGOTTEN_BY_COMMIT: usize = 4;
 const FORGOTTEN_AT_ONCE: usize = 64;
@@ -157,10 +160,12 @@ impl PartitionEvaluator {
             return Ok(StepOutcome::Evaluated(part));
         }
 
-        // Only archives and other partitions depend on the clock. Without them, a commit leaves it
-        // alone, as a single write does, and saves every replica a record.
-        let is_timed = part.time > 0 || !places.is_empty() || self.state.settings.archive.is_some();
+        // Archives and other partitions need every time. Otherwise the clock only dates tokens, so
+        // most commits leave it alone, and save every replica a record.
+        let is_shared =
+            part.time > 0 || !places.is_empty() || self.state.settings.archive.is_some();
         part.time = self.next_commit_time(&part);
+        let lag_ms = (part.time - self.state.transactions.commit_time) >> WALL_SHIFT;
         if writes.len() > 1 {
             self.ledger.table.land(writes.iter().map(|(key, ..)| key.clone()), draft.index);
         }
@@ -175,7 +180,7 @@ impl PartitionEvaluator {
             self.set_token(key, Some(TokenRecord { fingerprint, wall_ms }), draft);
         }
         self.forget_commits(FORGOTTEN_BY_COMMIT, draft);
-        if is_timed {
+        if is_shared || lag_ms >= CLOCK_LAG_MS {
             self.advance_commit_time(part.time, draft);
         }
         Ok(StepOutcome::Evaluated(part))

@@ -19,6 +19,7 @@ use crate::machine::Draft;
 use crate::partition::entry;
 use crate::partition::expiry::{self, QueuePosition};
 use crate::partition::overlay::Image;
+use crate::partition::spec::PartitionSpec;
 
 /// Estimated bytes that an update adds to an entry besides its key, because its result is not known
 /// before it is evaluated. If the item is in the overlay, its size there is used instead.
@@ -84,6 +85,17 @@ impl NewestImage {
     }
 }
 
+/// The most bytes that the local indexes of a table add to an entry for one write.
+#[must_use]
+pub fn local_index_weight(spec: &PartitionSpec, write: &PreparedWrite) -> usize {
+    let key = ITEM_PREFIX_BYTES + write.key.bytes().len();
+    // In each local index, the write may remove one entry and add another.
+    let index_entry = entry::WRITE_BYTES + 1 + key + 2 * SORT_KEY_BYTES_MAX;
+    let indexes = spec.key_schema.local_indexes.len();
+    // With local indexes, one more write updates the size of the item collection.
+    (2 * indexes + usize::from(indexes > 0)) * index_entry
+}
+
 impl PartitionEvaluator {
     pub(super) fn write_weight(&self, write: &PreparedWrite) -> usize {
         let value = match &write.action {
@@ -100,11 +112,7 @@ impl PartitionEvaluator {
             }
         };
         let key = ITEM_PREFIX_BYTES + write.key.bytes().len();
-        // In each local index, the write may remove one entry and add another.
-        let index_entry = entry::WRITE_BYTES + 1 + key + 2 * SORT_KEY_BYTES_MAX;
-        let indexes = self.spec.key_schema.local_indexes.len();
-        // With local indexes, one more write updates the size of the item collection.
-        let index_entries = (2 * indexes + usize::from(indexes > 0)) * index_entry;
+        let index_entries = local_index_weight(&self.spec, write);
         entry::WRITE_BYTES + key + STORED_HEADER_BYTES + value + index_entries
     }
 
