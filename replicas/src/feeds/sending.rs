@@ -113,11 +113,8 @@ impl Feeder {
             let (group, to) = (self.replica.spec.group.0, &self.to.name);
             tracing::debug!(group, ?to, %error, "cannot replicate to another region or an index: will retry");
             self.record_failure();
-            // A busy receiver refuses a delivery now and then. A growing pause would let the lag
-            // grow, too.
             let has_advanced = self.has_advanced.swap(false, Ordering::Relaxed);
-            let was_long = runtime.since(begun) > 2 * FAILED_MAX;
-            pause = if has_advanced || was_long { FAILED_MIN } else { (2 * pause).min(FAILED_MAX) };
+            pause = next_pause(pause, has_advanced, runtime.since(begun));
             runtime.sleep(pause).await;
         }
     }
@@ -348,4 +345,23 @@ impl Feeder {
 /// Decodes the feed position that a receiver has stored. Returns `None` before the first delivery.
 fn position_of(known: &Source) -> Option<FeedPlace> {
     FeedPlace::decode(known.place.clone()).filter(|_| known.deliveries > 0)
+}
+
+/// The pause after an attempt that has failed after `lasted`. A busy receiver refuses a delivery now
+/// and then, and a growing pause would let the lag grow, too.
+fn next_pause(last: Duration, has_advanced: bool, lasted: Duration) -> Duration {
+    if has_advanced || lasted > 2 * FAILED_MAX { FAILED_MIN } else { (2 * last).min(FAILED_MAX) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_pause_grows_only_while_a_feed_does_not_advance() {
+        assert_eq!(next_pause(FAILED_MIN, false, Duration::ZERO), 2 * FAILED_MIN);
+        assert_eq!(next_pause(FAILED_MAX, false, Duration::ZERO), FAILED_MAX);
+        assert_eq!(next_pause(FAILED_MAX, true, Duration::ZERO), FAILED_MIN);
+        assert_eq!(next_pause(FAILED_MAX, false, 3 * FAILED_MAX), FAILED_MIN);
+    }
 }

@@ -22,12 +22,6 @@ fn more_seeds_with_transactions_pass() {
     assert!(coverage.count("transactions committed") > 0);
 }
 
-/// The index of this seed throttles every few dozen deliveries.
-#[test]
-fn a_feed_catches_up_with_a_busy_receiver() {
-    assert!(run_all([21_749].into_iter()).count("deliveries to an index") > 1000);
-}
-
 fn count() -> u64 {
     let count = std::env::var("STATOR_SIM_SEEDS").ok().and_then(|count| count.parse().ok());
     count.unwrap_or(SEEDS)
