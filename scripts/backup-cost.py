@@ -50,7 +50,7 @@ class Table:
     def puts(self, seconds: int, rate: int | None = None) -> Sample:
         sample = self.nodes.http().measure(Load("put", self.records, seconds=seconds, rate=rate))
         if sample.errors:
-            print(f"{sample.errors} puts have failed", flush=True)
+            print(f"{sample.errors} puts have failed: {sample.messages}", flush=True)
         return sample
 
     def during_backup(self, seconds: int, rate: int) -> Sample:

@@ -56,6 +56,7 @@ use crate::size::item_size;
 use crate::value::{AttributeValue, Item};
 
 pub(crate) use decode::{check_name, check_name_length};
+pub(crate) use encode::put_entries;
 
 /// The tags and lengths of a typical attribute, in bytes.
 const ATTRIBUTE_FRAMING_BYTES: usize = 11;

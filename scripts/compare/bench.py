@@ -35,6 +35,8 @@ class Sample:
     cpu_us: float
     # Operations that failed, and reads that found no record.
     errors: int
+    # One message for each kind of failure.
+    messages: tuple[str, ...] = ()
 
 
 class Database(Protocol):
@@ -72,6 +74,7 @@ class Bench:
             p99_ms=result["p99_ms"],
             cpu_us=result["bench_cpu_us_per_op" if is_embedded else "pids_cpu_us_per_op"] or 0,
             errors=result["errors"] + result["missing"],
+            messages=tuple(kind["example"] for kind in result["error_kinds"].values()),
         )
 
 

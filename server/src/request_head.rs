@@ -40,9 +40,17 @@ impl<'a> RequestHead<'a> {
         listed.map(|header| header.value).chain(mapped.map(HeaderValue::as_bytes))
     }
 
+    /// The first value of a header.
+    pub(crate) fn first(&self, name: &str) -> Option<&'a [u8]> {
+        match self.map {
+            Some(map) => map.get(name).map(HeaderValue::as_bytes),
+            None => Some(self.list.iter().find(|it| it.name.eq_ignore_ascii_case(name))?.value),
+        }
+    }
+
     /// The first value of a header, if it is ASCII.
     pub(crate) fn text(&self, name: &str) -> Option<&'a str> {
-        ascii(self.values(name).next()?)
+        ascii(self.first(name)?)
     }
 
     /// The elements of a header whose value is a list. A value that is not ASCII counts as `?`.

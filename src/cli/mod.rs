@@ -130,10 +130,8 @@ enum Command {
 
 /// Runs the command line.
 pub(crate) fn main() -> ExitCode {
-    match std::env::args_os().nth(1) {
-        Some(command) if command == "local" => allocator::restart_without_huge_pages(),
-        Some(command) if command == "serve" => allocator::avoid_huge_pages(),
-        _ => {}
+    if std::env::args_os().nth(1).is_some_and(|command| command == "local" || command == "serve") {
+        allocator::restart_as_server();
     }
     let (arguments, ignored) =
         local::translate_arguments(arguments::normalize(std::env::args_os()));

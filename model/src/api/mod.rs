@@ -13,6 +13,7 @@ mod backups;
 mod batches;
 mod capacity;
 pub mod expiry;
+mod identity;
 mod items;
 mod operations;
 mod options;

@@ -8,7 +8,7 @@ use crate::number::Number;
 use crate::value::{AttributeValue, Item};
 
 /// Appends the entries of an item or a map, which are both in field 1.
-pub(super) fn put_entries(out: &mut Vec<u8>, entries: &Item) {
+pub(crate) fn put_entries(out: &mut Vec<u8>, entries: &Item) {
     for (name, value) in entries {
         put_nested(out, delimited_tag(field::ENTRIES), |out| {
             put_delimited(out, delimited_tag(field::KEY), name.as_bytes());

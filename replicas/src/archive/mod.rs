@@ -46,11 +46,9 @@ pub struct ArchiveOptions {
 }
 
 impl ArchiveOptions {
-    /// The options for a node with this much memory.
+    /// The options of a node.
     #[must_use]
-    pub fn new(interval: Duration, memory_bytes: u64) -> Self {
-        // Two restores then take a third of the bytes that a node may have in flight.
-        let restore_entries = (memory_bytes >> 26).clamp(1, 8) as usize;
+    pub const fn new(interval: Duration, restore_entries: usize) -> Self {
         Self { interval, object_bytes: 2 << 20, rebase_bytes: 64 << 20, restore_entries }
     }
 }

@@ -54,9 +54,8 @@ impl Leader {
         });
         let Some(previous) = earlier.iter().max_by_key(|it| it.spec.hash_start) else { return };
         let progress = || earlier.iter().map(|replica| replica.view.applied()).collect::<Vec<_>>();
-        let mut before = Vec::new();
-        while before != progress() {
-            before = progress();
+        loop {
+            let before = progress();
             // Only the next partition gives up on a stalled one, and the others follow it.
             let ahead: u32 =
                 earlier.iter().map(|replica| u32::from(self.is_loading(replica))).sum();
@@ -65,7 +64,10 @@ impl Leader {
                     runtime.sleep(PAUSE_MIN).await;
                 }
             };
-            if ahead == 0 || runtime.timeout(PATIENCE * ahead, is_loaded).await.is_some() {
+            if ahead == 0
+                || runtime.timeout(PATIENCE * ahead, is_loaded).await.is_some()
+                || progress() == before
+            {
                 return;
             }
         }

@@ -6,11 +6,9 @@
 //! - A base needs all changes up to the end of its copy. Only the first base of a history can undo
 //!   them, so a later one contains no moment before that end (R58).
 
-use std::pin::pin;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::future::{Either, select};
 use stator_backup::names::{self, Name};
 use stator_backup::{Base, Chunk, Error, History, Mark, Object, document};
 use stator_storage::engine::{KeyRange, Reader};
@@ -20,7 +18,7 @@ use stator_storage::partition::{ArchiveStep, ChangeLog, Closed, PartitionOutcome
 
 use super::reading::{self, NextChanges};
 use super::{ArchiveEvent, Failure, Leader, PAUSE_MIN, POLL_INTERVAL};
-use crate::runtime::Instant;
+use crate::runtime::{Instant, until};
 use crate::{bulk, lock};
 
 /// A run of changes counts as this share of `rebase_bytes` at least, because each one costs a
@@ -88,17 +86,17 @@ impl Uploader {
                 > (archive.base_bytes / MERGE_SHARE).clamp(MERGE_BYTES.0, MERGE_BYTES.1);
         match left {
             Some(left) if self.new_bytes < 2 * options.object_bytes as u64 && needs_base => {
-                if self.copy.as_ref().is_some_and(|copy| copy.rest.is_none()) {
-                    return self.complete_base(leader, archive).await;
-                }
+                let rest = match &self.copy {
+                    Some(copy) => copy.rest.clone(),
+                    None => Some(leader.replica.spec.items()),
+                };
+                let Some(range) = rest else { return self.complete_base(leader, archive).await };
                 // Changes are uploaded in time, however many partitions wait for their turn.
-                let (turn, has_work) = (pin!(archives.bases.acquire()), pin!(has_work));
-                let Some(Either::Left((_permit, _))) =
-                    runtime.timeout(left, select(turn, has_work)).await
-                else {
+                let turn = until(has_work, archives.bases.acquire());
+                let Some(_permit) = runtime.timeout(left, turn).await.flatten() else {
                     return Ok(());
                 };
-                self.copy_items(leader, archive).await
+                self.copy_items(leader, archive, range).await
             }
             Some(left) if self.new_bytes < 2 * options.object_bytes as u64 => {
                 runtime.timeout(left.min(POLL_INTERVAL), has_work).await;
@@ -169,7 +167,12 @@ impl Uploader {
     }
 
     /// Uploads the next run of a base.
-    async fn copy_items(&mut self, leader: &Leader, archive: Archive) -> Result<(), Failure> {
+    async fn copy_items(
+        &mut self,
+        leader: &Leader,
+        archive: Archive,
+        range: KeyRange,
+    ) -> Result<(), Failure> {
         let (folder, bytes) = (leader.folder(&archive), leader.archives.options.object_bytes);
         let copy = self.copy.get_or_insert_with(|| Copy {
             from: archive.start.map_or(archive.mark, |start| start.mark),
@@ -178,9 +181,8 @@ impl Uploader {
                 archive.start.map_or(archive.backlog, |_| Backlog::default()),
             ),
             base: Base::default(),
-            rest: Some(leader.replica.spec.items()),
+            rest: Some(range.clone()),
         });
-        let Some(range) = copy.rest.clone() else { return Ok(()) };
         let read = move |reader: &dyn Reader, _: &PartitionSpec| {
             bulk::run(bytes as u64, || reading::items(reader, &range, bytes))
         };

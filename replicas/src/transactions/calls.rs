@@ -19,6 +19,8 @@ pub enum Work {
     /// Writes and checks.
     Writes {
         actions: Arc<[TransactAction]>,
+        /// The same actions, if this node has prepared them already. They are not sent to others.
+        prepared: Option<Arc<[Action]>>,
         /// Whether the effects contain the consumed capacity.
         is_metered: bool,
         /// Whether the effects contain the sizes of item collections.
@@ -46,13 +48,12 @@ impl Work {
 
     pub(super) fn prepare(&self, schema: &KeySchema) -> Result<Part, Error> {
         match self {
-            Self::Writes { actions, is_metered, with_collections } => {
-                let actions = actions.iter().map(|action| {
-                    let mut write = action.prepare(schema)?;
-                    write.return_item_collection_metrics = *with_collections;
-                    Ok(Action { write, is_check: matches!(action, TransactAction::Check(_)) })
-                });
-                let actions = actions.collect::<Result<_, Error>>()?;
+            Self::Writes { actions, prepared, is_metered, with_collections } => {
+                let prepare = |action| Action::prepare(action, schema, *with_collections);
+                let actions = match prepared {
+                    Some(prepared) => prepared.clone(),
+                    None => actions.iter().map(prepare).collect::<Result<_, _>>()?,
+                };
                 Ok(Part { actions, is_metered: *is_metered, ..Part::default() })
             }
             Self::Reads(keys) | Self::Versions(keys) => {

@@ -64,7 +64,10 @@ pub(crate) struct Backups {
 pub(crate) fn archives(store: Option<Arc<BackupStore>>, config: &NodeConfig) -> Archives {
     let store = store.map(|store| store as Arc<dyn stator_backup::Store>);
     let store = store.ok_or_else(|| stator_backup::Error::Unavailable(no_store()));
-    Archives::new(store, ArchiveOptions::new(config.backup_interval, config.memory.bytes()))
+    Archives::new(
+        store,
+        ArchiveOptions::new(config.backup_interval, config.memory_plan().restore_entries()),
+    )
 }
 
 /// Why a node without a store refuses.

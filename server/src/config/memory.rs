@@ -80,6 +80,12 @@ impl MemoryPlan {
         usize::try_from(self.queues / 4).unwrap_or(usize::MAX)
     }
 
+    /// The most entries that a restored partition has in flight. Two restores take a third of the
+    /// bytes that a node may have in flight.
+    pub(crate) fn restore_entries(&self) -> usize {
+        (self.queues >> 23).clamp(1, 8) as usize
+    }
+
     /// The sum of all parts.
     #[must_use]
     pub const fn counted(&self) -> u64 {

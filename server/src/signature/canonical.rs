@@ -38,15 +38,18 @@ pub(super) fn request(
         }
         text.extend_from_slice(name.as_bytes());
         text.push(b':');
+        let is_cut = host == Host::WithoutPort && name == "host";
         let mut is_first = true;
-        // HTTP/2 sends the host in `:authority` instead of a `Host` header.
-        let authority = head.authority.filter(|_| name == "host" && head.values(name).count() == 0);
-        for value in head.values(name).chain(authority.map(str::as_bytes)) {
+        let mut push = |value: &[u8]| {
             if !std::mem::take(&mut is_first) {
                 text.push(b',');
             }
-            let is_cut = name == "host" && host == Host::WithoutPort;
             push_trimmed(&mut text, if is_cut { without_port(value) } else { value });
+        };
+        match head.authority {
+            // HTTP/2 sends the host in `:authority` instead of a `Host` header.
+            Some(host) if name == "host" && head.first(name).is_none() => push(host.as_bytes()),
+            _ => head.values(name).for_each(push),
         }
         text.push(b'\n');
     }
@@ -70,7 +73,7 @@ fn push_trimmed(text: &mut Vec<u8>, value: &[u8]) {
         if at > 0 {
             text.push(b' ');
         }
-        text.extend(word);
+        text.extend_from_slice(word);
     }
 }
 

@@ -34,7 +34,8 @@ impl Chain {
     }
 
     fn check(&mut self, what: &str, hashes: &str, signature: Option<&str>) -> Result<(), Denial> {
-        let signature = signature.and_then(unhex).ok_or_else(Denial::mismatch)?;
+        let signature =
+            signature.and_then(|it| unhex(it.as_bytes())).ok_or_else(Denial::mismatch)?;
         let (context, previous) = (&self.context, &*self.previous);
         let signed = format!("AWS4-HMAC-SHA256-{what}\n{context}\n{previous}\n{hashes}");
         let signed = self.signing_key.clone().chain_update(signed);

@@ -17,18 +17,22 @@ impl Hex {
     pub(super) fn of_hash(bytes: &[u8]) -> Self {
         Self::of(Sha256::digest(bytes).into())
     }
+
+    pub(super) const fn as_bytes(&self) -> &[u8] {
+        self.0.as_flattened()
+    }
 }
 
 impl Deref for Hex {
     type Target = str;
 
     fn deref(&self) -> &str {
-        str::from_utf8(self.0.as_flattened()).unwrap_or_default()
+        str::from_utf8(self.as_bytes()).unwrap_or_default()
     }
 }
 
-pub(super) fn unhex(text: &str) -> Option<[u8; 32]> {
-    let digits = <&[u8; 64]>::try_from(text.as_bytes()).ok()?;
+pub(super) fn unhex(text: &[u8]) -> Option<[u8; 32]> {
+    let digits = <&[u8; 64]>::try_from(text).ok()?;
     // The digits of a signature are random, so a branch for each would often be mispredicted.
     let values = digits.map(|digit| VALUES[usize::from(digit)]);
     let is_valid = values.iter().fold(0, |all, value| all | value) < 16;
@@ -56,6 +60,7 @@ mod tests {
         let bytes = std::array::from_fn(|at| (at * 37) as u8);
         let text = Hex::of(bytes).to_owned();
         assert!(text.starts_with("00254a6f94b9de"));
+        let unhex = |text: &str| unhex(text.as_bytes());
         assert_eq!([unhex(&text), unhex(&text.to_uppercase())], [Some(bytes); 2]);
         for start in ["", "000", "0g", "/0", ":0", " 0", "é"] {
             assert_eq!(unhex(&format!("{start}{}", &text[2..])), None, "{start}");

@@ -8,6 +8,7 @@
 //! or without (module `chunks`). The header `x-amz-content-sha256` says which; it is signed itself.
 //!
 //! The signature is in the header `Authorization` or, with a presigned URL, in the query string.
+//! A connection remembers its last credential, and does not read it again (module `session`).
 //!
 //! # Caveats
 //! - A node has no AWS region, so it accepts signatures for any region.
@@ -20,11 +21,13 @@ mod canonical;
 mod chunks;
 mod fuzz;
 mod hex;
+mod session;
 #[cfg(test)]
 mod tests;
 mod verifier;
 
 use std::borrow::Cow;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -38,6 +41,7 @@ use self::canonical::Host;
 use self::chunks::Chain;
 pub use self::fuzz::fuzz_signature;
 use self::hex::{Hex, unhex};
+pub(crate) use self::session::Session;
 pub(crate) use self::verifier::Verifier;
 use crate::config::{AccessKeys, SigningKey};
 use crate::request_head::RequestHead;
@@ -218,7 +222,7 @@ fn verify(
     let hash = own_hash.as_deref().or_else(|| head.text(CONTENT_HASH)).unwrap_or_default();
     let signing_key =
         key.last_derived.get(credential.scope, || credential.signing_key(&key.secret));
-    let signature = unhex(&authorization.signature).ok_or_else(Denial::mismatch)?;
+    let signature = unhex(authorization.signature.as_bytes()).ok_or_else(Denial::mismatch)?;
     let is_signed = |host| {
         let request = canonical::request(head, &authorization.signed_headers, hash, host);
         request.is_some_and(|request| {
@@ -263,19 +267,25 @@ fn parse_time(text: &str) -> Option<Timestamp> {
     Offset::UTC.to_timestamp(time).ok()
 }
 
-/// Checks that the signature of a request is still valid. `valid_for` is in seconds.
+/// The current second, and the earliest and the latest time of a valid signature. `valid_for` is in
+/// seconds.
+fn valid_times(valid_for: i64, now_ms: u64) -> (i64, RangeInclusive<i64>) {
+    let now = i64::try_from(now_ms / 1000).unwrap_or(i64::MAX);
+    (now, now.saturating_sub(valid_for)..=now.saturating_add(SKEW_MAX))
+}
+
+/// Checks that the signature of a request is still valid.
 fn check_time(text: &str, valid_for: i64, now_ms: u64) -> Result<(), Denial> {
     let time = parse_time(text).ok_or_else(|| {
         Denial::incomplete(format!(
             "Date must be in ISO-8601 'basic format'. Got '{text}'. See http://en.wikipedia.org/wiki/ISO_8601"
         ))
     })?;
-    let time = time.as_second();
-    let now = i64::try_from(now_ms / 1000).unwrap_or(i64::MAX);
+    let (time, (now, valid)) = (time.as_second(), valid_times(valid_for, now_ms));
     let show = |second| {
         Timestamp::from_second(second).unwrap_or(Timestamp::MAX).strftime(TIME).to_string()
     };
-    let (earliest, latest) = (now.saturating_sub(valid_for), now.saturating_add(SKEW_MAX));
+    let (earliest, latest) = valid.into_inner();
     if time < earliest {
         return Err(Denial::invalid(format!(
             "Signature expired: {text} is now earlier than {} ({} - {} min.)",
@@ -354,10 +364,11 @@ impl<'a> Credential<'a> {
 
     /// The HMAC that is the signature of a canonical request.
     fn sign(&self, key: &SigningKey, time: &str, request: &[u8]) -> SigningKey {
-        let mut mac = key.clone();
-        for part in [ALGORITHM, "\n", time, "\n", self.scope, "\n", &Hex::of_hash(request)] {
-            mac.update(part.as_bytes());
-        }
-        mac
+        self.begin(key, time).chain_update(Hex::of_hash(request).as_bytes())
+    }
+
+    /// The HMAC of the text to sign, up to the hash of the canonical request.
+    fn begin(&self, key: &SigningKey, time: &str) -> SigningKey {
+        [ALGORITHM, "\n", time, "\n", self.scope, "\n"].iter().fold(key.clone(), Mac::chain_update)
     }
 }

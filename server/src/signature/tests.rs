@@ -1,6 +1,7 @@
 //! Tests with AWS's published example signatures, and with requests signed by boto3.
 
 mod published;
+mod session;
 
 use bytes::Bytes;
 use hmac::Mac as _;

@@ -354,7 +354,7 @@ impl DynamodbCaller {
         let target = format!("{TARGET}.{operation}");
         let (time, authorization) = match &self.shared.key {
             Some(key) => self.signer.sign(key, endpoint.as_str(), &target, &body),
-            None => ("20260101T000000Z", CREDENTIALS.to_owned()),
+            None => ("20260101T000000Z", CREDENTIALS.into()),
         };
         let request = Request::post("/")
             .header(header::HOST, endpoint.as_str())

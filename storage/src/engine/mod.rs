@@ -99,7 +99,8 @@ pub trait Reader: Send + Sync {
 /// Which reads never see half of a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Isolation {
-    /// Reads through [`Engine::snapshot`] see each batch completely or not at all.
+    /// Reads through [`Engine::snapshot`] see each batch completely or not at all. Once a get has
+    /// seen a change of a batch, all later reads see the whole batch.
     Snapshots,
     /// Only a single get is atomic. The engine has no snapshots, so a scan may see half of a batch.
     Gets,

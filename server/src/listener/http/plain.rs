@@ -22,7 +22,7 @@ use tokio::time::{Instant, Sleep, sleep, timeout_at};
 use super::QUICK_MAX;
 use super::call::{Answer, Exchange, json_type};
 use super::connection::IDLE_AFTER;
-use super::signer::{Signer, is_open};
+use super::signer::{LastSigner, is_open};
 use crate::entry::Entry;
 use crate::listener::budget::GrowingBuffer;
 use crate::listener::connections::ConnectionState;
@@ -112,8 +112,8 @@ fn body_length(headers: &[Header<'_>]) -> Option<usize> {
 pub(super) async fn serve(entry: &Entry, connection: &mut Connection) -> Stop {
     let mut input = Vec::with_capacity(BUFFER_BYTES);
     let conn = connection.conn();
-    let mut served =
-        Served { entry, connection, conn, output: Vec::new(), date: DateCache::default() };
+    let (output, date, signer) = Default::default();
+    let mut served = Served { entry, connection, conn, output, date, signer };
     let stop = served.requests(&mut input).await.unwrap_or_else(|error| {
         tracing::debug!(%error, "an HTTP connection ended");
         Stop::Ended
@@ -131,6 +131,7 @@ struct Served<'a> {
     conn: Arc<ConnectionState>,
     output: Vec<u8>,
     date: DateCache,
+    signer: LastSigner,
 }
 
 impl Served<'_> {
@@ -226,8 +227,9 @@ impl Served<'_> {
         let (id, now_ms) = (entry.request_ids().make_long(), entry.clock().wall_ms());
         let conn = Some(&self.conn);
         let exchange = Exchange { entry, conn, head, id: &id, json: Some(plain.json) };
-        let decoded = Signer::of(entry, &self.conn, head)
-            .and_then(|signer| signer.verify(entry, &self.conn, head, body))
+        let decoded = self
+            .signer
+            .verify(entry, &self.conn, head, body)
             .and_then(|it| exchange.decode(it.caller, it.joined.as_deref().unwrap_or(body)));
         let mut answer = match &decoded {
             Ok(decoded) => exchange.run(decoded).await.unwrap_or_else(|it| exchange.refused(&it)),

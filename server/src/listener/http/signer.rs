@@ -12,7 +12,7 @@ use crate::entry::Entry;
 use crate::listener::connections::ConnectionState;
 use crate::request_head::RequestHead;
 use crate::security::Transport;
-use crate::signature::{self, Denial, Opened};
+use crate::signature::{self, Denial, Opened, Session};
 
 /// Whether the node serves requests without a valid signature.
 pub(super) fn is_open(entry: &Entry) -> bool {
@@ -83,15 +83,60 @@ impl Signer {
         let opened = entry.verifier().open(signed_by, head, body, entry.clock().wall_ms());
         let Opened { key: id, joined } = opened.map_err(|it| recorded(entry, conn, key, it))?;
         if id.is_some() {
-            entry.access().count_if_plain(origin);
-            if !conn.admit_as_client() {
-                return Err(Limit::Connection.refuse(entry.metrics()).into());
-            }
+            admit(entry, conn)?;
         }
         let identity = key.map(Key::identity).or(id.map(Identity::FileKey));
         let caller = Caller::Remote(identity.unwrap_or(Identity::Anonymous), origin.address);
         Ok(Verified { caller, joined })
     }
+}
+
+/// The key of the catalog that has signed a connection's last request.
+#[derive(Default)]
+pub(super) struct LastSigner(Option<Box<(Arc<Key>, Session)>>);
+
+impl LastSigner {
+    /// Does the same as [`Signer::of`] and [`Signer::verify`], but faster if the key is the same.
+    ///
+    /// # Errors
+    /// Those of the two.
+    pub(super) fn verify(
+        &mut self,
+        entry: &Entry,
+        conn: &ConnectionState,
+        head: &RequestHead<'_>,
+        body: &[u8],
+    ) -> Result<Verified, Refusal> {
+        let access = entry.access();
+        if let Some((key, session)) = self.0.as_deref_mut()
+            && access.valid_key(&key.name.id).is_some_and(|current| Arc::ptr_eq(&current, key))
+            && session.accepts(head, body, entry.clock().wall_ms())
+        {
+            let origin = conn.origin();
+            access.check_transport(origin)?;
+            admit(entry, conn)?;
+            return Ok(Verified {
+                caller: Caller::Remote(key.identity(), origin.address),
+                joined: None,
+            });
+        }
+        let signer = Signer::of(entry, conn, head)?;
+        let verified = signer.verify(entry, conn, head, body)?;
+        self.0 = signer.key.and_then(|key| {
+            let session = Session::of_verified(&key.signing, head)?;
+            Some(Box::new((key, session)))
+        });
+        Ok(verified)
+    }
+}
+
+/// Counts a connection with a valid signature as a client's.
+fn admit(entry: &Entry, conn: &ConnectionState) -> Result<(), Refusal> {
+    entry.access().count_if_plain(conn.origin());
+    if !conn.admit_as_client() {
+        return Err(Limit::Connection.refuse(entry.metrics()).into());
+    }
+    Ok(())
 }
 
 /// Records a denial by its name alone, because its text can repeat the request.

@@ -104,8 +104,12 @@ impl Cluster {
     async fn prepare<'a>(&self, home: &'a Replica, actions: Vec<TransactAction>) -> Running<'a> {
         let running = home.locks.begin(home.spec.table_id, 0, None).expect("it leads");
         let owner = Owner { attempt: running.attempt(), table_name: "home".into(), begun_ms: 1 };
-        let work =
-            Work::Writes { actions: actions.into(), is_metered: false, with_collections: false };
+        let work = Work::Writes {
+            actions: actions.into(),
+            prepared: None,
+            is_metered: false,
+            with_collections: false,
+        };
         let (service, place) = (&self.nodes[0].inner.service, self.leader("other").await.2);
         let (prepare, cx) =
             (Call::Prepare(Some(owner), work), service.background_context(PATIENCE));

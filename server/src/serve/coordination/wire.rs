@@ -103,7 +103,7 @@ fn share_from_wire(share: wire::TransactionShare) -> Option<Share> {
 
 fn work_to_wire(work: &Work) -> wire::TransactionWork {
     match work {
-        Work::Writes { actions, is_metered, with_collections } => wire::TransactionWork {
+        Work::Writes { actions, is_metered, with_collections, .. } => wire::TransactionWork {
             actions: actions.iter().cloned().map(Into::into).collect(),
             is_metered: *is_metered,
             with_collections: *with_collections,
@@ -121,7 +121,7 @@ fn work_from_wire(work: wire::TransactionWork) -> Option<Work> {
     let wire::TransactionWork { actions, is_metered, with_collections, keys, only_versions } = work;
     if !actions.is_empty() {
         let actions = actions.into_iter().map(|it| it.try_into().ok()).collect::<Option<_>>()?;
-        return Some(Work::Writes { actions, is_metered, with_collections });
+        return Some(Work::Writes { actions, prepared: None, is_metered, with_collections });
     }
     Some(if only_versions { Work::Versions(keys.into()) } else { Work::Reads(keys.into()) })
 }

@@ -20,7 +20,7 @@ use stator_model::read::PreparedGet;
 use stator_model::{EncodedItem, Error, ErrorKind, Result};
 use stator_replicas::transactions::{Results, Work};
 use stator_storage::partition::evaluator::too_much_read;
-use stator_storage::partition::transactions::{Effect, Token};
+use stator_storage::partition::transactions::{Action, Effect, Token};
 
 use self::plan::{Planned, sets_empty_index_key};
 use self::run::Outcome;
@@ -63,17 +63,22 @@ impl Service {
         token: Option<&Token>,
         cx: &CallContext,
     ) -> Result<Option<TransactWriteItemsAnswer>> {
-        let prepare =
-            |action: &TransactAction, table: &Table| Ok((action.prepare(table.schema())?.key, ()));
-        let items = self.plan(&request.actions, TransactAction::table_name, prepare, cx).await?;
-        let work = |positions: &[usize]| Work::Writes {
-            actions: positions.iter().map(|at| request.actions[*at].clone()).collect(),
-            is_metered: cx.is_metered(),
-            with_collections: request.return_item_collection_metrics,
+        let with_collections = request.return_item_collection_metrics;
+        let prepare = |action: &TransactAction, table: &Table| {
+            let action = Action::prepare(action, table.schema(), with_collections)?;
+            Ok((action.write.key.clone(), Some(action)))
         };
-        let begin = |item: &Planned<()>| self.begin_write(&item.table, item.partition(), cx);
+        let mut items =
+            self.plan(&request.actions, TransactAction::table_name, prepare, cx).await?;
+        let begin = |item: &Planned<_>| self.begin_write(&item.table, item.partition(), cx);
         let _pending: Vec<_> = items.iter().filter_map(begin).collect();
-        let outcome = self.run(&items, work, token.cloned(), cx).await?;
+        let work = |items: &mut [Planned<Option<Action>>], positions: &[usize]| Work::Writes {
+            actions: positions.iter().map(|at| request.actions[*at].clone()).collect(),
+            prepared: positions.iter().map(|at| items[*at].prepared.take()).collect(),
+            is_metered: cx.is_metered(),
+            with_collections,
+        };
+        let outcome = self.run(&mut items, work, token.cloned(), cx).await?;
         items.iter().for_each(|item| self.router.record_transaction(&item.table, item.key.hash()));
         let effects = match outcome {
             Outcome::Evaluated(results) => {
@@ -109,7 +114,7 @@ impl Service {
 
     /// Charges a replay for reading its items, as DynamoDB does. The transaction has committed, so
     /// an item that cannot be read counts as missing.
-    async fn meter_replay(&self, items: &[Planned<()>], cx: &CallContext) {
+    async fn meter_replay<P>(&self, items: &[Planned<P>], cx: &CallContext) {
         for item in items.iter().filter(|_| cx.is_metered()) {
             let get = GetItem {
                 table_name: item.table_name().to_owned(),
@@ -144,12 +149,12 @@ impl Service {
                 PreparedGet { hidden: table.hidden(agreed_ms), ..get.prepare(table.schema())? };
             Ok((get.key.clone(), get))
         };
-        let items = self.plan(&request.gets, |get| &get.table_name, prepare, cx).await?;
-        let work = |positions: &[usize]| {
+        let mut items = self.plan(&request.gets, |get| &get.table_name, prepare, cx).await?;
+        let work = |items: &mut [Planned<PreparedGet>], positions: &[usize]| {
             Work::Reads(positions.iter().map(|at| items[*at].key.bytes().clone()).collect())
         };
         // A read changes no item, whatever has become of it.
-        let outcome = self.run(&items, work, None, cx).await.map_err(not_applied)?;
+        let outcome = self.run(&mut items, work, None, cx).await.map_err(not_applied)?;
         let results = match outcome {
             Outcome::Evaluated(results) => results,
             Outcome::Outdated => return Ok(None),

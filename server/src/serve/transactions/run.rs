@@ -24,8 +24,8 @@ impl Service {
     /// Runs a transaction. `work` returns what it does with the items at some positions.
     pub(super) async fn run<P>(
         &self,
-        items: &[Planned<P>],
-        work: impl Fn(&[usize]) -> Work,
+        items: &mut [Planned<P>],
+        work: impl Fn(&mut [Planned<P>], &[usize]) -> Work,
         token: Option<Token>,
         cx: &CallContext,
     ) -> Result<Outcome> {
@@ -36,7 +36,7 @@ impl Service {
             let (table_id, table_name) = (table.record.id, table.record.name.as_str().into());
             let place = Place { table_id, table_name, hash: key.hash() };
             let more_hashes = positions[1..].iter().map(|at| items[*at].key.hash()).collect();
-            Share { place, more_hashes, work: work(positions) }
+            Share { place, more_hashes, work: work(items, positions) }
         });
         let Some(home) = shares.next() else { return Ok(Outcome::Evaluated(Vec::new())) };
         let place = home.place.clone();

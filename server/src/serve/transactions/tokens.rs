@@ -6,10 +6,8 @@
 use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use prost::Message as _;
-use stator_model::api::{ReturnConsumedCapacity, TransactAction, TransactWriteItems};
+use stator_model::api::{ReturnConsumedCapacity, TransactWriteItems};
 use stator_model::{Error, Result};
-use stator_proto::v1;
 use stator_replicas::transactions::TOKEN_LIFE;
 use stator_storage::partition::transactions::Token;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
@@ -17,8 +15,8 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
 /// The most tokens in one of the two generations. Together they take at most 7 MB.
 const GENERATION_MAX: usize = 100_000;
 
-/// The most bytes of the length before an encoded action.
-const LENGTH_BYTES_MAX: usize = 5;
+/// The identity of a small transaction fits into this.
+const USUAL_BYTES: usize = 256;
 
 /// Returns the token of a request. Homes store the fingerprint, so its definition must not change.
 ///
@@ -34,20 +32,9 @@ pub(super) fn token_of(
         ReturnConsumedCapacity::Indexes => 2,
         _ => 0,
     };
-    let canonical = |mut action: TransactAction| {
-        if let TransactAction::Put(put) = &mut action {
-            put.item = std::mem::take(&mut put.item).canonicalize()?.0;
-        }
-        Ok(v1::TransactAction::from(action))
-    };
-    let actions: Vec<_> = request.actions.iter().cloned().map(canonical).collect::<Result<_>>()?;
-    let sizes = actions.iter().map(|action| LENGTH_BYTES_MAX + action.encoded_len());
-    let mut bytes = Vec::with_capacity(2 + sizes.sum::<usize>());
+    let mut bytes = Vec::with_capacity(USUAL_BYTES);
     bytes.extend([capacity, request.return_item_collection_metrics.into()]);
-    for action in actions {
-        // A vector grows, so this cannot fail.
-        let _ = action.encode_length_delimited(&mut bytes);
-    }
+    request.actions.iter().try_for_each(|action| action.put_identity(&mut bytes))?;
     Ok(Some(Token { text: text.clone().into(), fingerprint: xxh3_128(&bytes) }))
 }
 

@@ -109,7 +109,12 @@ fn the_published_examples_of_chunks() {
         ("106e2a8a18243abcf37539882f36619c00e2dfc72633413f02d3b74544bfeb8e", with_trailer),
     ] {
         let chain = || {
-            Some(Chain::new(key.clone(), "20130524T000000Z", scope, &unhex(seed).expect("a hash")))
+            Some(Chain::new(
+                key.clone(),
+                "20130524T000000Z",
+                scope,
+                &unhex(seed.as_bytes()).expect("a hash"),
+            ))
         };
         let joined = chunks::join(body.as_bytes(), chain()).expect("signed");
         assert_eq!(joined, "a".repeat(66560));

@@ -22,6 +22,7 @@ impl Client {
         let shares = Shares::of(actions.iter().map(|action| &action.target));
         let transaction = shares.transaction(token, |share| Work::Writes {
             actions: share.iter().map(|at| actions[*at].to_api()).collect(),
+            prepared: None,
             is_metered: false,
             with_collections: false,
         });

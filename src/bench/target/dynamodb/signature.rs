@@ -9,13 +9,19 @@ const ALGORITHM: &str = "AWS4-HMAC-SHA256";
 const SCOPE: &str = "us-east-1/dynamodb/aws4_request";
 const HEADERS: &str = "host;x-amz-date;x-amz-target";
 
-/// What the signatures of one second share.
+/// Signs the requests of one client, which has one key and one host.
 #[derive(Default)]
-pub(super) struct Signer {
+pub(super) struct Signer(Option<Moment>);
+
+/// What the signatures of one operation share during one second.
+struct Moment {
     second: i64,
+    target: String,
     time: String,
+    /// Has consumed the canonical request, up to the hash of the body.
+    request: Sha256,
     /// Has consumed the text to sign, up to the hash of the request.
-    signing: Option<Hmac<Sha256>>,
+    signing: Hmac<Sha256>,
     /// The header `authorization`, up to the signature.
     header: String,
 }
@@ -28,43 +34,37 @@ impl Signer {
         host: &str,
         target: &str,
         body: &[u8],
-    ) -> (&str, String) {
+    ) -> (&str, Vec<u8>) {
         let now = Timestamp::now();
-        let signing = match &self.signing {
-            Some(signing) if self.second == now.as_second() => signing.clone(),
-            _ => self.begin(key, now),
-        };
-        let hash = hex(Sha256::digest(body).into());
-        let request = [
-            "POST\n/\n\nhost:",
-            host,
-            "\nx-amz-date:",
-            &self.time,
-            "\nx-amz-target:",
-            target,
-            "\n\n",
-            HEADERS,
-            "\n",
-            &hash,
-        ];
-        let signature =
-            signing.chain_update(hex(Sha256::digest(request.concat()).into())).finalize();
-        (&self.time, [self.header.as_str(), &hex(signature.into_bytes().into())].concat())
+        self.0.take_if(|last| last.second != now.as_second() || last.target != target);
+        let Moment { time, request, signing, header, .. } =
+            self.0.get_or_insert_with(|| Moment::new(key, host, target, now));
+        let request = request.clone().chain_update(hex(Sha256::digest(body).into())).finalize();
+        let signature = signing.clone().chain_update(hex(request.into())).finalize();
+        (time, [header.as_bytes(), &hex(signature.into_bytes().into())].concat())
     }
+}
 
-    fn begin(&mut self, key: &AccessKey, now: Timestamp) -> Hmac<Sha256> {
+impl Moment {
+    fn new(key: &AccessKey, host: &str, target: &str, now: Timestamp) -> Self {
         let time = now.strftime("%Y%m%dT%H%M%SZ").to_string();
         let scope = format!("{}/{SCOPE}", &time[..8]);
         let derive = |key: Vec<u8>, part| mac(&key, part).finalize().into_bytes().to_vec();
         let signing_key =
             scope.split('/').fold(format!("AWS4{}", key.secret()).into_bytes(), derive);
-        let signing = mac(&signing_key, &format!("{ALGORITHM}\n{time}\n{scope}\n"));
-        let header = format!(
-            "{ALGORITHM} Credential={}/{scope}, SignedHeaders={HEADERS}, Signature=",
-            key.id()
-        );
-        *self = Self { second: now.as_second(), time, signing: Some(signing.clone()), header };
-        signing
+        let id = key.id();
+        Self {
+            second: now.as_second(),
+            target: target.to_owned(),
+            request: Sha256::new_with_prefix(format!(
+                "POST\n/\n\nhost:{host}\nx-amz-date:{time}\nx-amz-target:{target}\n\n{HEADERS}\n"
+            )),
+            signing: mac(&signing_key, &format!("{ALGORITHM}\n{time}\n{scope}\n")),
+            header: format!(
+                "{ALGORITHM} Credential={id}/{scope}, SignedHeaders={HEADERS}, Signature="
+            ),
+            time,
+        }
     }
 }
 
@@ -74,8 +74,10 @@ fn mac(key: &[u8], text: &str) -> Hmac<Sha256> {
         .expect("HMAC has keys of any length")
 }
 
-fn hex(bytes: [u8; 32]) -> String {
-    let digits =
-        bytes.map(|byte| [byte >> 4, byte & 15].map(|it| b"0123456789abcdef"[usize::from(it)]));
-    String::from_utf8(digits.as_flattened().to_vec()).unwrap_or_default()
+fn hex(bytes: [u8; 32]) -> [u8; 64] {
+    let mut digits = [0; 64];
+    for (pair, byte) in digits.as_chunks_mut().0.iter_mut().zip(bytes) {
+        *pair = [byte >> 4, byte & 15].map(|it| b"0123456789abcdef"[usize::from(it)]);
+    }
+    digits
 }

@@ -44,6 +44,8 @@ pub(super) fn isolated_reads_never_see_half_of_a_batch(fixture: &mut Fixture) {
             assert!(value.iter().all(|&byte| byte == value[0]), "half a value");
         }
         let Some(snapshot) = engine.snapshot() else { return };
+        let [earlier, later] = [0, 2].map(|key| engine.get(&[key]).unwrap().unwrap()[0]);
+        assert!(later >= earlier, "two gets see half a batch");
         let found = scan(&*snapshot, &all(), Direction::Forward);
         assert_eq!(found.len(), usize::from(KEYS) + 2);
         let first = found[0].1[0];

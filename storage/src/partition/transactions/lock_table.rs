@@ -52,8 +52,8 @@ struct Inner {
     locks: BTreeMap<Bytes, Arc<Lock>>,
     by_attempt: BTreeSet<(AttemptId, Bytes)>,
     bytes: usize,
-    /// The items that commits in flight write, with the index of the entry. Gets can see half a
-    /// batch of the engine, so these items count as locked.
+    /// The items that commits in flight write, with the index of the entry. They count as
+    /// locked, if gets can see half a batch of the engine.
     landing: BTreeSet<(Bytes, u64)>,
     commits: BTreeMap<AttemptId, Arc<CommitRecord>>,
     /// Committed attempts that hold no lock any more.

@@ -1,9 +1,12 @@
 //! The steps of a transaction that a partition's leader evaluates, and their outcomes.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
-use stator_model::api::{ItemCollectionMetrics, ReturnValues};
+use stator_model::api::{ItemCollectionMetrics, ReturnValues, TransactAction};
 use stator_model::capacity::Usage;
 use stator_model::key::Key;
+use stator_model::schema::KeySchema;
 use stator_model::write::{self, PreparedWrite};
 use stator_model::{EncodedItem, Error};
 
@@ -19,6 +22,20 @@ pub struct Action {
 }
 
 impl Action {
+    /// Prepares an action of a request for its table.
+    ///
+    /// # Errors
+    /// Those of [`TransactAction::prepare`].
+    pub fn prepare(
+        action: &TransactAction,
+        schema: &KeySchema,
+        with_collections: bool,
+    ) -> Result<Self, Error> {
+        let mut write = action.prepare(schema)?;
+        write.return_item_collection_metrics = with_collections;
+        Ok(Self { write, is_check: matches!(action, TransactAction::Check(_)) })
+    }
+
     /// The action of a transaction that reads.
     #[must_use]
     pub const fn read(key: Key) -> Self {
@@ -52,7 +69,7 @@ pub struct Effect {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Part {
     /// The actions. No two have the same key.
-    pub actions: Vec<Action>,
+    pub actions: Arc<[Action]>,
     /// The results of the first actions. A step adds more.
     pub results: Vec<Result<Effect, Error>>,
     /// Whether effects contain the consumed capacity.

@@ -8,6 +8,7 @@ use stator_model::{EncodedItem, ErrorKind};
 
 use super::records::{Record, Summary, TokenRecord, fuzz_decode};
 use super::*;
+use crate::engine::memory::MemoryEngine;
 use crate::item::WALL_SHIFT;
 use crate::key::item_key;
 use crate::machine::{Draft, Evaluator};
@@ -220,9 +221,9 @@ fn four_megabytes_take_several_entries_that_each_fit_into_the_log() {
     assert_eq!(leader.evaluator.counters().item_count, 10);
     assert!(leader.log.iter().all(|entry| entry.data.len() < 1700 << 10));
 
-    let mut read = Part { returns_items: true, ..Part::default() };
     leader.serve(PartitionRequest::Write(large(10)));
-    read.actions.extend((0..11).map(|s| Action::read(key("a", s))));
+    let actions = (0..11).map(|s| Action::read(key("a", s))).collect();
+    let read = Part { actions, returns_items: true, ..Part::default() };
     let results = leader.evaluated(Step::Prepare(None, read)).results;
     assert_eq!(results.iter().position(Result::is_err), Some(10), "a read is limited, too");
 }
@@ -231,7 +232,7 @@ fn four_megabytes_take_several_entries_that_each_fit_into_the_log() {
 fn an_item_that_came_and_went_has_another_version() {
     let mut leader = Leader::on_memory();
     let version = |leader: &mut Leader| {
-        let read = Part { actions: vec![Action::read(key("a", 1))], ..Part::default() };
+        let read = Part { actions: [Action::read(key("a", 1))].into(), ..Part::default() };
         leader.evaluated(Step::Prepare(None, read)).results.remove(0).unwrap().version
     };
     let absent = version(&mut leader);
@@ -242,9 +243,9 @@ fn an_item_that_came_and_went_has_another_version() {
 
 #[test]
 fn readers_wait_for_writes_until_they_are_applied() {
-    let mut leader = Leader::on_memory();
+    let mut leader = Leader::new(MemoryEngine::without_snapshots().into(), &spec());
     let (table, items) = (leader.evaluator.lock_table(), [spec().items()]);
-    let check = Part { actions: vec![Action::read(key("a", 9))], ..Part::default() };
+    let check = Part { actions: [Action::read(key("a", 9))].into(), ..Part::default() };
     leader.evaluated(Step::Prepare(Some(owner(1)), check));
     assert!(table.obstacles(&items).unwrap().is_empty(), "a check changes nothing");
 

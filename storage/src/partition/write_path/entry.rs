@@ -200,9 +200,9 @@ pub fn seal(mut payload: Vec<u8>, header: &EntryHeader, writes: u32) -> Bytes {
     place.put_u64(header.highest_stamp);
     place.put_u64(header.counters.item_count);
     place.put_u64(header.counters.size_bytes);
-    // The engine keeps slices of the entry in memory, and with them all of its buffer.
-    payload.shrink_to_fit();
-    payload.into()
+    // The engine keeps slices of the entry in memory, and with them all of its buffer. Shrinking
+    // would not do: mimalloc keeps a block that is at least half full.
+    Bytes::copy_from_slice(&payload)
 }
 
 impl Entry {

@@ -12,6 +12,7 @@ use stator_model::key::Key;
 
 use super::PartitionEvaluator;
 use super::item_changes::PartitionState;
+use crate::engine::Isolation;
 use crate::error::Result;
 use crate::item::WALL_SHIFT;
 use crate::key::{EngineKey, item_key};
@@ -166,7 +167,7 @@ impl PartitionEvaluator {
             part.time > 0 || !places.is_empty() || self.state.settings.archive.is_some();
         part.time = self.next_commit_time(&part);
         let lag_ms = (part.time - self.state.transactions.commit_time) >> WALL_SHIFT;
-        if writes.len() > 1 {
+        if writes.len() > 1 && self.engine.isolation() == Isolation::Gets {
             self.ledger.table.land(writes.iter().map(|(key, ..)| key.clone()), draft.index);
         }
         for (key, old, image) in writes {

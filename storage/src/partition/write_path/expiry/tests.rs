@@ -76,7 +76,7 @@ fn a_locked_item_expires_after_its_transaction() {
     run_request(&mut leader, PartitionRequest::Write(put("a", 1, at(NOW + 5))));
     let attempt = AttemptId { table_id: 99, hash: 5, term: 1, serial: 1 };
     let owner = Owner { attempt, table_name: "other".into(), begun_ms: 0 };
-    let actions = vec![transactions::Action::read(put("a", 1, 0).key)];
+    let actions = [transactions::Action::read(put("a", 1, 0).key)].into();
     let prepare = Step::Prepare(Some(owner), Part { actions, ..Part::default() });
     run_request(&mut leader, PartitionRequest::Transaction(Box::new(prepare)));
 
@@ -300,7 +300,8 @@ fn a_locked_item_expires_only_after_its_lock() {
     run_request(&mut leader, PartitionRequest::Write(put("a", 1, NOW as i64 + 5)));
     let attempt = AttemptId { table_id: 1, hash: 1, term: 1, serial: 1 };
     let owner = Owner { attempt, table_name: "other".into(), begun_ms: 1 };
-    let part = Part { actions: vec![transactions::Action::read(key("a", 1))], ..Part::default() };
+    let part =
+        Part { actions: [transactions::Action::read(key("a", 1))].into(), ..Part::default() };
     let step = |step| PartitionRequest::Transaction(Box::new(step));
     run_request(&mut leader, step(Step::Prepare(Some(owner), part)));
     for now in NOW + 10..NOW + 13 {

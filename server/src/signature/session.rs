@@ -1,0 +1,84 @@
+//! Verifies the further requests of a connection, which repeat its credential.
+//!
+//! A session only ever accepts a request that [`open`](super::open) would accept, and denies none:
+//! the caller passes all others on.
+
+use hmac::Mac as _;
+
+use super::authorization::Authorization;
+use super::canonical::{self, Host};
+use super::hex::{Hex, unhex};
+use super::{Credential, DATE, Form, SKEW_MAX, TOKEN, parse_time, valid_times};
+use crate::config::{AccessKeys, SigningKey};
+use crate::request_head::RequestHead;
+
+/// A credential that has passed all checks.
+pub(crate) struct Session {
+    /// The header `authorization`, up to the signature.
+    prefix: Box<[u8]>,
+    credential: Box<str>,
+    signed_headers: Box<str>,
+    key: SigningKey,
+    last: Option<Moment>,
+}
+
+/// What the signatures of one second share.
+struct Moment {
+    text: [u8; 16],
+    second: i64,
+    begun: SigningKey,
+}
+
+impl Session {
+    /// Begins a session with a request that `keys` have verified. `None` if its form is unusual.
+    pub(crate) fn of_verified(keys: &AccessKeys, head: &RequestHead<'_>) -> Option<Self> {
+        let header = head.text("authorization").filter(|_| is_usual(head))?;
+        let Authorization { credential, signed_headers, signature, .. } =
+            Authorization::read(head).ok()??;
+        let prefix = header.strip_suffix(&*signature)?;
+        prefix.strip_suffix("Signature=")?.strip_suffix([' ', ','])?;
+        let parts = Credential::read(&credential).ok()?;
+        let key = keys.get(parts.id)?;
+        Some(Self {
+            prefix: prefix.as_bytes().into(),
+            key: key.last_derived.get(parts.scope, || parts.signing_key(&key.secret)),
+            credential: credential.into(),
+            signed_headers: signed_headers.into(),
+            last: None,
+        })
+    }
+
+    /// Whether a request has this credential, and a valid signature.
+    pub(crate) fn accepts(&mut self, head: &RequestHead<'_>, body: &[u8], now_ms: u64) -> bool {
+        self.verify(head, body, now_ms).is_some()
+    }
+
+    fn verify(&mut self, head: &RequestHead<'_>, body: &[u8], now_ms: u64) -> Option<()> {
+        let header = head.first("authorization").filter(|_| is_usual(head))?;
+        let (signature, time) = (unhex(header.strip_prefix(&*self.prefix)?)?, head.first(DATE)?);
+        if self.last.as_ref().is_none_or(|last| last.text != time) {
+            self.last = self.moment(time);
+        }
+        let (_, valid) = valid_times(SKEW_MAX, now_ms);
+        let Moment { begun, .. } = self.last.as_ref().filter(|it| valid.contains(&it.second))?;
+        let hash = Hex::of_hash(body);
+        let request = canonical::request(head, &self.signed_headers, &hash, Host::AsSent)?;
+        begun.clone().chain_update(Hex::of_hash(&request).as_bytes()).verify_slice(&signature).ok()
+    }
+
+    fn moment(&self, text: &[u8]) -> Option<Moment> {
+        let (time, credential) =
+            (str::from_utf8(text).ok()?, Credential::read(&self.credential).ok()?);
+        credential.check(time).ok()?;
+        Some(Moment {
+            text: text.try_into().ok()?,
+            second: parse_time(time)?.as_second(),
+            begun: credential.begin(&self.key, time),
+        })
+    }
+}
+
+/// Whether a request has a signed body in one piece, and neither a query nor a session token.
+fn is_usual(head: &RequestHead<'_>) -> bool {
+    head.query.is_empty() && head.first(TOKEN).is_none() && Form::of(head) == Form::Whole
+}
