@@ -63,7 +63,7 @@ mod tests {
     use crate::{EncodedItem, Item};
 
     #[test]
-    fn each_member_changes_the_identity() {
+    fn each_member_changes_the_identity_which_is_stable() {
         let item = |value: i32| Item::from([("a".into(), value.into())]);
         let put = |value| PutItem { item: EncodedItem::encode(&item(value)), ..PutItem::default() };
         let update = || UpdateItem { key: item(1), ..UpdateItem::default() };
@@ -84,6 +84,9 @@ mod tests {
             UpdateItem { expression_attribute_values: item(2), ..update() }.into(),
             UpdateItem { return_old_on_condition_failure: true, ..update() }.into(),
         ];
+        let mut all = Vec::new();
+        actions.iter().for_each(|action| action.put_identity(&mut all).expect("valid"));
+        assert_eq!(xxh3_128(&all), 1, "partitions store such hashes");
         let identities = actions.iter().map(|action| {
             let mut bytes = Vec::new();
             action.put_identity(&mut bytes).expect("valid");

@@ -54,20 +54,18 @@ impl Leader {
         });
         let Some(previous) = earlier.iter().max_by_key(|it| it.spec.hash_start) else { return };
         let progress = || earlier.iter().map(|replica| replica.view.applied()).collect::<Vec<_>>();
-        loop {
-            let before = progress();
+        let is_loaded = async || {
+            while self.is_loading(previous) {
+                runtime.sleep(PAUSE_MIN).await;
+            }
+        };
+        let (mut before, mut stalls) = (progress(), 0);
+        while runtime.timeout(PATIENCE, is_loaded()).await.is_none() {
+            let now = progress();
+            stalls = if now == before { stalls + 1 } else { 0 };
+            before = now;
             // Only the next partition gives up on a stalled one, and the others follow it.
-            let ahead: u32 =
-                earlier.iter().map(|replica| u32::from(self.is_loading(replica))).sum();
-            let is_loaded = async {
-                while self.is_loading(previous) {
-                    runtime.sleep(PAUSE_MIN).await;
-                }
-            };
-            if ahead == 0
-                || runtime.timeout(PATIENCE * ahead, is_loaded).await.is_some()
-                || progress() == before
-            {
+            if stalls >= earlier.iter().filter(|replica| self.is_loading(replica)).count() {
                 return;
             }
         }

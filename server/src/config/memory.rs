@@ -27,6 +27,8 @@ pub struct MemoryPlan {
 /// from the engine's cache.
 const BASE: u64 = 24 << 20;
 
+const QUEUE_BYTES_PER_RESTORE_ENTRY: u64 = 8 << 20;
+
 impl MemoryPlan {
     /// The smallest allowed memory: the largest request, a batch of 16 MiB, must fit into the part
     /// for requests.
@@ -80,10 +82,10 @@ impl MemoryPlan {
         usize::try_from(self.queues / 4).unwrap_or(usize::MAX)
     }
 
-    /// The most entries that a restored partition has in flight. Two restores take a third of the
-    /// bytes that a node may have in flight.
+    /// The most entries that a restored partition has in flight. Each has up to half a MiB, so two
+    /// restores take an eighth of `queues`.
     pub(crate) fn restore_entries(&self) -> usize {
-        (self.queues >> 23).clamp(1, 8) as usize
+        (self.queues / QUEUE_BYTES_PER_RESTORE_ENTRY).clamp(1, 8) as usize
     }
 
     /// The sum of all parts.

@@ -1,7 +1,7 @@
 //! Verifies the further requests of a connection, which repeat its credential.
 //!
-//! A session only ever accepts a request that [`open`](super::open) would accept, and denies none:
-//! the caller passes all others on.
+//! A session accepts only requests that [`open`](super::open) accepts. It never refuses one: the
+//! caller verifies the others in full.
 
 use hmac::Mac as _;
 
@@ -19,11 +19,11 @@ pub(crate) struct Session {
     credential: Box<str>,
     signed_headers: Box<str>,
     key: SigningKey,
-    last: Option<Moment>,
+    last: Option<SigningSecond>,
 }
 
 /// What the signatures of one second share.
-struct Moment {
+struct SigningSecond {
     text: [u8; 16],
     second: i64,
     begun: SigningKey,
@@ -33,6 +33,7 @@ impl Session {
     /// Begins a session with a request that `keys` have verified. `None` if its form is unusual.
     pub(crate) fn of_verified(keys: &AccessKeys, head: &RequestHead<'_>) -> Option<Self> {
         let header = head.text("authorization").filter(|_| is_usual(head))?;
+        head.first(DATE)?;
         let Authorization { credential, signed_headers, signature, .. } =
             Authorization::read(head).ok()??;
         let prefix = header.strip_suffix(&*signature)?;
@@ -57,20 +58,24 @@ impl Session {
         let header = head.first("authorization").filter(|_| is_usual(head))?;
         let (signature, time) = (unhex(header.strip_prefix(&*self.prefix)?)?, head.first(DATE)?);
         if self.last.as_ref().is_none_or(|last| last.text != time) {
-            self.last = self.moment(time);
+            self.last = self.begin_second(time);
         }
         let (_, valid) = valid_times(SKEW_MAX, now_ms);
-        let Moment { begun, .. } = self.last.as_ref().filter(|it| valid.contains(&it.second))?;
+        let SigningSecond { begun, .. } =
+            self.last.as_ref().filter(|it| valid.contains(&it.second))?;
         let hash = Hex::of_hash(body);
-        let request = canonical::request(head, &self.signed_headers, &hash, Host::AsSent)?;
-        begun.clone().chain_update(Hex::of_hash(&request).as_bytes()).verify_slice(&signature).ok()
+        [Host::AsSent, Host::WithoutPort].into_iter().find_map(|host| {
+            let request = canonical::request(head, &self.signed_headers, &hash, host)?;
+            let signed = begun.clone().chain_update(Hex::of_hash(&request).as_bytes());
+            signed.verify_slice(&signature).ok()
+        })
     }
 
-    fn moment(&self, text: &[u8]) -> Option<Moment> {
+    fn begin_second(&self, text: &[u8]) -> Option<SigningSecond> {
         let (time, credential) =
             (str::from_utf8(text).ok()?, Credential::read(&self.credential).ok()?);
         credential.check(time).ok()?;
-        Some(Moment {
+        Some(SigningSecond {
             text: text.try_into().ok()?,
             second: parse_time(time)?.as_second(),
             begun: credential.begin(&self.key, time),

@@ -16,6 +16,7 @@ use stator_storage::partition::AppliedRecord;
 
 use super::Verify;
 use super::schedule::{LastComparison, Schedule};
+use super::write_rate::WriteRate;
 use crate::routing::Attempt;
 use crate::runtime::run_on_storage;
 use crate::snapshots::pace::Pace;
@@ -90,9 +91,14 @@ impl Verify {
     async fn compare_all(&self, pace: Option<&Pace>) {
         let Some(pace) = pace else { return };
         let mut schedule = Schedule::default();
+        let mut writes = WriteRate::new(self.buffer_bytes, || {
+            let Position { segment, offset } = self.resources.log.stats().synced;
+            segment.saturating_mul(self.segment_bytes).saturating_add(offset)
+        });
         tokio::time::sleep(START_DELAY).await;
         loop {
             tokio::time::sleep(PAUSE).await;
+            writes.await_slow().await;
             if self.must_pause() {
                 continue;
             }
@@ -104,7 +110,8 @@ impl Verify {
             let Some(replica) = next.and_then(|group| self.resources.replicas.get(group)) else {
                 continue;
             };
-            let is_equal = self.compare_in_pieces(&replica, pace.bytes_per_second()).await;
+            let is_equal =
+                self.compare_in_pieces(&replica, pace.bytes_per_second(), &mut writes).await;
             let (at_ns, applied) =
                 (self.resources.runtime.clock.monotonic_ns(), replica.view.applied());
             schedule.record(replica.spec.group, LastComparison { at_ns, applied, is_equal });
@@ -120,7 +127,12 @@ impl Verify {
     /// Compares the replicas of a partition piece by piece. Returns whether they were equal in all
     /// pieces. It starts at a varying piece, so that interrupted comparisons do not always cover
     /// the same ones.
-    async fn compare_in_pieces(&self, replica: &Replica, rate: u64) -> bool {
+    async fn compare_in_pieces(
+        &self,
+        replica: &Replica,
+        rate: u64,
+        writes: &mut WriteRate<impl Fn() -> u64>,
+    ) -> bool {
         let group = replica.spec.group;
         let record = run_on_storage(&self.resources, move |resources| {
             AppliedRecord::read(resources.engine.as_ref(), group)
@@ -135,6 +147,7 @@ impl Verify {
             % count.max(1);
         let (mut last, mut is_equal) = (None, true);
         for piece in all.cycle().skip(first).take(count) {
+            writes.await_slow().await;
             if self.must_pause() {
                 return false;
             }

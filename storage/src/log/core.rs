@@ -104,6 +104,8 @@ pub struct LogCore {
     write: u64,
     in_flight: bool,
     in_flight_bytes: u64,
+    /// A moving average of the bytes of a write.
+    usual_write_bytes: u64,
     /// Buffers of completed writes, for reuse.
     buffers: Vec<Vec<u8>>,
     failed: Option<String>,
@@ -146,6 +148,7 @@ impl LogCore {
             write: 1,
             in_flight: false,
             in_flight_bytes: 0,
+            usual_write_bytes: 0,
             buffers: Vec::new(),
             failed: None,
             moved: BTreeMap::new(),

@@ -14,8 +14,9 @@ use stator_proto::lane::{Kind, caller::Lane};
 use stator_proto::v1;
 use stator_test_support::process::{PATIENCE, eventually, signal};
 use stator_test_support::secure::{dialer, exchange};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
-use super::{Secure, client_of, exception, key_in, request, until};
+use super::{Secure, body_of, client_of, exception, key_in, request, until};
 
 fn files(dir: &Path) -> Vec<PathBuf> {
     let paths = fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
@@ -157,6 +158,35 @@ async fn disabling_a_key_ends_its_lane_and_its_watch_on_all_nodes() {
     signal(cluster.pid(2), Signal::CONT);
     let list = async || cluster.call_at(2, &key, "ListTables", &json!({})).await;
     until("refused", async || exception(&list().await) == "UnrecognizedClientException").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_request_of_an_open_http_connection_is_verified() {
+    let cluster = Secure::start(1, &[]);
+    let key = cluster.key("app --role admin");
+    let list = |key: &AccessKey| request(key, "ListTables", &json!({"Limit": 1}), "keep-alive");
+    let socket = dialer(&cluster.certs, false).connect(&cluster.addresses[0]).await;
+    let mut socket = socket.expect("connected");
+    let mut send = async |text: String| {
+        socket.write_all(text.as_bytes()).await.expect("sent");
+        let mut answer = Vec::new();
+        while !answer.ends_with(b"}") {
+            assert!(socket.read_buf(&mut answer).await.expect("read") > 0, "closed");
+        }
+        exception(&body_of(&String::from_utf8_lossy(&answer))).to_owned()
+    };
+    assert_eq!([send(list(&key)).await, send(list(&key)).await], ["", ""]);
+    let changed = list(&key).replace(r#""Limit":1"#, r#""Limit":2"#);
+    assert_eq!(send(changed).await, "InvalidSignatureException");
+    let reader = cluster.key("reader --role read --table music");
+    let delete = request(&reader, "DeleteTable", &json!({"TableName": "music"}), "keep-alive");
+    assert_eq!(send(delete).await, "AccessDeniedException");
+    assert_eq!(send(list(&key)).await, "");
+
+    // The key is refused before the request is decoded.
+    cluster.run("key disable app").ok();
+    let unknown = request(&key, "NoSuchOperation", &json!({}), "keep-alive");
+    assert_eq!(send(unknown).await, "UnrecognizedClientException");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -11,10 +11,10 @@ const HEADERS: &str = "host;x-amz-date;x-amz-target";
 
 /// Signs the requests of one client, which has one key and one host.
 #[derive(Default)]
-pub(super) struct Signer(Option<Moment>);
+pub(super) struct Signer(Option<Prefixes>);
 
 /// What the signatures of one operation share during one second.
-struct Moment {
+struct Prefixes {
     second: i64,
     target: String,
     time: String,
@@ -37,15 +37,15 @@ impl Signer {
     ) -> (&str, Vec<u8>) {
         let now = Timestamp::now();
         self.0.take_if(|last| last.second != now.as_second() || last.target != target);
-        let Moment { time, request, signing, header, .. } =
-            self.0.get_or_insert_with(|| Moment::new(key, host, target, now));
+        let Prefixes { time, request, signing, header, .. } =
+            self.0.get_or_insert_with(|| Prefixes::new(key, host, target, now));
         let request = request.clone().chain_update(hex(Sha256::digest(body).into())).finalize();
         let signature = signing.clone().chain_update(hex(request.into())).finalize();
         (time, [header.as_bytes(), &hex(signature.into_bytes().into())].concat())
     }
 }
 
-impl Moment {
+impl Prefixes {
     fn new(key: &AccessKey, host: &str, target: &str, now: Timestamp) -> Self {
         let time = now.strftime("%Y%m%dT%H%M%SZ").to_string();
         let scope = format!("{}/{SCOPE}", &time[..8]);

@@ -3,7 +3,8 @@
 //! The first write to preallocated space makes the file system update its journal, which delays all
 //! concurrent syncs. So the next segment is filled with zeros in advance, in pieces, in parallel
 //! with the log's writes. Filling starts when an eighth of the current segment is full, so a nearly
-//! idle log skips it.
+//! idle log skips it. So does a log with large writes, as in a restore: the zeros would double its
+//! bytes, and save only a few updates of the journal.
 //!
 //! # Invariants
 //! - A segment that is being filled is not a spare one, so zeros never overwrite records.
@@ -17,6 +18,8 @@ use crate::log::format::HEADER_BYTES;
 const PIECE_BYTES: u64 = 1 << 20;
 /// The next segment is filled once this fraction (one eighth) of the current one is full.
 const BEGUN: u64 = 8;
+/// Nothing is filled while the writes have this many bytes on average.
+const LARGE_WRITE_BYTES: u64 = 128 << 10;
 
 /// A piece of the next segment to fill with zeros, in parallel with the log's writes.
 #[derive(Debug)]
@@ -43,8 +46,14 @@ impl LogCore {
         let next = self.spares.last().filter(|_| self.spares.len() > 1 && !self.is_filling);
         let active = self.active();
         self.failed.is_none()
+            && self.needs_zeros()
             && active.end - HEADER_BYTES > active.file_bytes / BEGUN
             && next.is_some_and(|next| next.zeroed < self.options.segment_bytes)
+    }
+
+    /// Whether the writes are small enough to gain from zeros ahead of them.
+    pub(super) const fn needs_zeros(&self) -> bool {
+        self.usual_write_bytes < LARGE_WRITE_BYTES
     }
 
     /// The next piece to fill, if there is one and none is in flight.

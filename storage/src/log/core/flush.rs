@@ -80,6 +80,7 @@ impl LogCore {
         };
         let mut ops = Vec::with_capacity(parts.len() * 4);
         self.in_flight_bytes = parts.iter().map(|part| part.buffer.len() as u64).sum();
+        self.usual_write_bytes = (7 * self.usual_write_bytes + self.in_flight_bytes) / 8;
         for part in parts {
             let zeroed = self.zero_ahead(part.segment, part.end());
             let seed = seed(part.segment, self.salt);
@@ -99,6 +100,7 @@ impl LogCore {
 
     /// Returns the offset up to which a write that ends at `end` must be padded with zeros.
     fn zero_ahead(&mut self, incarnation: u64, end: u64) -> u64 {
+        let step = if self.needs_zeros() { ZERO_AHEAD_BYTES } else { PAGE_BYTES };
         let Some(segment) = self.chain.iter_mut().rfind(|it| it.incarnation == incarnation) else {
             return end;
         };
@@ -106,7 +108,7 @@ impl LogCore {
         if page <= segment.zeroed {
             return page;
         }
-        segment.zeroed = end.next_multiple_of(ZERO_AHEAD_BYTES).min(segment.file_bytes);
+        segment.zeroed = end.next_multiple_of(step).min(segment.file_bytes);
         segment.zeroed
     }
 

@@ -134,6 +134,25 @@ fn a_crash_while_a_segment_is_filled_loses_no_records() {
     }
 }
 
+#[test]
+fn zeros_are_written_only_ahead_of_small_writes() {
+    let options = LogOptions {
+        segment_bytes: 8 << 20,
+        budget_bytes: 40 << 20,
+        pending_bytes: 1 << 20,
+        ..small()
+    };
+    let (mut node, _) = Node::open(&CrashDisk::new(), &options).unwrap();
+    let mut indexes = 1..;
+    for (bytes, wants_filling) in [(300_000, false), (100, true)] {
+        for index in indexes.by_ref().take(10) {
+            node.core.stage(&[entry(1, index, 1, vec![1; bytes])]).unwrap();
+            node.flush().unwrap();
+        }
+        assert_eq!(node.core.wants_filling(), wants_filling, "{bytes}");
+    }
+}
+
 /// A log that is opened with other options keeps its segments, and replaces them as they are
 /// released.
 #[test]

@@ -266,6 +266,17 @@ fn readers_wait_for_writes_until_they_are_applied() {
 }
 
 #[test]
+fn readers_do_not_wait_for_a_commit_if_the_engine_shows_whole_batches() {
+    let mut leader = Leader::on_memory();
+    let table = leader.evaluator.lock_table();
+    let running = table.begin(7, 0, None).unwrap();
+    let own = commit(running.attempt(), part([put("a", 2, 1), put("a", 3, 1)]));
+    let request = PartitionRequest::Transaction(Box::new(Step::Commit(own)));
+    leader.evaluator.evaluate(request, &mut leader.draft).unwrap();
+    assert_eq!((table.state(), leader.draft.writes), (LockState::Free, 1));
+}
+
+#[test]
 fn a_waiting_request_goes_before_later_transactions() {
     let mut leader = Leader::on_memory();
     let table = leader.evaluator.lock_table();
