@@ -12,7 +12,7 @@ from .processes import Command, run, running
 
 # The smallest memory of a node, and its engine's cache: see server/src/config/memory.rs.
 SMALL_MEMORY = "128MiB"
-SMALL_CACHE_BYTES = 10 << 20
+SMALL_CACHE_BYTES = 12 << 20
 
 
 @dataclass(frozen=True)

@@ -15,7 +15,7 @@ const SAVE_MEMORY: [Variable; 2] = [
     // Huge pages add up to 100 MB to a busy node, and 50% to an idle one.
     ("MIMALLOC_ALLOW_THP", "0"),
     // By default, a thread that frees a block takes its page back, and no other thread can use the
-    // free blocks in it. That adds 50 MB to a busy node.
+    // free blocks in it. That adds up to 50 MB to a busy node.
     ("MIMALLOC_PAGE_RECLAIM_ON_FREE", "-1"),
 ];
 

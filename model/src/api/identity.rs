@@ -86,7 +86,11 @@ mod tests {
         ];
         let mut all = Vec::new();
         actions.iter().for_each(|action| action.put_identity(&mut all).expect("valid"));
-        assert_eq!(xxh3_128(&all), 1, "partitions store such hashes");
+        assert_eq!(
+            xxh3_128(&all),
+            86_003_233_328_163_121_306_020_413_746_878_405_794,
+            "partitions store such hashes"
+        );
         let identities = actions.iter().map(|action| {
             let mut bytes = Vec::new();
             action.put_identity(&mut bytes).expect("valid");

@@ -140,6 +140,6 @@ mod tests {
         let plain = fingerprint(["a", "b"], ReturnConsumedCapacity::None);
         assert_eq!(fingerprint(["b", "a"], ReturnConsumedCapacity::None), plain);
         assert_ne!(fingerprint(["a", "b"], ReturnConsumedCapacity::Total), plain);
-        assert_eq!(plain, 307_866_844_072_456_682_362_963_425_659_410_747_008);
+        assert_eq!(plain, 197_835_496_460_427_632_611_548_706_752_804_376_839);
     }
 }

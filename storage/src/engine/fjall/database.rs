@@ -272,11 +272,10 @@ pub(super) fn tables_dir(keyspace: &Keyspace) -> PathBuf {
 /// damaged data.
 pub(super) fn open_database(data: &Path, options: &EngineOptions) -> Result<Database> {
     let open = || {
-        // fjall counts the bytes of its cached blocks. The other half is for what it does not count:
-        // the allocator rounds each block up, evicted ones leave gaps in its pages, and the filters
-        // and indexes of new files stay in memory.
+        // fjall counts the bytes of its cached blocks. They take up to two thirds more, because the
+        // allocator rounds each up, and evicted ones leave gaps in its pages.
         Database::builder(data)
-            .cache_size(options.cache_bytes / 2)
+            .cache_size(options.cache_bytes / 5 * 3)
             .max_journaling_size(MIN_JOURNAL_BYTES.max(options.buffer_bytes.saturating_mul(4)))
             .worker_threads(options.threads.max(1))
             .open()
