@@ -114,3 +114,16 @@ fn a_single_node_listens_on_all_interfaces_until_another_one_joins() {
     let refused = finish(serve("two", &["--listen", "127.0.0.1:0", "--join", &address]), "");
     assert!(refused.err.contains("--advertise"), "{}", refused.err);
 }
+
+#[cfg(target_os = "linux")]
+#[test]
+fn a_server_sets_the_variables_of_its_allocator_unless_the_user_has() {
+    let dir = directory();
+    let mut command = local(dir.path(), &[]);
+    command.env("MIMALLOC_ALLOW_THP", "1").env_remove("MIMALLOC_PAGE_RECLAIM_ON_FREE");
+    let server = Running::start(command);
+    let variables = std::fs::read(format!("/proc/{}/environ", server.pid())).expect("read");
+    for wanted in ["MIMALLOC_ALLOW_THP=1", "MIMALLOC_PAGE_RECLAIM_ON_FREE=-1"] {
+        assert!(variables.split(|byte| *byte == 0).any(|it| it == wanted.as_bytes()), "{wanted}");
+    }
+}

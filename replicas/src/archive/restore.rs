@@ -30,6 +30,23 @@ struct Batch {
     last_key: Bytes,
 }
 
+/// For how long the earlier partitions of a table have loaded nothing.
+struct Stall {
+    /// The positions of those that are not loaded.
+    positions: Vec<Bytes>,
+    rounds: usize,
+}
+
+impl Stall {
+    /// Counts a round of `PATIENCE`. Only the next partition gives up on a stalled one after one
+    /// round, so the others still follow it in order.
+    fn is_too_long(&mut self, positions: Vec<Bytes>) -> bool {
+        self.rounds = if positions == self.positions { self.rounds + 1 } else { 0 };
+        self.positions = positions;
+        self.rounds >= self.positions.len()
+    }
+}
+
 impl Leader {
     /// Loads the remaining items, and ends the restore unless the failure is temporary.
     pub(super) async fn restore(&self, restore: Restore) -> Result<(), Failure> {
@@ -53,30 +70,26 @@ impl Leader {
             replica.spec.table_id == own.table_id && replica.spec.hash_start < own.hash_start
         });
         let Some(previous) = earlier.iter().max_by_key(|it| it.spec.hash_start) else { return };
-        let progress = || earlier.iter().map(|replica| replica.view.applied()).collect::<Vec<_>>();
+        let positions = || earlier.iter().filter_map(|it| self.position(it)).collect();
         let is_loaded = async || {
-            while self.is_loading(previous) {
+            while self.position(previous).is_some() {
                 runtime.sleep(PAUSE_MIN).await;
             }
         };
-        let (mut before, mut stalls) = (progress(), 0);
-        while runtime.timeout(PATIENCE, is_loaded()).await.is_none() {
-            let now = progress();
-            stalls = if now == before { stalls + 1 } else { 0 };
-            before = now;
-            // Only the next partition gives up on a stalled one, and the others follow it.
-            if stalls >= earlier.iter().filter(|replica| self.is_loading(replica)).count() {
-                return;
-            }
-        }
+        let mut stall = Stall { positions: positions(), rounds: 0 };
+        while runtime.timeout(PATIENCE, is_loaded()).await.is_none()
+            && !stall.is_too_long(positions())
+        {}
     }
 
-    /// Whether a replica's restore has not ended. It may not even have begun.
-    fn is_loading(&self, replica: &Replica) -> bool {
-        let group = replica.spec.group;
-        self.node.replicas.get(group).is_some()
-            && Settings::read(self.node.engine.as_ref(), group)
-                .is_ok_and(|settings| settings.restore.is_none_or(|it| it.end.is_none()))
+    /// The last key that a replica has loaded, which is empty at first. `None` once its restore has
+    /// ended.
+    fn position(&self, replica: &Replica) -> Option<Bytes> {
+        self.node.replicas.get(replica.spec.group)?;
+        match Settings::read(self.node.engine.as_ref(), replica.spec.group).ok()?.restore {
+            Some(restore) => restore.end.is_none().then_some(restore.after),
+            None => Some(Bytes::new()),
+        }
     }
 
     async fn load(&self, restore: Restore) -> Result<(), Failure> {
@@ -164,5 +177,19 @@ impl Leader {
             }
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_partition_waits_a_round_without_progress_for_each_that_is_not_loaded() {
+        let at = |keys: &[&'static str]| keys.iter().copied().map(Bytes::from).collect();
+        let mut stall = Stall { positions: at(&["", "", ""]), rounds: 0 };
+        let rounds = [["a", ""], ["a", ""], ["b", ""], ["b", ""], ["b", ""]];
+        let ends = rounds.map(|keys| stall.is_too_long(at(&keys)));
+        assert_eq!(ends, [false, false, false, false, true]);
     }
 }

@@ -8,7 +8,7 @@
 //! or without (module `chunks`). The header `x-amz-content-sha256` says which; it is signed itself.
 //!
 //! The signature is in the header `Authorization` or, with a presigned URL, in the query string.
-//! Module `session` saves a connection of HTTP/1.1 from reading a credential of the catalog again.
+//! An HTTP/1.1 connection caches its last verified credential of the catalog (module `session`).
 //!
 //! # Caveats
 //! - A node has no AWS region, so it accepts signatures for any region.

@@ -1,7 +1,7 @@
 //! Makes background comparisons wait while a node writes very fast, as in a restore.
 //!
-//! A view of the engine keeps the memtables of its moment. If the node fills one each second, the
-//! views of a few leaders take as much memory as all write buffers.
+//! A view of the engine keeps the memtables that existed when it was opened. If the node fills one
+//! each second, the views of a few leaders take as much memory as all write buffers.
 
 use std::time::Duration;
 
@@ -11,8 +11,9 @@ use tokio::time::{Instant, sleep};
 const FILL_SECONDS: u64 = 16;
 /// The interval between two checks during a wait. Fast writes can stall for a few seconds.
 const INTERVAL: Duration = Duration::from_secs(5);
-/// The longest wait, so that a node that is always busy is still compared.
-const WAIT_MAX: Duration = Duration::from_secs(600);
+/// Comparisons wait for at most this long in each `WAIT_EVERY`, so a busy node is still compared.
+const WAIT_MAX: Duration = Duration::from_secs(15 * 60);
+const WAIT_EVERY: Duration = Duration::from_secs(60 * 60);
 
 /// Measures how fast a node writes.
 pub(super) struct WriteRate<F> {
@@ -20,19 +21,32 @@ pub(super) struct WriteRate<F> {
     written: F,
     bytes_per_second_max: u64,
     last: (Instant, u64),
+    /// When the current allowance of `WAIT_MAX` began, and how much of it is used.
+    waited: (Instant, Duration),
 }
 
 impl<F: Fn() -> u64> WriteRate<F> {
     pub(super) fn new(buffer_bytes: u64, written: F) -> Self {
         let last = (Instant::now(), written());
-        Self { written, bytes_per_second_max: buffer_bytes / FILL_SECONDS, last }
+        Self {
+            written,
+            bytes_per_second_max: buffer_bytes / FILL_SECONDS,
+            last,
+            waited: (last.0, Duration::ZERO),
+        }
     }
 
     /// Waits if the writes since the last call were fast.
     pub(super) async fn await_slow(&mut self) {
-        let end = Instant::now() + WAIT_MAX;
-        while self.was_fast() && Instant::now() < end {
+        if self.waited.0.elapsed() >= WAIT_EVERY {
+            self.waited = (Instant::now(), Duration::ZERO);
+        }
+        while self.was_fast() && self.waited.1 < WAIT_MAX {
+            if self.waited.1.is_zero() {
+                tracing::info!("comparisons of replicas wait while the node writes very fast");
+            }
             sleep(INTERVAL).await;
+            self.waited.1 += INTERVAL;
         }
     }
 
@@ -49,15 +63,24 @@ impl<F: Fn() -> u64> WriteRate<F> {
 mod tests {
     use super::*;
 
-    #[tokio::test(start_paused = true)]
-    async fn a_comparison_waits_for_the_end_of_fast_writes_but_not_for_ever() {
-        for (rate, seconds, waited) in [(100, 9999, 0), (101, 32, 35), (101, 9999, 600)] {
-            let begun = Instant::now();
-            let written = || rate * begun.elapsed().as_secs().min(seconds);
-            let mut writes = WriteRate::new(100 * FILL_SECONDS, written);
-            sleep(Duration::from_secs(2)).await;
+    /// Writes at `rate` for some seconds. Returns how many pieces of a second are compared until
+    /// the second `end`.
+    async fn pieces(rate: u64, seconds: u64, end: u64) -> u64 {
+        let begun = Instant::now();
+        let written = || rate * begun.elapsed().as_secs().min(seconds);
+        let (mut writes, mut pieces) = (WriteRate::new(100 * FILL_SECONDS, written), 0);
+        while begun.elapsed().as_secs() < end {
             writes.await_slow().await;
-            assert_eq!(begun.elapsed().as_secs() - 2, waited, "{rate} for {seconds} s");
+            sleep(Duration::from_secs(1)).await;
+            pieces += 1;
         }
+        pieces
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn comparisons_wait_for_fast_writes_but_only_for_a_quarter_of_the_time() {
+        assert_eq!(pieces(100, u64::MAX, 7200).await, 7200);
+        assert_eq!(pieces(101, 31, 100).await, 100 - 35);
+        assert_eq!(pieces(101, u64::MAX, 7200).await, 5400);
     }
 }

@@ -56,6 +56,14 @@ fn a_session_checks_the_time_and_the_form_of_each_request() {
     }
 }
 
+#[test]
+fn a_session_accepts_a_host_that_is_signed_without_its_port() {
+    let text = signed(TIME, "", "{}");
+    let (old, hash) = (text.split("Signature=").nth(1).expect("signed"), Hex::of_hash(b"{}"));
+    let text = text.replace(&old[..64], &signature(&text.replace("a:1", "a"), SECRET, &hash));
+    assert!(accepts(&mut session(), text.as_bytes(), NOW_MS));
+}
+
 proptest! {
     #[test]
     fn a_session_accepts_no_change_that_the_full_verification_denies(

@@ -18,7 +18,7 @@ use crate::log::format::HEADER_BYTES;
 const PIECE_BYTES: u64 = 1 << 20;
 /// The next segment is filled once this fraction (one eighth) of the current one is full.
 const BEGUN: u64 = 8;
-/// Nothing is filled while the writes have this many bytes on average.
+/// Nothing is filled while the writes have at least this many bytes on average.
 const LARGE_WRITE_BYTES: u64 = 128 << 10;
 
 /// A piece of the next segment to fill with zeros, in parallel with the log's writes.

@@ -11,7 +11,7 @@ use crate::log::read::{Source, read_within};
 use crate::log::{LogEntry, Position};
 use crate::machine::GroupId;
 
-/// A segment that was not zeroed in advance is zeroed ahead of its records, in steps of this size.
+/// A segment that was not zeroed in advance is zeroed ahead of small writes, in steps of this size.
 /// Steps are large, because the first write to preallocated space makes a sync 50% slower.
 const ZERO_AHEAD_BYTES: u64 = 1 << 20;
 /// Maximum bytes of small records (hard states, marks and tombstones) that one write copies out of

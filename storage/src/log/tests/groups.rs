@@ -134,22 +134,40 @@ fn a_crash_while_a_segment_is_filled_loses_no_records() {
     }
 }
 
+/// The segments are reused several times, with both kinds of writes.
 #[test]
 fn zeros_are_written_only_ahead_of_small_writes() {
-    let options = LogOptions {
-        segment_bytes: 8 << 20,
-        budget_bytes: 40 << 20,
-        pending_bytes: 1 << 20,
-        ..small()
-    };
+    let (segment_bytes, pending_bytes) = (4 << 20, 1 << 20);
+    let budget_bytes = 5 * segment_bytes;
+    let options = LogOptions { segment_bytes, budget_bytes, pending_bytes, ..small() };
     let (mut node, _) = Node::open(&CrashDisk::new(), &options).unwrap();
-    let mut indexes = 1..;
-    for (bytes, wants_filling) in [(300_000, false), (100, true)] {
-        for index in indexes.by_ref().take(10) {
-            node.core.stage(&[entry(1, index, 1, vec![1; bytes])]).unwrap();
-            node.flush().unwrap();
+    let mut last = 0;
+    // Returns the most bytes by which a write was longer than its entry.
+    let mut write = |node: &mut Node, count, bytes| {
+        let mut excess = 0;
+        for _ in 0..count {
+            last += 1;
+            node.core
+                .stage(&[entry(1, last, 1, vec![1; bytes]), truncate(1, last - 1, 1)])
+                .unwrap();
+            while let Some(write) = node.next_write().unwrap() {
+                for op in &write.ops {
+                    let DiskOp::Write { data, .. } = op else { continue };
+                    excess = excess.max(data.len().saturating_sub(bytes));
+                }
+                node.files.perform_all(&write).unwrap();
+                node.core.completed(write);
+            }
         }
-        assert_eq!(node.core.wants_filling(), wants_filling, "{bytes}");
+        excess
+    };
+    assert!(write(&mut node, 8, 300_000) > 500_000, "the average rises slowly");
+    assert!(node.core.fill().is_none());
+    assert!(write(&mut node, 80, 300_000) < 10_000);
+    write(&mut node, 100, 50_000);
+    for seed in 0..4 {
+        let (node, found) = Node::open(&node.crash(Crash::Pages(seed)), &options).unwrap();
+        assert_eq!(node.read_all(&found).unwrap()[&GroupId(1)][0].index, last);
     }
 }
 
