@@ -81,7 +81,7 @@ pub(crate) async fn run(backup: Backup) -> Result<(), Failure> {
             show(&list(&endpoints.connect()?, table.as_deref()).await?, output)
         }
         Command::Verify { backup, endpoints } => {
-            let connection = endpoints.connect()?;
+            let connection = endpoints.for_backup_store().connect()?;
             verify(&connection, &find(&connection, &backup).await?).await
         }
         Command::Delete { backup, yes, endpoints } => {

@@ -101,6 +101,11 @@ pub(crate) struct Connection {
 }
 
 impl Endpoints {
+    /// Raises the timeout to a minute, for requests that wait for the backup store.
+    pub(crate) fn for_backup_store(self) -> Self {
+        Self { timeout: self.timeout.max(60), ..self }
+    }
+
     /// Creates a client. It connects at its first request.
     pub(crate) fn connect(&self) -> Result<Connection, Failure> {
         self.connect_with(RetryPolicy::default())

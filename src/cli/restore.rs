@@ -52,7 +52,7 @@ pub(crate) struct Restore {
 
 pub(crate) async fn run(restore: Restore) -> Result<(), Failure> {
     let Restore { tables, backup, all, from, to, names, endpoints } = restore;
-    let connection = &endpoints.connect()?;
+    let connection = &endpoints.for_backup_store().connect()?;
     let (client, bars) = (&connection.client, &MultiProgress::new());
     if all {
         return all::run(connection, from, to, bars).await;

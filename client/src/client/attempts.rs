@@ -73,7 +73,7 @@ impl Client {
                 return Err(Error::of_request(final_error(error, uncertain_before), request_id));
             }
             let mut until = deadline;
-            if effect == Effect::Read {
+            if effect == Effect::Read && !reads_backup_store(&request) {
                 until = until.min(add_timeout(now, policy.read_attempt_timeout));
             }
             let options =
@@ -108,6 +108,11 @@ impl Client {
             now = Instant::now();
         }
     }
+}
+
+/// Whether a read can take long on a healthy node, so that another attempt would only begin again.
+const fn reads_backup_store(request: &Request) -> bool {
+    matches!(request, Request::ListStoredTables(_) | Request::VerifyBackup(_))
 }
 
 /// Waits for an answer until a deadline.

@@ -174,6 +174,13 @@ async fn a_silent_node_costs_a_read_one_attempt() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_read_of_the_backup_store_gets_the_whole_timeout() {
+    let script = Script::new([Step::Hang]);
+    let error = Client::new(Arc::clone(&script)).list_stored_tables().send().await.unwrap_err();
+    assert_eq!((error.kind(), script.requests().len()), (ErrorKind::DeadlineExceeded, 1));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_silent_node_makes_writes_uncertain_and_reads_time_out() {
     let script = Script::new([Step::Hang]);
     let started = Instant::now();
