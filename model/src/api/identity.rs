@@ -1,5 +1,5 @@
-//! The bytes that identify an action of a transaction, so that a retry can be told from another
-//! request with the same token. Partitions store their hash, so they must not change.
+//! Encodes the actions of a transaction for its fingerprint, which distinguishes a retry from a
+//! different request with the same token. Partitions store fingerprints, so this must not change.
 
 use xxhash_rust::xxh3::xxh3_128;
 
