@@ -1,8 +1,9 @@
 #!/usr/bin/env python3
 """Measures what backups cost on three nodes, and compares that with the targets.
 
-It times a backup, a restore and `stator load` of one table. Then puts run with and without a
-backup, and with and without recovery, in turns. The store is a folder on the nodes' disk.
+It times backups and restores of one table, and `stator load`. Then puts run with and without a
+backup, and with and without recovery, in turns. With --tenfold, the table then grows to ten times
+its size, and is backed up and restored once more. The store is a folder on the nodes' disk.
 """
 
 import argparse
@@ -47,6 +48,30 @@ class Table:
             ended.result()
         return time.monotonic() - begun
 
+    def backup_and_restore(self, repeats: int) -> tuple[float, float]:
+        """Returns the median seconds of a backup and of a restore."""
+        backups, restores = [], []
+        for _ in range(repeats):
+            backups.append(self.seconds("backup", "create", self.name, "--name=first"))
+            restores.append(self.seconds("restore", "--backup=first", "--as=copy"))
+            self.command("table", "delete", "copy", "--yes", "--wait")
+            self.command("backup", "delete", "first", "--yes")
+        print(f"{self.records:,} items")
+        for name, times in [
+            ("backup (15 s for a million)", backups),
+            ("restore (25 s for a million, or a third of the load)", restores),
+        ]:
+            each = ", ".join(f"{it:.1f}" for it in times)
+            print(f"{name}: {statistics.median(times):.1f} s ({each})")
+        print(f"peak memory of a node (at most 512 MiB): {self.peak_mib} MiB", flush=True)
+        return statistics.median(backups), statistics.median(restores)
+
+    def time_load(self) -> None:
+        with tempfile.TemporaryDirectory() as scratch:
+            self.command("dump", self.name, f"--out={scratch}/dump")
+            print(f"load: {self.seconds('load', 'copy', f'{scratch}/dump'):.1f} s", flush=True)
+        self.command("table", "delete", "copy", "--yes", "--wait")
+
     def puts(self, seconds: int, rate: int | None = None) -> Sample:
         sample = self.nodes.http().measure(Load("put", self.records, seconds=seconds, rate=rate))
         if sample.errors:
@@ -86,11 +111,20 @@ def compare(name: str, sides: list[Callable[[], Sample]], field: str, rounds: in
     )
 
 
+def compare_puts(table: Table, seconds: int, rate: int, rounds: int) -> None:
+    sides = [lambda: table.puts(seconds, rate), lambda: table.during_backup(seconds, rate)]
+    compare("p99 of puts during a backup (at most 2x)", sides, "p99_ms", rounds)
+    sides = [lambda: table.puts(4), table.with_recovery]
+    compare("puts with recovery (at least 0.75x)", sides, "rate", rounds)
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("program", metavar="PROGRAM", type=lambda it: Path(it).absolute())
     parser.add_argument("--records", type=int, default=1_000_000)
     parser.add_argument("--rounds", type=int, default=6, help="0 times only backup and restore")
+    parser.add_argument("--repeats", type=int, default=3, help="of the backup and the restore")
+    parser.add_argument("--tenfold", action="store_true", help="needs 35 GB for each million")
     parser.add_argument("--rate", type=int, default=2000, help="puts a second, for the latency")
     options = parser.parse_args()
     with (
@@ -98,22 +132,16 @@ def main() -> None:
         stator.cluster(options.program, Path(scratch, "data")) as nodes,
     ):
         table = Table(nodes, options.records)
-        backup = table.seconds("backup", "create", table.name, "--name=first")
-        print(f"backup (15 s for a million): {backup:.1f} s", flush=True)
-        restore = table.seconds("restore", "--backup=first", "--as=copy")
-        print(f"restore (25 s for a million, or a third of the load): {restore:.1f} s")
-        print(f"peak memory of a node (at most 512 MiB): {table.peak_mib} MiB", flush=True)
-        if options.rounds == 0:
-            return
-        table.command("table", "delete", "copy", "--yes", "--wait")
-        table.command("dump", table.name, f"--out={scratch}/dump")
-        print(f"load: {table.seconds('load', 'copy', f'{scratch}/dump'):.1f} s", flush=True)
-        table.command("table", "delete", "copy", "--yes", "--wait")
-        seconds, rate = max(round(backup), 1), options.rate
-        sides = [lambda: table.puts(seconds, rate), lambda: table.during_backup(seconds, rate)]
-        compare("p99 of puts during a backup (at most 2x)", sides, "p99_ms", options.rounds)
-        sides = [lambda: table.puts(4), table.with_recovery]
-        compare("puts with recovery (at least 0.75x)", sides, "rate", options.rounds)
+        backup, restore = table.backup_and_restore(options.repeats)
+        if options.rounds > 0:
+            table.time_load()
+            compare_puts(table, max(round(backup), 1), options.rate, options.rounds)
+        if options.tenfold:
+            large_backup, large_restore = Table(nodes, 10 * options.records).backup_and_restore(1)
+            print(
+                f"ten times the items (at most 12x): backup {large_backup / backup:.1f}x,"
+                f" restore {large_restore / restore:.1f}x"
+            )
 
 
 if __name__ == "__main__":

@@ -33,16 +33,18 @@ impl Entropy {
     /// Generates the token of a transaction. Two generators can reach the same state, so half of
     /// its bits come from the machine.
     pub(crate) fn token(&self) -> String {
-        format!("{:016x}{:016x}", self.next(), stator_machine::random())
+        String::from_utf8_lossy(&hex([self.next(), stator_machine::random()])).into()
     }
 
     /// Generates a unique request id.
     pub(crate) fn request_id(&self) -> Arc<str> {
-        // Write the hex digits by hand: this runs for every request, and `format!` is slower.
-        let halves = [self.next(), self.next()];
-        let digit =
-            |at: usize| b"0123456789abcdef"[(halves[at / 16] >> (4 * (at % 16))) as usize & 15];
-        let name: [u8; 32] = std::array::from_fn(digit);
-        String::from_utf8_lossy(&name).into()
+        String::from_utf8_lossy(&hex([self.next(), self.next()])).into()
     }
+}
+
+/// Writes the digits by hand: this runs for every request, and `format!` is slower.
+fn hex(halves: [u64; 2]) -> [u8; 32] {
+    std::array::from_fn(|at| {
+        b"0123456789abcdef"[(halves[at / 16] >> (4 * (at % 16))) as usize & 15]
+    })
 }

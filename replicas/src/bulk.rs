@@ -61,23 +61,35 @@ fn starvation() -> MutexGuard<'static, Starvation> {
 
 /// Runs a step that handles about `bytes`, and blocks until it has ended. No request may wait for
 /// the calling thread.
-pub fn run<T: Send>(bytes: u64, mut step: impl FnMut() -> T + Send) -> T {
+pub fn run<T: Send>(bytes: u64, step: impl FnMut() -> T + Send) -> T {
+    run_timed(bytes, step).0
+}
+
+/// Like [`run`]. Also returns how long the step has waited for the disk, or zero if that is unknown.
+pub(crate) fn run_timed<T: Send>(bytes: u64, mut step: impl FnMut() -> T + Send) -> (T, Duration) {
     let begun = Instant::now();
     if bytes < BYTES_MIN || !cfg!(target_os = "linux") || starvation().is_starved(begun) {
-        return step();
+        return (step(), Duration::ZERO);
     }
     let ended = std::thread::scope(|scope| {
         let thread = std::thread::Builder::new().name("stator-bulk".to_owned());
         let running = thread.spawn_scoped(scope, || {
             use_idle_time();
-            (step(), clock_gettime(ClockId::ThreadCPUTime))
+            (step(), clock_gettime(ClockId::ThreadCPUTime), runnable_time())
         });
         running.map(|running| running.join().unwrap_or_else(|panic| resume_unwind(panic)))
     });
-    let Ok((result, processor_time)) = ended else { return step() };
-    let now = Instant::now();
-    starvation().record(now - begun, processor_time.try_into().unwrap_or_default(), now);
-    result
+    let Ok((result, processor_time, runnable)) = ended else { return (step(), Duration::ZERO) };
+    let (now, processor_time) = (Instant::now(), processor_time.try_into().unwrap_or_default());
+    starvation().record(now - begun, processor_time, now);
+    let blocked = runnable.map(|it| (now - begun).saturating_sub(processor_time + it));
+    (result, blocked.unwrap_or_default())
+}
+
+/// How long the calling thread has waited for a processor.
+fn runnable_time() -> Option<Duration> {
+    let times = std::fs::read_to_string("/proc/thread-self/schedstat").ok()?;
+    times.split(' ').nth(1)?.parse().ok().map(Duration::from_nanos)
 }
 
 /// Gives the calling thread the lowest priority, if the system allows that.
@@ -111,6 +123,26 @@ mod tests {
         starvation.record(DELAY_MAX * 2, MS, now);
         assert!(starvation.is_starved(now + NORMAL_TIME - MS));
         assert!(!starvation.is_starved(now + NORMAL_TIME));
+    }
+
+    #[test]
+    fn only_the_time_without_work_counts_as_blocked() {
+        let work = || {
+            let until =
+                clock_gettime(ClockId::ThreadCPUTime) + (20 * MS).try_into().expect("short");
+            while clock_gettime(ClockId::ThreadCPUTime) < until {}
+            std::thread::sleep(20 * MS);
+        };
+        loop {
+            let begun = Instant::now();
+            let ((), blocked) = run_timed(BYTES_MIN, work);
+            assert!(blocked + 20 * MS <= begun.elapsed(), "{blocked:?}");
+            // Another test may have starved.
+            if runnable_time().is_none() || blocked >= 10 * MS {
+                break;
+            }
+            assert!(starvation().normal_until.take().is_some(), "{blocked:?}");
+        }
     }
 
     #[cfg(target_os = "linux")]

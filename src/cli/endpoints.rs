@@ -34,15 +34,15 @@ pub(crate) struct Endpoints {
     )]
     endpoints: Vec<String>,
 
-    /// Give up on a request after this time, retries included
+    /// Give up on a request after this time, retries included [default: 10; 60 for `restore` and
+    /// `backup verify`]
     #[arg(
         long,
         value_name = "SECONDS",
-        default_value = "10",
         value_parser = number::from(1..=3600_u16),
         help_heading = "Connection"
     )]
-    timeout: u16,
+    timeout: Option<u16>,
 
     #[command(flatten)]
     credentials: Credentials,
@@ -101,9 +101,9 @@ pub(crate) struct Connection {
 }
 
 impl Endpoints {
-    /// Raises the timeout to a minute, for requests that wait for the backup store.
+    /// Makes the default timeout a minute, for requests that wait for the backup store.
     pub(crate) fn for_backup_store(self) -> Self {
-        Self { timeout: self.timeout.max(60), ..self }
+        Self { timeout: self.timeout.or(Some(60)), ..self }
     }
 
     /// Creates a client. It connects at its first request.
@@ -114,7 +114,7 @@ impl Endpoints {
     /// Creates a client with the given retry policy.
     pub(crate) fn connect_with(&self, retry: RetryPolicy) -> Result<Connection, Failure> {
         let destination = Destination::new(&self.endpoints, self.credentials.clone())?;
-        Connection::new(destination, retry, Duration::from_secs(self.timeout.into()))
+        Connection::new(destination, retry, Duration::from_secs(self.timeout.unwrap_or(10).into()))
     }
 }
 

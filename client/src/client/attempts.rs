@@ -112,7 +112,12 @@ impl Client {
 
 /// Whether a read can take long on a healthy node, so that another attempt would only begin again.
 const fn reads_backup_store(request: &Request) -> bool {
-    matches!(request, Request::ListStoredTables(_) | Request::VerifyBackup(_))
+    matches!(
+        request,
+        Request::DescribeContinuousBackups(_)
+            | Request::ListStoredTables(_)
+            | Request::VerifyBackup(_)
+    )
 }
 
 /// Waits for an answer until a deadline.

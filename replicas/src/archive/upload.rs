@@ -30,9 +30,8 @@ const MERGE_SHARE: u64 = 32;
 const MERGE_BYTES: (u64, u64) = (16 << 20, 128 << 20);
 /// The memory that a restore needs for a run, besides its block.
 const RUN_BYTES: u64 = 1024;
-/// After a run of a base, a node pauses this many times as long as reading it took, up to a limit.
-/// That leaves most of the CPU and the disk to requests.
-const BASE_PAUSE: (u32, Duration) = (3, Duration::from_secs(1));
+/// The longest pause after a run of a base.
+const BASE_PAUSE_MAX: Duration = Duration::from_secs(1);
 
 /// What a leader knows about its uploads, besides the state in the partition.
 #[derive(Default)]
@@ -184,12 +183,14 @@ impl Uploader {
             rest: Some(range.clone()),
         });
         let read = move |reader: &dyn Reader, _: &PartitionSpec| {
-            bulk::run(bytes as u64, || reading::items(reader, &range, bytes))
+            let (items, waited) =
+                bulk::run_timed(bytes as u64, || reading::items(reader, &range, bytes));
+            Ok((items?, waited))
         };
         let runtime = &leader.node.runtime;
         let begun = runtime.now();
-        let items = leader.read(read).await?;
-        let pause = (runtime.since(begun) * BASE_PAUSE.0).min(BASE_PAUSE.1);
+        let (items, for_disk) = leader.read(read).await?;
+        let pause = base_pause(runtime.since(begun), for_disk);
         if items.count > 0 {
             let name = Name::Items { index: copy.from.index, sum: items.run.sum };
             let object = leader.put(name, &folder, items.run.bytes).await?;
@@ -225,6 +226,13 @@ impl Uploader {
         self.copy = None;
         leader.advance(archive, after).await.map(drop)
     }
+}
+
+/// The pause after reading a run of a base took so long, including its wait for the disk. The reads
+/// take at most a quarter of a processor's time, and half of the disk's.
+fn base_pause(took: Duration, for_disk: Duration) -> Duration {
+    let for_processor = took.saturating_sub(for_disk);
+    (for_processor * 3).max(for_disk.min(took)).min(BASE_PAUSE_MAX)
 }
 
 impl Leader {
@@ -303,5 +311,21 @@ impl Leader {
             );
         }
         Failure::Replica
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_scarcer_of_processor_and_disk_decides_the_pause() {
+        let ms = Duration::from_millis;
+        // In virtual time, a read takes no time, however long it has waited.
+        for (took, for_disk, pause) in
+            [(10, 0, 30), (30, 20, 30), (90, 80, 80), (900, 0, 1000), (0, 5, 0)]
+        {
+            assert_eq!(base_pause(ms(took), ms(for_disk)), ms(pause));
+        }
     }
 }

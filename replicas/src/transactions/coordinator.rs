@@ -66,17 +66,28 @@ impl Transactions {
         transaction: &Transaction,
         deadline_ns: u64,
     ) -> Result<Verdict, Failure> {
+        if transaction.others.is_empty() {
+            let part = transaction.home.work.prepare(&replica.spec.key_schema)?;
+            let token = transaction.token.as_ref();
+            if let Some(verdict) = self.run_at_once(replica, part, token, deadline_ns).await? {
+                return Ok(verdict);
+            }
+        }
         let verdict = match self.read_twice(replica, transaction, deadline_ns).await? {
             Some(results) => Verdict::Evaluated(results),
             None => self.run_attempts(replica, transaction, deadline_ns).await?,
         };
-        self.service.record(match &verdict {
+        self.record(&verdict);
+        Ok(verdict)
+    }
+
+    pub(super) fn record(&self, verdict: &Verdict) {
+        self.service.record(match verdict {
             Verdict::Replayed => TransactionEvent::Replayed,
             Verdict::Evaluated(all) if errors(all).next().is_none() => TransactionEvent::Committed,
             Verdict::Evaluated(all) if errors(all).all(is_conflict) => TransactionEvent::Conflict,
             Verdict::Evaluated(_) => TransactionEvent::Cancelled,
         });
-        Ok(verdict)
     }
 
     /// Reads items of several partitions without locks. If a second round finds the same versions,

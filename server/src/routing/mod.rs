@@ -330,9 +330,8 @@ impl Router {
     }
 
     /// Sends the next reads of an item to its leader, because a transaction has just written it.
-    pub(crate) fn record_transaction(&self, table: &Table, hash: u64) {
+    pub(crate) fn record_transaction(&self, group: GroupId, hash: u64) {
         if self.peers.is_some() {
-            let group = table.partitions()[table.index_of(hash)].group;
             self.state.transactions.record(group, hash, self.clock.monotonic_ns());
         }
     }

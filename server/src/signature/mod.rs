@@ -223,15 +223,8 @@ fn verify(
     let signing_key =
         key.last_derived.get(credential.scope, || credential.signing_key(&key.secret));
     let signature = unhex(authorization.signature.as_bytes()).ok_or_else(Denial::mismatch)?;
-    let is_signed = |host| {
-        let request = canonical::request(head, &authorization.signed_headers, hash, host);
-        request.is_some_and(|request| {
-            // The comparison takes constant time, so that the response time does not help to guess
-            // a signature.
-            credential.sign(&signing_key, time, &request).verify_slice(&signature).is_ok()
-        })
-    };
-    if !is_signed(Host::AsSent) && !is_signed(Host::WithoutPort) {
+    let begun = credential.begin(&signing_key, time);
+    if !is_signed(&begun, head, &authorization.signed_headers, hash, &signature) {
         return Err(Denial::mismatch());
     }
     let is_known = match (&key.session_token, &authorization.token) {
@@ -247,6 +240,25 @@ fn verify(
     }
     let chain = || Chain::new(signing_key, time, credential.scope, &signature);
     Ok((credential.id.into(), (form == Form::SignedChunks).then(chain)))
+}
+
+/// Whether a signature is that of a request with this hash of its body. `begun` is the result of
+/// [`Credential::begin`].
+fn is_signed(
+    begun: &SigningKey,
+    head: &RequestHead<'_>,
+    signed_headers: &str,
+    body_hash: &str,
+    signature: &[u8],
+) -> bool {
+    [Host::AsSent, Host::WithoutPort].into_iter().any(|host| {
+        canonical::request(head, signed_headers, body_hash, host).is_some_and(|request| {
+            let signed = begun.clone().chain_update(Hex::of_hash(&request).as_bytes());
+            // The comparison takes constant time, so that the response time does not help to guess
+            // a signature.
+            signed.verify_slice(signature).is_ok()
+        })
+    })
 }
 
 fn unsigned(header: &str) -> Denial {
@@ -360,11 +372,6 @@ impl<'a> Credential<'a> {
         let derive = |key: SigningKey, part| keyed(&key.chain_update(part).finalize().into_bytes());
         let first = keyed(format!("AWS4{secret}").as_bytes());
         [self.date, self.region, self.service, self.terminator].into_iter().fold(first, derive)
-    }
-
-    /// The HMAC that is the signature of a canonical request.
-    fn sign(&self, key: &SigningKey, time: &str, request: &[u8]) -> SigningKey {
-        self.begin(key, time).chain_update(Hex::of_hash(request).as_bytes())
     }
 
     /// The HMAC of the text to sign, up to the hash of the canonical request.

@@ -3,12 +3,9 @@
 //! A session accepts only requests that [`open`](super::open) accepts. It never refuses one: the
 //! caller verifies the others in full.
 
-use hmac::Mac as _;
-
 use super::authorization::Authorization;
-use super::canonical::{self, Host};
 use super::hex::{Hex, unhex};
-use super::{Credential, DATE, Form, SKEW_MAX, TOKEN, parse_time, valid_times};
+use super::{Credential, DATE, Form, SKEW_MAX, TOKEN, is_signed, parse_time, valid_times};
 use crate::config::{AccessKeys, SigningKey};
 use crate::request_head::RequestHead;
 
@@ -63,12 +60,7 @@ impl Session {
         let (_, valid) = valid_times(SKEW_MAX, now_ms);
         let SigningSecond { begun, .. } =
             self.last.as_ref().filter(|it| valid.contains(&it.second))?;
-        let hash = Hex::of_hash(body);
-        [Host::AsSent, Host::WithoutPort].into_iter().find_map(|host| {
-            let request = canonical::request(head, &self.signed_headers, &hash, host)?;
-            let signed = begun.clone().chain_update(Hex::of_hash(&request).as_bytes());
-            signed.verify_slice(&signature).ok()
-        })
+        is_signed(begun, head, &self.signed_headers, &Hex::of_hash(body), &signature).then_some(())
     }
 
     fn begin_second(&self, text: &[u8]) -> Option<SigningSecond> {

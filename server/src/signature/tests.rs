@@ -26,7 +26,8 @@ fn signature(text: &str, secret: &str, hash: &str) -> String {
     let credential = Credential::read(&authorization.credential).expect("five parts");
     let canonical = canonical::request(&head, &authorization.signed_headers, hash, Host::AsSent);
     let key = credential.signing_key(secret);
-    let signed = credential.sign(&key, &authorization.time, &canonical.expect("sorted"));
+    let hash = Hex::of_hash(&canonical.expect("sorted"));
+    let signed = credential.begin(&key, &authorization.time).chain_update(hash.as_bytes());
     Hex::of(signed.finalize().into_bytes().into()).to_owned()
 }
 

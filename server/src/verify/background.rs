@@ -97,8 +97,8 @@ impl Verify {
         });
         tokio::time::sleep(START_DELAY).await;
         loop {
+            writes.restart();
             tokio::time::sleep(PAUSE).await;
-            writes.await_slow().await;
             if self.must_pause() {
                 continue;
             }
@@ -110,6 +110,8 @@ impl Verify {
             let Some(replica) = next.and_then(|group| self.resources.replicas.get(group)) else {
                 continue;
             };
+            // The partition can grow during the wait, so its pieces are counted afterwards.
+            writes.await_slow().await;
             let is_equal =
                 self.compare_in_pieces(&replica, pace.bytes_per_second(), &mut writes).await;
             let (at_ns, applied) =

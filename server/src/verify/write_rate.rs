@@ -21,8 +21,10 @@ pub(super) struct WriteRate<F> {
     written: F,
     bytes_per_second_max: u64,
     last: (Instant, u64),
-    /// When the current allowance of `WAIT_MAX` began, and how much of it is used.
-    waited: (Instant, Duration),
+    /// When the current period of `WAIT_EVERY` began.
+    period: Instant,
+    /// How long comparisons have waited in this period.
+    waited: Duration,
 }
 
 impl<F: Fn() -> u64> WriteRate<F> {
@@ -32,30 +34,36 @@ impl<F: Fn() -> u64> WriteRate<F> {
             written,
             bytes_per_second_max: buffer_bytes / FILL_SECONDS,
             last,
-            waited: (last.0, Duration::ZERO),
+            period: last.0,
+            waited: Duration::ZERO,
         }
     }
 
-    /// Waits if the writes since the last call were fast.
+    /// Disregards the writes so far.
+    pub(super) fn restart(&mut self) {
+        self.last = (Instant::now(), (self.written)());
+    }
+
+    /// Waits if the writes since the last call or restart were fast.
     pub(super) async fn await_slow(&mut self) {
-        if self.waited.0.elapsed() >= WAIT_EVERY {
-            self.waited = (Instant::now(), Duration::ZERO);
+        if self.period.elapsed() >= WAIT_EVERY {
+            (self.period, self.waited) = (Instant::now(), Duration::ZERO);
         }
-        while self.was_fast() && self.waited.1 < WAIT_MAX {
-            if self.waited.1.is_zero() {
+        while self.was_fast() && self.waited < WAIT_MAX {
+            if self.waited.is_zero() {
                 tracing::info!("comparisons of replicas wait while the node writes very fast");
             }
             sleep(INTERVAL).await;
-            self.waited.1 += INTERVAL;
+            self.waited += INTERVAL;
         }
     }
 
     fn was_fast(&mut self) -> bool {
-        let now = (Instant::now(), (self.written)());
-        let (then, before) = std::mem::replace(&mut self.last, now);
+        let (then, before) = self.last;
+        self.restart();
         // A single large write in a short time is not a rate.
-        let seconds = (now.0 - then).as_secs_f64().max(1.0);
-        now.1.saturating_sub(before) as f64 > self.bytes_per_second_max as f64 * seconds
+        let seconds = (self.last.0 - then).as_secs_f64().max(1.0);
+        self.last.1.saturating_sub(before) as f64 > self.bytes_per_second_max as f64 * seconds
     }
 }
 

@@ -78,8 +78,17 @@ impl Service {
             is_metered: cx.is_metered(),
             with_collections,
         };
-        let outcome = self.run(&mut items, work, token.cloned(), cx).await?;
-        items.iter().for_each(|item| self.router.record_transaction(&item.table, item.key.hash()));
+        let outcome = match self.run_here(&mut items, token, cx).await? {
+            Some(outcome) => outcome,
+            None => {
+                // Boxed, because every transaction would carry and move this large future.
+                let outcome = Box::pin(self.run(&mut items, work, token.cloned(), cx)).await?;
+                items
+                    .iter()
+                    .for_each(|it| self.router.record_transaction(it.group(), it.key.hash()));
+                outcome
+            }
+        };
         let effects = match outcome {
             Outcome::Evaluated(results) => {
                 for ((action, item), result) in request.actions.iter().zip(&items).zip(&results) {

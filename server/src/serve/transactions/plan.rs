@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use stator_consensus::GroupId;
 use stator_model::api::TransactAction;
 use stator_model::error::{CancellationReason, Cause};
 use stator_model::key::Key;
@@ -29,6 +30,10 @@ impl<P> Planned<P> {
         self.table.index_of(self.key.hash())
     }
 
+    pub(super) fn group(&self) -> GroupId {
+        self.table.partitions()[self.partition()].group
+    }
+
     fn is_same_item(&self, other: &Self) -> bool {
         self.key.hash() == other.key.hash()
             && self.table.record.id == other.table.record.id
@@ -41,7 +46,8 @@ impl Service {
     ///
     /// # Errors
     /// A missing table, an empty key and two requests for one item refuse the transaction.
-    /// Otherwise the first request that does not fit its table cancels it.
+    /// Otherwise the first request that does not fit its table cancels it. Last come the errors of
+    /// [`Service::await_format`].
     pub(super) async fn plan<R, P>(
         &self,
         requests: &[R],
@@ -70,10 +76,13 @@ impl Service {
                 "Transaction request cannot include multiple operations on one item",
             ));
         }
-        let Some((at, error)) = misfit else { return Ok(items) };
-        let mut reasons = vec![CancellationReason::default(); requests.len()];
-        reasons[at] = error.into();
-        Err(Error::transaction_canceled(reasons))
+        if let Some((at, error)) = misfit {
+            let mut reasons = vec![CancellationReason::default(); requests.len()];
+            reasons[at] = error.into();
+            return Err(Error::transaction_canceled(reasons));
+        }
+        self.await_format("Transactions", cx).await?;
+        Ok(items)
     }
 }
 

@@ -1,9 +1,16 @@
 //! Divides a transaction by partition, and has the leader of its home coordinate it.
+//!
+//! A writing transaction within a partition that this node leads needs neither.
+
+use std::sync::Arc;
 
 use stator_consensus::GroupId;
 use stator_model::Result;
-use stator_replicas::transactions::{Call, Reply, Results, Share, Transaction, Verdict, Work};
-use stator_storage::partition::transactions::{Place, Token};
+use stator_replicas::Replica;
+use stator_replicas::transactions::{
+    Call, Failure, Reply, Results, Share, Transaction, Verdict, Work,
+};
+use stator_storage::partition::transactions::{Action, Part, Place, Token};
 
 use super::plan::Planned;
 use crate::context::CallContext;
@@ -21,6 +28,40 @@ pub(super) enum Outcome {
 }
 
 impl Service {
+    /// Runs a transaction at once if this node leads the only partition of its items. `None` if
+    /// nothing was written, and it needs [`Service::run`]. It may then have taken the actions.
+    pub(super) async fn run_here(
+        &self,
+        items: &mut [Planned<Option<Action>>],
+        token: Option<&Token>,
+        cx: &CallContext,
+    ) -> Result<Option<Outcome>> {
+        let Some(replica) = self.only_replica(items) else { return Ok(None) };
+        let actions = items.iter_mut().map(|item| item.prepared.take());
+        let Some(actions) = actions.collect() else { return Ok(None) };
+        let part = Part { actions, is_metered: cx.is_metered(), ..Part::default() };
+        let traced = cx.trace.as_ref().map(|trace| (trace, self.clock.monotonic_ns()));
+        let verdict = self.transactions()?.run_at_once(&replica, part, token, cx.deadline_ns).await;
+        if let Some((trace, begun_ns)) = traced {
+            trace.stage("transaction", begun_ns, self.clock.monotonic_ns());
+        }
+        match verdict {
+            Ok(Some(Verdict::Evaluated(mut results))) => {
+                results.pop().map(|it| Some(Outcome::Evaluated(it))).ok_or_else(other_answer)
+            }
+            Ok(Some(Verdict::Replayed)) => Ok(Some(Outcome::Replayed)),
+            Ok(None) | Err(Failure::NotHere(_) | Failure::Gone) => Ok(None),
+            Err(Failure::Error(error)) => Err(error),
+        }
+    }
+
+    /// The replica that has all items, if it leads.
+    fn only_replica<P>(&self, items: &[Planned<P>]) -> Option<Arc<Replica>> {
+        let mut groups = items.iter().map(Planned::group);
+        let group = groups.next().filter(|first| groups.all(|group| group == *first))?;
+        self.replicas.get(group).filter(|replica| replica.is_led_by(self.router.own))
+    }
+
     /// Runs a transaction. `work` returns what it does with the items at some positions.
     pub(super) async fn run<P>(
         &self,
@@ -29,7 +70,6 @@ impl Service {
         token: Option<Token>,
         cx: &CallContext,
     ) -> Result<Outcome> {
-        self.await_format("Transactions", cx).await?;
         let partitions = by_partition(items);
         let mut shares = partitions.iter().map(|positions| {
             let Planned { table, key, .. } = &items[positions[0]];
@@ -59,7 +99,7 @@ impl Service {
 fn by_partition<P>(items: &[Planned<P>]) -> Vec<Vec<usize>> {
     let mut partitions: Vec<(GroupId, Vec<usize>)> = Vec::new();
     for (at, item) in items.iter().enumerate() {
-        let group = item.table.partitions()[item.partition()].group;
+        let group = item.group();
         match partitions.iter_mut().find(|(known, _)| *known == group) {
             Some((_, positions)) => positions.push(at),
             None => partitions.push((group, vec![at])),

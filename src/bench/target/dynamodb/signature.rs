@@ -13,13 +13,12 @@ const HEADERS: &str = "host;x-amz-date;x-amz-target";
 #[derive(Default)]
 pub(super) struct Signer(Option<Prefixes>);
 
-/// What the signatures of one operation share during one second.
+/// What the signatures of one second share.
 struct Prefixes {
     second: i64,
-    target: String,
     time: String,
-    /// Has consumed the canonical request, up to the hash of the body.
-    request: Sha256,
+    /// Each operation, with a hasher that has consumed its canonical request up to the body's hash.
+    requests: Vec<(String, Sha256)>,
     /// Has consumed the text to sign, up to the hash of the request.
     signing: Hmac<Sha256>,
     /// The header `authorization`, up to the signature.
@@ -36,17 +35,25 @@ impl Signer {
         body: &[u8],
     ) -> (&str, Vec<u8>) {
         let now = Timestamp::now();
-        self.0.take_if(|last| last.second != now.as_second() || last.target != target);
-        let Prefixes { time, request, signing, header, .. } =
-            self.0.get_or_insert_with(|| Prefixes::new(key, host, target, now));
-        let request = request.clone().chain_update(hex(Sha256::digest(body).into())).finalize();
+        self.0.take_if(|last| last.second != now.as_second());
+        let Prefixes { time, requests, signing, header, .. } =
+            self.0.get_or_insert_with(|| Prefixes::new(key, now));
+        let at = requests.iter().position(|(known, _)| known == target).unwrap_or_else(|| {
+            let head = format!(
+                "POST\n/\n\nhost:{host}\nx-amz-date:{time}\nx-amz-target:{target}\n\n{HEADERS}\n"
+            );
+            requests.push((target.to_owned(), Sha256::new_with_prefix(head)));
+            requests.len() - 1
+        });
+        let request =
+            requests[at].1.clone().chain_update(hex(Sha256::digest(body).into())).finalize();
         let signature = signing.clone().chain_update(hex(request.into())).finalize();
         (time, [header.as_bytes(), &hex(signature.into_bytes().into())].concat())
     }
 }
 
 impl Prefixes {
-    fn new(key: &AccessKey, host: &str, target: &str, now: Timestamp) -> Self {
+    fn new(key: &AccessKey, now: Timestamp) -> Self {
         let time = now.strftime("%Y%m%dT%H%M%SZ").to_string();
         let scope = format!("{}/{SCOPE}", &time[..8]);
         let derive = |key: Vec<u8>, part| mac(&key, part).finalize().into_bytes().to_vec();
@@ -55,10 +62,7 @@ impl Prefixes {
         let id = key.id();
         Self {
             second: now.as_second(),
-            target: target.to_owned(),
-            request: Sha256::new_with_prefix(format!(
-                "POST\n/\n\nhost:{host}\nx-amz-date:{time}\nx-amz-target:{target}\n\n{HEADERS}\n"
-            )),
+            requests: Vec::new(),
             signing: mac(&signing_key, &format!("{ALGORITHM}\n{time}\n{scope}\n")),
             header: format!(
                 "{ALGORITHM} Credential={id}/{scope}, SignedHeaders={HEADERS}, Signature="

@@ -254,6 +254,16 @@ impl LockTable {
         inner.term == Some(obstacles.term)
     }
 
+    /// Whether the replica leads, none of the items with these engine keys is locked, and no
+    /// attempt with the token runs.
+    #[must_use]
+    pub fn is_free(&self, mut items: impl Iterator<Item = Bytes>, token: Option<&Bytes>) -> bool {
+        let inner = self.inner();
+        inner.term.is_some()
+            && token.is_none_or(|token| !inner.tokens.contains(token))
+            && (inner.locks.is_empty() || items.all(|key| !inner.locks.contains_key(&key)))
+    }
+
     /// Begins an attempt whose first item has this table and hash.
     ///
     /// # Errors

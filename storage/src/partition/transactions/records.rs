@@ -5,7 +5,7 @@
 //!          · intent 1 (1 check, 2 put, 3 delete) · [item] · crc32
 //! commit   format 1 · commit time 8 · places to the end · crc32
 //! token    format 1 · fingerprint 16 · wall clock 8 · crc32
-//! summary  format 1 · commit time 8 · closed 1 · crc32
+//! summary  format 1 · commit time 8 · end of the tokens 8 · closed 1 · crc32
 //! place    table id 4 · hash 8 · length 2 · table name
 //! ```
 
@@ -36,7 +36,7 @@ pub struct Place {
     pub hash: u64,
 }
 
-/// One attempt to commit a transaction. No id is used twice.
+/// One attempt to commit a transaction. No id is used twice for locks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct AttemptId {
     /// The table of the transaction's first item.
@@ -113,6 +113,8 @@ pub struct TokenRecord {
 pub struct Summary {
     /// The highest commit time. It is a hybrid time, which stamps do not move (R46).
     pub commit_time: u64,
+    /// All tokens of the partition have a wall time before this one, in milliseconds.
+    pub tokens_until_ms: u64,
     /// Whether the table is being deleted, so that the partition commits nothing more (R54).
     pub is_closed: bool,
 }
@@ -185,6 +187,19 @@ impl Place {
 }
 
 impl AttemptId {
+    /// The id of a commit that no other step precedes. It has no locks, so nobody asks about it, and
+    /// it need not run.
+    #[must_use]
+    pub const fn at_once(table_id: u32, hash: u64) -> Self {
+        Self { table_id, hash, term: 0, serial: 0 }
+    }
+
+    /// Whether this is an id of [`AttemptId::at_once`]. No replica leads in term 0.
+    #[must_use]
+    pub const fn is_at_once(self) -> bool {
+        self.term == 0
+    }
+
     /// The engine key of the attempt's commit record.
     #[must_use]
     pub fn key(self) -> Bytes {
@@ -295,12 +310,15 @@ impl Record for Summary {
 
     fn put(&self, out: &mut Vec<u8>) {
         out.put_u64(self.commit_time);
+        out.put_u64(self.tokens_until_ms);
         out.put_u8(self.is_closed.into());
     }
 
     fn parse(bytes: Bytes) -> Option<Self> {
-        let (time, &[closed @ (0 | 1)]) = bytes.split_first_chunk()? else { return None };
-        Some(Self { commit_time: u64::from_be_bytes(*time), is_closed: closed == 1 })
+        let mut cursor = Cursor::new(bytes);
+        let (commit_time, tokens_until_ms, closed) = (cursor.u64()?, cursor.u64()?, cursor.u8()?);
+        let summary = Self { commit_time, tokens_until_ms, is_closed: closed == 1 };
+        (closed <= 1 && cursor.is_empty()).then_some(summary)
     }
 }
 

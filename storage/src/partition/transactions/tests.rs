@@ -1,5 +1,7 @@
 //! Tests of the steps of transactions in one partition, and of their records.
 
+mod token_records;
+
 use bytes::Bytes;
 use proptest::prelude::*;
 use stator_model::api::PutItem;
@@ -179,34 +181,6 @@ fn only_a_running_attempt_of_this_term_commits() {
 }
 
 #[test]
-fn a_token_is_known_until_it_expires() {
-    let mut leader = Leader::on_memory();
-    let table = leader.evaluator.lock_table();
-    let running = table.begin(7, 0, Some("t".into())).unwrap();
-    assert_eq!(table.begin(7, 0, Some("t".into())).err(), Some(NotBegun::InProgress));
-    let write = |fingerprint, tokens_from_ms, now_ms| {
-        let token = Some(Token { text: "t".into(), fingerprint });
-        let part = Part { agreed_ms: Some(now_ms), ..part([add("a", 1, 1)]) };
-        Step::Commit(Commit { token, tokens_from_ms, ..commit(running.attempt(), part) })
-    };
-    leader.evaluated(write(1, 0, 500));
-    assert_eq!(leader.step(write(1, 500, 900)), StepOutcome::Replayed);
-    assert_eq!(leader.step(write(2, 500, 900)), StepOutcome::TokenReused);
-    let expired = |leader: &Leader, before_ms| {
-        tokens::expired(leader.engine.as_ref(), spec().ranges().tokens, before_ms, 10).unwrap().0
-    };
-    assert!(expired(&leader, 500).is_empty());
-    let old = expired(&leader, 501);
-
-    leader.evaluated(write(2, 501, 900));
-    leader.step(Step::Forget(old.clone(), 501));
-    assert_eq!(leader.step(write(2, 501, 900)), StepOutcome::Replayed, "its new use stays");
-    assert_eq!(leader.value(1), Some(2));
-    leader.step(Step::Forget(old, 901));
-    assert!(expired(&leader, u64::MAX).is_empty());
-}
-
-#[test]
 fn four_megabytes_take_several_entries_that_each_fit_into_the_log() {
     let mut leader = Leader::on_memory();
     let table = leader.evaluator.lock_table();
@@ -368,7 +342,7 @@ proptest! {
         let all = survives(&CommitRecord { time, places: vec![owner.home(); places] })
             && survives(&Lock { owner, prepared: time, intent })
             && survives(&TokenRecord { fingerprint: hash.into(), wall_ms })
-            && survives(&Summary { commit_time: time, is_closed: places == 0 });
+            && survives(&Summary { commit_time: time, tokens_until_ms: term, is_closed: places == 0 });
         prop_assert!(all);
     }
 

@@ -23,8 +23,8 @@
 //! while writes continue. Each replica that applies it keeps a view of the partition as of this
 //! entry, see [`up_to_sums`].
 //!
-//! The space for the header is reserved while a turn fills the payload, so that sealing it copies
-//! nothing. Decoding copies nothing, either: keys and values are slices of the entry.
+//! The space for the header is reserved while a turn fills the payload. Decoding copies nothing:
+//! keys and values are slices of the entry.
 
 use bytes::{BufMut, Bytes};
 

@@ -263,7 +263,7 @@ impl Evaluator for PartitionEvaluator {
         let counters = record.counters;
         let transactions = Summary::read(self.engine.as_ref(), &Summary::key(self.spec.group))?;
         let transactions = transactions.unwrap_or_default();
-        self.ledger.begin_leading(term, self.engine.as_ref(), &self.spec)?;
+        self.ledger.begin_leading(term, self.engine.as_ref(), &self.spec, transactions)?;
         let state = PartitionState {
             counters,
             changes,

@@ -13,6 +13,8 @@
 //! identified by 128 bits of a hash that depends on secrets of the node: without them, nobody can
 //! find two items with the same hash.
 //!
+//! A quarter of the memory is for the filter of the tokens that the node has written.
+//!
 //! # Invariants
 //! - The cache matches the engine: an item is cached when its entry is applied. Items in flight are
 //!   in the overlay, which is checked first.
@@ -28,6 +30,7 @@ use stator_model::key::hash64;
 
 use super::expiry::QueuePosition;
 use crate::mutation::{Mutation, planted};
+use crate::partition::transactions::TokenFilter;
 
 /// One cached item. Words 0 and 1 are the key's fingerprint, word 2 packs the item's hash and
 /// expiry queue position, and word 3 the era and size. Empty slots are zero, so their pages take no
@@ -49,6 +52,7 @@ pub struct KnownItems {
     slots: Mutex<Vec<Slot>>,
     last_era: AtomicU64,
     secrets: [u64; 2],
+    pub(super) tokens: TokenFilter,
 }
 
 /// The cached facts about an item.
@@ -73,12 +77,13 @@ impl CachedItem {
 }
 
 impl KnownItems {
-    /// Creates a cache of at most `bytes_max` bytes, but at least one slot. `secrets` seed the key
-    /// fingerprints, and must be unknown to clients.
+    /// Creates a cache of at most `bytes_max` bytes, but at least one slot and a small filter.
+    /// `secrets` seed the key fingerprints, and must be unknown to clients.
     #[must_use]
     pub fn new(bytes_max: usize, secrets: [u64; 2]) -> Self {
-        let slots = vec![Slot::default(); (bytes_max / size_of::<Slot>()).max(1)];
-        Self { slots: Mutex::new(slots), last_era: AtomicU64::new(0), secrets }
+        let slots = vec![Slot::default(); (bytes_max / 4 * 3 / size_of::<Slot>()).max(1)];
+        let tokens = TokenFilter::new(bytes_max / 4);
+        Self { slots: Mutex::new(slots), last_era: AtomicU64::new(0), secrets, tokens }
     }
 
     /// Starts a new era, in which a replica sees nothing that it cached before. Called when it

@@ -13,7 +13,7 @@ use crate::mutation::{Mutation, planted};
 use crate::partition::entry;
 use crate::partition::overlay::Overlay;
 use crate::partition::spec::PartitionSpec;
-use crate::partition::transactions::records::{Record, TokenRecord};
+use crate::partition::transactions::records::{Record, Summary, TokenRecord};
 use crate::partition::transactions::{
     AttemptId, CommitRecord, Intent, Lock, LockState, LockTable, Owner, Step,
 };
@@ -27,15 +27,19 @@ pub(super) struct Ledger {
     locks: Overlay<Option<Arc<Lock>>>,
     commits: Overlay<Option<Arc<CommitRecord>>>,
     tokens: Overlay<Option<TokenRecord>>,
+    /// The tokens of earlier leaders are before this wall time. The node's filter has all others.
+    filtered_from_ms: u64,
 }
 
 impl Ledger {
     pub(super) fn begin_leading(
-        &self,
+        &mut self,
         term: u64,
         reader: &dyn Reader,
         spec: &PartitionSpec,
+        summary: Summary,
     ) -> Result<()> {
+        self.filtered_from_ms = summary.tokens_until_ms;
         let ranges = spec.ranges();
         let locks = Lock::read_all(reader, &ranges.locks)?.into_iter();
         let locks = locks.filter(|_| !planted(Mutation::LocksNotLoaded));
@@ -118,6 +122,14 @@ impl PartitionEvaluator {
             let lock = self.ledger.lock(&key)?;
             (!only_reads || lock.intent != Intent::Check).then(|| (key, lock.owner.clone()))
         })
+    }
+
+    /// The record of a token, unless it is from before `from_ms`.
+    pub(super) fn live_token(&self, key: &Bytes, from_ms: u64) -> Result<Option<TokenRecord>> {
+        if from_ms >= self.ledger.filtered_from_ms && self.known.tokens.lacks(key, from_ms) {
+            return Ok(None);
+        }
+        Ok(self.token(key)?.filter(|token| token.wall_ms >= from_ms))
     }
 
     pub(super) fn token(&self, key: &Bytes) -> Result<Option<TokenRecord>> {

@@ -2,8 +2,8 @@
 //!
 //! # Invariants
 //! - A step adds at most the image budget to an entry, or one item if that is more (R42).
-//! - Only an attempt that runs commits, and only one that neither runs nor has a commit record is
-//!   reported as aborted. Both are decided here, one after the other (R48).
+//! - An attempt with locks commits only if it runs, and is reported as aborted only if it neither
+//!   runs nor has a commit record. Both are decided here, one after the other (R48).
 //! - Finishing never fails (R52).
 
 use bytes::Bytes;
@@ -32,6 +32,9 @@ const FINISH_WEIGHT_BYTES: usize = 1024;
 
 /// Every commit advances a partition's clock that lags by this much.
 const CLOCK_LAG_MS: u64 = 1000;
+
+/// The bound on the times of tokens moves by this much, so that few entries store it.
+const TOKEN_BOUND_STEP_MS: u64 = 10_000;
 
 /// How many commit records of finished attempts a commit deletes, and how many `Forget` does.
 const FORGOTTEN_BY_COMMIT: usize = 4;
@@ -135,7 +138,7 @@ impl PartitionEvaluator {
             (EngineKey::Token { table_id, hash, text: it.text }.encode(), it.fingerprint)
         });
         if let Some((key, fingerprint)) = &token
-            && let Some(known) = self.token(key)?.filter(|it| it.wall_ms >= tokens_from_ms)
+            && let Some(known) = self.live_token(key, tokens_from_ms)?
         {
             let is_same = known.fingerprint == *fingerprint;
             return Ok(if is_same { StepOutcome::Replayed } else { StepOutcome::TokenReused });
@@ -143,7 +146,9 @@ impl PartitionEvaluator {
         if self.state.transactions.is_closed {
             return Ok(StepOutcome::Moved);
         }
-        let runs = self.ledger.table.is_running(attempt) || planted(Mutation::CommitInLaterTerm);
+        let runs = attempt.is_at_once()
+            || self.ledger.table.is_running(attempt)
+            || planted(Mutation::CommitInLaterTerm);
         if !is_prepared || !runs {
             return Ok(StepOutcome::NotCommitted);
         }
@@ -178,7 +183,9 @@ impl PartitionEvaluator {
         }
         if let Some((key, fingerprint)) = token.filter(|_| !planted(Mutation::TokenNotStored)) {
             let wall_ms = part.agreed_ms.unwrap_or(draft.wall_ms.max(part.time >> WALL_SHIFT));
+            self.known.tokens.add(&key, wall_ms, tokens_from_ms);
             self.set_token(key, Some(TokenRecord { fingerprint, wall_ms }), draft);
+            self.advance_token_bound(wall_ms, draft);
         }
         self.forget_commits(FORGOTTEN_BY_COMMIT, draft);
         if is_shared || lag_ms >= CLOCK_LAG_MS {
@@ -251,6 +258,15 @@ impl PartitionEvaluator {
     fn next_commit_time(&self, part: &Part) -> u64 {
         let wall = part.agreed_ms.unwrap_or_default().min(u64::MAX >> WALL_SHIFT) << WALL_SHIFT;
         self.state.transactions.commit_time.max(part.time).saturating_add(1).max(wall)
+    }
+
+    /// Keeps the bound on the times of tokens above a new one. The entry stores it when it is sealed.
+    fn advance_token_bound(&mut self, wall_ms: u64, draft: &Draft) {
+        if wall_ms >= self.state.transactions.tokens_until_ms {
+            let tokens_until_ms = wall_ms.saturating_add(TOKEN_BOUND_STEP_MS);
+            let transactions = Summary { tokens_until_ms, ..self.state.transactions };
+            self.count(draft.index, 0, PartitionState { transactions, ..self.state.clone() });
+        }
     }
 
     /// Raises the partition's commit time. The entry stores it when it is sealed.

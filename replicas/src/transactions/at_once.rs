@@ -1,0 +1,56 @@
+//! Commits a transaction within one partition like a single write: by one request to the host,
+//! without an attempt. It locks nothing, so no other partition depends on its fate.
+
+use stator_model::Error;
+use stator_storage::key::item_key;
+use stator_storage::partition::transactions::{AttemptId, Commit, Part, Step, StepOutcome, Token};
+use stator_storage::partition::{PartitionOutcome, PartitionRequest};
+
+use super::{Failure, TOKEN_LIFE, Transactions, Verdict};
+use crate::Replica;
+
+impl Transactions {
+    /// Runs a transaction whose actions are all in one partition. Returns `None` if nothing was
+    /// written, and it needs an attempt: to wait for a lock, or because it exceeds an entry.
+    ///
+    /// # Errors
+    /// As for [`Transactions::serve`].
+    pub async fn run_at_once(
+        &self,
+        replica: &Replica,
+        part: Part,
+        token: Option<&Token>,
+        deadline_ns: u64,
+    ) -> Result<Option<Verdict>, Failure> {
+        let Some(first) = part.actions.first() else { return Ok(None) };
+        let table_id = replica.spec.table_id;
+        let items = part.actions.iter().map(|action| item_key(table_id, &action.write.key));
+        if !replica.locks.is_free(items, token.map(|token| &token.text)) {
+            return Ok(None);
+        }
+        let commit = Commit {
+            attempt: AttemptId::at_once(table_id, first.write.key.hash()),
+            token: token.cloned(),
+            tokens_from_ms: self.service.older_than(TOKEN_LIFE).unwrap_or_default(),
+            is_prepared: true,
+            places: Vec::new(),
+            part: Part { agreed_ms: self.service.agreed_ms(), ..part },
+        };
+        let request = PartitionRequest::Transaction(Box::new(Step::Commit(commit)));
+        let outcome = match self.service.submit(replica, request, deadline_ns).await? {
+            PartitionOutcome::Transaction(outcome) => outcome,
+            PartitionOutcome::Locked { .. } => return Ok(None),
+            _ => return Err(Failure::unexpected()),
+        };
+        let verdict = match outcome {
+            StepOutcome::Evaluated(part) => Verdict::Evaluated(vec![part.results]),
+            StepOutcome::Replayed => Verdict::Replayed,
+            StepOutcome::TooLarge => return Ok(None),
+            StepOutcome::TokenReused => return Err(Error::token_mismatch().into()),
+            StepOutcome::Moved => return Err(Failure::Gone),
+            _ => return Err(Failure::unexpected()),
+        };
+        self.record(&verdict);
+        Ok(Some(verdict))
+    }
+}
