@@ -127,6 +127,8 @@ def main() -> None:
     parser.add_argument("--tenfold", action="store_true", help="needs 35 GB for each million")
     parser.add_argument("--rate", type=int, default=2000, help="puts a second, for the latency")
     options = parser.parse_args()
+    if options.repeats < 1:
+        parser.error("--repeats must be at least 1")
     with (
         tempfile.TemporaryDirectory() as scratch,
         stator.cluster(options.program, Path(scratch, "data")) as nodes,

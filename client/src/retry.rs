@@ -63,7 +63,8 @@ pub struct RetryPolicy {
     pub pause_max: Duration,
     /// How long one attempt of a read may take before another node is tried. Attempts of writes
     /// have no such limit, because the outcome of an abandoned write is unknown. Nor have
-    /// `list_stored_tables` and `verify_backup`, which wait for the backup store.
+    /// `describe_continuous_backups`, `list_stored_tables` and `verify_backup`, which can wait for
+    /// the backup store.
     pub read_attempt_timeout: Duration,
     /// Whether to retry writes that may have been applied. They may then be applied twice.
     /// Transactions are retried in any case, and are applied only once.

@@ -65,11 +65,15 @@ pub fn run<T: Send>(bytes: u64, step: impl FnMut() -> T + Send) -> T {
     run_timed(bytes, step).0
 }
 
-/// Like [`run`]. Also returns how long the step has waited for the disk, or zero if that is unknown.
-pub(crate) fn run_timed<T: Send>(bytes: u64, mut step: impl FnMut() -> T + Send) -> (T, Duration) {
+/// Like [`run`]. Also returns how long the step has used a processor or waited for one, if that is
+/// known.
+pub(crate) fn run_timed<T: Send>(
+    bytes: u64,
+    mut step: impl FnMut() -> T + Send,
+) -> (T, Option<Duration>) {
     let begun = Instant::now();
     if bytes < BYTES_MIN || !cfg!(target_os = "linux") || starvation().is_starved(begun) {
-        return (step(), Duration::ZERO);
+        return (step(), None);
     }
     let ended = std::thread::scope(|scope| {
         let thread = std::thread::Builder::new().name("stator-bulk".to_owned());
@@ -79,11 +83,10 @@ pub(crate) fn run_timed<T: Send>(bytes: u64, mut step: impl FnMut() -> T + Send)
         });
         running.map(|running| running.join().unwrap_or_else(|panic| resume_unwind(panic)))
     });
-    let Ok((result, processor_time, runnable)) = ended else { return (step(), Duration::ZERO) };
+    let Ok((result, processor_time, runnable)) = ended else { return (step(), None) };
     let (now, processor_time) = (Instant::now(), processor_time.try_into().unwrap_or_default());
     starvation().record(now - begun, processor_time, now);
-    let blocked = runnable.map(|it| (now - begun).saturating_sub(processor_time + it));
-    (result, blocked.unwrap_or_default())
+    (result, runnable.map(|runnable| processor_time + runnable))
 }
 
 /// How long the calling thread has waited for a processor.
@@ -125,29 +128,9 @@ mod tests {
         assert!(!starvation.is_starved(now + NORMAL_TIME));
     }
 
-    #[test]
-    fn only_the_time_without_work_counts_as_blocked() {
-        let work = || {
-            let until =
-                clock_gettime(ClockId::ThreadCPUTime) + (20 * MS).try_into().expect("short");
-            while clock_gettime(ClockId::ThreadCPUTime) < until {}
-            std::thread::sleep(20 * MS);
-        };
-        loop {
-            let begun = Instant::now();
-            let ((), blocked) = run_timed(BYTES_MIN, work);
-            assert!(blocked + 20 * MS <= begun.elapsed(), "{blocked:?}");
-            // Another test may have starved.
-            if runnable_time().is_none() || blocked >= 10 * MS {
-                break;
-            }
-            assert!(starvation().normal_until.take().is_some(), "{blocked:?}");
-        }
-    }
-
     #[cfg(target_os = "linux")]
     #[test]
-    fn only_the_thread_of_a_large_step_has_the_idle_policy() {
+    fn only_a_large_step_has_the_idle_policy_and_is_timed() {
         const SCHED_IDLE: &str = "5";
         // The policy is the 41st field, and the 39th after the thread's name.
         let policy = || {
@@ -156,11 +139,21 @@ mod tests {
             fields.split_whitespace().nth(38).expect("a policy").to_owned()
         };
         let own = policy();
-        assert_eq!(run(BYTES_MIN - 1, policy), own);
-        // Another test may have starved.
-        while run(BYTES_MIN, policy) != SCHED_IDLE {
-            assert!(starvation().normal_until.take().is_some(), "the step had a normal priority");
-        }
+        let step = || {
+            std::thread::sleep(20 * MS);
+            policy()
+        };
+        assert_eq!(run_timed(BYTES_MIN - 1, step), (own.clone(), None));
+        let begun = Instant::now();
+        let busy = loop {
+            match run_timed(BYTES_MIN, step) {
+                (policy, busy) if policy == SCHED_IDLE => break busy,
+                // Another test may have starved.
+                _ => assert!(starvation().normal_until.take().is_some(), "a normal priority"),
+            }
+        };
+        assert_eq!(busy.is_some(), runnable_time().is_some());
+        assert!(busy.is_none_or(|busy| busy + 10 * MS < begun.elapsed()), "sleep is not counted");
         assert_eq!(policy(), own);
     }
 }

@@ -303,3 +303,28 @@ impl Connection {
         })
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+
+    use super::*;
+
+    #[derive(Parser)]
+    struct Command {
+        #[command(flatten)]
+        endpoints: Endpoints,
+    }
+
+    #[tokio::test]
+    async fn only_the_default_timeout_is_longer_for_the_backup_store() {
+        let seconds = |flags: &[&str]| {
+            let words = [&["stator", "--endpoints=http://127.0.0.1:1"], flags].concat();
+            let Command { endpoints } = Command::parse_from(words);
+            [endpoints.clone(), endpoints.for_backup_store()]
+                .map(|it| it.connect().ok().map(|connection| connection.timeout.as_secs()))
+        };
+        assert_eq!(seconds(&[]), [Some(10), Some(60)]);
+        assert_eq!(seconds(&["--timeout=5"]), [Some(5), Some(5)]);
+    }
+}

@@ -174,6 +174,8 @@ pub enum Mutation {
     CancelledWithoutToken,
     /// R53: a commit does not store its token.
     TokenNotStored,
+    /// R53: a new leader trusts its filter, which lacks the tokens of earlier leaders.
+    FilterTrustedEarly,
     /// R54: the replicas of a deleted table are removed without closing its partitions.
     NotClosed,
     /// R46: the items of a transaction get a commit time of their own partition.
@@ -272,6 +274,7 @@ impl Mutation {
         Self::RangeIgnoresLocks,
         Self::CancelledWithoutToken,
         Self::TokenNotStored,
+        Self::FilterTrustedEarly,
         Self::NotClosed,
         Self::FinishedAtOwnTime,
         Self::OverwrittenChangeSkipped,

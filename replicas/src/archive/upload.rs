@@ -182,12 +182,18 @@ impl Uploader {
             base: Base::default(),
             rest: Some(range.clone()),
         });
-        let read = move |reader: &dyn Reader, _: &PartitionSpec| {
-            let (items, waited) =
-                bulk::run_timed(bytes as u64, || reading::items(reader, &range, bytes));
-            Ok((items?, waited))
-        };
         let runtime = &leader.node.runtime;
+        let timer = runtime.clone();
+        let read = move |reader: &dyn Reader, _: &PartitionSpec| {
+            let begun = timer.now();
+            let (items, busy) =
+                bulk::run_timed(bytes as u64, || reading::items(reader, &range, bytes));
+            // Virtual time stands still meanwhile, so no real time enters a simulation.
+            Ok((
+                items?,
+                busy.map_or(Duration::ZERO, |busy| timer.since(begun).saturating_sub(busy)),
+            ))
+        };
         let begun = runtime.now();
         let (items, for_disk) = leader.read(read).await?;
         let pause = base_pause(runtime.since(begun), for_disk);
@@ -228,11 +234,11 @@ impl Uploader {
     }
 }
 
-/// The pause after reading a run of a base took so long, including its wait for the disk. The reads
-/// take at most a quarter of a processor's time, and half of the disk's.
+/// Returns the pause after a read of a base, which has spent `for_disk` of its time waiting for the
+/// disk. Unless they are very slow, such reads take a quarter of a processor and half of the disk.
 fn base_pause(took: Duration, for_disk: Duration) -> Duration {
     let for_processor = took.saturating_sub(for_disk);
-    (for_processor * 3).max(for_disk.min(took)).min(BASE_PAUSE_MAX)
+    (for_processor * 3).max(for_disk).min(BASE_PAUSE_MAX)
 }
 
 impl Leader {
@@ -321,10 +327,7 @@ mod tests {
     #[test]
     fn the_scarcer_of_processor_and_disk_decides_the_pause() {
         let ms = Duration::from_millis;
-        // In virtual time, a read takes no time, however long it has waited.
-        for (took, for_disk, pause) in
-            [(10, 0, 30), (30, 20, 30), (90, 80, 80), (900, 0, 1000), (0, 5, 0)]
-        {
+        for (took, for_disk, pause) in [(10, 0, 30), (30, 20, 30), (90, 80, 80), (900, 0, 1000)] {
             assert_eq!(base_pause(ms(took), ms(for_disk)), ms(pause));
         }
     }

@@ -69,7 +69,7 @@ impl Transactions {
         if transaction.others.is_empty() {
             let part = transaction.home.work.prepare(&replica.spec.key_schema)?;
             let token = transaction.token.as_ref();
-            if let Some(verdict) = self.run_at_once(replica, part, token, deadline_ns).await? {
+            if let Some(verdict) = self.run_in_one_step(replica, part, token, deadline_ns).await? {
                 return Ok(verdict);
             }
         }

@@ -10,13 +10,13 @@
 //!
 //! - `calls`: what nodes send to each other.
 //! - `coordinator`: the part of the home. `participant`: the part of the other partitions.
-//! - `at_once`: the short way for a transaction within one partition.
+//! - `one_step`: the short way for a transaction within one partition.
 //! - `waiting`: what a request does when it meets a lock.
 //! - `sweeping`: completes the transactions whose coordinator has failed, and deletes old tokens.
 
-mod at_once;
 mod calls;
 mod coordinator;
+mod one_step;
 mod participant;
 mod sweeping;
 mod waiting;

@@ -11,7 +11,7 @@ pub struct MemoryPlan {
     pub engine_cache: u64,
     /// Data that the engine has not written to its files yet.
     pub engine_buffers: u64,
-    /// The cache of recently written items.
+    /// The cache of recently written items. A quarter of it filters the tokens of transactions.
     pub known_items: u64,
     /// Data that is about to be written to the log.
     pub log_buffers: u64,

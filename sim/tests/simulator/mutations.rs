@@ -177,6 +177,7 @@ mutations! {
     r50_a_scan_that_ignores_locks => RangeIgnoresLocks,
     r53_cancelled_without_the_token => CancelledWithoutToken,
     r53_a_token_that_is_not_stored => TokenNotStored,
+    r53_a_filter_that_lacks_earlier_tokens => FilterTrustedEarly,
     r54_a_table_deleted_without_closing => NotClosed,
     ;
     r46_a_finish_at_its_own_time => FinishedAtOwnTime,

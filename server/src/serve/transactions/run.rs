@@ -1,6 +1,6 @@
 //! Divides a transaction by partition, and has the leader of its home coordinate it.
 //!
-//! A writing transaction within a partition that this node leads needs neither.
+//! A writing transaction within a partition that this node leads skips both steps.
 
 use std::sync::Arc;
 
@@ -28,8 +28,8 @@ pub(super) enum Outcome {
 }
 
 impl Service {
-    /// Runs a transaction at once if this node leads the only partition of its items. `None` if
-    /// nothing was written, and it needs [`Service::run`]. It may then have taken the actions.
+    /// Runs a transaction in one step if this node leads the only partition of its items. `None` if
+    /// nothing was written, and it needs [`Service::run`]. It may leave `prepared` empty.
     pub(super) async fn run_here(
         &self,
         items: &mut [Planned<Option<Action>>],
@@ -41,7 +41,8 @@ impl Service {
         let Some(actions) = actions.collect() else { return Ok(None) };
         let part = Part { actions, is_metered: cx.is_metered(), ..Part::default() };
         let traced = cx.trace.as_ref().map(|trace| (trace, self.clock.monotonic_ns()));
-        let verdict = self.transactions()?.run_at_once(&replica, part, token, cx.deadline_ns).await;
+        let verdict =
+            self.transactions()?.run_in_one_step(&replica, part, token, cx.deadline_ns).await;
         if let Some((trace, begun_ns)) = traced {
             trace.stage("transaction", begun_ns, self.clock.monotonic_ns());
         }

@@ -5,7 +5,7 @@
 //!          · intent 1 (1 check, 2 put, 3 delete) · [item] · crc32
 //! commit   format 1 · commit time 8 · places to the end · crc32
 //! token    format 1 · fingerprint 16 · wall clock 8 · crc32
-//! summary  format 1 · commit time 8 · end of the tokens 8 · closed 1 · crc32
+//! summary  format 1 · commit time 8 · closed 1 · [token bound 8, unless it is unknown] · crc32
 //! place    table id 4 · hash 8 · length 2 · table name
 //! ```
 
@@ -113,7 +113,8 @@ pub struct TokenRecord {
 pub struct Summary {
     /// The highest commit time. It is a hybrid time, which stamps do not move (R46).
     pub commit_time: u64,
-    /// All tokens of the partition have a wall time before this one, in milliseconds.
+    /// All tokens of the partition have a wall time before this bound, in milliseconds. `u64::MAX`
+    /// if it is unknown.
     pub tokens_until_ms: u64,
     /// Whether the table is being deleted, so that the partition commits nothing more (R54).
     pub is_closed: bool,
@@ -190,13 +191,13 @@ impl AttemptId {
     /// The id of a commit that no other step precedes. It has no locks, so nobody asks about it, and
     /// it need not run.
     #[must_use]
-    pub const fn at_once(table_id: u32, hash: u64) -> Self {
+    pub const fn one_step(table_id: u32, hash: u64) -> Self {
         Self { table_id, hash, term: 0, serial: 0 }
     }
 
-    /// Whether this is an id of [`AttemptId::at_once`]. No replica leads in term 0.
+    /// Whether this is an id of [`AttemptId::one_step`]. No replica leads in term 0.
     #[must_use]
-    pub const fn is_at_once(self) -> bool {
+    pub const fn is_one_step(self) -> bool {
         self.term == 0
     }
 
@@ -310,13 +311,19 @@ impl Record for Summary {
 
     fn put(&self, out: &mut Vec<u8>) {
         out.put_u64(self.commit_time);
-        out.put_u64(self.tokens_until_ms);
         out.put_u8(self.is_closed.into());
+        if self.tokens_until_ms < u64::MAX {
+            out.put_u64(self.tokens_until_ms);
+        }
     }
 
     fn parse(bytes: Bytes) -> Option<Self> {
         let mut cursor = Cursor::new(bytes);
-        let (commit_time, tokens_until_ms, closed) = (cursor.u64()?, cursor.u64()?, cursor.u8()?);
+        let (commit_time, closed) = (cursor.u64()?, cursor.u8()?);
+        let tokens_until_ms = match cursor.is_empty() {
+            true => u64::MAX,
+            false => cursor.u64().filter(|bound| *bound < u64::MAX)?,
+        };
         let summary = Self { commit_time, tokens_until_ms, is_closed: closed == 1 };
         (closed <= 1 && cursor.is_empty()).then_some(summary)
     }

@@ -120,7 +120,7 @@ pub struct Token {
 /// The last step of an attempt, at its home.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Commit {
-    /// The attempt, which must still run (R48), or [`AttemptId::at_once`].
+    /// The attempt, which must still run (R48), or [`AttemptId::one_step`].
     pub attempt: AttemptId,
     /// The token, which is looked up first.
     pub token: Option<Token>,

@@ -1,14 +1,14 @@
 //! Tests of tokens, and of commits without an attempt.
 
 use super::*;
-use crate::engine::Batch;
+use crate::engine::{Batch, Engine as _};
 use crate::key::EngineKey;
 
 /// Adds 1 to an item, with a token.
 fn with_token(text: &'static str, tokens_from_ms: u64, agreed_ms: Option<u64>) -> Step {
     let token = Some(Token { text: text.into(), fingerprint: 1 });
     let part = Part { agreed_ms, ..part([add("a", 1, 1)]) };
-    Step::Commit(Commit { token, tokens_from_ms, ..commit(AttemptId::at_once(7, 0), part) })
+    Step::Commit(Commit { token, tokens_from_ms, ..commit(AttemptId::one_step(7, 0), part) })
 }
 
 #[test]
@@ -53,6 +53,26 @@ fn a_leader_with_another_filter_knows_all_earlier_tokens() {
         assert_eq!(leader.step(retry), StepOutcome::Replayed, "{text}");
     }
     assert_eq!(leader.value(1), Some(4));
+}
+
+#[test]
+fn the_bound_of_a_refused_entry_is_stored_by_the_next_token() {
+    let mut leader = Leader::on_memory();
+    let refused = PartitionRequest::Transaction(Box::new(with_token("a", 0, Some(500))));
+    leader.evaluator.evaluate(refused, &mut leader.draft).unwrap();
+    leader.evaluator.refused(leader.draft.index);
+    leader.draft = Draft::new(leader.draft.index, leader.draft.term, leader.draft.wall_ms);
+    leader.evaluated(with_token("b", 0, Some(600)));
+    leader.evaluator = evaluator(leader.engine.clone(), &spec());
+    leader.lead_next_term();
+    assert_eq!(leader.step(with_token("b", 600, Some(700))), StepOutcome::Replayed);
+}
+
+#[test]
+fn a_summary_without_a_bound_allows_tokens_of_any_time() {
+    let summary = Summary::parse(Bytes::from_static(&[0, 0, 0, 0, 0, 0, 0, 5, 0])).unwrap();
+    assert_eq!(summary, Summary { commit_time: 5, tokens_until_ms: u64::MAX, is_closed: false });
+    assert!(survives(&summary));
 }
 
 #[test]

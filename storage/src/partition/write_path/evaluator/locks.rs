@@ -39,7 +39,8 @@ impl Ledger {
         spec: &PartitionSpec,
         summary: Summary,
     ) -> Result<()> {
-        self.filtered_from_ms = summary.tokens_until_ms;
+        self.filtered_from_ms =
+            if planted(Mutation::FilterTrustedEarly) { 0 } else { summary.tokens_until_ms };
         let ranges = spec.ranges();
         let locks = Lock::read_all(reader, &ranges.locks)?.into_iter();
         let locks = locks.filter(|_| !planted(Mutation::LocksNotLoaded));

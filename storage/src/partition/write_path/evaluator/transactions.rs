@@ -146,7 +146,7 @@ impl PartitionEvaluator {
         if self.state.transactions.is_closed {
             return Ok(StepOutcome::Moved);
         }
-        let runs = attempt.is_at_once()
+        let runs = attempt.is_one_step()
             || self.ledger.table.is_running(attempt)
             || planted(Mutation::CommitInLaterTerm);
         if !is_prepared || !runs {

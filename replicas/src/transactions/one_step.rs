@@ -2,6 +2,7 @@
 //! without an attempt. It locks nothing, so no other partition depends on its fate.
 
 use stator_model::Error;
+use stator_model::limits::LOGGED_WRITE_BYTES_MAX;
 use stator_storage::key::item_key;
 use stator_storage::partition::transactions::{AttemptId, Commit, Part, Step, StepOutcome, Token};
 use stator_storage::partition::{PartitionOutcome, PartitionRequest};
@@ -11,11 +12,11 @@ use crate::Replica;
 
 impl Transactions {
     /// Runs a transaction whose actions are all in one partition. Returns `None` if nothing was
-    /// written, and it needs an attempt: to wait for a lock, or because it exceeds an entry.
+    /// written, and it needs an attempt: to wait for a lock, or because it may exceed an entry.
     ///
     /// # Errors
     /// As for [`Transactions::serve`].
-    pub async fn run_at_once(
+    pub async fn run_in_one_step(
         &self,
         replica: &Replica,
         part: Part,
@@ -25,11 +26,14 @@ impl Transactions {
         let Some(first) = part.actions.first() else { return Ok(None) };
         let table_id = replica.spec.table_id;
         let items = part.actions.iter().map(|action| item_key(table_id, &action.write.key));
-        if !replica.locks.is_free(items, token.map(|token| &token.text)) {
+        let puts = part.actions.iter().filter_map(|action| action.write.leaves()?);
+        if puts.map(|item| item.as_bytes().len()).sum::<usize>() > LOGGED_WRITE_BYTES_MAX
+            || !replica.locks.is_free(items, token.map(|token| &token.text))
+        {
             return Ok(None);
         }
         let commit = Commit {
-            attempt: AttemptId::at_once(table_id, first.write.key.hash()),
+            attempt: AttemptId::one_step(table_id, first.write.key.hash()),
             token: token.cloned(),
             tokens_from_ms: self.service.older_than(TOKEN_LIFE).unwrap_or_default(),
             is_prepared: true,
