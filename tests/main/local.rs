@@ -35,6 +35,10 @@ fn it_takes_the_command_line_of_dynamodb_local_and_writes_no_file() {
     let database = Database::at(endpoint(&server));
     database.run(&["table", "create", "one", "--key", "id:S"]).ok();
     database.run(&["item", "put", "one", "--item", r#"{"id":"a"}"#]).ok();
+    let put = r#"[{"Put": {"TableName": "one", "Item": {"id": {"S": "b"}}}}]"#;
+    database.run(&["transact", put]).ok();
+    let get = r#"[{"Get": {"TableName": "one", "Key": {"id": {"S": "b"}}}}]"#;
+    assert!(database.run(&["transact", get]).ok().contains(r#""b""#));
     database.run(&["status", "--check"]).ok();
 
     let mut joiner = program(database.dir());

@@ -31,7 +31,7 @@ fn add_timeout(now: Instant, time: Duration) -> Instant {
 
 /// The longest timeout of a writing transaction. It is half the life of a token, so that the
 /// database still knows the token when the last retry arrives, even if the clocks disagree.
-pub(super) const TRANSACTION_TIMEOUT_MAX: Duration =
+pub(crate) const TRANSACTION_TIMEOUT_MAX: Duration =
     Duration::from_millis(TRANSACTION_TOKEN_MS / 2);
 
 impl Client {
@@ -138,7 +138,7 @@ async fn in_time<T>(
 
 /// Returns `error`, made uncertain if an earlier attempt may have been applied. That attempt's
 /// write could be the cause of `error`, for example of a failed condition.
-fn final_error(
+pub(crate) fn final_error(
     error: stator_model::Error,
     uncertain_before: Option<stator_model::Error>,
 ) -> stator_model::Error {

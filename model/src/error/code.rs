@@ -113,6 +113,8 @@ codes! {
     RecoveryNotEnabled,
     /// The moment is outside the period of recovery, or inside a gap.
     InvalidRestoreTime,
+    /// The caller has sent more requests per second than it may: try again later.
+    RateExceeded,
 }
 
 impl ErrorCode {

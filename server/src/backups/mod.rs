@@ -22,6 +22,7 @@ mod stored;
 mod verify;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use jiff::Timestamp;
 use stator_backup::{Store as _, document, names};
@@ -49,6 +50,8 @@ use stator_replicas::archive::{ArchiveOptions, Archives};
 
 /// The answer waits for a backup or a restore only if its table has at most this many items.
 const SMALL_ITEMS_MAX: u64 = 1000;
+/// A folder that takes longer to name its disk counts as being on another one.
+const DISK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Creates and restores backups.
 pub(crate) struct Backups {
@@ -105,8 +108,9 @@ impl Backups {
         self.store.as_deref().ok_or_else(none)
     }
 
-    pub(crate) fn shares_disk(&self) -> bool {
-        self.store.as_deref().is_some_and(BackupStore::shares_disk)
+    pub(crate) async fn shares_disk(&self) -> bool {
+        let Some(store) = &self.store else { return false };
+        tokio::time::timeout(DISK_TIMEOUT, store.shares_disk()).await.unwrap_or(false)
     }
 
     /// Waits for the store, but leaves the request time to answer.

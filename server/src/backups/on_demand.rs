@@ -41,7 +41,7 @@ impl Backups {
         cx: &CallContext,
     ) -> Result<BackupDescription> {
         let backup = self.start_backup(request, cx).await?;
-        Ok(self.await_small_backup(backup, cx).await.describe(self.shares_disk()))
+        Ok(self.await_small_backup(backup, cx).await.describe(self.shares_disk().await))
     }
 
     /// Fixes the moment of a new backup, and stores its record.
@@ -158,7 +158,7 @@ impl Backups {
         request: &DescribeBackup,
         cx: &CallContext,
     ) -> Result<BackupDescription> {
-        Ok(self.backup(&request.backup_arn, cx).await?.0.describe(self.shares_disk()))
+        Ok(self.backup(&request.backup_arn, cx).await?.0.describe(self.shares_disk().await))
     }
 
     pub(crate) async fn list_backups(
@@ -167,7 +167,7 @@ impl Backups {
         cx: &CallContext,
     ) -> Result<ListBackupsAnswer> {
         let (backups, last) = self.page_of_backups(request, cx).await?;
-        let (mut answer, shares_disk) = (ListBackupsAnswer::default(), self.shares_disk());
+        let (mut answer, shares_disk) = (ListBackupsAnswer::default(), self.shares_disk().await);
         answer.backups = backups.iter().map(|backup| backup.describe(shares_disk)).collect();
         answer.last_evaluated_backup_arn = last;
         Ok(answer)
@@ -200,7 +200,7 @@ impl Backups {
         request: &DeleteBackup,
         cx: &CallContext,
     ) -> Result<BackupDescription> {
-        Ok(self.remove_backup(&request.backup_arn, cx).await?.describe(self.shares_disk()))
+        Ok(self.remove_backup(&request.backup_arn, cx).await?.describe(self.shares_disk().await))
     }
 
     /// Marks a backup as deleted, and returns its last record.

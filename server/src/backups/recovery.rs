@@ -25,17 +25,23 @@ pub(crate) fn recovery_not_enabled(name: &str) -> Error {
         .with_code(ErrorCode::RecoveryNotEnabled)
 }
 
+/// Enables recovery, or changes its period. A longer period brings back no expired moment.
+fn with_days(known: Option<Recovery>, days: Option<u32>, now_ms: u64) -> Recovery {
+    let known = known.unwrap_or(Recovery { days: RECOVERY_DAYS_MAX, since_ms: now_ms });
+    let days = days.unwrap_or(known.days);
+    let kept_ms = if days > known.days { period_start_ms(known.days, now_ms) } else { 0 };
+    Recovery { days, since_ms: known.since_ms.max(kept_ms) }
+}
+
 impl Backups {
     pub(crate) async fn update_continuous_backups(
         &self,
         request: &UpdateContinuousBackups,
         cx: &CallContext,
     ) -> Result<ContinuousBackupsAnswer> {
-        let (name, since_ms) = (&request.table_name, self.clock.wall_ms());
+        let (name, now_ms) = (&request.table_name, self.clock.wall_ms());
         let enable = |archive: &mut ArchiveSetting| {
-            let known = archive.recovery.unwrap_or(Recovery { days: RECOVERY_DAYS_MAX, since_ms });
-            archive.recovery =
-                Some(Recovery { days: request.recovery_days.unwrap_or(known.days), ..known });
+            archive.recovery = Some(with_days(archive.recovery, request.recovery_days, now_ms));
             Ok(())
         };
         let table = match request.enabled {
@@ -90,7 +96,7 @@ impl Backups {
             (answer.recovery_days, answer.problem) = (Some(recovery.days), progress.problem);
             (answer.earliest_ms, answer.latest_ms) = (window.earliest_ms, window.latest_ms);
             (answer.gap_from_ms, answer.gap_to_ms) = window.gap.unzip();
-            answer.shares_disk = self.shares_disk();
+            answer.shares_disk = self.shares_disk().await;
         }
         Ok(answer)
     }
@@ -122,5 +128,21 @@ impl Backups {
             window.latest_ms = self.in_time(cx, stored).await?.max(window.earliest_ms);
         }
         Ok(Some((*recovery, window, progress)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::status::backups::DAY_MS;
+
+    #[test]
+    fn a_longer_period_begins_where_the_shorter_one_has_begun() {
+        let recovery = |days, since: u64| Recovery { days, since_ms: since * DAY_MS };
+        let on_day_20 = |known, days| with_days(known, days, 20 * DAY_MS);
+        assert_eq!(on_day_20(None, None), recovery(35, 20));
+        assert_eq!(on_day_20(Some(recovery(2, 1)), Some(35)), recovery(35, 18));
+        assert_eq!(on_day_20(Some(recovery(30, 1)), Some(35)), recovery(35, 1));
+        assert_eq!(on_day_20(Some(recovery(2, 1)), None), recovery(2, 1));
     }
 }

@@ -4,6 +4,7 @@
 //! - A folder syncs each object. A bucket gets no request without a key, and the machine's role is
 //!   used only if a setting asks for it (R61).
 //! - Each call has a timeout.
+//! - A folder that hangs, as on NFS, blocks no worker of the runtime, and only a few other threads.
 
 use std::collections::BTreeSet;
 use std::fs::DirBuilder;
@@ -21,10 +22,14 @@ use object_store::memory::InMemory;
 use object_store::path::Path as Name;
 use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt as _};
 use stator_backup::{Error, Object, Result, Store, names};
+use tokio::sync::Semaphore;
 
 use crate::config::{ConfigError, NodeConfig};
+use crate::runtime::run_blocking;
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(60);
+/// The most calls of a folder that run at a time, including those that have timed out.
+const FOLDER_CALLS_MAX: usize = 32;
 
 /// A node's backup store.
 pub(crate) struct BackupStore {
@@ -33,6 +38,7 @@ pub(crate) struct BackupStore {
     /// A folder is created and opened at its first use.
     folder: Option<PathBuf>,
     data_dir: PathBuf,
+    folder_calls: Arc<Semaphore>,
     objects: OnceLock<Arc<dyn ObjectStore>>,
 }
 
@@ -48,9 +54,11 @@ impl BackupStore {
         is_alone: bool,
     ) -> Result<Option<Self>, ConfigError> {
         let data_dir = config.data_dir.clone();
+        let folder_calls = Arc::new(Semaphore::new(FOLDER_CALLS_MAX));
         let remote = |url: &str, objects: Arc<dyn ObjectStore>| {
             let (url, data_dir) = (url.trim_end_matches('/').to_owned(), data_dir.clone());
-            Ok(Some(Self { url, folder: None, data_dir, objects: objects.into() }))
+            let folder_calls = folder_calls.clone();
+            Ok(Some(Self { url, folder: None, data_dir, folder_calls, objects: objects.into() }))
         };
         let folder = match config.backup_store.as_deref() {
             None if is_in_memory => return remote("memory", Arc::new(InMemory::new())),
@@ -67,7 +75,13 @@ impl BackupStore {
         };
         let folder = std::path::absolute(&folder).unwrap_or(folder);
         let url = folder.display().to_string();
-        Ok(Some(Self { url, folder: Some(folder), data_dir, objects: OnceLock::new() }))
+        Ok(Some(Self {
+            url,
+            folder: Some(folder),
+            data_dir,
+            folder_calls,
+            objects: OnceLock::new(),
+        }))
     }
 
     pub(crate) fn url(&self) -> &str {
@@ -75,23 +89,25 @@ impl BackupStore {
     }
 
     /// Whether the loss of the node's disk would take the backups with it.
-    pub(crate) fn shares_disk(&self) -> bool {
+    pub(crate) async fn shares_disk(&self) -> bool {
+        let (Some(folder), data_dir) = (self.folder.clone(), self.data_dir.clone()) else {
+            return false;
+        };
         let device = |path: &Path| Some(path.metadata().ok()?.dev());
-        self.folder.as_deref().and_then(device).is_some_and(|it| Some(it) == device(&self.data_dir))
+        let compare = move || device(&folder).is_some_and(|it| Some(it) == device(&data_dir));
+        self.on_thread(compare).await.unwrap_or(false)
     }
 
     /// The name of what a URL names in this store. `None` if it is outside.
-    pub(crate) fn name_of(&self, url: &str) -> Option<String> {
-        let real = |path: &Path| path.canonicalize().unwrap_or_else(|_| path.to_owned());
-        let name = match &self.folder {
-            _ if url.is_empty() => String::new(),
-            Some(folder) => real(folder_in(url)?).strip_prefix(real(folder)).ok()?.to_str()?.into(),
-            None => {
-                let rest = without_parameters(url).strip_prefix(&self.url)?;
-                rest.strip_prefix('/').or(rest.is_empty().then_some(""))?.to_owned()
-            }
+    pub(crate) async fn name_of(&self, url: &str) -> Result<Option<String>> {
+        let name = match (self.folder.clone(), folder_in(url).map(Path::to_owned)) {
+            _ if url.is_empty() => Some(String::new()),
+            (Some(folder), path) => self.on_thread(move || name_below(&folder, &path?)).await?,
+            (None, _) => without_parameters(url).strip_prefix(&self.url).and_then(|rest| {
+                rest.strip_prefix('/').or(rest.is_empty().then_some("")).map(str::to_owned)
+            }),
         };
-        Some(name.trim_matches('/').to_owned())
+        Ok(name.map(|name| name.trim_matches('/').to_owned()))
     }
 
     /// Lists the folders in a folder, sorted. Their names include it.
@@ -144,7 +160,8 @@ impl BackupStore {
     /// Lists at most `limit` objects whose names begin with `prefix`, sorted, without the backups.
     pub(crate) async fn files(&self, prefix: &str, limit: usize) -> Result<Vec<Object>> {
         let folder = prefix.rsplit_once('/').map_or("", |(folder, _)| folder);
-        let is_wanted = |name: &str| name.starts_with(prefix) && !is_of_backups(name);
+        let prefix = prefix.to_owned();
+        let is_wanted = move |name: &str| name.starts_with(&prefix) && !is_of_backups(name);
         let mut files = self.list_some(folder, is_wanted, limit).await?;
         files.sort_unstable_by(|a, b| a.name.cmp(&b.name));
         Ok(files)
@@ -153,7 +170,7 @@ impl BackupStore {
     async fn list_some(
         &self,
         folder: &str,
-        is_wanted: impl Fn(&str) -> bool,
+        is_wanted: impl Fn(&str) -> bool + Send + 'static,
         limit: usize,
     ) -> Result<Vec<Object>> {
         let object = |it: ObjectMeta| Object { name: it.location.to_string(), bytes: it.size };
@@ -166,32 +183,57 @@ impl BackupStore {
         self.call(folder, list).await.map_err(|error| self.if_missing(error))
     }
 
-    fn objects(&self) -> Result<Arc<dyn ObjectStore>> {
+    async fn objects(&self) -> Result<Arc<dyn ObjectStore>> {
         let (None, Some(folder)) = (self.objects.get(), &self.folder) else {
             return self.objects.get().cloned().ok_or_else(|| self.failed("it is not open"));
         };
-        DirBuilder::new()
-            .recursive(true)
-            .mode(0o700)
-            .create(folder)
-            .map_err(|it| self.failed(it))?;
-        let files = LocalFileSystem::new_with_prefix(folder).map_err(|error| self.failed(error))?;
-        let files = files.with_fsync(true).with_automatic_cleanup(true);
+        let folder = folder.clone();
+        let files = self.on_thread(move || open_folder(&folder)).await?;
+        let files = files.map_err(|why| self.failed(why))?;
         Ok(self.objects.get_or_init(|| Arc::new(files)).clone())
     }
 
-    async fn call<T, F: Future<Output = object_store::Result<T>>>(
+    async fn call<
+        T: Send + 'static,
+        F: Future<Output = object_store::Result<T>> + Send + 'static,
+    >(
         &self,
         name: &str,
         call: impl FnOnce(Arc<dyn ObjectStore>, Name) -> F,
     ) -> Result<T> {
         let parsed = Name::parse(name).map_err(|_| Error::damaged(name, "its name is invalid"))?;
-        match tokio::time::timeout(CALL_TIMEOUT, call(self.objects()?, parsed)).await {
-            Ok(Ok(result)) => Ok(result),
-            Ok(Err(object_store::Error::NotFound { .. })) => Err(Error::Missing(name.to_owned())),
-            Ok(Err(error)) => Err(self.failed(error)),
-            Err(_) => Err(self.failed("it does not answer")),
+        let called = async { self.counted(call(self.objects().await?, parsed)).await };
+        let called = tokio::time::timeout(CALL_TIMEOUT, called).await;
+        match called.map_err(|_| self.failed("it does not answer"))?? {
+            Ok(result) => Ok(result),
+            Err(object_store::Error::NotFound { .. }) => Err(Error::Missing(name.to_owned())),
+            Err(error) => Err(self.failed(error)),
         }
+    }
+
+    /// Runs a call. That of a folder keeps its permit until it has ended, even if its caller gives
+    /// up, because it blocks a thread for that long.
+    async fn counted<T: Send + 'static>(
+        &self,
+        call: impl Future<Output = T> + Send + 'static,
+    ) -> Result<T> {
+        if self.folder.is_none() {
+            return Ok(call.await);
+        }
+        let permit = self.folder_calls.clone().acquire_owned().await;
+        let task = tokio::spawn(async move {
+            let _permit = permit;
+            call.await
+        });
+        task.await.map_err(|error| self.failed(error))
+    }
+
+    /// Uses the folder's file system directly.
+    async fn on_thread<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T> {
+        self.counted(run_blocking(work)).await?.map_err(|_| self.failed("its thread has ended"))
     }
 
     fn failed(&self, why: impl std::fmt::Display) -> Error {
@@ -243,6 +285,18 @@ impl Store for BackupStore {
     }
 }
 
+fn open_folder(folder: &Path) -> Result<LocalFileSystem, String> {
+    DirBuilder::new().recursive(true).mode(0o700).create(folder).map_err(|it| it.to_string())?;
+    let files = LocalFileSystem::new_with_prefix(folder).map_err(|it| it.to_string())?;
+    Ok(files.with_fsync(true).with_automatic_cleanup(true))
+}
+
+/// The part of a path below a folder, whatever links lead to them.
+fn name_below(folder: &Path, path: &Path) -> Option<String> {
+    let real = |path: &Path| path.canonicalize().unwrap_or_else(|_| path.to_owned());
+    Some(real(path).strip_prefix(real(folder)).ok()?.to_str()?.to_owned())
+}
+
 fn is_of_backups(name: &str) -> bool {
     name.split_once('/').is_some_and(|(first, _)| first.eq_ignore_ascii_case(names::ROOT))
 }
@@ -255,4 +309,29 @@ fn without_parameters(url: &str) -> &str {
 fn folder_in(url: &str) -> Option<&Path> {
     let path = url.strip_prefix("file://").unwrap_or(url);
     (!path.is_empty() && !path.contains("://")).then(|| Path::new(path))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_folder_that_hangs_blocks_a_bounded_number_of_threads() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let config = NodeConfig { data_dir: dir.path().into(), ..NodeConfig::default() };
+        let store = BackupStore::open(&config, false, true).expect("valid").expect("a folder");
+        store.put("object", "contents".into()).await.expect("stored");
+        // Opening a pipe blocks until it has a writer.
+        let pipe = dir.path().join("backups/pipe");
+        assert!(std::process::Command::new("mkfifo").arg(&pipe).status().expect("runs").success());
+        let give_up = |_| tokio::time::timeout(Duration::from_millis(20), store.get("pipe", 0..1));
+        let calls = futures::future::join_all((0..2 * FOLDER_CALLS_MAX).map(give_up)).await;
+        let free = store.folder_calls.available_permits();
+        let _writer = std::fs::File::options().read(true).write(true).open(pipe).expect("opened");
+        assert!(calls.iter().all(Result::is_err) && free == 0, "{free} permits are free");
+        let all = store.folder_calls.acquire_many(FOLDER_CALLS_MAX as u32).await;
+        drop(all.expect("the calls end"));
+        assert_eq!(store.get("object", 0..8).await.expect("read"), "contents");
+        assert!(store.shares_disk().await);
+    }
 }

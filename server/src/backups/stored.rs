@@ -64,6 +64,18 @@ impl Backups {
                 match refusal_of(moment_ms, window, false) {
                     Some(refusal) => refusal,
                     None => {
+                        // The moment may be inside a gap.
+                        let (folder, partitions) = (&archive.folder, archive.table.partitions);
+                        let moment_ms = match moment_ms < window.latest_ms {
+                            true => {
+                                self.in_time(
+                                    cx,
+                                    self.stored_latest_ms(store, folder, partitions, moment_ms),
+                                )
+                                .await?
+                            }
+                            false => moment_ms,
+                        };
                         let mut source =
                             Source::of_archive(&archive.folder, &archive.table, moment_ms)?;
                         source.job.recovery_days = archive.recovery.map(|(days, _)| days);
@@ -86,7 +98,7 @@ impl Backups {
     async fn other_cluster(&self, url: &str, cx: &CallContext) -> Result<String> {
         let store = self.store()?;
         // A request must not make a node read other places (R61).
-        let name = store.name_of(url).ok_or_else(|| {
+        let name = self.in_time(cx, store.name_of(url)).await?.ok_or_else(|| {
             Error::validation(format!(
                 "{url} is not the backup store of the nodes, {}: start them with --backup-store {url}",
                 store.url()

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use futures::{StreamExt as _, TryStreamExt as _};
 use stator_backup::{History, Manifest, Store as _, document, names};
-use stator_catalog::archives::ArchiveSetting;
+use stator_catalog::archives::{ArchiveSetting, Failure};
 use stator_model::Result;
 use stator_replicas::archive::ArchiveEvent;
 use stator_replicas::upkeep::UpkeepService as _;
@@ -106,6 +106,7 @@ impl ReconcileTask for CleanupTask {
                 Err(error) => {
                     backups.metrics.backups.record(ArchiveEvent::StoreFailed);
                     tracing::warn!(folder, %error, "cannot delete old objects of backups: will retry");
+                    self.report_damage(&archive.0, &error).await?;
                 }
             }
         }
@@ -141,6 +142,23 @@ impl CleanupTask {
     #[cfg(not(feature = "server"))]
     fn exported(&self) -> impl Future<Output = Result<Vec<String>>> {
         std::future::ready(Ok(Vec::new()))
+    }
+
+    /// Makes `stator status` show a damaged object, which no retry will get past.
+    async fn report_damage(
+        &self,
+        archive: &ArchiveRecord,
+        error: &stator_backup::Error,
+    ) -> Result<()> {
+        let (id, name) = (format!("cleanup/{}", archive.folder), &archive.table.name);
+        let records = self.backups.service.records(&self.context());
+        if !matches!(error, stator_backup::Error::Damaged(..))
+            || records.failure(&id).await?.is_some()
+        {
+            return Ok(());
+        }
+        let text = format!("the cleanup of old backups of {name} has failed: {error}");
+        records.put_failure(&Failure { id, text, at_ms: self.backups.clock.wall_ms() }).await
     }
 
     async fn forget_failures(&self) -> Result<()> {

@@ -1,8 +1,6 @@
 //! The steps around a request from the network: its permissions and limits before it runs, its
 //! charge and its line in the audit log afterwards.
 
-use std::time::Duration;
-
 use stator_model::api::{Access, OperationKind};
 use stator_model::policy::Resource;
 use stator_model::{Error, ErrorKind, Result};
@@ -12,6 +10,7 @@ use super::permissions::{Pending, authorize};
 use crate::admission::Permit;
 use crate::audit::{Event, Line};
 use crate::context::{CallContext, Caller, Identity};
+use crate::limits::{delay_refusal, is_over_limit};
 use crate::metrics::Outcome;
 use crate::parts::NodeParts;
 
@@ -20,10 +19,6 @@ const TABLES_MAX: usize = 100;
 /// The text of a denial names the table that it is about.
 const REFUSED_TABLES_MAX: usize = 3;
 const TEXT_BYTES_MAX: usize = 800;
-
-/// A caller over its limit gets its error this late, so that it cannot keep the node busy by
-/// retrying at once.
-const LIMIT_PAUSE: Duration = Duration::from_millis(10);
 
 /// One request. Dropping it records the request, so a caller that hangs up is recorded too.
 pub(super) struct Passage<'a, 'r> {
@@ -82,9 +77,9 @@ impl<'a, 'r> Passage<'a, 'r> {
             Err(error) => error,
         };
         self.refuse(&error);
-        if matches!(error.kind(), ErrorKind::Throttling | ErrorKind::ProvisionedThroughputExceeded)
-        {
-            tokio::time::sleep(LIMIT_PAUSE.min(cx.left(node.clock.monotonic_ns()) / 4)).await;
+        // A stream of pages holds a permit now, and pauses after it has returned that.
+        if is_over_limit(&error) && !cx.caller_retries {
+            delay_refusal(cx.left(node.clock.monotonic_ns())).await;
         }
         Err(error)
     }

@@ -17,7 +17,7 @@ mod throughput;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use stator_model::error::Retry;
+use stator_model::error::{ErrorCode, Retry};
 use stator_model::{Error, ErrorKind, Result};
 use tokio::sync::Notify;
 
@@ -81,9 +81,24 @@ impl Limits {
         }
         self.metrics.access.over_rate.inc();
         let what = format!("Rate of requests exceeds the allowed {rate} per second");
-        Err(Error::new(ErrorKind::Throttling, what).with_retry(Retry::After(RETRY_AFTER)))
+        let error = Error::new(ErrorKind::Throttling, what).with_code(ErrorCode::RateExceeded);
+        Err(error.with_retry(Retry::After(RETRY_AFTER)))
     }
 }
 
+const REFUSAL_DELAY: Duration = Duration::from_millis(10);
+
 /// The pause that a refused caller is advised to make.
 const RETRY_AFTER: Duration = Duration::from_millis(100);
+
+/// Whether an error means that the caller is over a limit, however idle the node is.
+pub(crate) fn is_over_limit(error: &Error) -> bool {
+    error.kind() == ErrorKind::ProvisionedThroughputExceeded
+        || error.code() == Some(ErrorCode::RateExceeded)
+}
+
+/// Delays the refusal of a caller over its limit, so that it cannot keep the node busy by retrying
+/// at once. The request has `left` until its deadline.
+pub(crate) async fn delay_refusal(left: Duration) {
+    tokio::time::sleep(REFUSAL_DELAY.min(left / 4)).await;
+}

@@ -1,5 +1,6 @@
 //! Combines what the partitions of a table have uploaded or restored.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -41,7 +42,7 @@ pub(crate) struct Progress {
 pub(crate) struct Window {
     pub(crate) earliest_ms: u64,
     pub(crate) latest_ms: u64,
-    /// The last gap of any partition.
+    /// The last gap of any partition, together with those that overlap it.
     pub(crate) gap: Option<(u64, u64)>,
 }
 
@@ -83,7 +84,7 @@ impl Progress {
         let latest_ms =
             self.archives().map(|it| it.map_or(0, |it| it.latest_ms)).min().unwrap_or(0);
         let gaps = known().filter_map(|it| it.gap_from_ms.zip(it.gap_to_ms));
-        let gap = gaps.filter(|(_, to_ms)| *to_ms > earliest_ms).max_by_key(|(_, to_ms)| *to_ms);
+        let gap = last_gap(gaps.filter(|(_, to_ms)| *to_ms > earliest_ms).collect());
         Window { earliest_ms, latest_ms: latest_ms.max(earliest_ms), gap }
     }
 
@@ -92,6 +93,15 @@ impl Progress {
         let mut gaps = self.archives().flatten().filter_map(|it| it.gap_from_ms.zip(it.gap_to_ms));
         gaps.any(|(from_ms, to_ms)| from_ms < moment_ms && moment_ms < to_ms)
     }
+}
+
+/// Joins the gap that ends last with all that overlap it.
+fn last_gap(mut gaps: Vec<(u64, u64)>) -> Option<(u64, u64)> {
+    gaps.sort_unstable_by_key(|(_, to_ms)| Reverse(*to_ms));
+    gaps.into_iter().reduce(|last, gap| match gap.1 > last.0 {
+        true => (last.0.min(gap.0), last.1),
+        false => last,
+    })
 }
 
 impl StatusReader {
@@ -134,5 +144,16 @@ impl StatusReader {
         let tables =
             tables.filter(|it| it.settings.archive.is_some() || it.settings.filling.is_some());
         tables.map(describe).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn overlapping_gaps_are_shown_as_one() {
+        assert_eq!(last_gap(vec![(10, 30), (0, 5), (25, 31), (5, 12)]), Some((5, 31)));
+        assert_eq!(last_gap(Vec::new()), None);
     }
 }

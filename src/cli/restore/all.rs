@@ -37,12 +37,8 @@ pub(super) async fn run(
         let name = &table.table_name;
         let mut request = connection.client.restore_stored_table().store_url(url);
         let moment_ms = common_ms.filter(|moment_ms| contains(table, *moment_ms));
-        match (moment_ms, &table.problem) {
-            (_, Some(why)) => bars.suspend(|| note(format_args!("WARNING: {name}: {why}"))),
-            (None, None) if common_ms.is_some() => bars.suspend(|| {
-                note(format_args!("WARNING: {name} gets another moment than the other tables"));
-            }),
-            _ => {}
+        if let Some(why) = &table.problem {
+            bars.suspend(|| note(format_args!("WARNING: {name}: {why}")));
         }
         if let Some(moment_ms) = moment_ms.or(wanted_ms) {
             request = request.moment_ms(moment_ms);
@@ -54,6 +50,15 @@ pub(super) async fn run(
                 bars.suspend(|| note(format_args!("skipping {name}, which exists already")));
                 return true;
             }
+        }
+        let own_ms = started.as_ref().ok().and_then(|restore| restore.moment_ms);
+        if let Some(own_ms) = own_ms.filter(|own_ms| common_ms.is_some_and(|it| it != *own_ms)) {
+            let moment = time(own_ms);
+            bars.suspend(|| {
+                note(format_args!(
+                    "WARNING: {name} gets another moment than the other tables, {moment}"
+                ));
+            });
         }
         let result = follow(connection, started, bars).await;
         result.map_err(|why| bars.suspend(|| print_error(&format!("{name}: {why}")))).is_ok()

@@ -1,8 +1,11 @@
 //! Backups, recovery, exports and imports.
 
 mod disaster;
+mod failover;
+mod http;
 mod loading;
 mod moments;
+mod requests;
 mod transfers;
 mod trouble;
 

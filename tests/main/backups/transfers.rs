@@ -1,117 +1,12 @@
 //! Exports, imports and bulk puts, over HTTP.
 
 use std::fs;
-use std::io::Read as _;
 
 use serde_json::{Value, json};
-use stator_machine::socket::Dialer;
-use stator_test_support::process::{PATIENCE, Running, directory, serve};
-use stator_test_support::secure::{Signed, exchange};
+use stator_test_support::process::directory;
 
+use super::http::{ARN, Node, exception, has_ended, table};
 use super::*;
-
-const ARN: &str = "arn:aws:dynamodb:us-east-1:000000000000:table/music";
-
-struct Node {
-    _process: Running,
-    address: String,
-    client: Client,
-    /// The folder of the bucket `files`.
-    bucket: PathBuf,
-}
-
-impl Node {
-    async fn start(dir: &Path) -> Self {
-        let process = Running::start(serve(dir, "data"));
-        let endpoint = process.ready["endpoint"].as_str().expect("an endpoint").to_owned();
-        let client = Client::connect(&*endpoint).expect("connects");
-        let (address, bucket) = (endpoint.replace("http://", ""), dir.join("data/backups/files"));
-        fs::create_dir_all(&bucket).expect("created");
-        Self { _process: process, address, client, bucket }
-    }
-
-    async fn call(&self, operation: &str, body: &Value) -> Value {
-        let (target, body) = (&format!("DynamoDB_20120810.{operation}"), &body.to_string());
-        let request = Signed { key: ("dummy", "dummy"), target, body, covers_body: true };
-        let answer = exchange(&Dialer::default(), &self.address, &request.text("close")).await;
-        serde_json::from_str(answer.split_once("\r\n\r\n").expect("a body").1).expect("JSON")
-    }
-
-    /// The description of a job, as soon as it meets a condition.
-    async fn wait(&self, kind: &str, started: &Value, is: fn(&Value) -> bool) -> Value {
-        let inner = |answer: &Value| answer.as_object().and_then(|it| it.values().next().cloned());
-        let (name, begun) = (format!("{kind}Arn"), std::time::Instant::now());
-        let arn = inner(started).and_then(|it| it.get(&name).cloned());
-        let request = json!({name: arn.unwrap_or_else(|| panic!("{started}"))});
-        loop {
-            let job = inner(&self.call(&format!("Describe{kind}"), &request).await).expect("a job");
-            if is(&job) {
-                return job;
-            }
-            assert!(begun.elapsed() < PATIENCE, "{job}");
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-    }
-
-    async fn finish(&self, kind: &str, operation: &str, body: &Value) -> Value {
-        self.wait(kind, &self.call(operation, body).await, has_ended).await
-    }
-
-    async fn import(&self, name: &str, prefix: &str, more: Value) -> Value {
-        let mut request = json!({
-            "S3BucketSource": {"S3Bucket": "files", "S3KeyPrefix": prefix},
-            "InputFormat": "DYNAMODB_JSON",
-            "TableCreationParameters": table(name),
-        });
-        more.as_object().into_iter().flatten().for_each(|(name, it)| request[name] = it.clone());
-        self.finish("Import", "ImportTable", &request).await
-    }
-
-    fn read(&self, key: &Value) -> Vec<Value> {
-        let key = key.as_str().expect("a key");
-        let (bytes, mut text) = (fs::read(self.bucket.join(key)).expect(key), String::new());
-        match key.ends_with("gz") {
-            true => flate2::read::MultiGzDecoder::new(&bytes[..]).read_to_string(&mut text),
-            false => (&bytes[..]).read_to_string(&mut text),
-        }
-        .expect("a text");
-        text.lines().map(|line| serde_json::from_str(line).expect("JSON")).collect()
-    }
-
-    /// The lines of all data files of an export.
-    fn lines_of(&self, export: &Value) -> Vec<Value> {
-        let summary = &self.read(&export["ExportManifest"])[0];
-        let files = self.read(&summary["manifestFilesS3Key"]);
-        let lines: Vec<_> = files.iter().flat_map(|it| self.read(&it["dataFileS3Key"])).collect();
-        assert!(summary["itemCount"] == lines.len() && export["ItemCount"] == lines.len());
-        lines
-    }
-}
-
-fn has_ended(job: &Value) -> bool {
-    job.get("EndTime").is_some()
-}
-
-fn table(name: &str) -> Value {
-    json!({
-        "TableName": name,
-        "KeySchema": [{"AttributeName": "id", "KeyType": "HASH"}],
-        "AttributeDefinitions": [
-            {"AttributeName": "id", "AttributeType": "N"},
-            {"AttributeName": "year", "AttributeType": "N"},
-        ],
-        "GlobalSecondaryIndexes": [{
-            "IndexName": "by-year",
-            "KeySchema": [{"AttributeName": "year", "KeyType": "HASH"}],
-            "Projection": {"ProjectionType": "ALL"},
-        }],
-        "BillingMode": "PAY_PER_REQUEST",
-    })
-}
-
-fn exception(answer: &Value) -> &str {
-    answer["__type"].as_str().and_then(|it| it.split('#').nth(1)).unwrap_or_default()
-}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_export_can_be_imported_and_an_incremental_one_has_the_changes() {

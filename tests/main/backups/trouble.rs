@@ -1,7 +1,7 @@
 //! A store that is damaged or gone.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use stator_test_support::process::{Database, Running, directory, eventually, serve};
 
@@ -20,6 +20,31 @@ fn start(dir: &Path) -> (Running, Database) {
         .ok();
     database.run(&["item", "put", "music", "--item", r#"{"id": 1}"#]).ok();
     (node, database)
+}
+
+/// A node of another cluster, with the same store.
+fn new_node(dir: &Path) -> (Running, Database) {
+    let mut command = serve(dir, "new");
+    command.args(["--backup-store", "store"]);
+    let node = Running::start(command);
+    let database = Database::at(node.ready["endpoint"].as_str().expect("an endpoint"));
+    (node, database)
+}
+
+#[test]
+fn the_status_names_a_damaged_manifest_that_stops_the_cleanup() {
+    let dir = directory();
+    let (_node, database) = start(dir.path());
+    database.run(&["backup", "create", "music", "--name", "first"]).ok();
+    let is_manifest = |it: &PathBuf| it.parent().is_some_and(|it| it.ends_with("backups/music"));
+    let manifest = files(&dir.path().join("store")).into_iter().find(is_manifest);
+    fs::write(manifest.expect("a manifest"), "damaged").expect("written");
+    database.run(&["backup", "create", "music", "--name", "second"]).ok();
+    let is_shown = || database.run(&["status"]).out.contains("cleanup of old backups of music");
+    assert!(eventually(is_shown));
+    assert!(database.run(&["backup", "list"]).ok().contains("first"));
+    database.run(&["backup", "delete", "first", "--yes"]).ok();
+    assert!(!database.run(&["backup", "list"]).ok().contains("first"));
 }
 
 #[test]
@@ -80,11 +105,13 @@ fn writes_continue_while_the_store_is_gone_and_reach_it_afterwards() {
 fn changes_beyond_the_budget_leave_a_gap_and_later_moments_are_whole() {
     let dir = directory();
     let (node, database) = start(dir.path());
+    let mut in_gap = String::new();
     without_store(dir.path(), &database, || {
         for id in 2..=9 {
             let item = serde_json::json!({"id": id, "text": "x".repeat(100_000)}).to_string();
             database.run(&["item", "put", "music", "--item", &item]).ok();
         }
+        in_gap = jiff::Timestamp::now().to_string();
         // The node measures the log before each trim.
         let is_too_large = || metric(&node, "stator_change_log_bytes") > 64 << 10;
         assert!(eventually(is_too_large) && eventually(|| !is_too_large()));
@@ -95,6 +122,14 @@ fn changes_beyond_the_budget_leave_a_gap_and_later_moments_are_whole() {
     // The gap ends when the items have been copied again.
     assert!(eventually(|| database.run(&["restore", "music", "--to", "now"]).code == Some(0)));
     assert_eq!(database.run(&["scan", "music-restored"]).lines().len(), 9);
+    assert!(metric(&node, "stator_backup_gaps_total") > 0);
+    assert!(eventually(|| metric(&node, "stator_backup_age_seconds") <= 5));
+    drop(node);
+
+    let (_node, database) = new_node(dir.path());
+    let restored = database.run(&["restore", "--all", "--to", &in_gap]);
+    assert!(restored.err.contains("music gets another moment"), "{restored:?}");
+    assert!(restored.ok().starts_with("restored music: 1 item"));
 }
 
 #[test]
@@ -135,10 +170,7 @@ fn a_new_cluster_gets_the_table_that_has_last_had_a_name() {
     database.run(&["backup", "create", "music"]).ok();
     drop(node);
 
-    let mut command = serve(dir.path(), "new");
-    command.args(["--backup-store", "store"]);
-    let node = Running::start(command);
-    let database = Database::at(node.ready["endpoint"].as_str().expect("an endpoint"));
+    let (_node, database) = new_node(dir.path());
     database.run(&["restore", "--all"]).ok();
     assert_eq!(database.run(&["scan", "music"]).lines(), [serde_json::json!({"id": 2})]);
 }

@@ -34,6 +34,7 @@ async fn a_new_certificate_keeps_connections_open_and_a_broken_one_is_not_used()
     signal(cluster.pid(0), Signal::HUP);
     assert!(eventually(|| cluster.run("status").ok().contains("the old certificates stay in use")));
     assert_eq!(state()["certificate_serial"], second);
+    assert!(eventually(|| cluster.file("node.log").contains("SIGHUP: checked the certificates")));
 
     cluster.run("cert create --renew --certs-dir stator-data/certs").ok();
     assert!(eventually(|| !cluster.run("status").ok().contains("WARNING")));
@@ -81,6 +82,8 @@ fn each_host_gets_a_folder_and_a_node_of_another_authority_cannot_join() {
     let mut second = node("second", "certs/two.example");
     second.arg(&join);
     let _second = Running::start(second);
+    let audit = || fs::read_to_string(dir.join("first/audit.log")).unwrap_or_default();
+    assert!(eventually(|| audit().contains(r#""Join""#)), "{}", audit());
 
     let mut stranger = program(dir);
     stranger.args(["serve", "--parent-pipe", "--listen=127.0.0.1:0", "--data-dir=third", &join]);

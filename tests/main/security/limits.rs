@@ -6,7 +6,10 @@ use std::time::{Duration, Instant};
 use serde_json::{Value, json};
 use stator::{AccessKey, ErrorKind, LocalOptions};
 use stator_machine::socket::Dialer;
-use stator_test_support::secure::exchange;
+use stator_proto::access::{Access, Token};
+use stator_proto::channel::Channel;
+use stator_proto::v1::{ScanRequest, stator_client::StatorClient};
+use stator_test_support::secure::{dialer, exchange};
 
 use super::{Secure, body_of, client_of, exception, request};
 
@@ -77,6 +80,26 @@ async fn three_nodes_together_keep_to_a_rate() {
     assert!(!cluster.metrics().await.contains("stator_limited_requests_total{limit=\"rate\"} 0"));
 }
 
+/// If they waited instead, they would take the places of other callers' streams.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_streams_of_a_caller_over_its_rate_are_refused() {
+    let cluster = Secure::start(1, &[]);
+    cluster.table("music", "");
+    let key = cluster.key("slow --role read --rate 1");
+    let access = Access::new(dialer(&cluster.certs, false), Token::new(key.id(), key.secret()));
+    let endpoint = format!("http://{}", cluster.addresses[0]).parse().expect("an endpoint");
+    let client = &StatorClient::new(Channel::connect_lazy_with(endpoint, &access));
+    let scan = async |_| {
+        let request = ScanRequest { table_name: "music".into(), ..ScanRequest::default() };
+        client.clone().scan_pages(request).await?.into_inner().message().await
+    };
+    // Waiting streams would all be served within their timeout.
+    let pages = futures::future::join_all((0..4).map(scan)).await;
+    let refusals: Vec<_> = pages.into_iter().filter_map(Result::err).collect();
+    assert!((1..4).contains(&refusals.len()), "{refusals:?}");
+    assert!(refusals.iter().all(|status| status.message().contains("allowed 1 per second")));
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_server_for_tests_throttles_on_request() {
     let key = AccessKey::new("any", "any").expect("valid");
@@ -98,6 +121,11 @@ async fn a_server_for_tests_throttles_on_request() {
         assert_eq!(exception(&answer), if is_enforced { EXCEEDED } else { "" });
         let count = call(&server, "Scan", &json!({"TableName": "small", "Limit": 1})).await;
         assert_eq!(count["Count"], 1, "reads have units of their own");
+        let keys: Value = (0..100).map(|id| json!({"id": {"S": id.to_string()}})).collect();
+        let gets = json!({"RequestItems": {"small": {"Keys": keys}}});
+        let answer = call(&server, "BatchGetItem", &gets).await;
+        let is_cut = answer["UnprocessedKeys"]["small"]["Keys"].is_array();
+        assert_eq!(is_cut || exception(&answer) == EXCEEDED, is_enforced);
     }
     let server = LocalOptions::new().rate(1).start().await.expect("starts");
     let list = json!({});

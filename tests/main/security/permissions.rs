@@ -131,3 +131,21 @@ async fn each_table_of_a_request_needs_its_permission() {
         }
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restore_needs_permissions_on_its_target() {
+    let cluster = Secure::start(1, &[]);
+    cluster.table("own", "");
+    let resource = "arn:aws:dynamodb:*:*:table/own*";
+    let key = cluster
+        .key_with("app", &json!({"Effect": "Allow", "Action": "dynamodb:*", "Resource": resource}));
+    let backup = json!({"TableName": "own", "BackupName": "first"});
+    let arn =
+        cluster.call(&key, "CreateBackup", &backup).await["BackupDetails"]["BackupArn"].take();
+    let restore = async |target| {
+        let request = json!({"BackupArn": arn, "TargetTableName": target});
+        exception(&cluster.call(&key, "RestoreTableFromBackup", &request).await).to_owned()
+    };
+    assert_eq!(restore("foreign").await, DENIED);
+    super::until("restored", async || restore("own-copy").await.is_empty()).await;
+}

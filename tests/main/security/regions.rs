@@ -43,6 +43,14 @@ async fn a_region_reaches_only_the_tables_that_are_shared_with_it() {
     at(&eu, "table update shared --add-region us").ok();
     at(&eu, r#"item put shared --item {"id":"a"}"#).ok();
     assert!(eventually(|| at(&us, "scan shared").out.contains("\"a\"")));
+    let puts = r#"[{"Put":{"TableName":"private","Item":{"id":{"S":"b"}}}},{"Put":{"TableName":"shared","Item":{"id":{"S":"b"}}}}]"#;
+    at(&eu, &format!("transact {puts}")).ok();
+    assert!(eventually(|| at(&us, "scan shared").out.contains("\"b\"")));
+    let audit = |certs: &Path| {
+        std::fs::read_to_string(certs.with_file_name("node-1/data/audit.log")).expect("a log")
+    };
+    assert!(eventually(|| audit(eu.1).contains(r#""AddRegion""#)), "{}", audit(eu.1));
+    assert!(eventually(|| audit(us.1).contains(r#""ShareTable""#)), "{}", audit(us.1));
     assert!(at(&us, "table list --key-file key").refused(1).contains("UnrecognizedClient"));
 
     let node_of_us = client_folder(eu.1, us.1, Role::Node, 1);

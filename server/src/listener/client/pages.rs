@@ -19,6 +19,7 @@ use super::{ClientService, add_request_id, call, refusal, timeout};
 use crate::admission::{Limit, overloaded};
 use crate::context::CallContext;
 use crate::entry::Entry;
+use crate::limits::{delay_refusal, is_over_limit};
 use crate::listener::answers::{Outgoing, Reservation};
 use crate::listener::connections::ConnectionState;
 
@@ -50,6 +51,14 @@ pub(super) enum Next {
     Page,
     /// The page is empty: do not send it, and poll again after a pause.
     Later,
+}
+
+/// How far a stream has got.
+struct Position<O> {
+    /// The request for the next page.
+    request: O,
+    /// Whether a page has been read.
+    has_begun: bool,
 }
 
 pub(super) type Pages<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
@@ -95,48 +104,54 @@ impl ClientService {
         let caller = cx.caller.clone();
         let outgoing = Arc::new(Outgoing::stream(permits, kept.flatten()));
         let pages = outgoing.clone();
-        let stream = futures::stream::unfold(Some(request), move |left| {
-            let (entry, page_reads) = (entry.clone(), page_reads.clone());
-            let (next, request_id, caller) = (next.clone(), request_id.clone(), caller.clone());
-            let (metadata, conn, pages) = (metadata.clone(), conn.clone(), pages.clone());
-            let progress = pages.clone();
-            async move {
-                let mut request = left?;
-                // Read the page in a separate task, because HTTP/2 stops polling this stream until
-                // the client has taken the previous page. A suspended read would hold a permit that
-                // other streams need.
-                let mut task = JoinSet::new();
-                task.spawn(async move {
-                    progress.set_unread(false);
-                    let conn = conn.as_deref();
-                    let mut pause = WATCH_PAUSE;
-                    let page = loop {
-                        let cx = entry.context(caller.clone(), request_id.clone(), timeout);
-                        let cx = cx.with_message_bytes_max(answer_bytes_max(&metadata));
-                        let cx = cx.with_capacity(level);
-                        match page(&entry, &page_reads, conn, &mut request, &next, bytes, &cx).await
-                        {
-                            Ok((_, _, Next::Later)) if !entry.state().is_stopping() => {}
-                            page => break page.map_err(|error| refusal(&error, &cx, &metadata)),
+        let stream =
+            futures::stream::unfold(Some(Position { request, has_begun: false }), move |left| {
+                let (entry, page_reads) = (entry.clone(), page_reads.clone());
+                let (next, request_id, caller) = (next.clone(), request_id.clone(), caller.clone());
+                let (metadata, conn, pages) = (metadata.clone(), conn.clone(), pages.clone());
+                let progress = pages.clone();
+                async move {
+                    let mut position = left?;
+                    // Read the page in a separate task, because HTTP/2 stops polling this stream until
+                    // the client has taken the previous page. A suspended read would hold a permit that
+                    // other streams need.
+                    let mut task = JoinSet::new();
+                    task.spawn(async move {
+                        progress.set_unread(false);
+                        let conn = conn.as_deref();
+                        let mut pause = WATCH_PAUSE;
+                        let page = loop {
+                            let cx = entry.context(caller.clone(), request_id.clone(), timeout);
+                            let cx = cx.with_message_bytes_max(answer_bytes_max(&metadata));
+                            let cx = cx.with_capacity(level);
+                            match page(&entry, &page_reads, conn, &mut position, &next, bytes, &cx)
+                                .await
+                            {
+                                Ok((_, _, Next::Later)) if !entry.state().is_stopping() => {}
+                                page => {
+                                    break page.map_err(|error| refusal(&error, &cx, &metadata));
+                                }
+                            }
+                            tokio::time::sleep(pause).await;
+                            pause = (2 * pause).min(WATCH_PAUSE_MAX);
+                        };
+                        progress.set_unread(true);
+                        page.map(|(page, held, next)| {
+                            (page, held, (next == Next::Page).then_some(position))
+                        })
+                    });
+                    Some(match task.join_next().await {
+                        Some(Ok(Ok((page, held, position)))) => {
+                            held.into_iter().for_each(|held| pages.add(held));
+                            (Ok(page), position)
                         }
-                        tokio::time::sleep(pause).await;
-                        pause = (2 * pause).min(WATCH_PAUSE_MAX);
-                    };
-                    progress.set_unread(true);
-                    page.map(|(page, held, next)| {
-                        (page, held, (next == Next::Page).then_some(request))
+                        Some(Ok(Err(status))) => (Err(status), None),
+                        None | Some(Err(_)) => {
+                            (Err(Status::internal("reading a page failed")), None)
+                        }
                     })
-                });
-                Some(match task.join_next().await {
-                    Some(Ok(Ok((page, held, request)))) => {
-                        held.into_iter().for_each(|held| pages.add(held));
-                        (Ok(page), request)
-                    }
-                    Some(Ok(Err(status))) => (Err(status), None),
-                    None | Some(Err(_)) => (Err(Status::internal("reading a page failed")), None),
-                })
-            }
-        });
+                }
+            });
         let mut response: Response<Pages<O::ResponseMessage>> = Response::new(Box::pin(stream));
         response.extensions_mut().insert(outgoing);
         add_request_id(response.metadata_mut(), &cx);
@@ -145,7 +160,7 @@ impl ClientService {
 }
 
 /// Reads a page once there is a permit and space for it. Returns the page, its reservation and the
-/// stream's next step. `request` is updated for the next page.
+/// stream's next step. The position moves to the next page.
 ///
 /// Permits are given in the order of requests. If there is no space, the node refuses the request,
 /// or the partition has no leader, the stream returns its permit, pauses, and queues for another
@@ -154,12 +169,13 @@ impl ClientService {
 ///
 /// # Errors
 /// The read fails permanently, or retrying ends because the time is up, the node is stopping, or
-/// the client has stopped reading.
+/// the client has stopped reading. A caller over its limit is refused its first page, because
+/// waiting streams would take the places of other callers' streams.
 async fn page<O: WireOperation + Clone>(
     entry: &Entry,
     page_reads: &Semaphore,
     conn: Option<&ConnectionState>,
-    request: &mut O,
+    Position { request, has_begun }: &mut Position<O>,
     next: impl Fn(&mut O, &O::Answer) -> Next,
     bytes: usize,
     cx: &CallContext,
@@ -190,7 +206,7 @@ async fn page<O: WireOperation + Clone>(
                     space = O::answer_bytes(&page);
                     let held = held.flatten().map(|held| held.complete(space));
                     if !matches!(held, Some(None)) {
-                        *request = next_request;
+                        (*request, *has_begun) = (next_request, true);
                         return Ok((page, held.flatten(), more));
                     }
                     (Limit::UnreadAnswers, overloaded())
@@ -210,9 +226,13 @@ async fn page<O: WireOperation + Clone>(
                 Err(error) => return Err(error),
             }
         };
+        if is_over_limit(&refused) && !*has_begun {
+            delay_refusal(left()).await;
+            return Err(refused);
+        }
         let is_stuck = conn.is_some_and(|conn| conn.answers.is_stuck());
         if left() <= pause || entry.state().is_stopping() || is_stuck {
-            if refused.kind() == ErrorKind::Throttling {
+            if refused.kind() == ErrorKind::Throttling && !is_over_limit(&refused) {
                 limit.count(entry.metrics());
             }
             return Err(refused);

@@ -7,6 +7,7 @@ use stator_model::api::{
     BatchWriteItem, DeleteTable, GetItem, Operation, PutItem, Query, Scan, StreamSwitch,
     TransactAction, TransactGetItems, TransactWriteItems, UpdateItem, UpdateTable, WriteRequest,
 };
+use stator_model::error::ErrorCode;
 use stator_model::key::Key;
 use stator_model::schema::StreamView;
 use stator_model::{EncodedItem, Item};
@@ -71,8 +72,12 @@ async fn until(is_true: impl Fn() -> bool) {
 
 impl Cluster {
     async fn start() -> Self {
+        Self::start_with(NodeConfig::default()).await
+    }
+
+    async fn start_with(config: NodeConfig) -> Self {
         let directory = tempfile::tempdir().expect("a directory");
-        let nodes = start_cluster_with(directory.path(), NodeConfig::default()).await;
+        let nodes = start_cluster_with(directory.path(), config).await;
         for name in ["home", "other"] {
             call(&nodes[0], new_table(name)).await.expect("created");
         }
@@ -223,7 +228,7 @@ async fn a_running_attempt_causes_conflicts_and_shows_in_the_status() {
 
     until(|| metric(node, "stator_old_locks") == 1).await;
     let counts = node.inner.status.report_here(&[]).await.transactions.expect("counted");
-    assert!(counts.old_locks == 1 && counts.conflicts >= 2, "{counts:?}");
+    assert!(counts.old_locks == 1 && counts.conflicts >= 2 && counts.aborts > 0, "{counts:?}");
     let mut groups = node.inner.status.report_here(&[]).await.groups;
     groups.retain(|status| !status.lock_homes.is_empty());
     assert!(groups.len() == 1 && groups[0].lock_homes == [home.spec.table_id], "{groups:?}");
@@ -262,6 +267,35 @@ async fn a_stream_that_begins_after_the_prepare_does_not_stop_four_megabytes() {
     let engine = leader.inner.resources.engine.as_ref();
     let log = stator_storage::partition::ChangeLog::read(engine, other.spec.group).expect("read");
     assert_eq!(log.changes, 10);
+    cluster.stop().await;
+}
+
+/// R45.
+#[cfg(feature = "faults")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn full_disks_refuse_new_transactions_but_let_a_prepared_one_finish() {
+    let faults = tempfile::NamedTempFile::new().expect("a file");
+    let config = NodeConfig { faults: Some(faults.path().into()), ..NodeConfig::default() };
+    let cluster = Cluster::start_with(config).await;
+    let home = cluster.leader("home").await.1;
+    let running = cluster.prepare(&home, vec![add("other", "a", 5).into()]).await;
+    let full = tempfile::NamedTempFile::new().expect("a file");
+    std::fs::write(&full, "disk_full = true").expect("written");
+    full.persist(&faults).expect("replaced");
+    until(|| cluster.nodes.iter().all(|it| it.inner.resources.disk_space.refusal().is_some()))
+        .await;
+
+    let both = vec![add("home", "b", 1).into(), add("other", "b", 1).into()];
+    for actions in [both[..1].to_vec(), both] {
+        let refused = call(&cluster.nodes[0], TransactWriteItems::new(actions)).await;
+        assert_eq!(refused.expect_err("no space").code(), Some(ErrorCode::StorageFull));
+    }
+    let (service, place) = (&cluster.nodes[0].inner.service, cluster.leader("other").await.2);
+    let (finish, cx) =
+        (Call::Finish(running.attempt(), Some(1)), service.background_context(PATIENCE));
+    assert_eq!(service.call_leader(&place, &finish, &cx).await, Ok(Some(Reply::Finished)));
+    assert_eq!(cluster.value("other", "a").await, 5);
+    drop(running);
     cluster.stop().await;
 }
 

@@ -11,6 +11,7 @@ use stator_model::{EncodedItem, ErrorKind};
 use super::records::{Record, Summary, TokenRecord, fuzz_decode};
 use super::*;
 use crate::engine::memory::MemoryEngine;
+use crate::engine::{Batch, Engine as _};
 use crate::item::WALL_SHIFT;
 use crate::key::item_key;
 use crate::machine::{Draft, Evaluator};
@@ -303,13 +304,11 @@ fn snapshots_and_checksums_cover_all_records() {
     let mut leader = Leader::on_memory();
     let table = leader.evaluator.lock_table();
     let running = table.begin(7, 0, None).unwrap();
-    let empty = checksum(leader.engine.as_ref(), &spec()).unwrap();
     leader.evaluated(Step::Prepare(Some(owner(1)), part([put("a", 1, 1)])));
     let token = Some(Token { text: "t".into(), fingerprint: 1 });
     let places = vec![owner(1).home()];
     let records = Commit { token, places, ..commit(running.attempt(), Part::default()) };
     leader.evaluated(Step::Commit(records));
-    assert_ne!(checksum(leader.engine.as_ref(), &spec()).unwrap(), empty);
 
     let [copy, _] = engines();
     install(&mut join(&copy, &spec()), &frames(&leader.applier, 1, 100)).unwrap();
@@ -317,6 +316,10 @@ fn snapshots_and_checksums_cover_all_records() {
     for range in [ranges.transactions, ranges.locks, ranges.commits, ranges.tokens] {
         assert_eq!(pairs(copy.as_ref(), &range).len(), 1);
         assert_eq!(pairs(copy.as_ref(), &range), pairs(leader.engine.as_ref(), &range));
+        let (before, mut batch) = (checksum(copy.as_ref(), &spec()).unwrap(), Batch::default());
+        batch.delete(pairs(copy.as_ref(), &range).remove(0).0);
+        copy.write(&batch).unwrap();
+        assert_ne!(checksum(copy.as_ref(), &spec()).unwrap(), before);
     }
 }
 

@@ -1,7 +1,6 @@
 //! Tests of tokens, and of commits without an attempt.
 
 use super::*;
-use crate::engine::{Batch, Engine as _};
 use crate::key::EngineKey;
 
 /// Adds 1 to an item, with a token.
