@@ -24,7 +24,7 @@ pub struct ArchiveSetting {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Recovery {
     pub days: u32,
-    /// When it was enabled, or where its period began when that was last extended.
+    /// No earlier moment can be restored. At first, this is when recovery was enabled.
     pub since_ms: u64,
 }
 

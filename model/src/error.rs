@@ -43,7 +43,7 @@ pub enum ErrorKind {
     ItemCollectionSizeLimitExceeded,
     /// The partition is overloaded at the moment.
     ProvisionedThroughputExceeded,
-    /// The node is overloaded at the moment: a queue, the memory or the disk is full.
+    /// A queue, the memory or the disk of the node is full, or the caller is over its rate.
     Throttling,
     /// No node can serve the request: the partition has no leader, or the leader is unreachable.
     Unavailable,

@@ -141,6 +141,10 @@ mod tests {
         let own = policy();
         let step = || {
             std::thread::sleep(20 * MS);
+            let used =
+                || Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).expect("positive");
+            let until = used() + MS;
+            while used() < until {}
             policy()
         };
         assert_eq!(run_timed(BYTES_MIN - 1, step), (own.clone(), None));
@@ -153,7 +157,7 @@ mod tests {
             }
         };
         assert_eq!(busy.is_some(), runnable_time().is_some());
-        assert!(busy.is_none_or(|busy| busy + 10 * MS < begun.elapsed()), "sleep is not counted");
+        assert!(busy.is_none_or(|busy| busy >= MS && busy + 10 * MS < begun.elapsed()), "{busy:?}");
         assert_eq!(policy(), own);
     }
 }

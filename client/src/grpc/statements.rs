@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use stator_machine::wall_ms;
-use stator_model::ErrorKind;
 use stator_model::error::{Applied, Result};
 use stator_model::partiql::Statement;
+use stator_model::{Error, ErrorKind};
 use stator_proto::operation::Effect;
 use stator_proto::v1::{ExecuteStatementRequest, ExecuteTransactionRequest, StatementResponse};
 
@@ -36,7 +36,8 @@ impl GrpcTransport {
     }
 
     /// Runs statements of PartiQL as one transaction. Each node gets `timeout`. The request gets a
-    /// token unless it has one, and is repeated up to four times while its result is unknown.
+    /// token unless it has one, and is repeated up to four times while its result is unknown. The call
+    /// ends after five minutes at most, so that no try outlives the token.
     ///
     /// # Errors
     /// Those of DynamoDB's `ExecuteTransaction`.
@@ -45,7 +46,6 @@ impl GrpcTransport {
         request: ExecuteTransactionRequest,
         timeout: Duration,
     ) -> Result<StatementResponse> {
-        let timeout = timeout.min(TRANSACTION_TIMEOUT_MAX / 2);
         let send = |request| async move {
             call!(self.execute_transaction(request), timeout, Effect::Write)
         };
@@ -59,12 +59,16 @@ async fn send_with_token<T, F: Future<Output = Result<T>>>(
     send: impl Fn(ExecuteTransactionRequest) -> F,
 ) -> Result<T> {
     request.client_request_token.get_or_insert_with(|| Entropy::new().token());
-    let until_ms = wall_ms().saturating_add(TRANSACTION_TIMEOUT_MAX.as_millis() as u64 / 2);
+    let until_ms = wall_ms().saturating_add(TRANSACTION_TIMEOUT_MAX.as_millis() as u64);
     let (mut pauses, mut uncertain) = (PAUSES_MS.into_iter(), None);
     loop {
-        let mut error = match send(request.clone()).await {
-            Ok(answer) => return Ok(answer),
-            Err(error) => error,
+        let left = Duration::from_millis(until_ms.saturating_sub(wall_ms()));
+        let mut error = match tokio::time::timeout(left, send(request.clone())).await {
+            Ok(Ok(answer)) => return Ok(answer),
+            Ok(Err(error)) => error,
+            Err(_) => {
+                return Err(Error::uncertain("The transaction had no answer in five minutes"));
+            }
         };
         if error.kind() == ErrorKind::TransactionInProgress {
             error = error.with_applied(Applied::Unknown);
@@ -72,8 +76,8 @@ async fn send_with_token<T, F: Future<Output = Result<T>>>(
         if error.applied() == Applied::Unknown {
             uncertain.get_or_insert_with(|| error.clone());
         }
-        let is_temporary =
-            error.applied() == Applied::Unknown || error.kind() == ErrorKind::Unavailable;
+        let is_temporary = error.applied() == Applied::Unknown
+            || matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::Throttling);
         if let Some(pause_ms) = pauses.next().filter(|_| uncertain.is_some() && is_temporary) {
             tokio::time::sleep(Duration::from_millis(pause_ms)).await;
             if wall_ms() < until_ms {
@@ -87,8 +91,6 @@ async fn send_with_token<T, F: Future<Output = Result<T>>>(
 #[cfg(test)]
 mod tests {
     use std::cell::RefCell;
-
-    use stator_model::Error;
 
     use super::*;
 

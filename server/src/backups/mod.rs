@@ -50,7 +50,7 @@ use stator_replicas::archive::{ArchiveOptions, Archives};
 
 /// The answer waits for a backup or a restore only if its table has at most this many items.
 const SMALL_ITEMS_MAX: u64 = 1000;
-/// A folder that takes longer to name its disk counts as being on another one.
+/// If the folder's device is not known within this time, it counts as another disk.
 const DISK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Creates and restores backups.

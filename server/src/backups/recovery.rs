@@ -1,5 +1,7 @@
 //! UpdateContinuousBackups and DescribeContinuousBackups.
 
+use std::time::Duration;
+
 use stator_catalog::archives::{ArchiveSetting, Recovery};
 use stator_catalog::records::TableRecord;
 use stator_model::api::{
@@ -9,6 +11,7 @@ use stator_model::error::ErrorCode;
 use stator_model::limits::RECOVERY_DAYS_MAX;
 use stator_model::schema::TableStatus;
 use stator_model::{Error, ErrorKind, Result};
+use stator_replicas::upkeep::UpkeepService as _;
 
 use super::Backups;
 use super::records::partition_count;
@@ -25,9 +28,8 @@ pub(crate) fn recovery_not_enabled(name: &str) -> Error {
         .with_code(ErrorCode::RecoveryNotEnabled)
 }
 
-/// Enables recovery, or changes its period. A longer period brings back no expired moment.
-fn with_days(known: Option<Recovery>, days: Option<u32>, now_ms: u64) -> Recovery {
-    let known = known.unwrap_or(Recovery { days: RECOVERY_DAYS_MAX, since_ms: now_ms });
+/// Changes the period of recovery. A longer period brings back no expired moment.
+fn with_days(known: Recovery, days: Option<u32>, now_ms: u64) -> Recovery {
     let days = days.unwrap_or(known.days);
     let kept_ms = if days > known.days { period_start_ms(known.days, now_ms) } else { 0 };
     Recovery { days, since_ms: known.since_ms.max(kept_ms) }
@@ -39,9 +41,12 @@ impl Backups {
         request: &UpdateContinuousBackups,
         cx: &CallContext,
     ) -> Result<ContinuousBackupsAnswer> {
-        let (name, now_ms) = (&request.table_name, self.clock.wall_ms());
+        let (name, since_ms) = (&request.table_name, self.clock.wall_ms());
+        // One wrong clock must not make moments expire.
+        let agreed_ms = self.service.older_than(Duration::ZERO).unwrap_or(0);
         let enable = |archive: &mut ArchiveSetting| {
-            archive.recovery = Some(with_days(archive.recovery, request.recovery_days, now_ms));
+            let known = archive.recovery.unwrap_or(Recovery { days: RECOVERY_DAYS_MAX, since_ms });
+            archive.recovery = Some(with_days(known, request.recovery_days, agreed_ms));
             Ok(())
         };
         let table = match request.enabled {
@@ -140,9 +145,8 @@ mod tests {
     fn a_longer_period_begins_where_the_shorter_one_has_begun() {
         let recovery = |days, since: u64| Recovery { days, since_ms: since * DAY_MS };
         let on_day_20 = |known, days| with_days(known, days, 20 * DAY_MS);
-        assert_eq!(on_day_20(None, None), recovery(35, 20));
-        assert_eq!(on_day_20(Some(recovery(2, 1)), Some(35)), recovery(35, 18));
-        assert_eq!(on_day_20(Some(recovery(30, 1)), Some(35)), recovery(35, 1));
-        assert_eq!(on_day_20(Some(recovery(2, 1)), None), recovery(2, 1));
+        assert_eq!(on_day_20(recovery(2, 1), Some(35)), recovery(35, 18));
+        assert_eq!(on_day_20(recovery(30, 1), Some(35)), recovery(35, 1));
+        assert_eq!(on_day_20(recovery(2, 1), None), recovery(2, 1));
     }
 }

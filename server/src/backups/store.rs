@@ -39,6 +39,7 @@ pub(crate) struct BackupStore {
     folder: Option<PathBuf>,
     data_dir: PathBuf,
     folder_calls: Arc<Semaphore>,
+    shares_disk: OnceLock<bool>,
     objects: OnceLock<Arc<dyn ObjectStore>>,
 }
 
@@ -53,12 +54,13 @@ impl BackupStore {
         is_in_memory: bool,
         is_alone: bool,
     ) -> Result<Option<Self>, ConfigError> {
-        let data_dir = config.data_dir.clone();
-        let folder_calls = Arc::new(Semaphore::new(FOLDER_CALLS_MAX));
+        let new = |url, folder, objects| {
+            let (data_dir, shares_disk) = (config.data_dir.clone(), OnceLock::new());
+            let folder_calls = Arc::new(Semaphore::new(FOLDER_CALLS_MAX));
+            Ok(Some(Self { url, folder, data_dir, folder_calls, shares_disk, objects }))
+        };
         let remote = |url: &str, objects: Arc<dyn ObjectStore>| {
-            let (url, data_dir) = (url.trim_end_matches('/').to_owned(), data_dir.clone());
-            let folder_calls = folder_calls.clone();
-            Ok(Some(Self { url, folder: None, data_dir, folder_calls, objects: objects.into() }))
+            new(url.trim_end_matches('/').to_owned(), None, objects.into())
         };
         let folder = match config.backup_store.as_deref() {
             None if is_in_memory => return remote("memory", Arc::new(InMemory::new())),
@@ -74,14 +76,7 @@ impl BackupStore {
             })?,
         };
         let folder = std::path::absolute(&folder).unwrap_or(folder);
-        let url = folder.display().to_string();
-        Ok(Some(Self {
-            url,
-            folder: Some(folder),
-            data_dir,
-            folder_calls,
-            objects: OnceLock::new(),
-        }))
+        new(folder.display().to_string(), Some(folder), OnceLock::new())
     }
 
     pub(crate) fn url(&self) -> &str {
@@ -90,12 +85,14 @@ impl BackupStore {
 
     /// Whether the loss of the node's disk would take the backups with it.
     pub(crate) async fn shares_disk(&self) -> bool {
-        let (Some(folder), data_dir) = (self.folder.clone(), self.data_dir.clone()) else {
-            return false;
+        let (None, Some(folder)) = (self.shares_disk.get(), self.folder.clone()) else {
+            return self.shares_disk.get() == Some(&true);
         };
         let device = |path: &Path| Some(path.metadata().ok()?.dev());
-        let compare = move || device(&folder).is_some_and(|it| Some(it) == device(&data_dir));
-        self.on_thread(compare).await.unwrap_or(false)
+        let data_dir = self.data_dir.clone();
+        // The folder may not exist yet.
+        let compared = self.on_thread(move || Some(device(&folder)? == device(&data_dir)?)).await;
+        compared.ok().flatten().is_some_and(|is_same| *self.shares_disk.get_or_init(|| is_same))
     }
 
     /// The name of what a URL names in this store. `None` if it is outside.
@@ -211,7 +208,7 @@ impl BackupStore {
         }
     }
 
-    /// Runs a call. That of a folder keeps its permit until it has ended, even if its caller gives
+    /// Runs a call. A call to a folder keeps its permit until it has ended, even if its caller gives
     /// up, because it blocks a thread for that long.
     async fn counted<T: Send + 'static>(
         &self,

@@ -57,33 +57,8 @@ impl Backups {
     ) -> Result<RestoreDescription> {
         let (store, cluster) = (self.store()?, self.other_cluster(&request.store_url, cx).await?);
         let (name, limit_ms) = (&request.source_table_name, request.moment_ms.unwrap_or(u64::MAX));
-        let recovery = self.in_time(cx, self.stored_recovery(store, &cluster, name)).await;
-        let refusal = match recovery {
-            Ok(Some((archive, window))) => {
-                let moment_ms = limit_ms.min(window.latest_ms);
-                match refusal_of(moment_ms, window, false) {
-                    Some(refusal) => refusal,
-                    None => {
-                        // The moment may be inside a gap.
-                        let (folder, partitions) = (&archive.folder, archive.table.partitions);
-                        let moment_ms = match moment_ms < window.latest_ms {
-                            true => {
-                                self.in_time(
-                                    cx,
-                                    self.stored_latest_ms(store, folder, partitions, moment_ms),
-                                )
-                                .await?
-                            }
-                            false => moment_ms,
-                        };
-                        let mut source =
-                            Source::of_archive(&archive.folder, &archive.table, moment_ms)?;
-                        source.job.recovery_days = archive.recovery.map(|(days, _)| days);
-                        return self.restore(source, &request.target_table_name, cx).await;
-                    }
-                }
-            }
-            Ok(None) => table_not_found(name),
+        let refusal = match self.stored_source(store, &cluster, name, limit_ms, cx).await {
+            Ok(source) => return self.restore(source, &request.target_table_name, cx).await,
             Err(error) if error.kind() == stator_model::ErrorKind::Unavailable => {
                 return Err(error);
             }
@@ -92,6 +67,32 @@ impl Backups {
         let backup = self.in_time(cx, last_backup(store, &cluster, name, limit_ms)).await?;
         let (backup, manifest) = backup.ok_or(refusal)?;
         self.restore(Source::of_backup(&backup, manifest)?, &request.target_table_name, cx).await
+    }
+
+    /// The last moment up to `limit_ms` that the recovery of a table has.
+    async fn stored_source(
+        &self,
+        store: &BackupStore,
+        cluster: &str,
+        name: &str,
+        limit_ms: u64,
+        cx: &CallContext,
+    ) -> Result<Source> {
+        let recovery = self.in_time(cx, self.stored_recovery(store, cluster, name)).await?;
+        let (ArchiveRecord { folder, table, recovery, .. }, window) =
+            recovery.ok_or_else(|| table_not_found(name))?;
+        let mut moment_ms = limit_ms.min(window.latest_ms);
+        if let Some(refusal) = refusal_of(moment_ms, window, false) {
+            return Err(refusal);
+        }
+        // An earlier moment than the last one may be inside a gap.
+        if moment_ms < window.latest_ms {
+            let latest = self.stored_latest_ms(store, &folder, table.partitions, moment_ms);
+            moment_ms = self.in_time(cx, latest).await?;
+        }
+        let mut source = Source::of_archive(&folder, &table, moment_ms)?;
+        source.job.recovery_days = recovery.map(|(days, _)| days);
+        Ok(source)
     }
 
     /// The folder of the cluster that a URL names, or of the only other cluster in the store.

@@ -45,7 +45,7 @@ pub(crate) struct CallContext {
     /// Whether this is the node's own request to the catalog.
     pub(crate) of_catalog: bool,
     /// Whether the caller retries by itself. If so, routing gives up after a few attempts instead
-    /// of retrying until the deadline.
+    /// of retrying until the deadline, and the caller delays the refusals of a limit.
     pub(crate) caller_retries: bool,
     /// The span of the request, if it is traced.
     pub(crate) trace: Option<Arc<Trace>>,

@@ -58,7 +58,7 @@ impl ReconcileTask for CleanupTask {
         else {
             return Ok(true);
         };
-        self.forget_failures().await?;
+        let failures = self.current_failures().await?;
         // Each of these is created before the next one can refer to it, so the order matters.
         let archives = backups.all::<ArchiveRecord>(&self.context()).await?;
         let (live, restores): (Vec<ArchiveSetting>, Vec<RestoreJob>) = backups
@@ -95,10 +95,10 @@ impl ReconcileTask for CleanupTask {
             if self.cleaned.get(folder).is_some_and(is_clean) {
                 continue;
             }
-            match self
-                .clean(store, &archive.0, days.map(|days| period_start_ms(days, now_ms)))
-                .await
-            {
+            let window_ms = days.map(|days| period_start_ms(days, now_ms));
+            let cleaned = self.clean(store, &archive.0, window_ms).await;
+            self.report_damage(&archive.0, cleaned.as_ref().err(), &failures).await?;
+            match cleaned {
                 Ok(true) if needs.backups.is_empty() => {
                     backups.remove(archive, &self.context()).await?;
                 }
@@ -106,7 +106,6 @@ impl ReconcileTask for CleanupTask {
                 Err(error) => {
                     backups.metrics.backups.record(ArchiveEvent::StoreFailed);
                     tracing::warn!(folder, %error, "cannot delete old objects of backups: will retry");
-                    self.report_damage(&archive.0, &error).await?;
                 }
             }
         }
@@ -144,32 +143,41 @@ impl CleanupTask {
         std::future::ready(Ok(Vec::new()))
     }
 
-    /// Makes `stator status` show a damaged object, which no retry will get past.
+    /// Makes `stator status` show a damaged object, for as long as it stops the cleanup.
     async fn report_damage(
         &self,
         archive: &ArchiveRecord,
-        error: &stator_backup::Error,
+        error: Option<&stator_backup::Error>,
+        failures: &[Failure],
     ) -> Result<()> {
         let (id, name) = (format!("cleanup/{}", archive.folder), &archive.table.name);
+        let shown = failures.iter().find(|failure| failure.id == id).map(|failure| &failure.text);
         let records = self.backups.service.records(&self.context());
-        if !matches!(error, stator_backup::Error::Damaged(..))
-            || records.failure(&id).await?.is_some()
-        {
-            return Ok(());
+        match error {
+            None if shown.is_some() => records.delete_failure(&id).await,
+            Some(error @ stator_backup::Error::Damaged(..)) => {
+                let text = format!("the cleanup of old backups of {name} has failed: {error}");
+                if shown == Some(&text) {
+                    return Ok(());
+                }
+                records
+                    .put_failure(&Failure { id, text, at_ms: self.backups.clock.wall_ms() })
+                    .await
+            }
+            _ => Ok(()),
         }
-        let text = format!("the cleanup of old backups of {name} has failed: {error}");
-        records.put_failure(&Failure { id, text, at_ms: self.backups.clock.wall_ms() }).await
     }
 
-    async fn forget_failures(&self) -> Result<()> {
+    /// Deletes old failures, and returns the others.
+    async fn current_failures(&self) -> Result<Vec<Failure>> {
         let before_ms = self.backups.service.older_than(FAILURE_LIFE).unwrap_or(0);
         let records = self.backups.service.records(&self.context());
-        for failure in records.failures(usize::MAX).await? {
-            if failure.at_ms < before_ms {
-                records.delete_failure(&failure.id).await?;
-            }
+        let all = records.failures(usize::MAX).await?.into_iter();
+        let (old, current): (Vec<_>, _) = all.partition(|failure| failure.at_ms < before_ms);
+        for failure in old {
+            records.delete_failure(&failure.id).await?;
         }
-        Ok(())
+        Ok(current)
     }
 
     /// Removes the backups that are deleted or have expired, and fails those whose table has given

@@ -52,13 +52,10 @@ pub(super) async fn run(
             }
         }
         let own_ms = started.as_ref().ok().and_then(|restore| restore.moment_ms);
-        if let Some(own_ms) = own_ms.filter(|own_ms| common_ms.is_some_and(|it| it != *own_ms)) {
-            let moment = time(own_ms);
-            bars.suspend(|| {
-                note(format_args!(
-                    "WARNING: {name} gets another moment than the other tables, {moment}"
-                ));
-            });
+        if let Some(moments) = own_ms.zip(common_ms).filter(|(own, common)| own != common) {
+            let (own, common) = (time(moments.0), time(moments.1));
+            let warning = format!("WARNING: {name} is restored as of {own}, not {common}");
+            bars.suspend(|| note(warning));
         }
         let result = follow(connection, started, bars).await;
         result.map_err(|why| bars.suspend(|| print_error(&format!("{name}: {why}")))).is_ok()

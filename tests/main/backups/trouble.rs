@@ -45,6 +45,7 @@ fn the_status_names_a_damaged_manifest_that_stops_the_cleanup() {
     assert!(database.run(&["backup", "list"]).ok().contains("first"));
     database.run(&["backup", "delete", "first", "--yes"]).ok();
     assert!(!database.run(&["backup", "list"]).ok().contains("first"));
+    assert!(eventually(|| !is_shown()));
 }
 
 #[test]
@@ -128,7 +129,7 @@ fn changes_beyond_the_budget_leave_a_gap_and_later_moments_are_whole() {
 
     let (_node, database) = new_node(dir.path());
     let restored = database.run(&["restore", "--all", "--to", &in_gap]);
-    assert!(restored.err.contains("music gets another moment"), "{restored:?}");
+    assert!(restored.err.contains("WARNING: music is restored as of"), "{restored:?}");
     assert!(restored.ok().starts_with("restored music: 1 item"));
 }
 

@@ -80,7 +80,7 @@ async fn three_nodes_together_keep_to_a_rate() {
     assert!(!cluster.metrics().await.contains("stator_limited_requests_total{limit=\"rate\"} 0"));
 }
 
-/// If they waited instead, they would take the places of other callers' streams.
+/// If they waited instead, they would hold permits that other callers need.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_streams_of_a_caller_over_its_rate_are_refused() {
     let cluster = Secure::start(1, &[]);
@@ -121,11 +121,14 @@ async fn a_server_for_tests_throttles_on_request() {
         assert_eq!(exception(&answer), if is_enforced { EXCEEDED } else { "" });
         let count = call(&server, "Scan", &json!({"TableName": "small", "Limit": 1})).await;
         assert_eq!(count["Count"], 1, "reads have units of their own");
+
+        let mut unused = provisioned(1);
+        unused["TableName"] = "unused".into();
+        call(&server, "CreateTable", &unused).await;
         let keys: Value = (0..100).map(|id| json!({"id": {"S": id.to_string()}})).collect();
-        let gets = json!({"RequestItems": {"small": {"Keys": keys}}});
+        let gets = json!({"RequestItems": {"unused": {"Keys": keys}}});
         let answer = call(&server, "BatchGetItem", &gets).await;
-        let is_cut = answer["UnprocessedKeys"]["small"]["Keys"].is_array();
-        assert_eq!(is_cut || exception(&answer) == EXCEEDED, is_enforced);
+        assert_eq!(answer["UnprocessedKeys"]["unused"]["Keys"].is_array(), is_enforced, "{answer}");
     }
     let server = LocalOptions::new().rate(1).start().await.expect("starts");
     let list = json!({});

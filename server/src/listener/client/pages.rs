@@ -170,7 +170,7 @@ impl ClientService {
 /// # Errors
 /// The read fails permanently, or retrying ends because the time is up, the node is stopping, or
 /// the client has stopped reading. A caller over its limit is refused its first page, because
-/// waiting streams would take the places of other callers' streams.
+/// waiting streams would hold permits that other callers need.
 async fn page<O: WireOperation + Clone>(
     entry: &Entry,
     page_reads: &Semaphore,
