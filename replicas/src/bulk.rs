@@ -61,38 +61,23 @@ fn starvation() -> MutexGuard<'static, Starvation> {
 
 /// Runs a step that handles about `bytes`, and blocks until it has ended. No request may wait for
 /// the calling thread.
-pub fn run<T: Send>(bytes: u64, step: impl FnMut() -> T + Send) -> T {
-    run_timed(bytes, step).0
-}
-
-/// Like [`run`]. Also returns how long the step has used a processor or waited for one, if that is
-/// known.
-pub(crate) fn run_timed<T: Send>(
-    bytes: u64,
-    mut step: impl FnMut() -> T + Send,
-) -> (T, Option<Duration>) {
+pub fn run<T: Send>(bytes: u64, mut step: impl FnMut() -> T + Send) -> T {
     let begun = Instant::now();
     if bytes < BYTES_MIN || !cfg!(target_os = "linux") || starvation().is_starved(begun) {
-        return (step(), None);
+        return step();
     }
     let ended = std::thread::scope(|scope| {
         let thread = std::thread::Builder::new().name("stator-bulk".to_owned());
         let running = thread.spawn_scoped(scope, || {
             use_idle_time();
-            (step(), clock_gettime(ClockId::ThreadCPUTime), runnable_time())
+            (step(), clock_gettime(ClockId::ThreadCPUTime))
         });
         running.map(|running| running.join().unwrap_or_else(|panic| resume_unwind(panic)))
     });
-    let Ok((result, processor_time, runnable)) = ended else { return (step(), None) };
-    let (now, processor_time) = (Instant::now(), processor_time.try_into().unwrap_or_default());
-    starvation().record(now - begun, processor_time, now);
-    (result, runnable.map(|runnable| processor_time + runnable))
-}
-
-/// How long the calling thread has waited for a processor.
-fn runnable_time() -> Option<Duration> {
-    let times = std::fs::read_to_string("/proc/thread-self/schedstat").ok()?;
-    times.split(' ').nth(1)?.parse().ok().map(Duration::from_nanos)
+    let Ok((result, processor_time)) = ended else { return step() };
+    let now = Instant::now();
+    starvation().record(now - begun, processor_time.try_into().unwrap_or_default(), now);
+    result
 }
 
 /// Gives the calling thread the lowest priority, if the system allows that.
@@ -130,7 +115,7 @@ mod tests {
 
     #[cfg(target_os = "linux")]
     #[test]
-    fn only_a_large_step_has_the_idle_policy_and_is_timed() {
+    fn only_the_thread_of_a_large_step_has_the_idle_policy() {
         const SCHED_IDLE: &str = "5";
         // The policy is the 41st field, and the 39th after the thread's name.
         let policy = || {
@@ -139,25 +124,11 @@ mod tests {
             fields.split_whitespace().nth(38).expect("a policy").to_owned()
         };
         let own = policy();
-        let step = || {
-            std::thread::sleep(20 * MS);
-            let used =
-                || Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).expect("positive");
-            let until = used() + MS;
-            while used() < until {}
-            policy()
-        };
-        assert_eq!(run_timed(BYTES_MIN - 1, step), (own.clone(), None));
-        let begun = Instant::now();
-        let busy = loop {
-            match run_timed(BYTES_MIN, step) {
-                (policy, busy) if policy == SCHED_IDLE => break busy,
-                // Another test may have starved.
-                _ => assert!(starvation().normal_until.take().is_some(), "a normal priority"),
-            }
-        };
-        assert_eq!(busy.is_some(), runnable_time().is_some());
-        assert!(busy.is_none_or(|busy| busy >= MS && busy + 10 * MS < begun.elapsed()), "{busy:?}");
+        assert_eq!(run(BYTES_MIN - 1, policy), own);
+        // Another test may have starved.
+        while run(BYTES_MIN, policy) != SCHED_IDLE {
+            assert!(starvation().normal_until.take().is_some(), "the step had a normal priority");
+        }
         assert_eq!(policy(), own);
     }
 }

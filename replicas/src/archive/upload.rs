@@ -30,8 +30,9 @@ const MERGE_SHARE: u64 = 32;
 const MERGE_BYTES: (u64, u64) = (16 << 20, 128 << 20);
 /// The memory that a restore needs for a run, besides its block.
 const RUN_BYTES: u64 = 1024;
-/// The longest pause after a run of a base.
-const BASE_PAUSE_MAX: Duration = Duration::from_secs(1);
+/// After a run of a base, a node pauses this many times as long as reading it took, up to a limit.
+/// That leaves most of the CPU and the disk to requests.
+const BASE_PAUSE: (u32, Duration) = (3, Duration::from_secs(1));
 
 /// What a leader knows about its uploads, besides the state in the partition.
 #[derive(Default)]
@@ -182,21 +183,13 @@ impl Uploader {
             base: Base::default(),
             rest: Some(range.clone()),
         });
-        let runtime = &leader.node.runtime;
-        let timer = runtime.clone();
         let read = move |reader: &dyn Reader, _: &PartitionSpec| {
-            let begun = timer.now();
-            let (items, busy) =
-                bulk::run_timed(bytes as u64, || reading::items(reader, &range, bytes));
-            // Virtual time stands still meanwhile, so no real time enters a simulation.
-            Ok((
-                items?,
-                busy.map_or(Duration::ZERO, |busy| timer.since(begun).saturating_sub(busy)),
-            ))
+            bulk::run(bytes as u64, || reading::items(reader, &range, bytes))
         };
+        let runtime = &leader.node.runtime;
         let begun = runtime.now();
-        let (items, for_disk) = leader.read(read).await?;
-        let pause = base_pause(runtime.since(begun), for_disk);
+        let items = leader.read(read).await?;
+        let pause = (runtime.since(begun) * BASE_PAUSE.0).min(BASE_PAUSE.1);
         if items.count > 0 {
             let name = Name::Items { index: copy.from.index, sum: items.run.sum };
             let object = leader.put(name, &folder, items.run.bytes).await?;
@@ -232,13 +225,6 @@ impl Uploader {
         self.copy = None;
         leader.advance(archive, after).await.map(drop)
     }
-}
-
-/// Returns the pause after a read of a base, which has spent `for_disk` of its time waiting for the
-/// disk. Unless they are very slow, such reads take a quarter of a processor and half of the disk.
-fn base_pause(took: Duration, for_disk: Duration) -> Duration {
-    let for_processor = took.saturating_sub(for_disk);
-    (for_processor * 3).max(for_disk).min(BASE_PAUSE_MAX)
 }
 
 impl Leader {
@@ -317,18 +303,5 @@ impl Leader {
             );
         }
         Failure::Replica
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_scarcer_of_processor_and_disk_decides_the_pause() {
-        let ms = Duration::from_millis;
-        for (took, for_disk, pause) in [(10, 0, 30), (30, 20, 30), (90, 80, 80), (900, 0, 1000)] {
-            assert_eq!(base_pause(ms(took), ms(for_disk)), ms(pause));
-        }
     }
 }
