@@ -113,7 +113,13 @@ async fn a_server_for_tests_throttles_on_request() {
     for is_enforced in [false, true] {
         let server =
             LocalOptions::new().enforce_throughput(is_enforced).start().await.expect("starts");
-        call(&server, "CreateTable", &provisioned(1)).await;
+        for name in ["small", "unused"] {
+            let mut table = provisioned(1);
+            table["TableName"] = name.into();
+            call(&server, "CreateTable", &table).await;
+            // A request that arrives while its table is being created is only charged afterwards.
+            call(&server, "DescribeTable", &json!({"TableName": name})).await;
+        }
         let answer = call(&server, "BatchWriteItem", &batch).await;
         let left = answer["UnprocessedItems"]["small"].as_array().map_or(0, Vec::len);
         assert_eq!((exception(&answer), (1..25).contains(&left)), ("", is_enforced), "{left}");
@@ -122,9 +128,6 @@ async fn a_server_for_tests_throttles_on_request() {
         let count = call(&server, "Scan", &json!({"TableName": "small", "Limit": 1})).await;
         assert_eq!(count["Count"], 1, "reads have units of their own");
 
-        let mut unused = provisioned(1);
-        unused["TableName"] = "unused".into();
-        call(&server, "CreateTable", &unused).await;
         let keys: Value = (0..100).map(|id| json!({"id": {"S": id.to_string()}})).collect();
         let gets = json!({"RequestItems": {"unused": {"Keys": keys}}});
         let answer = call(&server, "BatchGetItem", &gets).await;
