@@ -16,7 +16,7 @@ use crate::error::Result;
 use crate::retry::{Decision, RetryPolicy};
 use crate::transport::Transport;
 
-pub(crate) mod attempts;
+mod attempts;
 #[cfg(test)]
 pub(crate) mod tests;
 

@@ -13,6 +13,7 @@ use std::time::Duration;
 use stator_model::error::{Applied, Error, ErrorKind, Retry};
 use stator_proto::operation::Effect;
 
+pub(crate) mod attempts;
 #[cfg(test)]
 mod tests;
 

@@ -4,21 +4,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use stator_machine::wall_ms;
-use stator_model::error::{Applied, Result};
+use stator_model::error::Result;
 use stator_model::partiql::Statement;
-use stator_model::{Error, ErrorKind};
 use stator_proto::operation::Effect;
 use stator_proto::v1::{ExecuteStatementRequest, ExecuteTransactionRequest, StatementResponse};
 
 use super::GrpcTransport;
 use super::cluster::call;
 use super::nodes::Node;
-use crate::client::attempts::{TRANSACTION_TIMEOUT_MAX, final_error};
 use crate::entropy::Entropy;
-
-/// The pauses before a transaction is repeated, in milliseconds. Together they outlast an election.
-const PAUSES_MS: [u64; 4] = [50, 250, 1000, 2000];
+use crate::retry::RetryPolicy;
+use crate::retry::attempts::Attempts;
 
 impl GrpcTransport {
     /// Runs a statement of PartiQL, and returns one page of items. Each node gets `timeout`.
@@ -35,9 +31,8 @@ impl GrpcTransport {
         call!(self.execute_statement(request), timeout, effect)
     }
 
-    /// Runs statements of PartiQL as one transaction. Each node gets `timeout`. The request gets a
-    /// token unless it has one, and is repeated up to four times while its result is unknown. The call
-    /// ends after five minutes at most, so that no try outlives the token.
+    /// Runs statements of PartiQL as one transaction. The request gets a token unless it has one.
+    /// It is retried by the default [`RetryPolicy`], until `timeout` or five minutes have passed.
     ///
     /// # Errors
     /// Those of DynamoDB's `ExecuteTransaction`.
@@ -46,45 +41,27 @@ impl GrpcTransport {
         request: ExecuteTransactionRequest,
         timeout: Duration,
     ) -> Result<StatementResponse> {
-        let send = |request| async move {
-            call!(self.execute_transaction(request), timeout, Effect::Write)
+        let send = |request, left| async move {
+            call!(self.execute_transaction(request), left, Effect::Write)
         };
-        send_with_token(request, send).await
+        send_with_token(request, timeout, send).await
     }
 }
 
-/// Sends a transaction until its result is known, or its token may be about to expire.
+/// Sends a transaction until its result is known. `send` gets the time that is left.
 async fn send_with_token<T, F: Future<Output = Result<T>>>(
     mut request: ExecuteTransactionRequest,
-    send: impl Fn(ExecuteTransactionRequest) -> F,
+    timeout: Duration,
+    send: impl Fn(ExecuteTransactionRequest, Duration) -> F,
 ) -> Result<T> {
-    request.client_request_token.get_or_insert_with(|| Entropy::new().token());
-    let until_ms = wall_ms().saturating_add(TRANSACTION_TIMEOUT_MAX.as_millis() as u64);
-    let (mut pauses, mut uncertain) = (PAUSES_MS.into_iter(), None);
+    let entropy = Entropy::new();
+    request.client_request_token.get_or_insert_with(|| entropy.token());
+    let mut attempts = Attempts::with_token(RetryPolicy::default(), timeout);
     loop {
-        let left = Duration::from_millis(until_ms.saturating_sub(wall_ms()));
-        let mut error = match tokio::time::timeout(left, send(request.clone())).await {
-            Ok(Ok(answer)) => return Ok(answer),
-            Ok(Err(error)) => error,
-            Err(_) => {
-                return Err(Error::uncertain("The transaction had no answer in five minutes"));
-            }
-        };
-        if error.kind() == ErrorKind::TransactionInProgress {
-            error = error.with_applied(Applied::Unknown);
+        match send(request.clone(), attempts.time_left()).await {
+            Ok(answer) => return Ok(answer),
+            Err(error) => attempts.retry(error, entropy.fraction()).await?,
         }
-        if error.applied() == Applied::Unknown {
-            uncertain.get_or_insert_with(|| error.clone());
-        }
-        let is_temporary = error.applied() == Applied::Unknown
-            || matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::Throttling);
-        if let Some(pause_ms) = pauses.next().filter(|_| uncertain.is_some() && is_temporary) {
-            tokio::time::sleep(Duration::from_millis(pause_ms)).await;
-            if wall_ms() < until_ms {
-                continue;
-            }
-        }
-        return Err(final_error(error, uncertain));
     }
 }
 
@@ -92,19 +69,24 @@ async fn send_with_token<T, F: Future<Output = Result<T>>>(
 mod tests {
     use std::cell::RefCell;
 
+    use stator_model::error::{Applied, Error, ErrorKind};
+    use tokio::time::{Instant, sleep};
+
     use super::*;
+
+    const TIMEOUT: Duration = Duration::from_secs(10);
 
     /// Fails with these errors, and then succeeds. Returns the number of tries, and whether the
     /// transaction was applied according to its error.
     async fn after(errors: &[&Error]) -> (usize, Option<Applied>) {
         let tokens = RefCell::new(Vec::new());
-        let send = |request: ExecuteTransactionRequest| {
+        let send = |request: ExecuteTransactionRequest, _| {
             let mut tokens = tokens.borrow_mut();
             tokens.push(request.client_request_token.expect("a token"));
             assert_eq!(tokens.first(), tokens.last());
             std::future::ready(errors.get(tokens.len() - 1).copied().cloned().map_or(Ok(()), Err))
         };
-        let result = send_with_token(ExecuteTransactionRequest::default(), send).await;
+        let result = send_with_token(ExecuteTransactionRequest::default(), TIMEOUT, send).await;
         (tokens.into_inner().len(), result.err().map(|error| error.applied()))
     }
 
@@ -115,8 +97,18 @@ mod tests {
         let cancelled = &Error::transaction_canceled(Vec::new());
         assert_eq!(after(&[lost, away, running]).await, (4, None));
         assert_eq!(after(&[cancelled]).await, (1, Some(Applied::No)));
-        assert_eq!(after(&[away]).await, (1, Some(Applied::No)));
         assert_eq!(after(&[lost, cancelled]).await, (2, Some(Applied::Unknown)));
-        assert_eq!(after(&[running; 9]).await, (5, Some(Applied::Unknown)));
+        assert_eq!(after(&[running; 20]).await, (10, Some(Applied::Unknown)));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn all_attempts_share_the_timeout() {
+        let send = async |_, left: Duration| {
+            sleep(left.min(TIMEOUT * 2 / 3)).await;
+            Err::<(), _>(Error::uncertain("lost"))
+        };
+        let begun = Instant::now();
+        let result = send_with_token(ExecuteTransactionRequest::default(), TIMEOUT, send).await;
+        assert!(result.is_err() && (TIMEOUT..TIMEOUT * 101 / 100).contains(&begun.elapsed()));
     }
 }

@@ -9,8 +9,8 @@ use stator_machine::{Machine, MachineFuture};
 use stator_model::limits::TRANSACTION_TOKEN_MS;
 
 use super::*;
-use crate::client::attempts::TRANSACTION_TIMEOUT_MAX;
 use crate::request::transaction::TransactWriteItemsBuilder;
+use crate::retry::attempts::TRANSACTION_TIMEOUT_MAX;
 
 fn committed() -> Step {
     Step::Answer(Answer::TransactWriteItems(TransactWriteItemsAnswer::default()))
