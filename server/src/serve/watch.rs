@@ -4,20 +4,21 @@
 //! then the changes from the noted positions on. Each answer contains the position, and the next
 //! request sends it back. So the node keeps no state, and any node can continue.
 
+mod changes;
+
 use std::time::Duration;
 
 use stator_catalog::records::TableRecord;
 use stator_catalog::settings::StreamRecord;
 use stator_model::api::{
-    DescribeStream, GetRecords, GetShardIterator, Scan, Shard, ShardIteratorType, Watch,
-    WatchAnswer, WatchFrom,
+    DescribeStream, GetRecords, GetRecordsAnswer, GetShardIterator, Scan, Shard, ShardIteratorType,
+    Watch, WatchAnswer, WatchFrom,
 };
 use stator_model::error::ErrorCode;
-use stator_model::limits::GET_RECORDS_BYTES_MAX;
 use stator_model::stream::{SequenceNumber, ShardId, ShardIterator, StreamArn, WatchPlace};
 use stator_model::{EncodedItem, Error, ErrorKind, Result};
 
-use super::streams::bytes_of;
+use self::changes::{Shards, next_changes};
 use crate::context::CallContext;
 use crate::errors::unavailable;
 use crate::serve::Service;
@@ -39,7 +40,7 @@ impl Service {
         if place.copying.is_some() {
             self.watch_items(place, cx).await
         } else {
-            self.watch_changes(place, cx).await
+            next_changes(&StreamReader { service: self, cx }, place).await
         }
     }
 
@@ -112,19 +113,6 @@ impl Service {
         Ok(place.next)
     }
 
-    async fn shards_of(&self, stream: &StreamArn, cx: &CallContext) -> Result<Vec<Shard>> {
-        let mut request = DescribeStream { stream_arn: stream.to_string(), ..Default::default() };
-        let mut shards = Vec::new();
-        loop {
-            let page = self.describe_stream(&request, cx).await?.stream;
-            shards.extend(page.shards);
-            request.exclusive_start_shard_id = page.last_evaluated_shard_id;
-            if request.exclusive_start_shard_id.is_none() {
-                return Ok(shards);
-            }
-        }
-    }
-
     /// Reads a page of items.
     async fn watch_items(&self, place: WatchPlace, cx: &CallContext) -> Result<WatchAnswer> {
         let after = place.copying.filter(|after| !after.is_empty());
@@ -149,87 +137,38 @@ impl Service {
             ..WatchAnswer::default()
         })
     }
+}
 
-    /// Reads the next changes of each shard until a page is full. The next request starts with the
-    /// remaining shards. Shards that no node serves now come last, so that the others do not wait
-    /// for them.
-    async fn watch_changes(&self, place: WatchPlace, cx: &CallContext) -> Result<WatchAnswer> {
-        let WatchPlace { stream, copying, shards } = place;
-        let mut answer =
-            WatchAnswer { has_all_items: true, is_all: true, ..WatchAnswer::default() };
-        let mut bytes = 0;
-        let (mut left, mut read, mut unserved) = (Vec::new(), Vec::new(), Vec::new());
-        let (mut failure, mut ended) = (None, Vec::new());
-        for (shard, next) in shards {
-            if bytes >= GET_RECORDS_BYTES_MAX {
-                answer.is_all = false;
-                left.push((shard, next));
-                continue;
-            }
-            let given_ms = self.clock.wall_ms();
-            let from = ShardIterator { stream: stream.clone(), shard, next, given_ms };
-            let request = GetRecords { shard_iterator: from.to_string(), limit: None };
-            let attempt = cx.for_an_attempt(SHARD_TIMEOUT, self.clock.monotonic_ns());
-            match self.get_records(&request, &attempt.with_answered(bytes)).await {
-                Ok(page) => {
-                    answer.is_all &= page.records.is_empty();
-                    bytes += bytes_of(&page.records);
-                    answer.records.extend(page.records);
-                    let next = page.next_shard_iterator.and_then(|next| next.parse().ok());
-                    ended.extend(next.is_none().then(|| shard.to_string()));
-                    read.extend(next.map(|next: ShardIterator| (shard, next.next)));
-                }
-                Err(error) if is_temporary(&error) => {
-                    unserved.push((shard, next));
-                    failure = Some(error);
-                }
-                Err(error) => return Err(error),
-            }
-        }
-        // Fail only if every remaining shard was unavailable.
-        if let Some(error) = failure.filter(|_| left.is_empty() && read.is_empty()) {
-            return Err(error);
-        }
-        if !ended.is_empty() {
-            let children = children(&self.shards_of(&stream, cx).await?, &ended);
-            answer.is_all &= children.is_empty();
-            left.extend(children);
-        }
-        left.append(&mut read);
-        left.append(&mut unserved);
-        let place = WatchPlace { stream, copying, shards: left };
-        answer.place = (!place.shards.is_empty()).then(|| place.to_string());
-        Ok(answer)
+/// Reads streams for one request.
+struct StreamReader<'a> {
+    service: &'a Service,
+    cx: &'a CallContext,
+}
+
+impl Shards for StreamReader<'_> {
+    async fn read(
+        &self,
+        stream: &StreamArn,
+        (shard, next): (ShardId, SequenceNumber),
+        answered_bytes: usize,
+    ) -> Result<GetRecordsAnswer> {
+        let clock = &self.service.clock;
+        let from = ShardIterator { stream: stream.clone(), shard, next, given_ms: clock.wall_ms() };
+        let request = GetRecords { shard_iterator: from.to_string(), limit: None };
+        let attempt = self.cx.for_an_attempt(SHARD_TIMEOUT, clock.monotonic_ns());
+        self.service.get_records(&request, &attempt.with_answered(answered_bytes)).await
     }
-}
 
-/// The starts of the shards that continue those that have ended (R69).
-fn children(shards: &[Shard], ended: &[String]) -> Vec<(ShardId, SequenceNumber)> {
-    let is_child =
-        |shard: &&Shard| shard.parent_shard_id.as_ref().is_some_and(|it| ended.contains(it));
-    let ids = shards.iter().filter(is_child).filter_map(|shard| shard.shard_id.parse().ok());
-    ids.map(|id| (id, SequenceNumber::default())).collect()
-}
-
-/// Whether an error is temporary, so that the shard can be read later.
-fn is_temporary(error: &Error) -> bool {
-    matches!(
-        error.kind(),
-        ErrorKind::Unavailable | ErrorKind::Throttling | ErrorKind::DeadlineExceeded
-    )
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_the_children_of_an_ended_shard_begin() {
-        let name = |number| ShardId(number).to_string();
-        let shards = [(1, None), (2, Some(1)), (3, Some(1)), (4, Some(2))].map(|(own, parent)| {
-            Shard { shard_id: name(own), parent_shard_id: parent.map(name), ..Shard::default() }
-        });
-        let expected = [2, 3].map(|number| (ShardId(number), SequenceNumber::default()));
-        assert_eq!(children(&shards, &[name(1)]), expected);
+    async fn list(&self, stream: &StreamArn) -> Result<Vec<Shard>> {
+        let mut request = DescribeStream { stream_arn: stream.to_string(), ..Default::default() };
+        let mut shards = Vec::new();
+        loop {
+            let page = self.service.describe_stream(&request, self.cx).await?.stream;
+            shards.extend(page.shards);
+            request.exclusive_start_shard_id = page.last_evaluated_shard_id;
+            if request.exclusive_start_shard_id.is_none() {
+                return Ok(shards);
+            }
+        }
     }
 }
