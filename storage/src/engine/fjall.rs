@@ -19,7 +19,8 @@
 //!   even if these threads have died of an error. So this engine waits first, before fjall's own
 //!   limits are reached. It checks for poisoning, and gives up after a while.
 //! - *Early merges.* fjall rewrites a whole level for every four memtables. So threads of this
-//!   engine decide when they are merged: see `merger.rs`.
+//!   engine decide when they are merged: see `merger.rs`. A restore gets a level of its own: see
+//!   `staging.rs`.
 //! - *Half a batch in a snapshot.* When a flush or compaction ends, it makes all sequence numbers
 //!   up to its own visible, also those of a batch that is still being written to the memtable. A
 //!   snapshot opened at that moment shows half of the batch. So snapshots are opened only between
@@ -62,6 +63,7 @@ mod merge_space;
 mod merger;
 mod reclaim;
 mod slow_scans;
+mod staging;
 mod versions;
 
 use std::collections::BTreeSet;

@@ -19,8 +19,9 @@ use fjall::{AbstractTree, Database, Keyspace};
 use super::database::tables_dir;
 use super::early_sync::EarlySync;
 use super::faults::fault;
-use super::merge_plan::Plan;
-use super::merge_space::free_bytes;
+use super::merge_plan::{FILES_DUE, Plan, Shape};
+use super::merge_space::{LEVEL_BYTES, free_bytes};
+use super::staging::are_appended;
 use crate::clock::now;
 use crate::engine::EngineOptions;
 use crate::engine::first_failure::FirstFailure;
@@ -52,6 +53,9 @@ struct Shared {
     /// Each thread has a read lock while it merges.
     merging: RwLock<()>,
     free_bytes_min: u64,
+    level_bytes: u64,
+    /// The number of the staging level, from the start of the merge that creates it.
+    staging: Mutex<Option<u8>>,
     /// The scans since the first level was merged.
     scans: AtomicU32,
     /// When the memtable was last rotated.
@@ -104,7 +108,12 @@ impl Merger {
 
     /// Waits for the merges of the threads, and keeps them from starting others.
     pub(super) fn pause(&self) -> RwLockWriteGuard<'_, ()> {
-        self.shared.merging.write().unwrap_or_else(PoisonError::into_inner)
+        self.shared.pause()
+    }
+
+    /// Whether the highest level below the first one is a staging level.
+    pub(super) fn is_staged(&self) -> bool {
+        self.shared.shape().is_staged
     }
 
     /// Whether any thread merges files now, one of fjall's too.
@@ -142,6 +151,8 @@ impl Shared {
             early_sync: EarlySync::new(),
             merging: RwLock::default(),
             free_bytes_min,
+            level_bytes: LEVEL_BYTES,
+            staging: Mutex::default(),
             scans: AtomicU32::new(0),
             rotated: Mutex::default(),
             is_closed: AtomicBool::new(false),
@@ -170,28 +181,54 @@ impl Shared {
         (0..FLUSH_CHECKS).take_while(|_| is_flushing()).for_each(|_| thread::sleep(INTERVAL / 5));
         // A flush or a merge of fjall may leave work behind, and wakes nobody.
         let is_changing = is_flushing() || self.db.active_compactions() > 0;
-        let Some(strategy) = self.plan().strategy() else { return Ok(Next::Soon) };
-        let _merging = self.merging.read().unwrap_or_else(PoisonError::into_inner);
+        let (shape, plan) = self.plan();
+        let Some(strategy) = shape.strategy(plan) else { return Ok(Next::Soon) };
+        // That strategy takes two whole levels, without regard to other merges.
+        let alone = (plan == Plan::Unstage).then(|| self.pause());
+        if alone.is_some() && !self.shape().is_staged {
+            return Ok(Next::Now);
+        }
+        let _merging =
+            alone.is_none().then(|| self.merging.read().unwrap_or_else(PoisonError::into_inner));
         let first_files = || tree.current_version().l0().table_count();
         let (before, files_before) = (tree.current_version().id(), first_files());
         self.sync_new_files();
         let oldest = self.db.supervisor.snapshot_tracker.get_seqno_safe_to_gc();
-        tree.compact(Arc::new(strategy), oldest).map_err(|e| fault("compacting", e.into()))?;
+        tree.compact(strategy, oldest).map_err(|e| fault("compacting", e.into()))?;
         if first_files() < files_before {
             self.scans.store(0, Ordering::Relaxed);
         }
         Ok(match tree.current_version().id() == before {
-            true if is_changing => Next::Soon,
+            true if is_changing || shape.is_staged => Next::Soon,
             true => Next::WhenWoken,
             false => Next::Now,
         })
     }
 
-    fn plan(&self) -> Plan {
+    fn plan(&self) -> (Shape, Plan) {
+        let (shape, version) = (self.shape(), self.keyspace.tree.current_version());
+        let first_files = version.l0().iter().flat_map(|run| run.iter());
+        let plan = shape.plan(self.may_wait(), || are_appended(first_files));
+        if plan == Plan::Stage {
+            *self.staging.lock().unwrap_or_else(PoisonError::into_inner) = Some(shape.top - 1);
+        }
+        (shape, plan)
+    }
+
+    fn shape(&self) -> Shape {
+        let mut staging = self.staging.lock().unwrap_or_else(PoisonError::into_inner);
         let version = self.keyspace.tree.current_version();
-        let middle = version.iter_levels().take(version.level_count() - 1).skip(1);
-        let middle: Vec<_> = middle.map(|level| level.size()).collect();
-        Plan::new(version.l0().table_count() as u64, &middle, self.may_wait())
+        let sizes = version.iter_levels().skip(1).map(|level| level.size());
+        let levels: Vec<_> = sizes.skip_while(|bytes| *bytes == 0).collect();
+        let top = (version.level_count() - levels.len()) as u8;
+        let (first_files, is_staged) = (version.l0().table_count() as u64, *staging == Some(top));
+        // The level is gone, or its merge has ended without it.
+        staging.take_if(|_| !is_staged && first_files < FILES_DUE);
+        Shape { first_files, levels, top, is_staged, level_bytes: self.level_bytes }
+    }
+
+    fn pause(&self) -> RwLockWriteGuard<'_, ()> {
+        self.merging.write().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Whether more files are likely to come, and the present ones cost little until then.

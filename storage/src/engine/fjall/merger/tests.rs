@@ -1,3 +1,4 @@
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::ops::ControlFlow;
 use std::os::unix::fs::FileExt as _;
@@ -5,8 +6,8 @@ use std::os::unix::fs::FileExt as _;
 use tempfile::TempDir;
 
 use super::*;
-use crate::engine::fjall::FjallEngine;
-use crate::engine::fjall::merge_plan::FILES_DUE;
+use crate::engine::fjall::staging::is_useful;
+use crate::engine::fjall::{FjallEngine, OpenDatabase};
 use crate::engine::{Batch, Direction, Engine as _, KeyRange, Reader as _};
 
 /// An engine whose files all overlap.
@@ -149,4 +150,88 @@ fn a_flushed_memtable_is_freed_before_the_next_rotation() {
         fixture.engine.flush_ahead();
         fixture.engine.slot.get().unwrap().sealed.count() == 0
     });
+}
+
+/// Merges step by step, in a tree whose second level has the size of twelve flushed files.
+struct SmallTree<'a> {
+    engine: &'a FjallEngine,
+    open: &'a OpenDatabase,
+    merger: Shared,
+    keys: Vec<Vec<u8>>,
+}
+
+impl SmallTree<'_> {
+    const FILE_ITEMS: u32 = 64;
+    const VALUE: [u8; 400] = [7; 400];
+
+    /// Flushes files with an applied mark, and merges. Returns whether the tree was ever staged.
+    fn load(&mut self, files: u32, mut keys: impl Iterator<Item = Vec<u8>>) -> bool {
+        let mut was_staged = false;
+        for _ in 0..files {
+            let mut batch = Batch::default();
+            batch.put(&b"applied"[..], self.keys.len().to_string());
+            for key in keys.by_ref().take(Self::FILE_ITEMS as usize) {
+                batch.put(key.clone(), &Self::VALUE[..]);
+                self.keys.push(key);
+            }
+            self.engine.write(&batch).unwrap();
+            self.open.rotate(&self.open.commits.lock().unwrap()).unwrap();
+            until("the flush", || self.open.keyspace.tree.sealed_memtable_count() == 0);
+            // A slow machine must not make the writes look ended.
+            self.merge(Some(now() + 100 * QUIET));
+            was_staged |= self.merger.shape().is_staged;
+        }
+        was_staged
+    }
+
+    fn merge(&self, rotated: Option<Instant>) {
+        *self.merger.rotated() = rotated;
+        while matches!(self.merger.check().unwrap(), Next::Now) {}
+    }
+
+    /// The merged files that contain only items of this table.
+    fn files_of(&self, table: u8) -> BTreeSet<u64> {
+        let version = self.open.keyspace.tree.current_version();
+        let is_own =
+            |range: &lsm_tree::KeyRange| range.min()[0] == table && range.max()[0] == table;
+        let own = version.iter_tables().filter(|file| is_own(&file.metadata.key_range));
+        own.map(lsm_tree::Table::id).collect()
+    }
+}
+
+#[test]
+fn a_sorted_load_rewrites_no_other_table_and_leaves_no_level_behind() {
+    let fixture = Fixture::new();
+    let (engine, open) = (&fixture.engine, &fixture.engine.slot.get().unwrap());
+    let _paused = open.merger.pause();
+    let mut merger = Shared::new((&open.db, &open.keyspace), &open.failed, 0);
+    merger.level_bytes = u64::from(12 * SmallTree::FILE_ITEMS) * SmallTree::VALUE.len() as u64;
+    let mut tree = SmallTree { engine, open, merger, keys: Vec::new() };
+    let key = |table: u8, number: u32| [&[table][..], &number.to_be_bytes()].concat();
+    let scattered = |number: u32| key(b'm', number.wrapping_mul(0x9e37_79b9));
+    let due = FILES_DUE as u32;
+
+    // Half of these keys ascend, like those of a change log.
+    let mut with_changes = (0..).flat_map(|number| [scattered(number), key(b'n', number)]);
+    let mut load_old_table = || {
+        assert!(!tree.load(due, &mut with_changes));
+        tree.merge(None);
+        is_useful(&tree.merger.shape().levels, tree.merger.level_bytes)
+    };
+    assert!((0..8).filter(|_| load_old_table()).nth(1).is_some(), "the second level has items");
+    let mut sorted = (0..).map(|number| key(b'~', number));
+    let top = tree.merger.shape().top;
+    assert!(tree.load(2 * due, &mut sorted));
+    let (old_files, new_files) = (tree.files_of(b'm'), tree.files_of(b'~'));
+    assert!(tree.load(2 * due, &mut sorted));
+    assert!(!old_files.is_empty() && old_files == tree.files_of(b'm'));
+    assert!(new_files.len() > 10 && new_files.is_subset(&tree.files_of(b'~')));
+
+    tree.merge(None);
+    assert!(tree.merger.shape().top >= top);
+    for key in &tree.keys {
+        assert!(engine.get(key).unwrap().is_some(), "{key:?}");
+    }
+    let applied = tree.keys.len() - SmallTree::FILE_ITEMS as usize;
+    assert_eq!(engine.get(b"applied").unwrap().unwrap(), applied.to_string());
 }
