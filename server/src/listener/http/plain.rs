@@ -159,11 +159,13 @@ impl Served<'_> {
                 Parsed::Plain(plain) if plain.body.end > input.len() => plain.body.end,
                 Parsed::Plain(plain) => {
                     (deadline, reserved) = (None, None);
+                    yield_turn().await;
                     let mut answer = self.answer(&plain, &input[plain.body.clone()]).await;
                     let end = plain.body.end;
                     input.drain(..end);
                     input.shrink_to(BUFFER_BYTES);
                     let is_last = self.entry.state().is_stopped();
+                    yield_turn().await;
                     self.write(&mut answer, is_last).await?;
                     if is_last {
                         return Ok(Stop::Ended);
@@ -256,6 +258,21 @@ impl Served<'_> {
         }
         self.connection.flush().await
     }
+}
+
+/// Moves the task behind the others that are ready. A busy node then receives many requests, serves
+/// them, and sends their answers in three batches, so the code of each step stays in the processor's
+/// caches. tokio's `yield_now` gains less, because it also polls for IO.
+async fn yield_turn() {
+    let mut has_yielded = false;
+    poll_fn(|cx| {
+        if std::mem::replace(&mut has_yielded, true) {
+            return Poll::Ready(());
+        }
+        cx.waker().wake_by_ref();
+        Poll::Pending
+    })
+    .await;
 }
 
 /// Replaces `output` with the status line and the headers of an answer.
