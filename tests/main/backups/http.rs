@@ -64,13 +64,12 @@ impl Node {
     }
 
     pub(super) async fn import(&self, name: &str, prefix: &str, more: Value) -> Value {
-        let mut request = json!({
+        let request = json!({
             "S3BucketSource": {"S3Bucket": "files", "S3KeyPrefix": prefix},
             "InputFormat": "DYNAMODB_JSON",
             "TableCreationParameters": table(name),
         });
-        more.as_object().into_iter().flatten().for_each(|(name, it)| request[name] = it.clone());
-        self.finish("Import", "ImportTable", &request).await
+        self.finish("Import", "ImportTable", &with(request, &more)).await
     }
 
     pub(super) fn read(&self, key: &Value) -> Vec<Value> {
@@ -115,6 +114,8 @@ pub(super) fn table(name: &str) -> Value {
     })
 }
 
-pub(super) fn exception(answer: &Value) -> &str {
-    answer["__type"].as_str().and_then(|it| it.split('#').nth(1)).unwrap_or_default()
+/// Adds fields to a request.
+pub(super) fn with(mut request: Value, more: &Value) -> Value {
+    more.as_object().into_iter().flatten().for_each(|(name, it)| request[name] = it.clone());
+    request
 }

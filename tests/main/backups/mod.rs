@@ -5,6 +5,7 @@ mod failover;
 mod http;
 mod loading;
 mod moments;
+mod periods;
 mod requests;
 mod transfers;
 mod trouble;

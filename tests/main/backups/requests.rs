@@ -3,13 +3,9 @@
 use serde_json::{Value, json};
 use stator_test_support::process::directory;
 
-use super::http::{Node, exception, table};
+use super::http::{Node, table, with};
 use super::*;
-
-fn with(mut request: Value, more: &Value) -> Value {
-    more.as_object().into_iter().flatten().for_each(|(name, it)| request[name] = it.clone());
-    request
-}
+use crate::security::exception;
 
 /// A node with the table `music` of one item.
 async fn music(dir: &Path) -> Node {

@@ -5,8 +5,9 @@ use std::fs;
 use serde_json::{Value, json};
 use stator_test_support::process::directory;
 
-use super::http::{ARN, Node, exception, has_ended, table};
+use super::http::{ARN, Node, has_ended, table};
 use super::*;
+use crate::security::exception;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_export_can_be_imported_and_an_incremental_one_has_the_changes() {

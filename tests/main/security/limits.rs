@@ -9,6 +9,7 @@ use stator_machine::socket::Dialer;
 use stator_proto::access::{Access, Token};
 use stator_proto::channel::Channel;
 use stator_proto::v1::{ScanRequest, stator_client::StatorClient};
+use stator_test_support::process::{Running, directory, program};
 use stator_test_support::secure::{dialer, exchange};
 
 use super::{Secure, body_of, client_of, exception, request};
@@ -100,13 +101,16 @@ async fn the_streams_of_a_caller_over_its_rate_are_refused() {
     assert!(refusals.iter().all(|status| status.message().contains("allowed 1 per second")));
 }
 
+/// Calls a server without TLS.
+async fn call_plain(endpoint: &str, operation: &str, body: &Value) -> Value {
+    let text = request(&AccessKey::new("any", "any").expect("valid"), operation, body, "close");
+    body_of(&exchange(&Dialer::default(), &endpoint["http://".len()..], &text).await)
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_server_for_tests_throttles_on_request() {
-    let key = AccessKey::new("any", "any").expect("valid");
     let call = async |server: &stator::LocalServer, operation, body: &Value| {
-        let (address, text) =
-            (&server.endpoint()["http://".len()..], request(&key, operation, body, "close"));
-        body_of(&exchange(&Dialer::default(), address, &text).await)
+        call_plain(server.endpoint(), operation, body).await
     };
     let puts = (0..25).map(|id| json!({"PutRequest": {"Item": {"id": {"S": id.to_string()}, "text": {"S": "x".repeat(100_000)}}}}));
     let batch = json!({"RequestItems": {"small": puts.collect::<Value>()}});
@@ -133,8 +137,37 @@ async fn a_server_for_tests_throttles_on_request() {
         let answer = call(&server, "BatchGetItem", &gets).await;
         assert_eq!(answer["UnprocessedKeys"]["unused"]["Keys"].is_array(), is_enforced, "{answer}");
     }
-    let server = LocalOptions::new().rate(1).start().await.expect("starts");
-    let list = json!({});
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_flags_of_stator_local_limit_an_index_and_the_rate() {
+    let dir = directory();
+    let start = |flag| {
+        let mut command = program(dir.path());
+        command.args(["local", "--json", "--port=0", flag]);
+        Running::start(command)
+    };
+    let call = async |server: &Running, operation, body: &Value| {
+        call_plain(server.ready["endpoint"].as_str().expect("an endpoint"), operation, body).await
+    };
+    let server = start("--enforce-throughput");
+    let mut table = provisioned(10_000);
+    table["GlobalSecondaryIndexes"] = json!([{
+        "IndexName": "narrow",
+        "KeySchema": table["KeySchema"],
+        "Projection": {"ProjectionType": "ALL"},
+        "ProvisionedThroughput": provisioned(1)["ProvisionedThroughput"],
+    }]);
+    call(&server, "CreateTable", &table).await;
+    call(&server, "DescribeTable", &json!({"TableName": "small"})).await;
+    let item = json!({"id": {"S": "a"}, "text": {"S": "x".repeat(350_000)}});
+    let put = json!({"TableName": "small", "Item": item});
+    assert_eq!(exception(&call(&server, "PutItem", &put).await), "");
+    let answer = call(&server, "PutItem", &put).await;
+    assert_eq!(exception(&answer), EXCEEDED);
+    assert!(answer.to_string().contains("global secondary indexes"), "{answer}");
+
+    let (server, list) = (start("--rate=1"), json!({}));
     super::until("throttled", async || {
         exception(&call(&server, "ListTables", &list).await) == "ThrottlingException"
     })

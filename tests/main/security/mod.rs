@@ -145,7 +145,7 @@ fn body_of(answer: &str) -> Value {
 }
 
 /// The name of the exception in an answer of DynamoDB's API. Empty if it has none.
-fn exception(answer: &Value) -> &str {
+pub(crate) fn exception(answer: &Value) -> &str {
     answer["__type"].as_str().and_then(|name| name.rsplit('#').next()).unwrap_or_default()
 }
 

@@ -1,0 +1,56 @@
+//! What a node deletes as the days pass.
+
+use std::fs;
+
+use stator_test_support::process::{Database, Running, directory, eventually, serve};
+
+use super::disaster::run;
+use super::*;
+
+/// Starts the node as after a reboot, so many days from now.
+fn start_after(dir: &Path, days: u64) -> (Running, Database, Client) {
+    let faults = dir.join("faults.toml");
+    fs::write(&faults, format!("wall_clock_offset_ms = {}", days * 86_400_000)).expect("written");
+    drop(fs::remove_file(dir.join("data/clock.toml")));
+    let mut command = serve(dir, "data");
+    command.arg("--backup-store=store").env("STATOR_FAULTS", faults);
+    let node = Running::start(command);
+    let endpoint = node.ready["endpoint"].as_str().expect("an endpoint");
+    let (database, client) = (Database::at(endpoint), Client::connect([endpoint]).expect("a URL"));
+    (node, database, client)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_objects_of_a_deleted_table_stay_for_their_period_and_no_longer() {
+    let dir = directory();
+    let objects = || files(&dir.path().join("store"));
+    let (node, database, client) = start_after(dir.path(), 0);
+    for (name, days) in [("short", 1), ("long", 3)] {
+        run(&database, &format!("table create {name} --key id:N --partitions 1 --wait"));
+        run(&database, &format!("table update {name} --recovery {days}"));
+        client.put_item().table_name(name).item("id", 1).send().await.expect("written");
+    }
+    let moment_ms = moment().await;
+    for name in ["short", "long"] {
+        client.delete_item().table_name(name).key("id", 1).send().await.expect("deleted");
+        run(&database, &format!("table delete {name} --yes --wait"));
+    }
+    node.terminate();
+
+    let before = objects().len();
+    let (node, database, client) = start_after(dir.path(), 2);
+    assert!(eventually(|| objects().len() < before));
+    let restore = |name: &str| {
+        let request = client.restore_table_to_point_in_time().source_table_name(name);
+        request.target_table_name("restored").moment_ms(moment_ms).send()
+    };
+    restore("short").await.expect_err("its period has ended");
+    restore("long").await.expect("begun");
+    client.wait_until_active("restored").await.expect("restored");
+    assert_eq!(items(&client, "restored").await.len(), 1);
+    assert!(database.run(&["backup", "list"]).ok().contains("short$DeletedTableBackup"));
+    node.terminate();
+
+    let _node = start_after(dir.path(), 36);
+    assert!(eventually(|| objects().is_empty()), "{:?}", objects());
+}
