@@ -165,6 +165,14 @@ impl OpenOptions {
         self
     }
 
+    /// Limits the bytes per second at which tables are copied to the backup store, to at least
+    /// 1 MiB. The default is 40 MiB.
+    #[must_use]
+    pub const fn backup_rate(mut self, bytes: u64) -> Self {
+        self.config.backup_rate = stator_server::config::ByteSize::new(bytes);
+        self
+    }
+
     /// Sets the default number of partitions of new tables.
     #[must_use]
     pub const fn table_partitions(mut self, partitions: u32) -> Self {

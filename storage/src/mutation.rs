@@ -184,6 +184,8 @@ pub enum Mutation {
     OverwrittenChangeSkipped,
     /// R57: a partition closes a time although a lock was prepared before it.
     ClosedDespiteLock,
+    /// R57: a leader closes a time although its entry was not committed.
+    DeposedLeaderCloses,
     /// R58: the changes during the first base have no old items.
     BaseNotUndone,
     /// R58: a later base is valid from the start of its copy.
@@ -279,6 +281,7 @@ impl Mutation {
         Self::FinishedAtOwnTime,
         Self::OverwrittenChangeSkipped,
         Self::ClosedDespiteLock,
+        Self::DeposedLeaderCloses,
         Self::BaseNotUndone,
         Self::BaseValidEarly,
         Self::GapCrossed,

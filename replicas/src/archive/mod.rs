@@ -37,6 +37,8 @@ const AT_ONCE: usize = 4;
 pub struct ArchiveOptions {
     /// How often a partition closes the time.
     pub interval: Duration,
+    /// The bytes of items that a node copies per second, at most.
+    pub copy_rate: u64,
     /// The approximate size of an object.
     pub object_bytes: usize,
     /// A partition gets a new base when its changes exceed both the last base and this size.
@@ -48,8 +50,12 @@ pub struct ArchiveOptions {
 impl ArchiveOptions {
     /// The options of a node.
     #[must_use]
-    pub const fn new(interval: Duration, restore_entries: usize) -> Self {
-        Self { interval, object_bytes: 2 << 20, rebase_bytes: 64 << 20, restore_entries }
+    pub const fn new(interval: Duration, copy_rate: u64, restore_entries: usize) -> Self {
+        Self { interval, copy_rate, object_bytes: 2 << 20, rebase_bytes: 64 << 20, restore_entries }
+    }
+
+    fn time_to_copy(&self, bytes: usize) -> Duration {
+        Duration::from_secs_f64(bytes as f64 / self.copy_rate.max(1) as f64)
     }
 }
 

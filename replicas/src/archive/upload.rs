@@ -6,8 +6,6 @@
 //! - A base needs all changes up to the end of its copy. Only the first base of a history can undo
 //!   them, so a later one contains no moment before that end (R58).
 
-use std::time::Duration;
-
 use bytes::Bytes;
 use stator_backup::names::{self, Name};
 use stator_backup::{Base, Chunk, Error, History, Mark, Object, document};
@@ -30,9 +28,6 @@ const MERGE_SHARE: u64 = 32;
 const MERGE_BYTES: (u64, u64) = (16 << 20, 128 << 20);
 /// The memory that a restore needs for a run, besides its block.
 const RUN_BYTES: u64 = 1024;
-/// After a run of a base, a node pauses this many times as long as reading it took, up to a limit.
-/// That leaves most of the CPU and the disk to requests.
-const BASE_PAUSE: (u32, Duration) = (3, Duration::from_secs(1));
 
 /// What a leader knows about its uploads, besides the state in the partition.
 #[derive(Default)]
@@ -117,8 +112,14 @@ impl Uploader {
         leader.check_store(&archive).await?;
         let begun = leader.node.runtime.now();
         let close = ArchiveStep::Close(archives.wanted_ms(leader.replica.spec.group));
-        let PartitionOutcome::Closed(closed) = leader.submit(close).await? else {
-            return Err(Failure::Replica);
+        let closed = match leader.submit(close).await {
+            Ok(PartitionOutcome::Closed(closed)) => closed,
+            Err(_) if planted(Mutation::DeposedLeaderCloses) => {
+                let (index, now_ms) =
+                    (leader.replica.view.applied(), leader.service.agreed_ms().unwrap_or(0));
+                Closed { index, closed_ms: now_ms, clock_ms: now_ms }
+            }
+            _ => return Err(Failure::Replica),
         };
         // Entries before the closing one may have changed the state, or ended the archive.
         if leader.settings()?.archive.as_ref() != Some(&archive) {
@@ -166,7 +167,7 @@ impl Uploader {
         Ok((archive, closed))
     }
 
-    /// Uploads the next run of a base.
+    /// Uploads the next run of a base, and pauses for the node's rate. The caller has its only permit.
     async fn copy_items(
         &mut self,
         leader: &Leader,
@@ -189,7 +190,7 @@ impl Uploader {
         let runtime = &leader.node.runtime;
         let begun = runtime.now();
         let items = leader.read(read).await?;
-        let pause = (runtime.since(begun) * BASE_PAUSE.0).min(BASE_PAUSE.1);
+        let allowed = leader.archives.options.time_to_copy(items.run.bytes.len());
         if items.count > 0 {
             let name = Name::Items { index: copy.from.index, sum: items.run.sum };
             let object = leader.put(name, &folder, items.run.bytes).await?;
@@ -197,9 +198,7 @@ impl Uploader {
             copy.base.chunks.push(Chunk { object, items: items.count, last_hash });
         }
         copy.rest = items.rest;
-        if copy.rest.is_some() {
-            runtime.sleep(pause).await;
-        }
+        runtime.sleep(allowed.saturating_sub(runtime.since(begun))).await;
         Ok(())
     }
 

@@ -26,7 +26,7 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use stator_backup::{Store as _, document, names};
-use stator_catalog::archives::ArchiveSetting;
+use stator_catalog::archives::{ArchiveSetting, Failure};
 use stator_catalog::records::{Fields, TableRecord, record_key};
 use stator_machine::random;
 use stator_model::error::{ErrorCode, Retry};
@@ -67,10 +67,8 @@ pub(crate) struct Backups {
 pub(crate) fn archives(store: Option<Arc<BackupStore>>, config: &NodeConfig) -> Archives {
     let store = store.map(|store| store as Arc<dyn stator_backup::Store>);
     let store = store.ok_or_else(|| stator_backup::Error::Unavailable(no_store()));
-    Archives::new(
-        store,
-        ArchiveOptions::new(config.backup_interval, config.memory_plan().restore_entries()),
-    )
+    let (rate, entries) = (config.backup_rate.bytes(), config.memory_plan().restore_entries());
+    Archives::new(store, ArchiveOptions::new(config.backup_interval, rate, entries))
 }
 
 /// Why a node without a store refuses.
@@ -123,6 +121,13 @@ impl Backups {
         let slow = format!("the backup store {} has not answered in time", self.store()?.url());
         let result = tokio::time::timeout(limit, calls).await;
         result.unwrap_or(Err(stator_backup::Error::Unavailable(slow))).map_err(store_error)
+    }
+
+    /// Logs a failure, and makes `stator status` show it.
+    pub(crate) async fn report(&self, id: &str, text: String, cx: &CallContext) -> Result<()> {
+        tracing::warn!("{text}");
+        let failure = Failure { id: id.to_owned(), text, at_ms: self.clock.wall_ms() };
+        self.service.records(cx).put_failure(&failure).await
     }
 
     /// The folder of this cluster in the store.

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use stator_catalog::archives::{ArchiveSetting, Failure};
+use stator_catalog::archives::ArchiveSetting;
 use stator_catalog::records::TableRecord;
 use stator_machine::random;
 use stator_model::api::{
@@ -238,13 +238,11 @@ impl Backups {
             "the backup {} of the table {} has failed: {why}",
             backup.name, backup.table.name
         );
-        let failure = Failure { id: backup.arn(), text, at_ms: self.clock.wall_ms() };
         let failed = Stored(BackupRecord { state: BackupState::Failed(why), ..backup }, revision);
         let is_written = self.write(&failed, cx).await?;
         if is_written {
-            tracing::warn!("{}", failure.text);
             self.metrics.backups.backups[1].inc();
-            self.service.records(cx).put_failure(&failure).await?;
+            self.report(&failed.0.arn(), text, cx).await?;
         }
         Ok(is_written)
     }

@@ -49,7 +49,7 @@ settings! {
     data_dir listen advertise admin_listen http_listen access_keys cors initial_nodes join peer_address zone region engine memory log_budget log_segment
     min_free snapshot_rate scrub_rate replace_after stream_retention change_log_budget reads insecure rebuild_engine log_format log_filter slow_request request_timeout max_connections
     max_in_flight_requests accept_data_loss require_signed_bodies certs_dir audit_log audit_items audit_budget
-    table_partitions query_threads backup_store backup_credentials backup_interval insecure_console log_requests otlp_endpoint
+    table_partitions query_threads backup_store backup_credentials backup_interval backup_rate insecure_console log_requests otlp_endpoint
 }
 
 /// Why a setting was refused.
@@ -155,6 +155,7 @@ impl PartialConfig {
             backup_store: self.backup_store,
             backup_credentials: self.backup_credentials,
             backup_interval: self.backup_interval.unwrap_or(defaults.backup_interval),
+            backup_rate: self.backup_rate.unwrap_or(defaults.backup_rate),
             audit_budget: self.audit_budget.unwrap_or(defaults.audit_budget),
             enforces_throughput: defaults.enforces_throughput,
             anonymous_rate: defaults.anonymous_rate,

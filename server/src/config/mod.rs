@@ -136,6 +136,8 @@ pub struct NodeConfig {
     pub backup_credentials: Option<PathBuf>,
     /// How often partitions with point-in-time recovery upload their changes.
     pub backup_interval: Duration,
+    /// The rate limit for copying items to the backup store, per second.
+    pub backup_rate: ByteSize,
     /// How strongly consistent reads are served.
     pub reads: ReadMode,
     /// Whether to serve connections without TLS and anonymous callers, although other machines can
@@ -213,6 +215,7 @@ impl Default for NodeConfig {
             backup_store: None,
             backup_credentials: None,
             backup_interval: Duration::from_secs(60),
+            backup_rate: ByteSize::mib(40),
             reads: ReadMode::Lease,
             insecure: false,
             rebuild_engine: false,

@@ -198,6 +198,11 @@ pub struct PartialConfig {
     #[cfg_attr(feature = "cli", arg(long, value_name = "TIME", value_parser = parse::<Duration>))]
     pub backup_interval: Option<Duration>,
 
+    /// Limit the rate at which the node copies tables to the backup store, per second; at least
+    /// 1MiB [default: 40MiB]
+    #[cfg_attr(feature = "cli", arg(long, value_name = "SIZE", value_parser = parse::<ByteSize>))]
+    pub backup_rate: Option<ByteSize>,
+
     /// Serve strongly consistent reads by leader lease (lease), or by asking a majority each time
     /// (read-index) [default: lease]
     ///

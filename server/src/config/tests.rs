@@ -50,6 +50,7 @@ fn a_file_sets_everything() {
         backup_store = "s3://backups"
         backup_credentials = "role"
         backup_interval = "4s"
+        backup_rate = "8MiB"
         admin_listen = "127.0.0.1:9000"
         http_listen = "127.0.0.1:8000"
         cors = ["http://localhost:3000"]
@@ -120,6 +121,7 @@ fn a_file_sets_everything() {
         backup_store: Some("s3://backups".into()),
         backup_credentials: Some("role".into()),
         backup_interval: Duration::from_secs(4),
+        backup_rate: ByteSize::mib(8),
         enforces_throughput: false,
         anonymous_rate: 0,
         rebuild_engine: true,
@@ -375,6 +377,7 @@ fn errors_name_the_invalid_value_and_the_allowed_ones() {
         ("log_segment = '10000001B'", "log_segment = 10000001B", "a multiple of 4KiB"),
         ("log_budget = '255MiB'", "log_budget = 255MiB", "four times log_segment, 256MiB"),
         ("min_free = 0", "min_free = 0B", "at least 1MiB"),
+        ("backup_rate = 0", "backup_rate = 0B", "at least 1MiB"),
         ("snapshot_rate = 0", "snapshot_rate = 0B", "at least 1MiB"),
         ("reads = 'quorum'", "reads = \"quorum\"", "lease or read-index"),
         ("insecure = 'yes'", "insecure = \"yes\"", "true or false"),

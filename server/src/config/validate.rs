@@ -200,6 +200,7 @@ impl NodeConfig {
             return Err(ConfigError::new("log_budget", self.log_budget, why));
         }
         at_least("audit_budget", self.audit_budget, ByteSize::mib(1))?;
+        at_least("backup_rate", self.backup_rate, ByteSize::mib(1))?;
         at_least("min_free", self.min_free, ByteSize::mib(1))?;
         at_least("snapshot_rate", self.snapshot_rate, ByteSize::mib(1))
     }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures::StreamExt as _;
 use stator_backup::{Manifest, Store as _, document, names};
-use stator_catalog::archives::{ArchiveSetting, Failure, Filling, Recovery};
+use stator_catalog::archives::{ArchiveSetting, Filling, Recovery};
 use stator_catalog::records::TableRecord;
 use stator_catalog::settings::SettingsRecord;
 use stator_model::error::ErrorCode;
@@ -317,11 +317,8 @@ impl BackupTask {
     /// Deletes the table, so that it never looks complete.
     async fn fail_restore(&self, table: &TableRecord, why: &str) -> Result<bool> {
         let text = format!("the restore of the table {} has failed: {why}", table.name);
-        tracing::warn!("{text}");
-        let failure =
-            Failure { id: failure_id(&table.name), text, at_ms: self.backups.clock.wall_ms() };
+        self.backups.report(&failure_id(&table.name), text, &self.context()).await?;
         let records = self.backups.service.records(&self.context());
-        records.put_failure(&failure).await?;
         if records
             .change(table, &TableRecord { status: TableStatus::Deleting, ..table.clone() })
             .await?

@@ -152,17 +152,16 @@ impl CleanupTask {
     ) -> Result<()> {
         let (id, name) = (format!("cleanup/{}", archive.folder), &archive.table.name);
         let shown = failures.iter().find(|failure| failure.id == id).map(|failure| &failure.text);
-        let records = self.backups.service.records(&self.context());
+        let cx = self.context();
         match error {
-            None if shown.is_some() => records.delete_failure(&id).await,
+            None if shown.is_some() => self.backups.service.records(&cx).delete_failure(&id).await,
             Some(error @ stator_backup::Error::Damaged(..)) => {
                 let text = format!("the cleanup of old backups of {name} has failed: {error}");
                 if shown == Some(&text) {
-                    return Ok(());
+                    Ok(())
+                } else {
+                    self.backups.report(&id, text, &cx).await
                 }
-                records
-                    .put_failure(&Failure { id, text, at_ms: self.backups.clock.wall_ms() })
-                    .await
             }
             _ => Ok(()),
         }

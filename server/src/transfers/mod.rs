@@ -16,7 +16,6 @@ mod start;
 use std::sync::Arc;
 use std::time::Duration;
 
-use stator_catalog::archives::Failure;
 use stator_model::{Error, Result};
 use stator_replicas::archive::ArchiveEvent;
 use tokio::time::Instant;
@@ -76,7 +75,8 @@ pub(crate) async fn run(backups: Arc<Backups>, id: String) {
             Err(Stop::Store(why)) => {
                 backups.metrics.backups.record(ArchiveEvent::StoreFailed);
                 let text = format!("the export or import {id} waits: {why}");
-                is_reported = is_reported || report(&backups, &id, text).await.is_ok();
+                is_reported =
+                    is_reported || backups.report(&id, text, &context(&backups)).await.is_ok();
             }
         }
         tokio::time::sleep(RETRY_PAUSE).await;
@@ -109,13 +109,6 @@ async fn attempt(
 
 fn context(backups: &Backups) -> CallContext {
     backups.service.background_context(CALL_TIMEOUT)
-}
-
-/// Makes `stator status` show a problem.
-async fn report(backups: &Backups, id: &str, text: String) -> Result<()> {
-    tracing::warn!("{text}");
-    let failure = Failure { id: id.to_owned(), text, at_ms: backups.clock.wall_ms() };
-    backups.service.records(&context(backups)).put_failure(&failure).await
 }
 
 /// A job that this node works on.
@@ -160,7 +153,7 @@ impl Job<'_> {
         match state {
             State::Failed { why, .. } => {
                 let text = format!("the {} {id} of {table_name} has failed: {why}", work.name());
-                report(backups, id, text).await?;
+                backups.report(id, text, &context(backups)).await?;
             }
             _ => backups.service.records(&context(backups)).delete_failure(id).await?,
         }

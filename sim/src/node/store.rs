@@ -102,6 +102,7 @@ impl World {
         let options = ArchiveOptions {
             interval: Duration::from_millis(self.rng.pick(&[200, 700, 2000])),
             object_bytes: self.rng.pick(&[1000, 20_000]),
+            copy_rate: 1 << 20,
             rebase_bytes: 30_000,
             restore_entries: 4,
         };

@@ -183,6 +183,7 @@ mutations! {
     r46_a_finish_at_its_own_time => FinishedAtOwnTime,
     r56_an_overwritten_change_is_skipped => OverwrittenChangeSkipped,
     r57_a_time_closed_despite_a_lock => ClosedDespiteLock,
+    r57_a_time_closed_by_a_deposed_leader => DeposedLeaderCloses,
     r58_a_first_base_that_is_not_undone => BaseNotUndone,
     r58_a_base_valid_from_its_start => BaseValidEarly,
     r59_an_upload_that_crosses_a_gap => GapCrossed,
