@@ -1,23 +1,15 @@
 //! Sends the attempts of a call through the transport.
 
-use std::future::Future;
 use std::sync::Arc;
-use std::time::Duration;
 
 use stator_model::api::{AnswerDetails, RequestOptions};
-use stator_model::error::ErrorKind;
 use stator_model::{Answer, Request};
 use stator_proto::operation::Effect;
-use tokio::time::{Instant, timeout_at};
 
 use super::{CallSettings, Client};
 use crate::error::{Error, Result};
-use crate::retry::attempts::Attempts;
+use crate::retry::attempts::{Attempts, in_time};
 use crate::transport::CallOptions;
-
-/// How long the client waits past the deadline, so that the transport can return its own, more
-/// detailed timeout error.
-pub(super) const GRACE: Duration = Duration::from_millis(100);
 
 impl Client {
     /// Sends a request until it succeeds, or the retry policy or the deadline ends the call.
@@ -47,7 +39,7 @@ impl Client {
             let options =
                 CallOptions { deadline: until.into_std(), request_id: Arc::clone(&request_id) };
             let answer = shared.transport.call_with(&request, options, wanted.clone());
-            let error = match in_time(answer, until + GRACE, effect).await {
+            let error = match in_time(answer, until, effect).await {
                 Ok(answered) => return Ok(answered),
                 Err(error) => error,
             };
@@ -66,20 +58,4 @@ const fn reads_backup_store(request: &Request) -> bool {
             | Request::ListStoredTables(_)
             | Request::VerifyBackup(_)
     )
-}
-
-/// Waits for an answer until a deadline.
-async fn in_time<T>(
-    answering: impl Future<Output = stator_model::Result<T>>,
-    until: Instant,
-    effect: Effect,
-) -> stator_model::Result<T> {
-    let text = "The deadline passed without an answer";
-    match timeout_at(until, answering).await {
-        Ok(result) => result,
-        Err(_) if effect == Effect::Read => {
-            Err(stator_model::Error::new(ErrorKind::DeadlineExceeded, text))
-        }
-        Err(_) => Err(stator_model::Error::uncertain(text)),
-    }
 }

@@ -10,9 +10,9 @@ use stator_model::error::Retry;
 use stator_model::schema::{KeyAttribute, KeySchema, KeyType, TableDescription};
 use stator_model::{AttributeValue, EncodedItem, Error as ModelError, Item};
 
-use super::attempts::GRACE;
 use super::*;
 use crate::CallOptions;
+use crate::retry::attempts::GRACE;
 
 mod transactions;
 

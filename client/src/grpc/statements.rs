@@ -14,7 +14,7 @@ use super::cluster::call;
 use super::nodes::Node;
 use crate::entropy::Entropy;
 use crate::retry::RetryPolicy;
-use crate::retry::attempts::Attempts;
+use crate::retry::attempts::{Attempts, in_time};
 
 impl GrpcTransport {
     /// Runs a statement of PartiQL, and returns one page of items. Each node gets `timeout`.
@@ -58,7 +58,9 @@ async fn send_with_token<T, F: Future<Output = Result<T>>>(
     request.client_request_token.get_or_insert_with(|| entropy.token());
     let mut attempts = Attempts::with_token(RetryPolicy::default(), timeout);
     loop {
-        match send(request.clone(), attempts.time_left()).await {
+        // Each node that is tried gets all the time that is left.
+        let sending = send(request.clone(), attempts.time_left());
+        match in_time(sending, attempts.deadline(), Effect::Write).await {
             Ok(answer) => return Ok(answer),
             Err(error) => attempts.retry(error, entropy.fraction()).await?,
         }
@@ -103,12 +105,12 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn all_attempts_share_the_timeout() {
-        let send = async |_, left: Duration| {
-            sleep(left.min(TIMEOUT * 2 / 3)).await;
+        let send = async |_, _| {
+            sleep(TIMEOUT * 2 / 3).await;
             Err::<(), _>(Error::uncertain("lost"))
         };
         let begun = Instant::now();
         let result = send_with_token(ExecuteTransactionRequest::default(), TIMEOUT, send).await;
-        assert!(result.is_err() && (TIMEOUT..TIMEOUT * 101 / 100).contains(&begun.elapsed()));
+        assert!(result.is_err() && (TIMEOUT..TIMEOUT * 102 / 100).contains(&begun.elapsed()));
     }
 }

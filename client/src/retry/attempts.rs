@@ -6,10 +6,14 @@ use stator_machine::wall_ms;
 use stator_model::error::{Applied, Error, ErrorKind, Result};
 use stator_model::limits::TRANSACTION_TOKEN_MS;
 use stator_proto::operation::Effect;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use super::{Decision, RetryPolicy};
 use crate::error::is_late;
+
+/// How long the client waits past the deadline, so that the transport can return its own, more
+/// detailed timeout error.
+pub(crate) const GRACE: Duration = Duration::from_millis(100);
 
 /// The longest timeout. A longer one could overflow the clock.
 const TIMEOUT_MAX: Duration = Duration::from_secs(365 * 24 * 60 * 60);
@@ -23,8 +27,10 @@ pub(crate) const TRANSACTION_TIMEOUT_MAX: Duration =
 pub(crate) struct Attempts {
     policy: RetryPolicy,
     effect: Effect,
-    /// The number of the current attempt, from 1, and its start.
-    current: (u32, Instant),
+    /// The number of the current attempt, from 1.
+    number: u32,
+    /// The start of the current attempt.
+    begun: Instant,
     deadline: Instant,
     /// The monotonic clock stops while the machine is suspended, but a token keeps aging.
     wall_deadline_ms: Option<u64>,
@@ -40,7 +46,8 @@ impl Attempts {
         Self {
             policy,
             effect,
-            current: (1, now),
+            number: 1,
+            begun: now,
             deadline: now + timeout.min(TIMEOUT_MAX),
             wall_deadline_ms: None,
             last_error: None,
@@ -63,7 +70,7 @@ impl Attempts {
 
     /// The end of the current attempt, if it is a read that another node could serve.
     pub(crate) fn read_deadline(&self) -> Instant {
-        self.deadline.min(self.current.1 + self.policy.read_attempt_timeout.min(TIMEOUT_MAX))
+        self.deadline.min(self.begun + self.policy.read_attempt_timeout.min(TIMEOUT_MAX))
     }
 
     pub(crate) fn time_left(&self) -> Duration {
@@ -80,7 +87,7 @@ impl Attempts {
         if error.kind() == ErrorKind::TransactionInProgress {
             error = error.with_applied(Applied::Unknown);
         }
-        let (number, left) = (self.current.0, self.time_left());
+        let (number, left) = (self.number, self.time_left());
         let Decision::Wait(pause) = self.policy.decide(&error, self.effect, number, left, jitter)
         else {
             // The previous error is more useful than a timeout before any node was reached.
@@ -88,10 +95,8 @@ impl Attempts {
             return Err(self.final_error(error));
         };
         sleep(pause).await;
-        self.current = (number + 1, Instant::now());
-        if self.current.1 >= self.deadline
-            || self.wall_deadline_ms.is_some_and(|it| wall_ms() >= it)
-        {
+        (self.number, self.begun) = (number + 1, Instant::now());
+        if self.begun >= self.deadline || self.wall_deadline_ms.is_some_and(|it| wall_ms() >= it) {
             return Err(self.final_error(error));
         }
         if self.effect == Effect::Write && error.applied() == Applied::Unknown {
@@ -110,5 +115,19 @@ impl Attempts {
             }
             _ => error,
         }
+    }
+}
+
+/// Waits for an answer until a deadline.
+pub(crate) async fn in_time<T>(
+    answering: impl Future<Output = Result<T>>,
+    until: Instant,
+    effect: Effect,
+) -> Result<T> {
+    let text = "The deadline passed without an answer";
+    match timeout_at(until + GRACE, answering).await {
+        Ok(result) => result,
+        Err(_) if effect == Effect::Read => Err(Error::new(ErrorKind::DeadlineExceeded, text)),
+        Err(_) => Err(Error::uncertain(text)),
     }
 }

@@ -167,7 +167,8 @@ impl Uploader {
         Ok((archive, closed))
     }
 
-    /// Uploads the next run of a base, and pauses for the node's rate. The caller has its only permit.
+    /// Uploads the next run of a base, at the node's rate. The caller holds the node's only permit
+    /// for bases.
     async fn copy_items(
         &mut self,
         leader: &Leader,

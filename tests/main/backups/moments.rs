@@ -2,7 +2,7 @@
 
 use stator::api::RestoreDescription;
 use stator::{ErrorCode, KeyType};
-use stator_test_support::process::{directory, eventually};
+use stator_test_support::process::{PATIENCE, directory, eventually};
 
 use super::*;
 
@@ -93,4 +93,25 @@ async fn a_backup_has_the_moment_of_its_request_until_it_is_deleted_with_its_obj
     assert_eq!(gone.code(), Some(ErrorCode::BackupNotFound));
     let left = || files(&dir.path().join("backups"));
     assert!(eventually(|| left().is_empty()), "{:?}", left());
+}
+
+/// A busy machine cannot break a lower bound.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backup_keeps_to_its_rate() {
+    let database =
+        stator::OpenOptions::new().backup_rate(1 << 20).in_memory().await.expect("opens");
+    let client = &database.client();
+    music(client).await;
+    for id in 0..8 {
+        let put = client.put_item().table_name("music").item("id", id);
+        put.item("text", "x".repeat(256 << 10)).send().await.expect("written");
+    }
+    let begun = std::time::Instant::now();
+    let backup = client.create_backup().table_name("music").backup_name("first").send().await;
+    let arn = backup.expect("begun").backup_arn;
+    while client.verify_backup().backup_arn(&arn).send().await.is_err() {
+        assert!(begun.elapsed() < PATIENCE, "the backup is not complete");
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+    assert!(begun.elapsed() >= Duration::from_secs(2));
 }

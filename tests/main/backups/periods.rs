@@ -37,14 +37,19 @@ async fn the_objects_of_a_deleted_table_stay_for_their_period_and_no_longer() {
     }
     node.terminate();
 
-    let before = objects().len();
+    let has_recovery = |name: &str| {
+        let folder = Path::new("tables").join(name);
+        objects().iter().any(|it| it.parent().is_some_and(|it| it.ends_with(&folder)))
+    };
+    assert!(has_recovery("short"));
     let (node, database, client) = start_after(dir.path(), 2);
-    assert!(eventually(|| objects().len() < before));
+    assert!(eventually(|| !has_recovery("short")) && has_recovery("long"));
     let restore = |name: &str| {
         let request = client.restore_table_to_point_in_time().source_table_name(name);
         request.target_table_name("restored").moment_ms(moment_ms).send()
     };
-    restore("short").await.expect_err("its period has ended");
+    let refused = restore("short").await.expect_err("its period has ended");
+    assert_eq!(refused.code(), Some(stator::ErrorCode::TableNotFound));
     restore("long").await.expect("begun");
     client.wait_until_active("restored").await.expect("restored");
     assert_eq!(items(&client, "restored").await.len(), 1);

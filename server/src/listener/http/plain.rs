@@ -158,14 +158,14 @@ impl Served<'_> {
                 }
                 Parsed::Plain(plain) if plain.body.end > input.len() => plain.body.end,
                 Parsed::Plain(plain) => {
-                    (deadline, reserved) = (None, None);
                     yield_turn().await;
+                    (deadline, reserved) = (None, None);
                     let mut answer = self.answer(&plain, &input[plain.body.clone()]).await;
                     let end = plain.body.end;
                     input.drain(..end);
                     input.shrink_to(BUFFER_BYTES);
-                    let is_last = self.entry.state().is_stopped();
                     yield_turn().await;
+                    let is_last = self.entry.state().is_stopped();
                     self.write(&mut answer, is_last).await?;
                     if is_last {
                         return Ok(Stop::Ended);

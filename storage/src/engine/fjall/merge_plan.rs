@@ -63,29 +63,26 @@ impl Shape {
     pub(super) fn plan(&self, may_wait: bool, are_appended: impl FnOnce() -> bool) -> Plan {
         let is_due = self.first_files >= FILES_DUE;
         if self.is_staged {
-            if !may_wait || (is_due && !are_appended()) {
+            // The files that can still move down do so first.
+            let is_drained = self.levels.first() <= Some(&staging::size_limit(self.level_bytes));
+            if (!may_wait && is_drained) || (is_due && !are_appended()) {
                 return Plan::Unstage;
             }
         } else if is_due {
-            let may_stage =
-                may_wait && self.top > 1 && staging::is_useful(&self.levels, self.level_bytes);
-            return match self.is_first_fullest(PARTS) {
-                _ if may_stage && are_appended() => Plan::Stage,
-                true => Plan::Large,
-                false => Plan::Usual,
-            };
+            let is_useful = self.top > 1 && staging::is_useful(&self.levels, self.level_bytes);
+            if may_wait && is_useful && are_appended() {
+                return Plan::Stage;
+            }
+            return if self.is_first_fullest(PARTS) { Plan::Large } else { Plan::Usual };
         }
-        if may_wait && !is_due && self.is_first_fullest(FILES_MIN) {
-            Plan::Wait
-        } else {
-            Plan::Usual
-        }
+        let waits = may_wait && !is_due && self.is_first_fullest(FILES_MIN);
+        if waits { Plan::Wait } else { Plan::Usual }
     }
 
     /// Whether a strategy that allows the first level this many files would merge it next.
     fn is_first_fullest(&self, files: u8) -> bool {
         let (files, middle) = (u64::from(files), self.levels.len().saturating_sub(1));
-        let staged = self.is_staged.then(|| staging::size(self.level_bytes));
+        let staged = self.is_staged.then(|| staging::size_limit(self.level_bytes));
         let sizes = staged.into_iter().chain(self.usual_sizes());
         let mut levels = self.levels.iter().take(middle).zip(sizes);
         self.first_files >= files
@@ -105,11 +102,12 @@ impl Shape {
         };
         Some(Arc::new(match plan {
             Plan::Wait => return None,
+            // lsm-tree does not document this strategy. It merges two whole levels.
             Plan::Unstage => return Some(Arc::new(PullDown(self.top, self.top + 1))),
-            Plan::Stage => staging::begin(&self.levels, self.level_bytes),
+            Plan::Stage => staging::creating_strategy(&self.levels, self.level_bytes),
             Plan::Usual if self.is_staged => {
                 let middle = self.usual_sizes().take(self.levels.len().saturating_sub(2));
-                staging::keep(middle, self.level_bytes)
+                staging::staged_strategy(middle, self.level_bytes)
             }
             Plan::Usual => with_files(FILES_MIN),
             Plan::Large => with_files(PARTS),
@@ -149,7 +147,7 @@ mod tests {
                 "{files} {mib:?}"
             );
             assert_ne!(shape.plan(false, || true), Plan::Stage);
-            assert_eq!(shape.plan(false, || true) == Plan::Unstage, is_staged);
+            assert_eq!(shape.plan(false, || true) == Plan::Unstage, is_staged && mib[0] < 100);
         }
     }
 

@@ -21,7 +21,7 @@ use super::early_sync::EarlySync;
 use super::faults::fault;
 use super::merge_plan::{FILES_DUE, Plan, Shape};
 use super::merge_space::{LEVEL_BYTES, free_bytes};
-use super::staging::are_appended;
+use super::staging;
 use crate::clock::now;
 use crate::engine::EngineOptions;
 use crate::engine::first_failure::FirstFailure;
@@ -56,6 +56,8 @@ struct Shared {
     level_bytes: u64,
     /// The number of the staging level, from the start of the merge that creates it.
     staging: Mutex<Option<u8>>,
+    /// Whether the files of the first level append, with the id of the oldest one.
+    appended: Mutex<Option<(u64, bool)>>,
     /// The scans since the first level was merged.
     scans: AtomicU32,
     /// When the memtable was last rotated.
@@ -153,6 +155,7 @@ impl Shared {
             free_bytes_min,
             level_bytes: LEVEL_BYTES,
             staging: Mutex::default(),
+            appended: Mutex::default(),
             scans: AtomicU32::new(0),
             rotated: Mutex::default(),
             is_closed: AtomicBool::new(false),
@@ -183,9 +186,9 @@ impl Shared {
         let is_changing = is_flushing() || self.db.active_compactions() > 0;
         let (shape, plan) = self.plan();
         let Some(strategy) = shape.strategy(plan) else { return Ok(Next::Soon) };
-        // That strategy takes two whole levels, without regard to other merges.
+        // `PullDown` does not avoid the files of other merges. They may change the plan meanwhile.
         let alone = (plan == Plan::Unstage).then(|| self.pause());
-        if alone.is_some() && !self.shape().is_staged {
+        if alone.is_some() && self.plan().1 != plan {
             return Ok(Next::Now);
         }
         let _merging =
@@ -206,13 +209,26 @@ impl Shared {
     }
 
     fn plan(&self) -> (Shape, Plan) {
-        let (shape, version) = (self.shape(), self.keyspace.tree.current_version());
-        let first_files = version.l0().iter().flat_map(|run| run.iter());
-        let plan = shape.plan(self.may_wait(), || are_appended(first_files));
+        let shape = self.shape();
+        let plan = shape.plan(self.may_wait(), || self.are_appended().unwrap_or(shape.is_staged));
         if plan == Plan::Stage {
             *self.staging.lock().unwrap_or_else(PoisonError::into_inner) = Some(shape.top - 1);
         }
         (shape, plan)
+    }
+
+    /// Whether the files that are due append to the keyspace. Reads them only once. `None` if
+    /// another thread has just merged them.
+    fn are_appended(&self) -> Option<bool> {
+        let version = self.keyspace.tree.current_version();
+        let mut files: Vec<_> = version.l0().iter().flat_map(|run| run.iter()).collect();
+        files.sort_by_key(|file| file.id());
+        let below = version.iter_levels().skip(1).find(|level| !level.is_empty());
+        let (files, below) = files.get(..FILES_DUE as usize).zip(below)?;
+        let mut known = self.appended.lock().unwrap_or_else(PoisonError::into_inner);
+        known.take_if(|(oldest, _)| *oldest != files[0].id());
+        let read = || staging::are_appended(files, below.aggregate_key_range().max());
+        Some(known.get_or_insert_with(|| (files[0].id(), read())).1)
     }
 
     fn shape(&self) -> Shape {
@@ -222,7 +238,7 @@ impl Shared {
         let levels: Vec<_> = sizes.skip_while(|bytes| *bytes == 0).collect();
         let top = (version.level_count() - levels.len()) as u8;
         let (first_files, is_staged) = (version.l0().table_count() as u64, *staging == Some(top));
-        // The level is gone, or its merge has ended without it.
+        // Forget the level once it is empty, or if the merge did not create it.
         staging.take_if(|_| !is_staged && first_files < FILES_DUE);
         Shape { first_files, levels, top, is_staged, level_bytes: self.level_bytes }
     }

@@ -158,6 +158,8 @@ struct SmallTree<'a> {
     open: &'a OpenDatabase,
     merger: Shared,
     keys: Vec<Vec<u8>>,
+    /// Each file deletes one of the oldest keys.
+    deleted: usize,
 }
 
 impl SmallTree<'_> {
@@ -170,6 +172,10 @@ impl SmallTree<'_> {
         for _ in 0..files {
             let mut batch = Batch::default();
             batch.put(&b"applied"[..], self.keys.len().to_string());
+            if let Some(oldest) = self.keys.get(self.deleted) {
+                batch.delete(oldest.clone());
+                self.deleted += 1;
+            }
             for key in keys.by_ref().take(Self::FILE_ITEMS as usize) {
                 batch.put(key.clone(), &Self::VALUE[..]);
                 self.keys.push(key);
@@ -182,6 +188,16 @@ impl SmallTree<'_> {
             was_staged |= self.merger.shape().is_staged;
         }
         was_staged
+    }
+
+    /// Loads keys that do not append, until a staging level would be useful.
+    fn fill_second_level(&mut self, mut keys: impl Iterator<Item = Vec<u8>>) {
+        let is_filled = (0..8).any(|_| {
+            assert!(!self.load(FILES_DUE as u32, &mut keys));
+            self.merge(None);
+            is_useful(&self.merger.shape().levels, self.merger.level_bytes)
+        });
+        assert!(is_filled);
     }
 
     fn merge(&self, rotated: Option<Instant>) {
@@ -206,19 +222,17 @@ fn a_sorted_load_rewrites_no_other_table_and_leaves_no_level_behind() {
     let _paused = open.merger.pause();
     let mut merger = Shared::new((&open.db, &open.keyspace), &open.failed, 0);
     merger.level_bytes = u64::from(12 * SmallTree::FILE_ITEMS) * SmallTree::VALUE.len() as u64;
-    let mut tree = SmallTree { engine, open, merger, keys: Vec::new() };
+    let mut tree = SmallTree { engine, open, merger, keys: Vec::new(), deleted: 0 };
     let key = |table: u8, number: u32| [&[table][..], &number.to_be_bytes()].concat();
     let scattered = |number: u32| key(b'm', number.wrapping_mul(0x9e37_79b9));
     let due = FILES_DUE as u32;
 
     // Half of these keys ascend, like those of a change log.
     let mut with_changes = (0..).flat_map(|number| [scattered(number), key(b'n', number)]);
-    let mut load_old_table = || {
-        assert!(!tree.load(due, &mut with_changes));
-        tree.merge(None);
-        is_useful(&tree.merger.shape().levels, tree.merger.level_bytes)
-    };
-    assert!((0..8).filter(|_| load_old_table()).nth(1).is_some(), "the second level has items");
+    tree.load(2 * due, &mut with_changes);
+    tree.fill_second_level(&mut with_changes);
+    assert!(!tree.load(due, (0..).map(|number| key(b'l', number))), "higher keys exist");
+    tree.fill_second_level(&mut with_changes);
     let mut sorted = (0..).map(|number| key(b'~', number));
     let top = tree.merger.shape().top;
     assert!(tree.load(2 * due, &mut sorted));
@@ -229,8 +243,8 @@ fn a_sorted_load_rewrites_no_other_table_and_leaves_no_level_behind() {
 
     tree.merge(None);
     assert!(tree.merger.shape().top >= top);
-    for key in &tree.keys {
-        assert!(engine.get(key).unwrap().is_some(), "{key:?}");
+    for (at, key) in tree.keys.iter().enumerate() {
+        assert_eq!(engine.get(key).unwrap().is_some(), at >= tree.deleted, "{key:?}");
     }
     let applied = tree.keys.len() - SmallTree::FILE_ITEMS as usize;
     assert_eq!(engine.get(b"applied").unwrap().unwrap(), applied.to_string());
