@@ -2,11 +2,13 @@
 //! restored from it. `docs/decisions/022-backups.md` says why it is safe.
 //!
 //! - `upload`: closes times, and sends the changes and bases. `reading`: reads them from the engine.
+//!   `pace`: limits the rate of bases.
 //! - `restore`: writes the items of a manifest through the log.
 //!
 //! A task keeps its progress in its partition's settings, so the next leader continues it. It may
 //! end at any point. A deposed leader that still uploads sends only committed data.
 
+mod pace;
 mod reading;
 mod restore;
 mod upload;
@@ -20,6 +22,7 @@ use stator_consensus::GroupId;
 use stator_storage::partition::{ArchiveStep, PartitionOutcome, PartitionRequest, Settings};
 use tokio::sync::{Notify, Semaphore};
 
+use self::pace::Pace;
 use crate::runtime::OwnedTask;
 use crate::upkeep::UpkeepService;
 use crate::{Replica, Resources, lock};
@@ -37,7 +40,7 @@ const AT_ONCE: usize = 4;
 pub struct ArchiveOptions {
     /// How often a partition closes the time.
     pub interval: Duration,
-    /// The bytes of items that a node copies per second, at most.
+    /// The bytes of items that a node copies per second.
     pub copy_rate: u64,
     /// The approximate size of an object.
     pub object_bytes: usize,
@@ -52,10 +55,6 @@ impl ArchiveOptions {
     #[must_use]
     pub const fn new(interval: Duration, copy_rate: u64, restore_entries: usize) -> Self {
         Self { interval, copy_rate, object_bytes: 2 << 20, rebase_bytes: 64 << 20, restore_entries }
-    }
-
-    fn time_to_copy(&self, bytes: usize) -> Duration {
-        Duration::from_secs_f64(bytes as f64 / self.copy_rate.max(1) as f64)
     }
 }
 
@@ -85,6 +84,7 @@ pub struct Archives {
     has_work: Notify,
     uploads: Semaphore,
     bases: Semaphore,
+    pace: Mutex<Pace>,
     restores: Semaphore,
 }
 
@@ -100,6 +100,7 @@ impl Archives {
             has_work: Notify::new(),
             uploads: Semaphore::new(AT_ONCE),
             bases: Semaphore::new(1),
+            pace: Mutex::new(Pace::new(options.copy_rate)),
             restores: Semaphore::new(AT_ONCE / 2),
         }
     }

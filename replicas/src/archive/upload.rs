@@ -191,7 +191,7 @@ impl Uploader {
         let runtime = &leader.node.runtime;
         let begun = runtime.now();
         let items = leader.read(read).await?;
-        let allowed = leader.archives.options.time_to_copy(items.run.bytes.len());
+        let copied = items.run.bytes.len();
         if items.count > 0 {
             let name = Name::Items { index: copy.from.index, sum: items.run.sum };
             let object = leader.put(name, &folder, items.run.bytes).await?;
@@ -199,7 +199,8 @@ impl Uploader {
             copy.base.chunks.push(Chunk { object, items: items.count, last_hash });
         }
         copy.rest = items.rest;
-        runtime.sleep(allowed.saturating_sub(runtime.since(begun))).await;
+        let pause = lock(&leader.archives.pace).pause_after(copied, runtime.since(begun));
+        runtime.sleep(pause).await;
         Ok(())
     }
 
