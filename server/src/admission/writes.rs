@@ -14,7 +14,7 @@ use crate::admission::{Admission, Limit};
 use crate::peers::BlockedQuorum;
 
 /// How long a client should wait before it retries a request that was refused because of a full
-/// disk.
+/// disk or log.
 pub(crate) const RETRY_AFTER: Duration = Duration::from_millis(500);
 const REPLICAS_FULL: &str = "A majority of the partition's replicas cannot take writes: their disks or logs are nearly full. Reads continue.";
 /// The error message for writes that may use the disk's reserved space, and so are refused only
@@ -38,10 +38,20 @@ impl Admission {
         if matches!(request, PartitionRequest::Transaction(step) if step.only_reads()) {
             return Ok(());
         }
-        if self.replicas.log_stalled() {
-            return Err(Limit::LogStalled.refuse(&self.metrics));
-        }
         let group = replica.spec.group;
+        let may_use_reserve = group == CATALOG_GROUP
+            || matches!(request, PartitionRequest::Sums)
+            || request.makes_room(self.disk_space.is_scarce());
+        // A full disk can also stall the log, so it is checked first.
+        if !may_use_reserve && let Some(why) = self.own_refusal(replica) {
+            return Err(self.refuse_for_storage(why));
+        }
+        if self.replicas.log_stalled() {
+            let error = Limit::LogStalled.refuse(&self.metrics);
+            // A full log is truncated only after the engine's next flush.
+            let is_full = self.disk_space.full() == Some(Full::Log);
+            return Err(if is_full { error.with_retry(Retry::After(RETRY_AFTER)) } else { error });
+        }
         if request.writes_items()
             && self.feeds.is_write_paused(group)
             && replica.is_led_by(self.own)
@@ -50,20 +60,19 @@ impl Admission {
             let error = Error::new(ErrorKind::Throttling, INDEX_LAGS);
             return Err(error.with_code(ErrorCode::IndexBehind));
         }
-        let may_use_reserve = group == CATALOG_GROUP
-            || matches!(request, PartitionRequest::Sums)
-            || request.makes_room(self.disk_space.is_scarce());
         let refusal = if may_use_reserve {
             self.blocked_quorum(replica, Full::Log).map(|_| LOGS_FULL.to_owned())
         } else {
-            self.own_refusal(replica)
-                .or_else(|| self.blocked_quorum(replica, Full::Disk).as_ref().map(describe))
+            self.blocked_quorum(replica, Full::Disk).as_ref().map(describe)
         };
-        let Some(why) = refusal else { return Ok(()) };
+        refusal.map_or(Ok(()), |why| Err(self.refuse_for_storage(why)))
+    }
+
+    fn refuse_for_storage(&self, why: String) -> Error {
         Limit::Storage.count(&self.metrics);
-        Err(Error::new(ErrorKind::Throttling, why)
+        Error::new(ErrorKind::Throttling, why)
             .with_code(ErrorCode::StorageFull)
-            .with_retry(Retry::After(RETRY_AFTER)))
+            .with_retry(Retry::After(RETRY_AFTER))
     }
 
     /// Why this node's own disk takes no write. A follower has no reason: it names the leader.
@@ -98,4 +107,33 @@ fn describe(BlockedQuorum { full, unreachable }: &BlockedQuorum) -> String {
         list(full),
         list(unreachable)
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::NodeConfig;
+    use crate::node::Node;
+    use crate::testing::new_table;
+
+    #[tokio::test]
+    async fn a_stalled_log_names_its_cause_and_how_long_to_wait() {
+        let node = Node::embedded(NodeConfig::default(), true).await.expect("a node in memory");
+        node.call(&new_table("music").into(), "test".into(), None).await.expect("created");
+        let (admission, resources) = (&node.inner.admission, &node.inner.resources);
+        let of_music = || resources.replicas.matching(|it| it.spec.group != CATALOG_GROUP).pop();
+        crate::testing::wait_until("a replica", || of_music().is_some()).await;
+        let refusal = || {
+            let write = PartitionRequest::Queue { version: 0, items: Vec::new(), are_last: true };
+            let error = admission.admit_write(&*of_music()?, &write).err()?;
+            Some((error.code()?, error.retry() == Retry::After(RETRY_AFTER)))
+        };
+        assert_eq!(refusal(), None);
+        resources.replicas.note_log_stalled(true);
+        assert_eq!(refusal(), Some((ErrorCode::Overloaded, false)));
+        resources.disk_space.note_log_full(true);
+        assert_eq!(refusal(), Some((ErrorCode::Overloaded, true)));
+        resources.disk_space.note_engine_damaged("injected".into());
+        assert_eq!(refusal(), Some((ErrorCode::StorageFull, true)));
+    }
 }
