@@ -157,14 +157,22 @@ struct SmallTree<'a> {
     engine: &'a FjallEngine,
     open: &'a OpenDatabase,
     merger: Shared,
+    threads: usize,
     keys: Vec<Vec<u8>>,
     /// Each file deletes one of the oldest keys.
     deleted: usize,
 }
 
-impl SmallTree<'_> {
+impl<'a> SmallTree<'a> {
     const FILE_ITEMS: u32 = 64;
     const VALUE: [u8; 400] = [7; 400];
+
+    /// The caller pauses the engine's own threads.
+    fn new(engine: &'a FjallEngine, open: &'a OpenDatabase, threads: usize) -> Self {
+        let mut merger = Shared::new((&open.db, &open.keyspace), &open.failed, 0);
+        merger.level_bytes = u64::from(12 * Self::FILE_ITEMS) * Self::VALUE.len() as u64;
+        Self { engine, open, merger, threads, keys: Vec::new(), deleted: 0 }
+    }
 
     /// Flushes files with an applied mark, and merges. Returns whether the tree was ever staged.
     fn load(&mut self, files: u32, mut keys: impl Iterator<Item = Vec<u8>>) -> bool {
@@ -202,7 +210,16 @@ impl SmallTree<'_> {
 
     fn merge(&self, rotated: Option<Instant>) {
         *self.merger.rotated() = rotated;
-        while matches!(self.merger.check().unwrap(), Next::Now) {}
+        let merge = || while matches!(self.merger.check().unwrap(), Next::Now) {};
+        thread::scope(|scope| (0..self.threads).for_each(|_| drop(scope.spawn(merge))));
+    }
+
+    fn assert_complete(&self) {
+        for (at, key) in self.keys.iter().enumerate() {
+            assert_eq!(self.engine.get(key).unwrap().is_some(), at >= self.deleted, "{key:?}");
+        }
+        let applied = self.keys.len() - Self::FILE_ITEMS as usize;
+        assert_eq!(self.engine.get(b"applied").unwrap().unwrap(), applied.to_string());
     }
 
     /// The merged files that contain only items of this table.
@@ -215,16 +232,20 @@ impl SmallTree<'_> {
     }
 }
 
+fn key(table: u8, number: u32) -> Vec<u8> {
+    [&[table][..], &number.to_be_bytes()].concat()
+}
+
+fn scattered(number: u32) -> Vec<u8> {
+    key(b'm', number.wrapping_mul(0x9e37_79b9))
+}
+
 #[test]
 fn a_sorted_load_rewrites_no_other_table_and_leaves_no_level_behind() {
     let fixture = Fixture::new();
     let (engine, open) = (&fixture.engine, &fixture.engine.slot.get().unwrap());
     let _paused = open.merger.pause();
-    let mut merger = Shared::new((&open.db, &open.keyspace), &open.failed, 0);
-    merger.level_bytes = u64::from(12 * SmallTree::FILE_ITEMS) * SmallTree::VALUE.len() as u64;
-    let mut tree = SmallTree { engine, open, merger, keys: Vec::new(), deleted: 0 };
-    let key = |table: u8, number: u32| [&[table][..], &number.to_be_bytes()].concat();
-    let scattered = |number: u32| key(b'm', number.wrapping_mul(0x9e37_79b9));
+    let mut tree = SmallTree::new(engine, open, 1);
     let due = FILES_DUE as u32;
 
     // Half of these keys ascend, like those of a change log.
@@ -243,9 +264,27 @@ fn a_sorted_load_rewrites_no_other_table_and_leaves_no_level_behind() {
 
     tree.merge(None);
     assert!(tree.merger.shape().top >= top);
-    for (at, key) in tree.keys.iter().enumerate() {
-        assert_eq!(engine.get(key).unwrap().is_some(), at >= tree.deleted, "{key:?}");
+    tree.assert_complete();
+}
+
+#[test]
+fn several_threads_add_and_remove_a_staging_level_without_losing_keys() {
+    let fixture = Fixture::new();
+    let (engine, open) = (&fixture.engine, &fixture.engine.slot.get().unwrap());
+    let _paused = open.merger.pause();
+    let (mut tree, due) = (SmallTree::new(engine, open, 3), FILES_DUE as u32);
+    let (mut unsorted, mut sorted) = ((0..).map(scattered), (0..).map(|number| key(b'~', number)));
+    tree.load(2 * due, &mut unsorted);
+    // A level ends with the writes, or when they stop appending.
+    for do_writes_end in [true, false] {
+        tree.fill_second_level(&mut unsorted);
+        assert!(tree.load(3 * due, &mut sorted));
+        if do_writes_end {
+            tree.merge(None);
+        } else {
+            tree.load(2 * due, &mut unsorted);
+        }
+        assert!(!tree.merger.shape().is_staged);
+        tree.assert_complete();
     }
-    let applied = tree.keys.len() - SmallTree::FILE_ITEMS as usize;
-    assert_eq!(engine.get(b"applied").unwrap().unwrap(), applied.to_string());
 }
