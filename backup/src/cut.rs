@@ -106,6 +106,25 @@ impl<'a> Cut<'a> {
         Ok(None)
     }
 
+    /// Checks that a moment has the item that a record changes. It reads only if the record has lost
+    /// the old item, which an earlier change may make up for.
+    ///
+    /// # Errors
+    /// As for [`Cut::next`].
+    pub async fn check_old(
+        store: &'a dyn Store,
+        part: &'a Part,
+        moment_ms: u64,
+        record: &Record,
+    ) -> Result<()> {
+        if record.old == Old::Lost {
+            let before = record.key.slice(..record.key.len().saturating_sub(1));
+            let mut cut = Self::open(store, part, [moment_ms; 2], before).await?;
+            while cut.next().await?.is_some_and(|version| version.key < record.key) {}
+        }
+        Ok(())
+    }
+
     /// Takes the next record, if it has this key.
     async fn take(&mut self, key: &Bytes) -> Result<Option<Record>> {
         let next = self.order.peek().filter(|Reverse((next, _))| next == key);
@@ -168,7 +187,7 @@ impl State {
             Self::Base(item) | Self::Known(item) => Ok(item),
             Self::Lost => Err(Error::NotRestorable(
                 "a very large item was replaced while the table was first copied, and its old \
-                 version is lost: use a later moment"
+                 version is lost: use a later moment or backup"
                     .to_owned(),
             )),
         }

@@ -204,6 +204,15 @@ impl History {
         ends.max()
     }
 
+    /// Checks that the last uploaded moment up to `limit_ms` can be restored.
+    ///
+    /// # Errors
+    /// An object is missing, or the copy after a gap is not complete.
+    pub fn check_end(&self, limit_ms: u64) -> Result<()> {
+        let end_ms = self.closed.values().copied().max().unwrap_or(0).min(limit_ms);
+        self.plan(end_ms, end_ms).map(drop)
+    }
+
     /// The names of the objects that neither the `pinned` parts need, nor any moment from
     /// `window_ms` on. Bases come first, so that no base outlives its runs (R60).
     #[must_use]

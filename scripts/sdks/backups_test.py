@@ -18,6 +18,7 @@ from pathlib import Path
 import boto3
 from botocore import xform_name
 from botocore.config import Config
+from botocore.session import get_session
 from compare import stator
 from compare.processes import free_ports, run, running
 
@@ -59,6 +60,14 @@ def cli(endpoint):
         return json.loads(run([*command, "--cli-input-json", body, "--output", "json"]) or "{}")
 
     return call
+
+
+def add_model(folder):
+    """Gives the AWS CLI boto3's model of DynamoDB, because its own lacks the bulk operations."""
+    file = folder / "dynamodb/2012-08-10/service-2.json"
+    file.parent.mkdir(parents=True)
+    file.write_text(json.dumps(get_session().get_service_data("dynamodb")))
+    os.environ["AWS_DATA_PATH"] = str(folder)
 
 
 def wait(get, is_done):
@@ -236,11 +245,10 @@ def main(scratch):
             plain = sdk(endpoint)
             bulk_put(plain, every_operation(plain, plain, "boto3", bucket))
             print("boto3: all operations work", flush=True)
-            every_operation(cli(endpoint), plain, "cli", bucket)
-            print(
-                "AWS CLI: all operations work, except those on bulk puts, which were not tried",
-                flush=True,
-            )
+            request = every_operation(cli(endpoint), plain, "cli", bucket)
+            add_model(scratch / "models")
+            bulk_put(cli(endpoint), request)
+            print("AWS CLI: all operations work, bulk puts with boto3's model", flush=True)
             opentofu(scratch / "tofu", endpoint)
             print("OpenTofu: apply, an empty plan and destroy work", flush=True)
             load = threading.Thread(target=transfer, args=[plain])

@@ -59,10 +59,13 @@ fn any_damage_names_its_object() {
 fn a_lost_old_item_fails_only_the_moments_before_its_change() {
     let (store, start) = (MemoryStore::default(), Mark::default());
     let lost = Record { old: Old::Lost, ..change(1, 5, Some("new")) };
-    let through = put_changes(&store, start, vec![lost], 9);
+    let through = put_changes(&store, start, vec![lost.clone()], 9);
     put_base(&store, [start, through], 0, &[(key(1), "new".into())].into());
     assert!(matches!(restore(&store, 4), Err(Error::NotRestorable(_))));
     assert_eq!(restore(&store, 5), Ok([(key(1), "new".into())].into()));
+    let part = history(&store).plan(4, 5).expect("a plan");
+    let is_whole = |ms| now(Cut::check_old(&store, &part, ms, &lost)).is_ok();
+    assert_eq!([4, 5].map(is_whole), [false, true]);
 }
 
 /// Stores keep these bytes for years.

@@ -120,3 +120,17 @@ fn the_cleanup_keeps_a_new_history_with_lower_indexes_and_one_closing_object() {
     assert_eq!(restore(&store, 70), Ok(only("50")));
     assert_eq!(store.objects().keys().filter(|name| name.contains("/closed/")).count(), 1);
 }
+
+#[test]
+fn a_missing_run_before_the_last_moment_is_named() {
+    let (store, start) = (MemoryStore::default(), Mark::default());
+    put_base(&store, [start; 2], 0, &only("0"));
+    let first = write(&store, start, 10, "10");
+    let second = write(&store, first, 20, "20");
+    put_changes(&store, second, Vec::new(), 30);
+    assert_eq!(history(&store).check_end(u64::MAX), Ok(()));
+    store.objects().remove(&Name::Changes { from: first, to: second, closed_ms: 25 }.below(FOLDER));
+    assert_eq!(history(&store).check_end(15), Ok(()));
+    let error = history(&store).check_end(u64::MAX).expect_err("a break").to_string();
+    assert!(error.contains(&format!("{FOLDER}/changes/000000000001-")), "{error}");
+}

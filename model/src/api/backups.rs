@@ -310,7 +310,7 @@ pub struct StoredTable {
     pub earliest_ms: Option<u64>,
     /// Whether the table is known to have been deleted.
     pub is_deleted: bool,
-    /// Why the table cannot be restored, or not from its point-in-time recovery.
+    /// Why the table cannot be restored, or only as of an earlier moment than its last one.
     pub problem: Option<String>,
 }
 

@@ -55,6 +55,13 @@ impl Backups {
         }
     }
 
+    /// Why a partition of a table cannot upload.
+    #[cfg(feature = "server")]
+    pub(crate) async fn upload_problem(&self, table: &str, cx: &CallContext) -> Option<String> {
+        let table = self.service.table_record(table, cx).await.ok()??;
+        self.status.progress_of(&table).await.problem
+    }
+
     /// Counts a failure of the store.
     pub(crate) fn store_failed(&self, error: StoreError) -> stator_model::Error {
         self.metrics.backups.record(ArchiveEvent::StoreFailed);
@@ -94,24 +101,13 @@ impl Backups {
         store: &BackupStore,
         archive: &str,
         partitions: u32,
-        mut limit_ms: u64,
+        limit_ms: u64,
     ) -> stator_backup::Result<u64> {
-        let histories = self.histories(store, archive, partitions).await?;
-        // A gap of one partition may contain the last moment of another one.
-        loop {
-            let ends = histories.iter().map(|history| history.latest_ms(limit_ms));
-            let Some(end_ms) = ends.min().flatten() else {
-                let text = format!("the folder {archive} has no complete copy of the table");
-                return Err(StoreError::NotRestorable(text));
-            };
-            if std::mem::replace(&mut limit_ms, end_ms) == end_ms {
-                return Ok(end_ms);
-            }
-        }
+        common_end_ms(&self.histories(store, archive, partitions).await?, archive, limit_ms)
     }
 
     /// Lists the objects of each partition of an archive.
-    async fn histories(
+    pub(super) async fn histories(
         &self,
         store: &BackupStore,
         archive: &str,
@@ -130,5 +126,24 @@ impl Backups {
             histories.extend(futures::future::try_join_all(read).await?);
         }
         Ok(histories)
+    }
+}
+
+/// The last moment up to `limit_ms` that all partitions of an archive have.
+pub(super) fn common_end_ms(
+    histories: &[History],
+    archive: &str,
+    mut limit_ms: u64,
+) -> stator_backup::Result<u64> {
+    // A gap of one partition may contain the last moment of another one.
+    loop {
+        let ends = histories.iter().map(|history| history.latest_ms(limit_ms));
+        let Some(end_ms) = ends.min().flatten() else {
+            let text = format!("the folder {archive} has no complete copy of the table");
+            return Err(StoreError::NotRestorable(text));
+        };
+        if std::mem::replace(&mut limit_ms, end_ms) == end_ms {
+            return Ok(end_ms);
+        }
     }
 }

@@ -312,6 +312,18 @@ fn folder_in(url: &str) -> Option<&Path> {
 mod tests {
     use super::*;
 
+    #[test]
+    fn files_are_only_below_the_prefix_of_the_own_bucket() {
+        let store = BackupStore::open(&NodeConfig::default(), true, true).expect("valid");
+        let store = BackupStore { url: "s3://own/a".into(), ..store.expect("a store") };
+        assert_eq!(store.name_in("own", "a/out").as_deref(), Ok("out"));
+        for (bucket, prefix) in
+            [("other", "a/out"), ("own", "ab/out"), ("own", "a/../b"), ("own", "a/stator/c")]
+        {
+            assert!(store.name_in(bucket, prefix).is_err(), "{bucket}/{prefix}");
+        }
+    }
+
     #[tokio::test]
     async fn a_folder_that_hangs_blocks_a_bounded_number_of_threads() {
         let dir = tempfile::tempdir().expect("a directory");

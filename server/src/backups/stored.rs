@@ -11,6 +11,7 @@ use stator_model::api::{
 use stator_model::{Error, Result};
 use tokio::time::Instant;
 
+use super::plan::common_end_ms;
 use super::records::{ArchiveRecord, BackupRecord};
 use super::restores::{Source, refusal_of};
 use super::store::BackupStore;
@@ -20,6 +21,14 @@ use crate::status::backups::{Window, period_start_ms};
 
 /// A page begins no further table after this time.
 const PAGE_TIME: Duration = Duration::from_secs(1);
+
+/// What the store has of a table with recovery.
+struct StoredRecovery {
+    archive: ArchiveRecord,
+    window: Window,
+    /// Why changes after the window cannot be restored, although the store has them.
+    break_in_history: Option<StoreError>,
+}
 
 impl Backups {
     pub(crate) async fn list_stored_tables(
@@ -79,8 +88,9 @@ impl Backups {
         cx: &CallContext,
     ) -> Result<Source> {
         let recovery = self.in_time(cx, self.stored_recovery(store, cluster, name)).await?;
-        let (ArchiveRecord { folder, table, recovery, .. }, window) =
-            recovery.ok_or_else(|| table_not_found(name))?;
+        let StoredRecovery {
+            archive: ArchiveRecord { folder, table, recovery, .. }, window, ..
+        } = recovery.ok_or_else(|| table_not_found(name))?;
         let mut moment_ms = limit_ms.min(window.latest_ms);
         if let Some(refusal) = refusal_of(moment_ms, window, false) {
             return Err(refusal);
@@ -143,7 +153,8 @@ impl Backups {
             Err(error) => found(error).map(|()| None)?,
             Ok(recovery) => recovery,
         };
-        if let Some((archive, window)) = recovery {
+        if let Some(StoredRecovery { archive, window, break_in_history }) = recovery {
+            table.problem = break_in_history.map(|error| error.to_string());
             (table.earliest_ms, table.latest_ms) = (Some(window.earliest_ms), window.latest_ms);
             table.is_deleted = archive.ended_ms.is_some();
             return Ok(Some(table));
@@ -159,13 +170,13 @@ impl Backups {
         Ok((table.latest_ms > 0 || table.problem.is_some()).then_some(table))
     }
 
-    /// The newest archive of a table that has recovery, with its moments.
+    /// The newest archive of a table that has recovery.
     async fn stored_recovery(
         &self,
         store: &BackupStore,
         cluster: &str,
         name: &str,
-    ) -> stator_backup::Result<Option<(ArchiveRecord, Window)>> {
+    ) -> stator_backup::Result<Option<StoredRecovery>> {
         let listed = store.list(&names::descriptions_of(cluster, name)).await?;
         let descriptions: BTreeSet<_> = listed.into_iter().map(|object| object.name).collect();
         for description in descriptions.iter().rev() {
@@ -178,12 +189,14 @@ impl Backups {
             {
                 break;
             }
-            let (partitions, limit_ms) =
-                (archive.table.partitions, archive.ended_ms.unwrap_or(u64::MAX));
-            let latest_ms =
-                self.stored_latest_ms(store, &archive.folder, partitions, limit_ms).await?;
+            let limit_ms = archive.ended_ms.unwrap_or(u64::MAX);
+            let histories =
+                self.histories(store, &archive.folder, archive.table.partitions).await?;
+            let latest_ms = common_end_ms(&histories, &archive.folder, limit_ms)?;
             let earliest_ms = period_start_ms(days, latest_ms).max(since_ms).min(latest_ms);
-            return Ok(Some((archive, Window { earliest_ms, latest_ms, gap: None })));
+            let window = Window { earliest_ms, latest_ms, gap: None };
+            let break_in_history = histories.iter().find_map(|it| it.check_end(limit_ms).err());
+            return Ok(Some(StoredRecovery { archive, window, break_in_history }));
         }
         Ok(None)
     }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use stator_backup::run::Reader;
-use stator_backup::{Manifest, Object, Store, document, names};
+use stator_backup::{Cut, Manifest, Object, Part, Store, document, names};
 use stator_model::api::{VerifyBackup, VerifyBackupAnswer};
 use stator_model::{EncodedItem, Result};
 use tokio::time::Instant;
@@ -35,7 +35,7 @@ async fn verify(
     manifest: &str,
     position: u64,
 ) -> stator_backup::Result<VerifyBackupAnswer> {
-    let Manifest { parts, .. } = document::get(store, manifest).await?;
+    let Manifest { parts, moment_ms, .. } = document::get(store, manifest).await?;
     let (begun, mut answer) = (Instant::now(), VerifyBackupAnswer::default());
     for (number, part) in (0u64..).zip(&parts).skip_while(|(number, _)| *number < position >> 32) {
         let runs = part.runs(store).await?;
@@ -44,7 +44,7 @@ async fn verify(
                 answer.next_position = Some(at);
                 return Ok(answer);
             }
-            answer.records += count_records(store, &part.folder, run).await?;
+            answer.records += count_records(store, part, run, moment_ms).await?;
             answer.verified_bytes += run.bytes;
         }
     }
@@ -53,11 +53,13 @@ async fn verify(
 
 async fn count_records(
     store: &dyn Store,
-    folder: &str,
+    part: &Part,
     run: &Object,
+    moment_ms: u64,
 ) -> stator_backup::Result<u64> {
-    let (mut reader, mut records) = (Reader::new(store, folder, run, READ_BYTES)?, 0);
+    let (mut reader, mut records) = (Reader::new(store, &part.folder, run, READ_BYTES)?, 0);
     while let Some(record) = reader.next().await? {
+        Cut::check_old(store, part, moment_ms, &record).await?;
         if record.item.is_some_and(|item| EncodedItem::from_bytes(item).check().is_err()) {
             return Err(reader.damaged("an item is invalid"));
         }

@@ -18,9 +18,9 @@ use stator_replicas::upkeep::UpkeepService as _;
 use tokio::time::Instant;
 
 use super::ReconcileTask;
+use crate::backups::Backups;
 use crate::backups::records::{ArchiveRecord, BackupRecord, BackupState, RestoreJob};
 use crate::backups::store::BackupStore;
-use crate::backups::{Backups, store_error};
 use crate::context::CallContext;
 use crate::status::backups::period_start_ms;
 
@@ -72,7 +72,7 @@ impl ReconcileTask for CleanupTask {
             })
             .await?;
         let exported = self.exported().await?;
-        let records = self.end_backups(store, &restores, now_ms).await?;
+        let records = self.end_backups(store, &restores, &failures, now_ms).await?;
         self.cleaned.retain(|folder, _| archives.iter().any(|it| it.0.folder == *folder));
         for archive in &archives {
             let folder = &archive.0.folder;
@@ -95,18 +95,21 @@ impl ReconcileTask for CleanupTask {
             if self.cleaned.get(folder).is_some_and(is_clean) {
                 continue;
             }
+            // A deletion ends the archive's record before the table's recovery. With the old record
+            // and the new table, no period would seem to need the objects.
+            let current = backups.read::<ArchiveRecord>(folder, &self.context()).await?;
+            if current.is_none_or(|current| current.1 != archive.1) {
+                continue;
+            }
             let window_ms = days.map(|days| period_start_ms(days, now_ms));
             let cleaned = self.clean(store, &archive.0, window_ms).await;
-            self.report_damage(&archive.0, cleaned.as_ref().err(), &failures).await?;
+            self.report(folder, &archive.0.table.name, cleaned.as_ref().err(), &failures).await?;
             match cleaned {
                 Ok(true) if needs.backups.is_empty() => {
                     backups.remove(archive, &self.context()).await?;
                 }
                 Ok(_) => _ = self.cleaned.insert(folder.clone(), (Instant::now(), needs)),
-                Err(error) => {
-                    backups.metrics.backups.record(ArchiveEvent::StoreFailed);
-                    tracing::warn!(folder, %error, "cannot delete old objects of backups: will retry");
-                }
+                Err(_) => {}
             }
         }
         Ok(true)
@@ -143,28 +146,27 @@ impl CleanupTask {
         std::future::ready(Ok(Vec::new()))
     }
 
-    /// Makes `stator status` show a damaged object, for as long as it stops the cleanup.
-    async fn report_damage(
+    /// Makes `stator status` show why a folder or an object cannot be cleaned, until it can.
+    async fn report(
         &self,
-        archive: &ArchiveRecord,
+        place: &str,
+        table: &str,
         error: Option<&stator_backup::Error>,
         failures: &[Failure],
     ) -> Result<()> {
-        let (id, name) = (format!("cleanup/{}", archive.folder), &archive.table.name);
-        let shown = failures.iter().find(|failure| failure.id == id).map(|failure| &failure.text);
-        let cx = self.context();
-        match error {
-            None if shown.is_some() => self.backups.service.records(&cx).delete_failure(&id).await,
-            Some(error @ stator_backup::Error::Damaged(..)) => {
-                let text = format!("the cleanup of old backups of {name} has failed: {error}");
-                if shown == Some(&text) {
-                    Ok(())
-                } else {
-                    self.backups.report(&id, text, &cx).await
-                }
-            }
-            _ => Ok(()),
+        let (id, cx) = (format!("cleanup/{place}"), self.context());
+        let shown = failures.iter().find(|failure| failure.id == id);
+        let Some(error) = error else {
+            let Some(_) = shown else { return Ok(()) };
+            return self.backups.service.records(&cx).delete_failure(&id).await;
+        };
+        self.backups.metrics.backups.record(ArchiveEvent::StoreFailed);
+        let text = format!("the cleanup of old backups of {table} has failed: {error}");
+        // Each report starts another step, and the text of an outage can differ each time.
+        if shown.is_some_and(|shown| shown.text == text || error.is_temporary()) {
+            return Ok(());
         }
+        self.backups.report(&id, text, &cx).await
     }
 
     /// Deletes old failures, and returns the others.
@@ -185,6 +187,7 @@ impl CleanupTask {
         &self,
         store: &BackupStore,
         restores: &[RestoreJob],
+        failures: &[Failure],
         now_ms: u64,
     ) -> Result<Vec<BackupRecord>> {
         let (backups, mut left) = (&self.backups, Vec::new());
@@ -201,9 +204,12 @@ impl CleanupTask {
                 } else {
                     let cluster = backups.cluster_folder(&self.context()).await?;
                     let manifest = names::backup(&cluster, &backup.table.name, &backup.id);
-                    store.delete(&manifest).await.map_err(store_error)?;
-                    backups.remove(&stored, &self.context()).await?;
-                    continue;
+                    let error = store.delete(&manifest).await.err();
+                    self.report(&manifest, &backup.table.name, error.as_ref(), failures).await?;
+                    if error.is_none() {
+                        backups.remove(&stored, &self.context()).await?;
+                        continue;
+                    }
                 }
             }
             left.push(stored.0);

@@ -128,14 +128,17 @@ impl Job<'_> {
 
     /// Waits until the store has the moments, and chooses their objects.
     async fn plan(&self, export: &Export) -> Result<Vec<Part>, Stop> {
+        let table = &*self.transfer.table_name;
         loop {
-            let source = (&*self.transfer.table_name, &*export.archive, export.partitions);
-            match self.backups.plan(source, export.moments_ms(), &context(self.backups)).await? {
-                Some(planned) => {
-                    return planned.map_err(|why| Stop::failed("InvalidExportTime", why));
-                }
-                None => tokio::time::sleep(POLL_INTERVAL).await,
+            let (source, cx) =
+                ((table, &*export.archive, export.partitions), context(self.backups));
+            if let Some(planned) = self.backups.plan(source, export.moments_ms(), &cx).await? {
+                return planned.map_err(|why| Stop::failed("InvalidExportTime", why));
             }
+            if let Some(why) = self.backups.upload_problem(table, &cx).await {
+                return Err(Stop::Store(why));
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 

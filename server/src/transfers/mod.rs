@@ -16,6 +16,7 @@ mod start;
 use std::sync::Arc;
 use std::time::Duration;
 
+use stator_model::error::ErrorCode;
 use stator_model::{Error, Result};
 use stator_replicas::archive::ArchiveEvent;
 use tokio::time::Instant;
@@ -52,7 +53,10 @@ impl Stop {
 
 impl From<Error> for Stop {
     fn from(error: Error) -> Self {
-        Self::Retry(error)
+        match error.code() {
+            Some(ErrorCode::BackupStoreUnavailable) => Self::Store(error.message().to_owned()),
+            _ => Self::Retry(error),
+        }
     }
 }
 

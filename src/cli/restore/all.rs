@@ -32,16 +32,23 @@ pub(super) async fn run(
     if tables.is_empty() {
         return Err(Failure::refused("the store has no table to restore"));
     }
-    let common_ms = common_moment(&tables).map(|last_ms| last_ms.min(wanted_ms.unwrap_or(last_ms)));
+    let usable = tables.iter().filter(|table| refusal(table, wanted_ms).is_none());
+    let common_ms = common_moment(usable).map(|last_ms| last_ms.min(wanted_ms.unwrap_or(last_ms)));
     let restores = tables.iter().map(|table| async move {
         let name = &table.table_name;
         let mut request = connection.client.restore_stored_table().store_url(url);
         let moment_ms = common_ms.filter(|moment_ms| contains(table, *moment_ms));
-        if let Some(why) = &table.problem {
-            bars.suspend(|| note(format_args!("WARNING: {name}: {why}")));
-        }
         if let Some(moment_ms) = moment_ms.or(wanted_ms) {
             request = request.moment_ms(moment_ms);
+        }
+        if let Some(why) = refusal(table, wanted_ms)
+            && connection.client.describe_restore().table_name(name).send().await.is_err()
+        {
+            bars.suspend(|| print_error(&format!("{name}: {why}")));
+            return false;
+        }
+        if let Some(why) = &table.problem {
+            bars.suspend(|| note(format_args!("WARNING: {name}: {why}")));
         }
         let mut started = request.source_table_name(name).target_table_name(name).send().await;
         if started.as_ref().is_err_and(stator_client::Error::is_resource_in_use) {
@@ -71,6 +78,15 @@ pub(super) async fn run(
     }
 }
 
+/// A table whose last moment is damaged comes back as of an earlier one only on request.
+fn refusal(table: &StoredTable, wanted_ms: Option<u64>) -> Option<String> {
+    let why = table.problem.as_ref().filter(|_| wanted_ms.is_none())?;
+    Some(match table.latest_ms {
+        0 => why.clone(),
+        ms => format!("{why}. To restore the table as of {}, add --to now", time(ms)),
+    })
+}
+
 /// The nodes have another working directory.
 fn absolute(url: String) -> String {
     let path = std::path::absolute(&url).ok().filter(|_| !url.contains("://"));
@@ -94,8 +110,8 @@ fn contains(table: &StoredTable, moment_ms: u64) -> bool {
 }
 
 /// The last moment that the tables with recovery have in common.
-fn common_moment(tables: &[StoredTable]) -> Option<u64> {
-    let ends = || tables.iter().filter(|it| it.earliest_ms.is_some()).map(|it| it.latest_ms);
+fn common_moment<'a>(tables: impl Iterator<Item = &'a StoredTable> + Clone) -> Option<u64> {
+    let ends = || tables.clone().filter(|it| it.earliest_ms.is_some()).map(|it| it.latest_ms);
     let newest_ms = ends().max()?;
     ends().filter(|latest_ms| newest_ms - latest_ms <= LATE_MS).min()
 }

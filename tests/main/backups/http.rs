@@ -5,7 +5,7 @@ use std::io::Read as _;
 
 use serde_json::{Value, json};
 use stator_machine::socket::Dialer;
-use stator_test_support::process::{PATIENCE, Running, serve};
+use stator_test_support::process::{Running, serve};
 use stator_test_support::secure::{Signed, exchange};
 
 use super::*;
@@ -14,7 +14,7 @@ pub(super) const ARN: &str = "arn:aws:dynamodb:us-east-1:000000000000:table/musi
 
 pub(super) struct Node {
     _process: Option<Running>,
-    address: String,
+    pub(super) address: String,
     pub(super) client: Client,
     /// The folder of the bucket `files`.
     pub(super) bucket: PathBuf,
@@ -22,13 +22,15 @@ pub(super) struct Node {
 
 impl Node {
     pub(super) async fn start(dir: &Path) -> Self {
-        let process = Running::start(serve(dir, "data"));
+        let mut command = serve(dir, "data");
+        command.env("STATOR_REQUEST_TIMEOUT", "60s");
+        let process = Running::start(command);
         let endpoint = process.ready["endpoint"].as_str().expect("an endpoint");
         let node = Self::at(endpoint, &dir.join("data/backups"));
         Self { _process: Some(process), ..node }
     }
 
-    /// A node that runs already, with a folder as its store.
+    /// A node that runs already, with its buckets in a folder.
     pub(super) fn at(endpoint: &str, store: &Path) -> Self {
         let client = Client::connect(endpoint).expect("connects");
         let (address, bucket) = (endpoint.replace("http://", ""), store.join("files"));

@@ -2,15 +2,15 @@
 
 use stator_test_support::process::directory;
 
-use super::disaster::{bucket, run, start};
+use super::bucket::Bucket;
+use super::disaster::{run, start};
 use super::*;
 
 /// In any other order, the engines rewrite the items several times.
 #[tokio::test(flavor = "multi_thread")]
 async fn partitions_are_restored_in_the_order_of_their_keys() {
-    let (dir, root) = (directory(), directory());
-    let (store, reads) = bucket(root.path()).await;
-    let (_supervisor, database, client) = start(dir.path(), &store).await;
+    let (dir, Bucket { url, reads, root: _root, .. }) = (directory(), Bucket::start().await);
+    let (_supervisor, database, client) = start(dir.path(), &url).await;
     run(&database, "table create notes --key id:N --partitions 9 --wait");
     for id in 0..100 {
         client.put_item().table_name("notes").item("id", id).send().await.expect("written");

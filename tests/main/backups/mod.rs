@@ -1,5 +1,6 @@
 //! Backups, recovery, exports and imports.
 
+mod bucket;
 mod disaster;
 mod failover;
 mod http;
@@ -15,6 +16,7 @@ use std::time::Duration;
 
 use futures::TryStreamExt as _;
 use stator::{Client, Item};
+use stator_test_support::process::PATIENCE;
 
 /// A moment after all earlier writes, and before all later ones.
 async fn moment() -> u64 {
@@ -36,8 +38,23 @@ async fn items(client: &Client, table: &str) -> Vec<Item> {
     items
 }
 
+/// Waits until a backup can be read to its end.
+async fn await_backup(client: &Client, arn: &str) {
+    let begun = std::time::Instant::now();
+    while let Err(error) = client.verify_backup().backup_arn(arn).send().await {
+        assert!(begun.elapsed() < PATIENCE, "the backup is not complete: {error}");
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+}
+
 /// The files below a folder.
 fn files(folder: &Path) -> Vec<PathBuf> {
     let entries = std::fs::read_dir(folder).into_iter().flatten().flatten().map(|it| it.path());
     entries.flat_map(|path| if path.is_dir() { files(&path) } else { vec![path] }).collect()
+}
+
+/// The first object of a store in a folder with this name.
+fn object_in(store: &Path, folder: &str) -> PathBuf {
+    let is_inside = |it: &PathBuf| it.parent().is_some_and(|it| it.ends_with(folder));
+    files(store).into_iter().filter(is_inside).min().expect(folder)
 }

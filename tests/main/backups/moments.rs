@@ -2,7 +2,7 @@
 
 use stator::api::RestoreDescription;
 use stator::{ErrorCode, KeyType};
-use stator_test_support::process::{PATIENCE, directory, eventually};
+use stator_test_support::process::{directory, eventually};
 
 use super::*;
 
@@ -107,11 +107,7 @@ async fn a_backup_keeps_to_its_rate() {
         put.item("text", "x".repeat(256 << 10)).send().await.expect("written");
     }
     let begun = std::time::Instant::now();
-    let backup = client.create_backup().table_name("music").backup_name("first").send().await;
-    let arn = backup.expect("begun").backup_arn;
-    while client.verify_backup().backup_arn(&arn).send().await.is_err() {
-        assert!(begun.elapsed() < PATIENCE, "the backup is not complete");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    let backup = client.create_backup().table_name("music").backup_name("first").timeout(PATIENCE);
+    await_backup(client, &backup.send().await.expect("begun").backup_arn).await;
     assert!(begun.elapsed() >= Duration::from_secs(2));
 }

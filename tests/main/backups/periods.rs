@@ -54,6 +54,8 @@ async fn the_objects_of_a_deleted_table_stay_for_their_period_and_no_longer() {
     client.wait_until_active("restored").await.expect("restored");
     assert_eq!(items(&client, "restored").await.len(), 1);
     assert!(database.run(&["backup", "list"]).ok().contains("short$DeletedTableBackup"));
+    let refused = database.run(&["backup", "delete", "short$DeletedTableBackup", "--yes"]);
+    assert!(refused.err.contains("not allowed to delete the system backup"), "{refused:?}");
     node.terminate();
 
     let _node = start_after(dir.path(), 36);

@@ -3,8 +3,9 @@
 use std::fs;
 
 use serde_json::{Value, json};
-use stator_test_support::process::directory;
+use stator_test_support::process::{Database, directory, eventually};
 
+use super::disaster::run;
 use super::http::{ARN, Node, has_ended, table};
 use super::*;
 use crate::security::exception;
@@ -104,6 +105,27 @@ async fn an_import_counts_invalid_items_and_stays_inside_the_store() {
         assert_eq!(node.import("other", "", source).await["FailureCode"], code);
         node.client.wait_until_deleted("other").await.expect("no table is left");
     }
+    let source = json!({"S3Bucket": "files"});
+    let ion = json!({"S3BucketSource": source, "InputFormat": "ION", "TableCreationParameters": table("other")});
+    let refused = node.call("ImportTable", &ion).await;
+    assert!(refused.to_string().contains("the format ION"), "{refused}");
+}
+
+/// A job that is reported like this fails after ten minutes.
+#[tokio::test(flavor = "multi_thread")]
+async fn an_export_reports_a_partition_that_cannot_upload() {
+    let dir = directory();
+    let node = Node::start(dir.path()).await;
+    let database = Database::at(format!("http://{}", node.address));
+    run(&database, "table create music --key id:N --partitions 1 --wait");
+    run(&database, "table update music --recovery 1");
+    run(&database, "backup create music");
+    fs::remove_file(object_in(&dir.path().join("data/backups"), "tables/music")).expect("removed");
+    let time = moment().await as f64 / 1000.0;
+    let request = json!({"TableArn": ARN, "S3Bucket": "files", "ExportTime": time});
+    let started = node.call("ExportTableToPointInTime", &request).await;
+    let is_shown = || database.run(&["status"]).out.contains("waits: the backup store of node 1");
+    assert!(eventually(is_shown), "{started}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,11 +1,11 @@
 //! A store that is damaged or gone.
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use stator_test_support::process::{Database, Running, directory, eventually, serve};
 
-use super::files;
+use super::{files, object_in};
 use crate::console::Port;
 use crate::faults::full_disk::metric;
 use crate::logs::three_nodes;
@@ -32,13 +32,80 @@ fn new_node(dir: &Path) -> (Running, Database) {
 }
 
 #[test]
+fn the_status_shows_a_backup_that_the_store_does_not_delete() {
+    let dir = directory();
+    let (_node, database) = start(dir.path());
+    database.run(&["backup", "create", "music", "--name", "first"]).ok();
+    let manifest = object_in(&dir.path().join("store"), "backups/music");
+    fs::remove_file(&manifest).expect("removed");
+    fs::create_dir(&manifest).expect("created");
+    database.run(&["backup", "delete", "first", "--yes"]).ok();
+    let is_shown = || database.run(&["status"]).out.contains("cleanup of old backups of music");
+    assert!(eventually(is_shown));
+    fs::remove_dir(&manifest).expect("removed");
+    // A change of the catalog starts the next cleanup.
+    database.run(&["table", "create", "other", "--key", "id:N"]).ok();
+    assert!(eventually(|| !is_shown() && files(&dir.path().join("store")).is_empty()));
+}
+
+#[test]
+fn a_new_cluster_gets_a_table_with_a_missing_run_only_on_request() {
+    let dir = directory();
+    let (node, database) = start(dir.path());
+    database.run(&["table", "update", "music", "--recovery", "1"]).ok();
+    database.run(&["backup", "create", "music"]).ok();
+    for item in [r#"{"id": 2}"#, r#"{"id": 3}"#] {
+        database.run(&["item", "put", "music", "--item", item]).ok();
+        database.run(&["backup", "create", "music"]).ok();
+    }
+    drop(node);
+    fs::remove_file(object_in(&dir.path().join("store"), "changes")).expect("removed");
+
+    let (_node, database) = new_node(dir.path());
+    let refused = database.run(&["restore", "--all"]);
+    assert!(refused.err.contains("/changes/") && refused.err.contains("--to now"), "{refused:?}");
+    assert_eq!((refused.code, database.run(&["table", "list"]).out), (Some(1), String::new()));
+    let restored = database.run(&["restore", "--all", "--to", "now"]);
+    assert!(restored.err.contains("WARNING: music: the backup store lacks"), "{restored:?}");
+    assert!(restored.ok().starts_with("restored music: 1 item"));
+    assert_eq!(database.run(&["restore", "--all"]).ok(), "", "the table exists");
+}
+
+#[test]
+fn a_deletion_waits_for_its_last_backup_until_recovery_is_turned_off() {
+    let dir = directory();
+    let (_node, database) = start(dir.path());
+    without_store(dir.path(), &database, || {
+        database.run(&["table", "delete", "music", "--yes"]).ok();
+        assert!(eventually(|| database.run(&["status"]).out.contains("waits for its last backup")));
+        database.run(&["table", "update", "music", "--recovery", "off"]).ok();
+        assert!(eventually(|| database.run(&["table", "list"]).ok().is_empty()));
+    });
+}
+
+/// `store-1.tar.gz` has a backup of `notes`, and the recovery of `music`, in which item 2 has replaced
+/// item 1. Never record it again: later versions must read it as it is.
+#[test]
+fn a_store_of_the_first_version_is_restored() {
+    let dir = directory();
+    let recorded = flate2::read::GzDecoder::new(&include_bytes!("store-1.tar.gz")[..]);
+    tar::Archive::new(recorded).unpack(dir.path()).expect("unpacked");
+    let (_node, database) = new_node(dir.path());
+    database.run(&["restore", "--all"]).ok();
+    let song = |id: u32, year: u32| serde_json::json!({"id": id, "year": year});
+    assert_eq!(database.run(&["scan", "notes"]).lines(), [song(1, 1999)]);
+    let indexed = || database.run(&["scan", "music", "--index", "by-year"]);
+    assert!(eventually(|| indexed().code == Some(0) && indexed().lines() == [song(2, 2026)]));
+    let described = database.run(&["table", "describe", "music", "-o", "json"]).json();
+    assert_eq!(described["recovery_days"], 7);
+}
+
+#[test]
 fn the_status_names_a_damaged_manifest_that_stops_the_cleanup() {
     let dir = directory();
     let (_node, database) = start(dir.path());
     database.run(&["backup", "create", "music", "--name", "first"]).ok();
-    let is_manifest = |it: &PathBuf| it.parent().is_some_and(|it| it.ends_with("backups/music"));
-    let manifest = files(&dir.path().join("store")).into_iter().find(is_manifest);
-    fs::write(manifest.expect("a manifest"), "damaged").expect("written");
+    fs::write(object_in(&dir.path().join("store"), "backups/music"), "damaged").expect("written");
     database.run(&["backup", "create", "music", "--name", "second"]).ok();
     let is_shown = || database.run(&["status"]).out.contains("cleanup of old backups of music");
     assert!(eventually(is_shown));
@@ -55,9 +122,7 @@ fn a_damaged_or_missing_object_fails_a_restore_with_its_name() {
     database.run(&["backup", "create", "music", "--name", "first"]).ok();
     assert!(database.run(&["backup", "verify", "first"]).ok().contains("intact: 1 record"));
     let store = dir.path().join("store");
-    let object =
-        files(&store).into_iter().find(|it| it.parent().is_some_and(|it| it.ends_with("items")));
-    let object = object.expect("a run of items");
+    let object = object_in(&store, "items");
     let name = object.strip_prefix(&store).expect("inside").to_str().expect("a text");
     let mut bytes = fs::read(&object).expect("read");
     *bytes.last_mut().expect("not empty") ^= 1;
@@ -89,15 +154,17 @@ fn without_store(dir: &Path, database: &Database, write: impl FnOnce()) {
 #[test]
 fn writes_continue_while_the_store_is_gone_and_reach_it_afterwards() {
     let dir = directory();
-    let (_node, database) = start(dir.path());
+    let (node, database) = start(dir.path());
     let check = || database.run(&["status", "--check"]);
     without_store(dir.path(), &database, || {
         database.run(&["item", "put", "music", "--item", r#"{"id": 2}"#]).ok();
         assert!(eventually(|| check().code == Some(5)));
         assert!(check().out.contains("WARNING: music waits for the backup store"), "{:?}", check());
         database.run(&["item", "put", "music", "--item", r#"{"id": 3}"#]).ok();
+        assert!(eventually(|| metric(&node, "stator_backup_age_seconds") >= 4));
     });
     assert!(eventually(|| check().code == Some(0)));
+    assert!(eventually(|| metric(&node, "stator_backup_age_seconds") < 4));
     let restored = database.run(&["restore", "music", "--to", "now"]).ok();
     assert!(restored.starts_with("restored music-restored: 3 items"), "{restored}");
 }
