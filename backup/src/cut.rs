@@ -117,7 +117,7 @@ impl<'a> Cut<'a> {
         moment_ms: u64,
         record: &Record,
     ) -> Result<()> {
-        if record.old == Old::Lost {
+        if record.old == Old::Lost && record.time > Some(end_of(moment_ms)) {
             let before = record.key.slice(..record.key.len().saturating_sub(1));
             let mut cut = Self::open(store, part, [moment_ms; 2], before).await?;
             while cut.next().await?.is_some_and(|version| version.key < record.key) {}

@@ -176,6 +176,9 @@ impl Uploader {
         range: KeyRange,
     ) -> Result<(), Failure> {
         let (folder, bytes) = (leader.folder(&archive), leader.archives.options.object_bytes);
+        if self.copy.is_none() {
+            lock(&leader.archives.pace).forget_lag();
+        }
         let copy = self.copy.get_or_insert_with(|| Copy {
             from: archive.start.map_or(archive.mark, |start| start.mark),
             began: (

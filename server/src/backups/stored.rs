@@ -212,7 +212,11 @@ async fn last_backup(
     let listed = store.list(&names::backups_of(cluster, name)).await?;
     let manifests: BTreeSet<_> = listed.into_iter().map(|object| object.name).collect();
     for name in manifests.into_iter().rev() {
-        let Manifest { moment_ms, about, .. } = document::get(store, &name).await?;
+        let Manifest { moment_ms, about, .. } = match document::get(store, &name).await {
+            // A damaged backup does not hide earlier ones from a request for their time.
+            Err(StoreError::Damaged(..)) if created_ms(&name) > Some(limit_ms) => continue,
+            manifest => manifest?,
+        };
         if moment_ms <= limit_ms {
             let backup =
                 serde_json::from_value(about).map_err(|it| StoreError::damaged(&name, it))?;
@@ -220,4 +224,9 @@ async fn last_backup(
         }
     }
     Ok(None)
+}
+
+/// When the backup with this manifest was requested.
+fn created_ms(manifest: &str) -> Option<u64> {
+    manifest.rsplit('/').next()?.split('-').next()?.parse().ok()
 }

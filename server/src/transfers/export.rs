@@ -5,6 +5,7 @@
 //! written last.
 
 use std::io::Write as _;
+use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -16,6 +17,7 @@ use stator_files::{Compression, Packer};
 use stator_model::{EncodedItem, Error, Result};
 use stator_proto::json::item_to_dynamodb_json;
 use stator_storage::item::WALL_SHIFT;
+use tokio::time::Instant;
 
 use super::{Export, Job, POLL_INTERVAL, Stop, context};
 use crate::backups::records::table_uuid;
@@ -24,6 +26,8 @@ use crate::runtime::run_blocking;
 
 /// The size of the encoded items in a file.
 const FILE_BYTES: usize = 8 << 20;
+/// If the uploads have not failed for this long, earlier failures do not count.
+const STORE_RECOVERED: Duration = Duration::from_secs(90);
 
 impl Export {
     fn moments_ms(&self) -> [u64; 2] {
@@ -127,8 +131,8 @@ impl Job<'_> {
     }
 
     /// Waits until the store has the moments, and chooses their objects.
-    async fn plan(&self, export: &Export) -> Result<Vec<Part>, Stop> {
-        let table = &*self.transfer.table_name;
+    async fn plan(&mut self, export: &Export) -> Result<Vec<Part>, Stop> {
+        let (table, begun) = (&*self.transfer.table_name, Instant::now());
         loop {
             let (source, cx) =
                 ((table, &*export.archive, export.partitions), context(self.backups));
@@ -138,6 +142,8 @@ impl Job<'_> {
             if let Some(why) = self.backups.upload_problem(table, &cx).await {
                 return Err(Stop::Store(why));
             }
+            // A table's first copy can take longer than a job waits for a failing store.
+            self.failing.take_if(|_| begun.elapsed() >= STORE_RECOVERED);
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     }

@@ -21,8 +21,10 @@ pub(super) async fn run(
 ) -> Result<(), Failure> {
     let url = &from.map(absolute).unwrap_or_default();
     let mut tables = list(connection, url).await?;
-    tables.retain(|StoredTable { table_name, is_deleted, latest_ms, .. }| {
-        let is_gone = *is_deleted && wanted_ms.is_none_or(|wanted_ms| wanted_ms >= *latest_ms);
+    tables.retain(|StoredTable { table_name, is_deleted, latest_ms, problem, .. }| {
+        // With a problem, the last moment may be before the deletion.
+        let is_later = |wanted_ms| wanted_ms >= *latest_ms && problem.is_none();
+        let is_gone = *is_deleted && wanted_ms.is_none_or(is_later);
         if is_gone {
             let deleted = time(*latest_ms);
             note(format_args!("skipping {table_name}, which was deleted at {deleted}"));
@@ -32,23 +34,19 @@ pub(super) async fn run(
     if tables.is_empty() {
         return Err(Failure::refused("the store has no table to restore"));
     }
-    let usable = tables.iter().filter(|table| refusal(table, wanted_ms).is_none());
-    let common_ms = common_moment(usable).map(|last_ms| last_ms.min(wanted_ms.unwrap_or(last_ms)));
+    if wanted_ms.is_none() {
+        check_last_moments(connection, &tables).await?;
+    }
+    let common_ms = common_moment(&tables).map(|last_ms| last_ms.min(wanted_ms.unwrap_or(last_ms)));
     let restores = tables.iter().map(|table| async move {
         let name = &table.table_name;
         let mut request = connection.client.restore_stored_table().store_url(url);
         let moment_ms = common_ms.filter(|moment_ms| contains(table, *moment_ms));
-        if let Some(moment_ms) = moment_ms.or(wanted_ms) {
-            request = request.moment_ms(moment_ms);
-        }
-        if let Some(why) = refusal(table, wanted_ms)
-            && connection.client.describe_restore().table_name(name).send().await.is_err()
-        {
-            bars.suspend(|| print_error(&format!("{name}: {why}")));
-            return false;
-        }
         if let Some(why) = &table.problem {
             bars.suspend(|| note(format_args!("WARNING: {name}: {why}")));
+        }
+        if let Some(moment_ms) = moment_ms.or(wanted_ms) {
+            request = request.moment_ms(moment_ms);
         }
         let mut started = request.source_table_name(name).target_table_name(name).send().await;
         if started.as_ref().is_err_and(stator_client::Error::is_resource_in_use) {
@@ -78,13 +76,22 @@ pub(super) async fn run(
     }
 }
 
-/// A table whose last moment is damaged comes back as of an earlier one only on request.
-fn refusal(table: &StoredTable, wanted_ms: Option<u64>) -> Option<String> {
-    let why = table.problem.as_ref().filter(|_| wanted_ms.is_none())?;
-    Some(match table.latest_ms {
-        0 => why.clone(),
-        ms => format!("{why}. To restore the table as of {}, add --to now", time(ms)),
-    })
+/// Fails if a table would come back as of an earlier moment than its last one. Then no table is
+/// restored, because their common moment depends on all of them.
+async fn check_last_moments(
+    connection: &Connection,
+    tables: &[StoredTable],
+) -> Result<(), Failure> {
+    let mut result = Ok(());
+    for StoredTable { table_name: name, latest_ms, problem, .. } in tables {
+        let Some(why) = problem.as_ref().filter(|_| *latest_ms > 0) else { continue };
+        let existing = connection.client.describe_restore().table_name(name).send().await;
+        if !existing.is_ok_and(|restore| restore.failure.is_none()) {
+            note(format_args!("{name} can only be restored as of {}: {why}", time(*latest_ms)));
+            result = Err(Failure::refused("no table is restored: add --to now to accept this"));
+        }
+    }
+    result
 }
 
 /// The nodes have another working directory.
@@ -110,8 +117,8 @@ fn contains(table: &StoredTable, moment_ms: u64) -> bool {
 }
 
 /// The last moment that the tables with recovery have in common.
-fn common_moment<'a>(tables: impl Iterator<Item = &'a StoredTable> + Clone) -> Option<u64> {
-    let ends = || tables.clone().filter(|it| it.earliest_ms.is_some()).map(|it| it.latest_ms);
+fn common_moment(tables: &[StoredTable]) -> Option<u64> {
+    let ends = || tables.iter().filter(|it| it.earliest_ms.is_some()).map(|it| it.latest_ms);
     let newest_ms = ends().max()?;
     ends().filter(|latest_ms| newest_ms - latest_ms <= LATE_MS).min()
 }

@@ -72,6 +72,27 @@ fn a_new_cluster_gets_a_table_with_a_missing_run_only_on_request() {
 }
 
 #[test]
+fn a_new_cluster_gets_the_backup_before_a_damaged_one_only_on_request() {
+    let dir = directory();
+    let (node, database) = start(dir.path());
+    database.run(&["backup", "create", "music"]).ok();
+    let between = jiff::Timestamp::now().to_string();
+    database.run(&["item", "put", "music", "--item", r#"{"id": 2}"#]).ok();
+    database.run(&["backup", "create", "music"]).ok();
+    drop(node);
+    let first = object_in(&dir.path().join("store"), "backups/music");
+    let second = files(first.parent().expect("a folder")).into_iter().max().expect("a manifest");
+    fs::write(&second, "damaged").expect("written");
+
+    let (_node, database) = new_node(dir.path());
+    let refused = database.run(&["restore", "--all"]);
+    let name = second.file_name().and_then(|name| name.to_str()).expect("a name");
+    assert!(refused.code == Some(1) && refused.err.contains(name), "{refused:?}");
+    let restored = database.run(&["restore", "--all", "--to", &between]).ok();
+    assert!(restored.starts_with("restored music: 1 item"), "{restored}");
+}
+
+#[test]
 fn a_deletion_waits_for_its_last_backup_until_recovery_is_turned_off() {
     let dir = directory();
     let (_node, database) = start(dir.path());
