@@ -82,16 +82,18 @@ impl Shape {
     /// Whether a strategy that allows the first level this many files would merge it next.
     fn is_first_fullest(&self, files: u8) -> bool {
         let (files, middle) = (u64::from(files), self.levels.len().saturating_sub(1));
-        let staged = self.is_staged.then(|| staging::size_limit(self.level_bytes));
-        let sizes = staged.into_iter().chain(self.usual_sizes());
-        let mut levels = self.levels.iter().take(middle).zip(sizes);
+        let mut levels = self.levels.iter().take(middle).zip(self.sizes());
         self.first_files >= files
             && levels.all(|(bytes, size)| *bytes <= size / files * self.first_files)
     }
 
-    /// Each level may have ten times the bytes of the one above it.
-    fn usual_sizes(&self) -> impl Iterator<Item = u64> {
-        std::iter::successors(Some(self.level_bytes), |it| it.checked_mul(10))
+    /// The sizes of `levels`. Usually each may have ten times the bytes of the one above it.
+    fn sizes(&self) -> impl Iterator<Item = u64> {
+        let staged = self.is_staged.then(|| staging::size_limit(self.level_bytes));
+        let slack = if self.is_staged { staging::SLACK } else { 1 };
+        let third = self.level_bytes.checked_mul(10 * slack);
+        let deeper = std::iter::successors(third, |it| it.checked_mul(10));
+        staged.into_iter().chain([self.level_bytes]).chain(deeper)
     }
 
     pub(super) fn strategy(&self, plan: Plan) -> Option<Arc<dyn CompactionStrategy>> {
@@ -106,7 +108,7 @@ impl Shape {
             Plan::Unstage => return Some(Arc::new(PullDown(self.top, self.top + 1))),
             Plan::Stage => staging::creating_strategy(&self.levels, self.level_bytes),
             Plan::Usual if self.is_staged => {
-                let middle = self.usual_sizes().take(self.levels.len().saturating_sub(2));
+                let middle = self.sizes().take(self.levels.len().saturating_sub(1)).skip(1);
                 staging::staged_strategy(middle, self.level_bytes)
             }
             Plan::Usual => with_files(FILES_MIN),
@@ -137,6 +139,9 @@ mod tests {
             (14, [0, 0, 0], false, [Plan::Large, Plan::Large]),
             (14, [250, 0, 2_500], false, [Plan::Large, Plan::Large]),
             (6, [30, 250, 2_500], true, [Plan::Wait, Plan::Wait]),
+            (6, [30, 250, 7_500], true, [Plan::Wait, Plan::Wait]),
+            (4, [30, 250, 8_000], true, [Plan::Usual, Plan::Usual]),
+            (4, [0, 250, 7_500], false, [Plan::Usual, Plan::Usual]),
             (6, [350, 250, 2_500], true, [Plan::Usual, Plan::Usual]),
             (14, [30, 250, 2_500], true, [Plan::Usual, Plan::Unstage]),
         ] {

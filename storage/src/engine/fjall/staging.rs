@@ -6,15 +6,20 @@
 //! with the marks. Afterwards the level is merged into the one below.
 //!
 //! This helps only while the engine's upper levels have no higher keys, such as those of a change
-//! log. A file with one would span the appended keys, and each level would rewrite them.
+//! log. A file with one would span the appended keys, and each level would rewrite them. The last level
+//! usually has such a file. So the deep levels above it get some [`SLACK`], and pass their excess on
+//! after the restore.
 //!
 //! Only the cost of merges depends on this. After a restart, such a level is an ordinary one.
 
 use fjall::compaction::Leveled;
 use lsm_tree::Table;
 
-use super::merge_plan::{FILES_MIN, PARTS};
+use super::merge_plan::{FILES_DUE, FILES_MIN, PARTS};
 
+/// Beside a staging level, the deep levels may have this many times their usual size. A first level
+/// that is due is still fuller, so later writes do not wait for their merges.
+pub(super) const SLACK: u64 = FILES_DUE / FILES_MIN as u64;
 /// A file appends if at most one in this many of its keys is within the keys of the previous one.
 const KEYS_PER_OLD_KEY: u64 = 8;
 /// A ratio between two levels that leaves the lower one without a limit.
@@ -56,9 +61,9 @@ pub(super) const fn size_limit(level_bytes: u64) -> u64 {
     level_bytes / PARTS as u64 * FILES_MIN as u64
 }
 
-/// The strategy that keeps the usual sizes for the levels between the staging one and the last one.
-pub(super) fn staged_strategy(usual: impl Iterator<Item = u64>, level_bytes: u64) -> Leveled {
-    with_sizes(FILES_MIN, size_limit(level_bytes), usual)
+/// The strategy with these sizes for the levels between the staging one and the last one.
+pub(super) fn staged_strategy(sizes: impl Iterator<Item = u64>, level_bytes: u64) -> Leveled {
+    with_sizes(FILES_MIN, size_limit(level_bytes), sizes)
 }
 
 /// A strategy whose second level has `files` files and `bytes`. The next levels have the sizes
