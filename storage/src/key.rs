@@ -2,7 +2,7 @@
 //!
 //! | tag | key after the tag | value | lifetime |
 //! |---|---|---|---|
-//! | `01` [`EngineKey::Node`] | nothing | the node's identity: cluster id, node id, format version | as long as the engine |
+//! | `01` [`EngineKey::Node`] | nothing (a longer key belongs to the engine) | the node's identity: cluster id, node id, format version | as long as the engine |
 //! | `02` [`EngineKey::Replica`] | group, 8 bytes | the replica's record: its table, range of hashes and generation (R19) | from the replica's start until its range is deleted |
 //! | `03` [`EngineKey::Applied`] | group, 8 bytes | the applied mark: index, term, voters (R12) | as the replica; written by every batch |
 //! | `04` [`EngineKey::Settings`] | group, 8 bytes | what the partition stores besides its items, and for which consumers, see [`settings`](crate::partition::settings) | from the table's first setting until the replica's range is deleted |

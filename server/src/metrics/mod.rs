@@ -246,12 +246,12 @@ impl Metrics {
             engine_disk_bytes: t.bytes("engine_disk", "Size of the engine's files"),
             engine_buffer_bytes: t.bytes("engine_buffer", "Size of the engine's unwritten buffers"),
             engine_journal_written_bytes: t
-                .byte_counter("engine_journal_written", "Bytes written to the engine's journal"),
+                .byte_counter("engine_journal_written", "Bytes written to the engine's journal, with very fast writes that skip it"),
             engine_tables_written_bytes: t.byte_counter(
                 "engine_tables_written",
                 "Bytes of the engine's sorted files, written by flushes and compaction",
             ),
-            engine_flush_seconds: t.seconds("engine_flush", "Time to make the engine durable"),
+            engine_flush_seconds: t.seconds("engine_flush", "Time to make the engine durable; during very fast writes it includes a wait of up to 3 s"),
             engine_failures: t.counter("engine_failures", "Failures of the engine, each followed by reopening it"),
             disk_free_bytes: t.bytes("disk_free", "Free disk space in the data directory"),
 

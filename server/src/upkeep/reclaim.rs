@@ -1,9 +1,7 @@
 //! Frees the disk space of deleted data, in the background.
 //!
 //! The engine decides whether there is enough to free, and works in small steps. After each step
-//! the node rests for as long as the step took, unless the disk is nearly full. While the disk has
-//! ample space, it also waits for the end of bulk writes, such as a restore: their merges need the
-//! disk, and would have to share it with merges that are not urgent.
+//! the node rests for as long as the step took, unless the disk is nearly full.
 
 use std::fs;
 use std::path::Path;
@@ -29,26 +27,6 @@ const INTERVAL_TIGHT: Duration = Duration::from_millis(100);
 /// holds.
 const REST_MIN: Duration = Duration::from_millis(20);
 
-/// Writes to the engine at this many bytes a second are bulk writes.
-const BULK_RATE: f64 = 8e6;
-/// The shortest time over which that rate is measured.
-const RATE_WINDOW: Duration = Duration::from_secs(1);
-
-/// Measures how fast the engine is written.
-struct WriteRate {
-    since: Instant,
-    written_bytes: u64,
-}
-
-impl WriteRate {
-    /// Whether the writes since the last call were bulk writes.
-    fn is_bulk(&mut self, written_bytes: u64) -> bool {
-        let before = std::mem::replace(self, Self { since: Instant::now(), written_bytes });
-        let bytes = written_bytes.saturating_sub(before.written_bytes);
-        bytes as f64 > BULK_RATE * before.since.elapsed().as_secs_f64()
-    }
-}
-
 /// Makes the engine free disk space.
 pub(crate) struct Reclaimer {
     pub(crate) config: Arc<NodeConfig>,
@@ -61,7 +39,6 @@ impl Reclaimer {
     /// Makes the engine free disk space step by step, until it is cancelled.
     pub(crate) async fn run(self) {
         let (mut is_failing, mut checked) = (false, None::<Instant>);
-        let mut rate = WriteRate { since: Instant::now(), written_bytes: 0 };
         loop {
             let is_short = self.resources.disk_space.is_short();
             let begun = Instant::now();
@@ -88,27 +65,13 @@ impl Reclaimer {
             if matches!(step, Err(Error::Corruption { .. })) {
                 self.damage_found.notify_one();
             }
-            let is_more = log_first_failure(step, &mut is_failing);
-            let rest = match is_more {
+            let rest = match log_first_failure(step, &mut is_failing) {
                 true if is_short => REST_MIN,
                 true => REST_MIN.max(begun.elapsed()),
                 false if self.resources.disk_space.is_tight() => INTERVAL_TIGHT,
                 false => INTERVAL,
             };
             tokio::time::sleep(rest).await;
-            if is_more {
-                self.yield_to_bulk_writes(&mut rate).await;
-            }
-        }
-    }
-
-    async fn yield_to_bulk_writes(&self, rate: &mut WriteRate) {
-        while rate.since.elapsed() >= RATE_WINDOW && !self.resources.disk_space.is_tight() {
-            let size = run_on_storage(&self.resources, |resources| resources.engine.size()).await;
-            if !size.is_ok_and(|size| rate.is_bulk(size.journal_written_bytes)) {
-                return;
-            }
-            tokio::time::sleep(RATE_WINDOW).await;
         }
     }
 }
@@ -143,15 +106,6 @@ fn log_first_failure(step: Result<bool>, is_failing: &mut bool) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[tokio::test(start_paused = true)]
-    async fn only_fast_writes_since_the_last_check_are_bulk_writes() {
-        let mut rate = WriteRate { since: Instant::now(), written_bytes: 0 };
-        for (seconds, megabytes, is_bulk) in [(1, 20, true), (1, 21, false), (10, 61, false)] {
-            tokio::time::advance(Duration::from_secs(seconds)).await;
-            assert_eq!(rate.is_bulk(megabytes << 20), is_bulk);
-        }
-    }
 
     #[test]
     fn only_engines_that_were_set_aside_are_deleted() {

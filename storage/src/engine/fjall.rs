@@ -1,8 +1,8 @@
 //! The engine on `fjall` 3: a log-structured merge tree with a journal.
 //!
 //! One keyspace contains all keys of a node: only then does a crash leave a prefix of the batches
-//! (R15). The operating system has a batch when [`Engine::write`] returns, and the disk has it
-//! after [`Engine::flush`] (R16).
+//! (R15). The disk has a batch after [`Engine::flush`] (R16). The operating system has it when
+//! [`Engine::write`] returns, unless very fast writes skip the journal: see `journal_gap.rs`.
 //!
 //! # Caveats of fjall, and what this engine does about them
 //! - *A lost page of the journal.* If a machine dies and loses a page in the middle of the
@@ -31,7 +31,7 @@
 //!   exist while flushes and merges run.
 //! - *Bursts.* fjall syncs a new file at its end, all at once, and the log has to wait. So files
 //!   are also synced while they grow: see `early_sync.rs`. For the journal, [`Engine::flush_ahead`]
-//!   does the same.
+//!   does the same. It also frees removed files in pieces: see `slow_removal.rs`.
 //! - *Locks.* fjall blocks commits while it syncs the journal, so this engine's own syncs use other
 //!   descriptors. fjall also blocks reads while it frees a memtable: see `memtables.rs`.
 //! - *Merges.* The index of a new file refers to the last key of each block, and that key keeps its
@@ -57,11 +57,13 @@ mod early_sync;
 mod faults;
 mod journal;
 mod journal_files;
+mod journal_gap;
 mod memtables;
 mod merge_plan;
 mod merge_space;
 mod merger;
 mod reclaim;
+mod slow_removal;
 mod slow_scans;
 mod staging;
 mod versions;
@@ -183,7 +185,6 @@ impl Engine for FjallEngine {
         open.failed.check()?;
         open.wait_for_room()?;
         self.reclaim.count_deletes(&open, batch);
-        let mut changes = open.db.batch();
         let last = last_changes(batch);
         // Copies the keys, because they are compared often: in one buffer they lie close together
         // in the processor's caches, while the originals are spread over the entries of the log.
@@ -191,17 +192,13 @@ impl Engine for FjallEngine {
         let mut keys = Vec::with_capacity(bytes);
         last.iter().for_each(|change| keys.extend_from_slice(change.key()));
         let mut keys = Bytes::from(keys);
-        for change in last {
+        let changes = last.into_iter().map(|change| {
             let key = keys.split_to(change.key().len());
-            match change {
-                Change::Put(_, value) => {
-                    bytes += value.len();
-                    changes.insert(&open.keyspace, key, value.clone());
-                }
-                Change::Delete(_) => changes.remove(&open.keyspace, key),
-            }
-        }
-        if open.commit(changes)? {
+            let Change::Put(_, value) = change else { return Change::Delete(key) };
+            bytes += value.len();
+            Change::Put(key, value.clone())
+        });
+        if open.commit(changes.collect())? {
             // Count new files at each memtable rotation. Most files outlive several rotations, so
             // few are missed.
             self.tables().count_new(&open);
@@ -216,9 +213,11 @@ impl Engine for FjallEngine {
 
     fn flush_ahead(&self) {
         let Ok(open) = self.slot.get() else { return };
+        open.removal().step(&open.keyspace);
         open.free_flushed();
         let written = self.journal_written_bytes.load(Ordering::Relaxed);
-        if written >= self.journal_synced_bytes.load(Ordering::Relaxed) + AHEAD_BYTES {
+        let synced = self.journal_synced_bytes.load(Ordering::Relaxed);
+        if written >= synced + AHEAD_BYTES && !open.gap.is_open() {
             self.journal_synced_bytes.store(written, Ordering::Relaxed);
             // The next write or flush reports a failure.
             let _ = open.sync();
@@ -226,9 +225,14 @@ impl Engine for FjallEngine {
     }
 
     fn flush(&self) -> Result<()> {
+        self.flush_lazily(&|| true)
+    }
+
+    fn flush_lazily(&self, is_urgent: &dyn Fn() -> bool) -> Result<()> {
         let written = self.journal_written_bytes.load(Ordering::Relaxed);
         self.journal_synced_bytes.store(written, Ordering::Relaxed);
         let open = self.slot.get()?;
+        open.cover_gap(is_urgent)?;
         open.sync()?;
         // Renew the shared snapshot even if nothing is written, because an old snapshot keeps
         // compaction from dropping obsolete versions.
@@ -244,6 +248,9 @@ impl Engine for FjallEngine {
 
     fn reclaim(&self, is_disk_short: bool) -> Result<bool> {
         let open = self.slot.get()?;
+        if is_disk_short {
+            open.removal().finish();
+        }
         self.reclaim.step(&open, is_disk_short, || open.merger.sync_new_files())
     }
 
@@ -265,7 +272,11 @@ impl Engine for FjallEngine {
         let tables_written_bytes = self.count_tables(&open);
         EngineSize {
             disk_bytes: reclaim::bytes_on_disk(&self.dir).unwrap_or_default(),
-            buffer_bytes: open.db.write_buffer_size(),
+            // fjall does not count the batches that skip the journal.
+            buffer_bytes: open
+                .db
+                .write_buffer_size()
+                .max(open.keyspace.tree.active_memtable().size()),
             journal_written_bytes: self.journal_written_bytes.load(Ordering::Relaxed),
             tables_written_bytes,
         }
@@ -348,7 +359,7 @@ fn walk_all(mut found: fjall::Iter, direction: Direction, visit: &mut Visitor<'_
         };
         let Some(next) = next else { return Ok(()) };
         let (key, value) = next.into_inner().map_err(|e| read_fault("scanning", e))?;
-        if visit(key.into(), value.into())?.is_break() {
+        if *key != *journal_gap::ANCHOR && visit(key.into(), value.into())?.is_break() {
             return Ok(());
         }
     }

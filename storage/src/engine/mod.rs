@@ -114,7 +114,7 @@ pub struct EngineSize {
     /// Bytes in buffers that are not written to the disk yet, if the engine reports them.
     pub buffer_bytes: u64,
     /// Bytes of keys and values written to the journal since this process opened the engine, if it
-    /// has a journal.
+    /// has a journal. Very fast writes that skip the journal count, too.
     pub journal_written_bytes: u64,
     /// Bytes of sorted files that flushes and compactions have written since this process opened
     /// the engine. Zero for an engine without such files.
@@ -155,6 +155,14 @@ pub trait Engine: Reader + 'static {
     /// # Errors
     /// A fault of the engine.
     fn flush(&self) -> Result<()>;
+    /// Like [`Engine::flush`], but may wait a few seconds if that saves writes to the disk. It stops
+    /// waiting when `is_urgent` returns true.
+    ///
+    /// # Errors
+    /// A fault of the engine.
+    fn flush_lazily(&self, _is_urgent: &dyn Fn() -> bool) -> Result<()> {
+        self.flush()
+    }
     /// Syncs pending data early if much has accumulated, so that the next flush blocks the disk for
     /// less time. This does not guarantee durability, and the next flush reports any error.
     fn flush_ahead(&self) {}

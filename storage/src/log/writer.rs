@@ -257,6 +257,12 @@ impl Log {
         self.shared.synced.clone()
     }
 
+    /// Whether the log must be truncated soon, or it will refuse entries.
+    #[must_use]
+    pub fn is_nearly_full(&self) -> bool {
+        self.shared.state().core.is_nearly_full()
+    }
+
     /// Statistics of the log.
     #[must_use]
     pub fn stats(&self) -> LogStats {

@@ -15,13 +15,16 @@ use fjall::{AbstractTree, Database, Keyspace, KeyspaceCreateOptions, PersistMode
 use super::faults::fault;
 use super::journal;
 use super::journal_files::JournalFiles;
+use super::journal_gap::{JournalGap, MEMTABLE_BYTES_MIN};
 use super::memtables::SealedMemtables;
 use super::merge_plan::{FILES_MAX, last_resort};
 use super::merger::Merger;
+use super::slow_removal::SlowRemoval;
 use super::slow_scans::SlowScans;
 use super::versions::ReadSnapshots;
-use crate::engine::EngineOptions;
+use crate::clock::now;
 use crate::engine::first_failure::FirstFailure;
+use crate::engine::{Change, EngineOptions};
 use crate::error::{Error, Result};
 
 /// The name of the only keyspace. fjall stores the keyspace's options with it. This file ignores
@@ -43,9 +46,9 @@ const RUNS_MAX: usize = 24;
 const SNAPSHOTS_CLOSED: u32 = 10_000;
 /// A stalled write sleeps for `STALL` at most this many times (a minute in total), and then fails.
 /// While a merge runs, it waits `MERGE_PATIENCE` times as long.
-const STALLS: u32 = 12_000;
+pub(super) const STALLS: u32 = 12_000;
 const MERGE_PATIENCE: u32 = 10;
-const STALL: Duration = Duration::from_millis(5);
+pub(super) const STALL: Duration = Duration::from_millis(5);
 
 /// An open fjall database. Its directory stays locked until both `db` and `keyspace` are dropped.
 pub(super) struct OpenDatabase {
@@ -62,6 +65,8 @@ pub(super) struct OpenDatabase {
     pub(super) memtable_bytes: u64,
     pub(super) slow_scans: SlowScans,
     pub(super) journal_files: JournalFiles,
+    pub(super) gap: JournalGap,
+    removal: Mutex<SlowRemoval>,
     /// Whether fjall may have started a journal that `journal_files` lacks. It starts journals only
     /// when it flushes a memtable.
     may_have_new_journal: AtomicBool,
@@ -115,9 +120,6 @@ impl OpenDatabase {
                 .index_block_partitioning_policy(PartitioningPolicy::new(PARTITIONED_INDEXES))
         };
         let keyspace = db.keyspace(KEYSPACE, create).map_err(|e| fault("opening", e))?;
-        // Four memtables share the buffer: two that are written or flushed, and about two that
-        // running merges keep in memory.
-        let memtable_bytes = options.buffer_bytes / 4;
         let view = RwLock::new(Arc::new(db.snapshot()));
         let (in_use_snapshots, commits, slow_scans, failed) = Default::default();
         let journal_files = JournalFiles::new(data)?;
@@ -128,9 +130,11 @@ impl OpenDatabase {
             merger: Merger::start((&db, &keyspace), &failed, options)?,
             keyspace,
             db,
-            memtable_bytes,
+            memtable_bytes: memtable_bytes(options),
             slow_scans,
             journal_files,
+            gap: JournalGap::default(),
+            removal: Mutex::new(SlowRemoval::new(data)),
             may_have_new_journal: AtomicBool::new(true),
             had_room: AtomicBool::new(false),
             syncing: Mutex::default(),
@@ -141,6 +145,10 @@ impl OpenDatabase {
 
     pub(super) fn tables_dir(&self) -> PathBuf {
         tables_dir(&self.keyspace)
+    }
+
+    pub(super) fn removal(&self) -> MutexGuard<'_, SlowRemoval> {
+        self.removal.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(super) fn view(&self) -> Arc<fjall::Snapshot> {
@@ -161,10 +169,11 @@ impl OpenDatabase {
         }
     }
 
-    /// Commits a batch. Returns whether the memtable was full, so that a new one was started.
-    pub(super) fn commit(&self, changes: fjall::OwnedWriteBatch) -> Result<bool> {
+    /// Commits a batch with distinct keys. Returns whether the memtable was full, so that a new one
+    /// was started.
+    pub(super) fn commit(&self, changes: Vec<Change>) -> Result<bool> {
         let commits = self.commits.lock().unwrap_or_else(PoisonError::into_inner);
-        changes.commit().map_err(|e| fault("writing", e))?;
+        self.write(changes, &commits)?;
         let is_flushing = self.keyspace.tree.sealed_memtable_count() > 0;
         if self.may_have_new_journal.swap(is_flushing, Ordering::Relaxed) || is_flushing {
             self.journal_files.open_new()?;
@@ -181,7 +190,34 @@ impl OpenDatabase {
             self.rotate(&commits)?;
             self.drop_versions(&commits)?;
         }
+        if bytes > self.memtable_bytes {
+            self.record_full_memtable(now(), &commits);
+        }
         Ok(is_full)
+    }
+
+    pub(super) fn write(&self, changes: Vec<Change>, commits: &MutexGuard<'_, ()>) -> Result<()> {
+        if !self.gap.is_open() {
+            return self.write_to_journal(changes, commits);
+        }
+        self.write_to_memtable(changes, commits);
+        Ok(())
+    }
+
+    /// Writes a batch to the journal, and then to the memtable.
+    pub(super) fn write_to_journal(
+        &self,
+        changes: Vec<Change>,
+        _: &MutexGuard<'_, ()>,
+    ) -> Result<()> {
+        let mut batch = self.db.batch();
+        for change in changes {
+            match change {
+                Change::Put(key, value) => batch.insert(&self.keyspace, key, value),
+                Change::Delete(key) => batch.remove(&self.keyspace, key),
+            }
+        }
+        batch.commit().map_err(|e| fault("writing", e))
     }
 
     /// Syncs the journals. After a failure, all later syncs and writes fail, too.
@@ -259,8 +295,18 @@ impl OpenDatabase {
             sleep(STALL);
             waited += if self.merger.is_merging() { 1 } else { MERGE_PATIENCE };
         }
-        Err(Error::Engine("fjall: flushes and compactions do not keep up, or have stopped".into()))
+        Err(stalled())
     }
+}
+
+pub(super) fn stalled() -> Error {
+    Error::Engine("fjall: flushes and compactions do not keep up, or have stopped".into())
+}
+
+/// Four memtables share the buffer: two that are written or flushed, and about two that running
+/// merges keep in memory.
+const fn memtable_bytes(options: &EngineOptions) -> u64 {
+    options.buffer_bytes / 4
 }
 
 /// The directory of the sorted files, which are named by their ids.
@@ -271,12 +317,18 @@ pub(super) fn tables_dir(keyspace: &Keyspace) -> PathBuf {
 /// Opens the database. Converts a panic to an error, because fjall's debug assertions panic on
 /// damaged data.
 pub(super) fn open_database(data: &Path, options: &EngineOptions) -> Result<Database> {
+    // At this limit fjall rotates the memtable, which could split a batch that skips the journal.
+    // Flushes remove old journals anyway.
+    let journal_bytes = match memtable_bytes(options) < MEMTABLE_BYTES_MIN {
+        true => MIN_JOURNAL_BYTES.max(4 * options.buffer_bytes),
+        false => u64::MAX,
+    };
     let open = || {
         // fjall counts the bytes of its cached blocks. They take up to two thirds more, because the
         // allocator rounds each up, and evicted ones leave gaps in its pages.
         Database::builder(data)
             .cache_size(options.cache_bytes / 5 * 3)
-            .max_journaling_size(MIN_JOURNAL_BYTES.max(options.buffer_bytes.saturating_mul(4)))
+            .max_journaling_size(journal_bytes)
             .worker_threads(options.threads.max(1))
             .open()
     };

@@ -18,6 +18,8 @@ use super::merge_plan::{FILES_DUE, FILES_MAX};
 pub(super) const LEVEL_BYTES: u64 = 256 << 20;
 /// The size at which fjall ends a file.
 pub(super) const FILE_BYTES: u64 = 64 << 20;
+/// With this much free space, the engine may delay freeing more.
+pub(super) const FREE_BYTES_AMPLE: u64 = 4 << 30;
 /// fjall merges at most 50 files of the lower level.
 const OVERLAP_BYTES_MAX: u64 = 51 * FILE_BYTES;
 

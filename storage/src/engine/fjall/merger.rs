@@ -20,7 +20,7 @@ use super::database::tables_dir;
 use super::early_sync::EarlySync;
 use super::faults::fault;
 use super::merge_plan::{FILES_DUE, Plan, Shape};
-use super::merge_space::{LEVEL_BYTES, free_bytes};
+use super::merge_space::{FREE_BYTES_AMPLE, LEVEL_BYTES, free_bytes};
 use super::staging;
 use crate::clock::now;
 use crate::engine::EngineOptions;
@@ -31,7 +31,6 @@ use crate::error::{Error, Result};
 const SCANS_DUE: u32 = 1000;
 /// A merge waits only if the disk has room for this many write buffers, or for `FREE_BYTES_AMPLE`.
 const FREE_BUFFERS: u64 = 40;
-const FREE_BYTES_AMPLE: u64 = 4 << 30;
 /// The writes have ended if no memtable was full for this long.
 const QUIET: Duration = Duration::from_secs(10);
 /// The interval between two checks while a merge waits.

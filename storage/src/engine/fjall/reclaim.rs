@@ -271,9 +271,7 @@ impl OpenDatabase {
         let commits = self.commits.lock().unwrap_or_else(PoisonError::into_inner);
         // Write the sentinel key only into an empty memtable, so that it gets a file of its own.
         if tree.active_memtable().is_empty() {
-            let mut changes = self.db.batch();
-            changes.insert(&self.keyspace, key, []);
-            changes.commit().map_err(|e| fault("reclaiming", e))?;
+            self.write(vec![Change::Put(key.into(), Bytes::new())], &commits)?;
             self.journal_files.open_new()?;
             self.renew_view(&commits);
         }
@@ -376,4 +374,4 @@ fn join_ranges(ranges: &[KeyRange]) -> Vec<KeyRange> {
 }
 
 #[cfg(test)]
-mod tests;
+pub(super) mod tests;

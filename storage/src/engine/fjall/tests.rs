@@ -22,7 +22,7 @@ const BATCHES: u8 = 8;
 
 /// Copies a directory, to simulate a crash that loses no page. Keeps only one page of each
 /// journal's trailing zeros.
-fn copy_dir(from: &Path, to: &Path) {
+pub(super) fn copy_dir(from: &Path, to: &Path) {
     fs::create_dir_all(to).unwrap();
     for entry in fs::read_dir(from).unwrap() {
         let (from, to) = (entry.as_ref().unwrap().path(), to.join(entry.unwrap().file_name()));
@@ -39,7 +39,7 @@ fn copy_dir(from: &Path, to: &Path) {
 }
 
 /// A batch with a large, a small and a medium item, and with a mark that every batch overwrites.
-fn batch(n: u8) -> Batch {
+pub(super) fn batch(n: u8) -> Batch {
     let value = |len: usize| (0..len).map(|at| (at as u8 ^ n) | 1).collect::<Vec<_>>();
     puts([
         (vec![1, n], value(20_000)),
@@ -50,7 +50,7 @@ fn batch(n: u8) -> Batch {
 }
 
 /// The number of batches in an engine. Fails if they are not a prefix, or if one is incomplete.
-fn prefix(engine: &dyn Engine) -> u8 {
+pub(super) fn prefix(engine: &dyn Engine) -> u8 {
     let mark = engine.get(b"mark").unwrap().map_or(0, |value| value[0]);
     let mut expected = std::collections::BTreeMap::new();
     for change in (1..=mark).flat_map(|n| batch(n).changes) {
@@ -303,11 +303,11 @@ fn slow_scans_cause_a_rotation_of_the_memtable() {
     let dir = TempDir::new().unwrap();
     let (open, _) = OpenDatabase::new(dir.path(), &EngineOptions::default()).unwrap();
     let write = |n: u32| {
-        let mut changes = open.db.batch();
+        let mut batch = Batch::default();
         for item in 0..50u8 {
-            changes.insert(&open.keyspace, [1, item], n.to_be_bytes().repeat(20));
+            batch.put(vec![1, item], n.to_be_bytes().repeat(20));
         }
-        open.commit(changes).unwrap()
+        open.commit(batch.changes).unwrap()
     };
     let slow = || open.slow_scans.record(100, 4 << 10, SCAN_SLOW * 200);
     slow();
@@ -334,11 +334,11 @@ fn old_versions_are_not_written_to_the_disk() {
     let options = EngineOptions { buffer_bytes: 256 << 10, ..EngineOptions::default() };
     let (open, _) = OpenDatabase::new(dir.path(), &options).unwrap();
     let write = |n: u32| {
-        let mut changes = open.db.batch();
+        let mut batch = Batch::default();
         for item in 0..50u8 {
-            changes.insert(&open.keyspace, [1, item], n.to_be_bytes());
+            batch.put(vec![1, item], n.to_be_bytes().to_vec());
         }
-        open.commit(changes).unwrap()
+        open.commit(batch.changes).unwrap()
     };
     let until_rotated = |from| (from..).find(|n| write(*n)).expect("the memtable fills up");
     let (mut last, mut seen) = (0, BTreeSet::new());
@@ -360,9 +360,9 @@ fn old_versions_are_not_written_to_the_disk() {
 fn sorted_files_are_in_the_expected_directory() {
     let dir = TempDir::new().unwrap();
     let (open, _) = OpenDatabase::new(dir.path(), &EngineOptions::default()).unwrap();
-    let mut changes = open.db.batch();
-    changes.insert(&open.keyspace, [1], [1]);
-    open.commit(changes).unwrap();
+    let mut batch = Batch::default();
+    batch.put(vec![1], vec![1]);
+    open.commit(batch.changes).unwrap();
     open.keyspace.rotate_memtable_and_wait().unwrap();
     let mut tables = FileCounter::default();
     tables.count_new(&open);

@@ -346,6 +346,11 @@ impl LogCore {
         }
     }
 
+    /// Whether the segments in use take more than three quarters of the budget.
+    pub(in crate::log) fn is_nearly_full(&self) -> bool {
+        self.stats().used_bytes > self.options.budget_bytes / 4 * 3
+    }
+
     /// Everything before this position is synced.
     pub(crate) const fn synced(&self) -> crate::log::Position {
         self.stats.synced

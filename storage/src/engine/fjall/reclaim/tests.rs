@@ -36,7 +36,7 @@ fn delete(engine: &dyn Engine, table: u8, count: u32) {
     engine.write(&batch).unwrap();
 }
 
-fn reclaim_all(engine: &dyn Engine, is_disk_short: bool) -> usize {
+pub(in crate::engine::fjall) fn reclaim_all(engine: &dyn Engine, is_disk_short: bool) -> usize {
     let is_more = |steps: &usize| {
         if *steps > 0 {
             std::thread::sleep(std::time::Duration::from_millis(1));
@@ -140,9 +140,9 @@ fn the_output_of_a_failed_compaction_is_removed() {
     fs::write(open.tables_dir().join("999999"), vec![1; 1 << 20]).unwrap();
     assert!(bytes_on_disk(dir.path()).unwrap() >= before.1 + (1 << 20));
     let reader = open.view();
-    let mut changes = open.db.batch();
-    changes.remove(&open.keyspace, [1]);
-    open.commit(changes).unwrap();
+    let mut batch = Batch::default();
+    batch.delete(vec![1]);
+    open.commit(batch.changes).unwrap();
     open.keyspace.rotate_memtable_and_wait().unwrap();
     open.remove_orphans().unwrap();
     assert!(

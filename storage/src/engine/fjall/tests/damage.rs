@@ -95,9 +95,9 @@ fn journals_that_are_in_use_are_not_cut() {
 fn sorted(dir: &TempDir) -> (Arc<dyn Engine>, PathBuf) {
     let (open, _) = OpenDatabase::new(dir.path(), &EngineOptions::default()).unwrap();
     for n in 0..200u8 {
-        let mut changes = open.db.batch();
-        changes.insert(&open.keyspace, [n], [n; 1_000]);
-        open.commit(changes).unwrap();
+        let mut batch = Batch::default();
+        batch.put(vec![n], vec![n; 1_000]);
+        open.commit(batch.changes).unwrap();
     }
     open.keyspace.rotate_memtable_and_wait().unwrap();
     let files: Vec<_> = fs::read_dir(open.tables_dir()).unwrap().collect();

@@ -8,11 +8,11 @@ use crate::engine::fjall::*;
 
 /// Overwrites 50 items of 2 KB.
 fn write(open: &OpenDatabase, n: u32) -> bool {
-    let mut changes = open.db.batch();
+    let mut batch = Batch::default();
     for item in 0..50u8 {
-        changes.insert(&open.keyspace, [1, item], n.to_be_bytes().repeat(500));
+        batch.put(vec![1, item], n.to_be_bytes().repeat(500));
     }
-    open.commit(changes).unwrap()
+    open.commit(batch.changes).unwrap()
 }
 
 fn read(open: &OpenDatabase, view: &fjall::Snapshot) -> Vec<u32> {
