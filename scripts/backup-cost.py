@@ -7,6 +7,7 @@ its size, and is backed up and restored once more. The store is a folder on the 
 """
 
 import argparse
+import os
 import statistics
 import tempfile
 import time
@@ -19,6 +20,8 @@ from compare.bench import Load, Sample
 from compare.builds import alternate
 from compare.processes import Failure, run, wait_until_idle
 
+CLEANUP_SECONDS = 300
+
 
 def used_mib(pid: int) -> int:
     """The memory of a process, without freed pages that the system can take back."""
@@ -29,24 +32,36 @@ def used_mib(pid: int) -> int:
 class Table:
     """The table of `stator bench`."""
 
-    def __init__(self, nodes: stator.Nodes, records: int) -> None:
-        self.nodes, self.records, self.peak_mib = nodes, records, 0
+    def __init__(self, nodes: stator.Nodes, store: Path, records: int) -> None:
+        self.nodes, self.store, self.records, self.peak_mib = nodes, store, records, 0
         nodes.client().fill(records)
         self.name = self.command("table", "list").split()[0]
 
     def command(self, *arguments: str) -> str:
         return run([self.nodes.program, *arguments, f"--endpoints={self.nodes.endpoints[0]}"])
 
-    def seconds(self, *arguments: str) -> float:
-        """Times a command, and notes the memory of the nodes meanwhile."""
-        wait_until_idle()
+    def delete_backup(self, name: str) -> None:
+        """Deletes the only backup. Waits for its objects, whose removal would slow the next turn."""
+        self.command("backup", "delete", name, "--yes")
+        deadline = time.monotonic() + CLEANUP_SECONDS
+        while any(files for _, _, files in os.walk(self.store)):
+            if time.monotonic() > deadline:
+                raise Failure(f"{self.store} still has objects of the backup {name}")
+            time.sleep(0.2)
+
+    def timed(self, *arguments: str) -> float:
         begun = time.monotonic()
+        self.command(*arguments)
+        return time.monotonic() - begun
+
+    def seconds(self, *arguments: str) -> float:
+        """Times a command on idle nodes, and notes their memory meanwhile."""
+        wait_until_idle()
         with ThreadPoolExecutor() as pool:
-            ended = pool.submit(self.command, *arguments)
+            ended = pool.submit(self.timed, *arguments)
             while wait([ended], timeout=0.5).not_done:
                 self.peak_mib = max(self.peak_mib, *map(used_mib, self.nodes.pids))
-            ended.result()
-        return time.monotonic() - begun
+        return ended.result()
 
     def backup_and_restore(self, repeats: int) -> tuple[float, float]:
         """Returns the median seconds of a backup and of a restore."""
@@ -55,7 +70,7 @@ class Table:
             backups.append(self.seconds("backup", "create", self.name, "--name=first"))
             restores.append(self.seconds("restore", "--backup=first", "--as=copy"))
             self.command("table", "delete", "copy", "--yes", "--wait")
-            self.command("backup", "delete", "first", "--yes")
+            self.delete_backup("first")
         print(f"{self.records:,} items")
         for name, times in [
             ("backup (15 s for a million)", backups),
@@ -83,16 +98,27 @@ class Table:
             puts = pool.submit(self.puts, seconds, rate)
             self.command("backup", "create", self.name, "--name=during")
             sample = puts.result()
-        self.command("backup", "delete", "during", "--yes")
+        self.delete_backup("during")
         return sample
+
+    def time_busy_backup(self, seconds: int, rate: int) -> None:
+        """Times a backup while puts run from its start to its end."""
+        wait_until_idle()
+        with ThreadPoolExecutor() as pool:
+            backup = pool.submit(self.timed, "backup", "create", self.name, "--name=busy")
+            each = []
+            while not backup.done():
+                each.append(f"{self.puts(seconds, rate).p99_ms:.0f}")
+        print(f"backup beside puts: {backup.result():.1f} s; p99_ms {', '.join(each)}", flush=True)
+        self.delete_backup("busy")
 
     def with_recovery(self) -> Sample:
         self.command("table", "update", self.name, "--recovery=1")
         # This waits for the first copy.
         self.command("backup", "create", self.name, "--name=base")
         sample = self.puts(4)
-        self.command("backup", "delete", "base", "--yes")
         self.command("table", "update", self.name, "--recovery=off")
+        self.delete_backup("base")
         return sample
 
 
@@ -114,6 +140,7 @@ def compare(name: str, sides: list[Callable[[], Sample]], field: str, rounds: in
 def compare_puts(table: Table, seconds: int, rate: int, rounds: int) -> None:
     sides = [lambda: table.puts(seconds, rate), lambda: table.during_backup(seconds, rate)]
     compare("p99 of puts during a backup (at most 2x)", sides, "p99_ms", rounds)
+    table.time_busy_backup(seconds, rate)
     sides = [lambda: table.puts(4), table.with_recovery]
     compare("puts with recovery (at least 0.75x)", sides, "rate", rounds)
 
@@ -133,13 +160,15 @@ def main() -> None:
         tempfile.TemporaryDirectory() as scratch,
         stator.cluster(options.program, Path(scratch, "data")) as nodes,
     ):
-        table = Table(nodes, options.records)
+        store = Path(scratch, "data", "backups")
+        table = Table(nodes, store, options.records)
         backup, restore = table.backup_and_restore(options.repeats)
         if options.rounds > 0:
             table.time_load()
             compare_puts(table, max(round(backup), 1), options.rate, options.rounds)
         if options.tenfold:
-            large_backup, large_restore = Table(nodes, 10 * options.records).backup_and_restore(1)
+            large = Table(nodes, store, 10 * options.records)
+            large_backup, large_restore = large.backup_and_restore(1)
             print(
                 f"ten times the items (at most 12x): backup {large_backup / backup:.1f}x,"
                 f" restore {large_restore / restore:.1f}x"

@@ -81,6 +81,18 @@ impl Executor for TokioExecutor {
         };
         run_blocking(work).map(drop).boxed()
     }
+
+    fn thread_times(&self) -> [Duration; 2] {
+        stator_machine::simulated().map_or_else(read_thread_times, |_| [Duration::ZERO; 2])
+    }
+}
+
+fn read_thread_times() -> [Duration; 2] {
+    // Linux adds the current time slice to the file only when it ends, or when this clock is read.
+    let _ = rustix::time::clock_gettime(rustix::time::ClockId::ThreadCPUTime);
+    let text = std::fs::read_to_string("/proc/thread-self/schedstat").unwrap_or_default();
+    let mut times = text.split(' ').map_while(|ns| ns.parse().ok()).map(Duration::from_nanos);
+    std::array::from_fn(|_| times.next().unwrap_or_default())
 }
 
 /// Runs work on a thread that may block, and returns its result. Work that has started runs to

@@ -64,6 +64,8 @@ pub enum ArchiveEvent {
     /// An object of so many bytes was uploaded.
     Uploaded(u64),
     StoreFailed,
+    /// A step of a copy has found the processors busy, so the next one comes later.
+    Slowed,
     /// A partition has lost changes that the store lacks.
     Gap,
     /// The highest age of a last restorable moment.

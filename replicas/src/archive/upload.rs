@@ -14,6 +14,7 @@ use stator_storage::mutation::{Mutation, planted};
 use stator_storage::partition::archive::{Archive, Backlog, Start};
 use stator_storage::partition::{ArchiveStep, ChangeLog, Closed, PartitionOutcome, PartitionSpec};
 
+use super::pace::Load;
 use super::reading::{self, NextChanges};
 use super::{ArchiveEvent, Failure, Leader, PAUSE_MIN, POLL_INTERVAL};
 use crate::runtime::{Instant, until};
@@ -188,12 +189,23 @@ impl Uploader {
             base: Base::default(),
             rest: Some(range.clone()),
         });
-        let read = move |reader: &dyn Reader, _: &PartitionSpec| {
-            bulk::run(bytes as u64, || reading::items(reader, &range, bytes))
-        };
         let runtime = &leader.node.runtime;
-        let begun = runtime.now();
-        let items = leader.read(read).await?;
+        let (begun, executor) = (runtime.now(), runtime.executor.clone());
+        let read = move |reader: &dyn Reader, _: &PartitionSpec| {
+            let step = || reading::items(reader, &range, bytes);
+            let (items, load) = bulk::run(bytes as u64, || Load::during(&*executor, step));
+            Ok((items?, load))
+        };
+        let records = || leader.node.log.stats().records;
+        let (records_before, (items, load)) = (records(), leader.read(read).await?);
+        // Merges alone can keep the processors busy, too.
+        let has_writes = records() > records_before;
+        // After a gap, no new moment is restorable until this copy is complete.
+        let is_urgent = archive.start.and(archive.gap).is_some();
+        let load = if has_writes && !is_urgent { load } else { Load::Light };
+        if load == Load::Busy {
+            leader.node.recorder.archive(ArchiveEvent::Slowed);
+        }
         let copied = items.run.bytes.len();
         if items.count > 0 {
             let name = Name::Items { index: copy.from.index, sum: items.run.sum };
@@ -202,7 +214,7 @@ impl Uploader {
             copy.base.chunks.push(Chunk { object, items: items.count, last_hash });
         }
         copy.rest = items.rest;
-        let pause = lock(&leader.archives.pace).pause_after(copied, runtime.since(begun));
+        let pause = lock(&leader.archives.pace).pause_after(copied, runtime.since(begun), load);
         runtime.sleep(pause).await;
         Ok(())
     }

@@ -12,6 +12,7 @@ pub(crate) struct BackupMetrics {
     uploaded: Counter,
     store_failures: Counter,
     gaps: Counter,
+    slowed_steps: Counter,
     /// Those that have completed, and those that have failed.
     pub(crate) backups: [Counter; 2],
     pub(crate) restores: [Counter; 2],
@@ -31,6 +32,7 @@ impl BackupMetrics {
                 .byte_counter("backup_uploaded", "Items and changes sent to the backup store"),
             store_failures: t.counter("backup_store_failures", "Failed uses of the backup store"),
             gaps: t.counter("backup_gaps", "Losses of changes that the backup store lacked"),
+            slowed_steps: t.counter("backup_slowed_steps", "Steps after which a copy to the backup store paused longer, because the processors were busy"),
             backups: t.labelled("backups", "Backups that this node has ended", "result", results),
             restores: t.labelled(
                 "restores",
@@ -53,6 +55,7 @@ impl BackupMetrics {
         match event {
             ArchiveEvent::Uploaded(bytes) => _ = self.uploaded.inc_by(bytes),
             ArchiveEvent::StoreFailed => _ = self.store_failures.inc(),
+            ArchiveEvent::Slowed => _ = self.slowed_steps.inc(),
             ArchiveEvent::Gap => _ = self.gaps.inc(),
             ArchiveEvent::Age(age) => _ = self.age.set(age.as_secs()),
         }
