@@ -130,7 +130,12 @@ pub fn from_detail_bytes(detail: Bytes) -> stator_model::Result<Received> {
 
 /// Creates the error for a status that Stator did not create.
 fn from_code(status: &Status, effect: Effect) -> Error {
-    let message = format!("{:?}: {}", status.code(), status.message());
+    let mut message = format!("{:?}: {}", status.code(), status.message());
+    // tonic's own text for a broken connection is only "transport error".
+    let causes = std::iter::successors(std::error::Error::source(status), |&it| it.source());
+    if let Some(cause) = causes.last().map(ToString::to_string).filter(|it| !message.contains(it)) {
+        message = format!("{message}: {cause}");
+    }
     match (status.code(), effect) {
         // With these codes, the request was not executed.
         (Code::Unimplemented, _) => Error::new(ErrorKind::UnknownOperation, message),

@@ -135,3 +135,13 @@ fn an_unknown_detail_counts_as_the_worst_case() {
     assert_eq!(error.retry(), Retry::Never);
     assert!(error.message().contains("NewException"));
 }
+
+#[test]
+fn a_broken_connection_names_its_cause_once() {
+    let mut status = Status::unknown("transport error");
+    status.set_source(std::sync::Arc::new(std::io::Error::other("connection reset")));
+    let message = |status| from_status(status, Effect::Read).error.message().to_owned();
+    assert_eq!(message(&status), "Unknown: transport error: connection reset");
+    let named = Status::from_error("connection reset".into());
+    assert_eq!(message(&named), "Unknown: connection reset");
+}

@@ -35,6 +35,17 @@ fn client_of(transport: GrpcTransportBuilder) -> Client {
     client.timeout(stator_test_support::process::PATIENCE).build()
 }
 
+impl Drop for Secure {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            for node in 1..=self.addresses.len() {
+                let log = self.certs.with_file_name(format!("node-{node}/node.log"));
+                eprintln!("node {node}:\n{}", std::fs::read_to_string(log).unwrap_or_default());
+            }
+        }
+    }
+}
+
 impl Secure {
     fn start(nodes: u8, variables: &[(&str, &str)]) -> Self {
         let dir = directory();
