@@ -154,6 +154,7 @@ operations! {
         /// The name of the new table.
         target_table_name: impl Into<String> => String,
         /// The latest moment to restore. Before the period of recovery, it chooses a backup.
+        /// It is required if the store has lost later changes of the table.
         moment_ms: u64,
     }
 }

@@ -335,6 +335,7 @@ pub struct RestoreStoredTable {
     /// The name of the new table.
     pub target_table_name: String,
     /// The latest moment to restore. Before the period of recovery, it chooses a backup.
+    /// It is required if the store has lost later changes of the table.
     pub moment_ms: Option<u64>,
 }
 

@@ -33,6 +33,7 @@ use stator_model::error::{ErrorCode, Retry};
 use stator_model::schema::TableStatus;
 use stator_model::{Error, ErrorKind, Result};
 
+pub(crate) use self::plan::Planned;
 use self::records::{ArchiveRecord, Definition};
 pub(crate) use self::recovery::{recovery_not_enabled, table_not_found};
 #[cfg(feature = "server")]

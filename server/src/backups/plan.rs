@@ -12,11 +12,21 @@ use super::store::BackupStore;
 use super::{Backups, store_error};
 use crate::catalog::table::Table;
 use crate::context::CallContext;
+use crate::status::backups::Progress;
 
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The objects of a moment, or why they will never exist. `None` while they are being uploaded.
-type Planned = Option<Result<Vec<Part>, String>>;
+/// What the store has of a moment.
+pub(crate) enum Planned {
+    /// It is being uploaded. If a partition cannot upload, this has the reason.
+    Pending(
+        #[cfg_attr(not(feature = "server"), expect(dead_code, reason = "for exports"))]
+        Option<String>,
+    ),
+    Ready(Vec<Part>),
+    /// Why its objects will never exist.
+    Lost(String),
+}
 
 impl Backups {
     /// Chooses the objects for the moments from the first to the last one. The archive is given by
@@ -30,12 +40,15 @@ impl Backups {
         let uploads =
             |it: &TableRecord| it.settings.archive.as_ref().is_some_and(|it| it.folder == archive);
         let source = self.service.table_record(table_name, cx).await?.filter(uploads);
-        let is_uploading = match source {
-            Some(source) => self.is_uploading(source, last_ms, cx).await,
-            None => Ok(false),
+        let (is_uploading, problem) = match source {
+            Some(source) => {
+                let progress = self.status.progress_of(&source).await;
+                (self.is_uploading(source, &progress, last_ms, cx).await, progress.problem)
+            }
+            None => (Ok(false), None),
         };
         if is_uploading == Ok(true) {
-            return Ok(None);
+            return Ok(Planned::Pending(problem));
         }
         let store = self.store()?;
         let plan = || async {
@@ -50,16 +63,10 @@ impl Backups {
         match planned {
             Err(error) if error.is_temporary() => Err(self.store_failed(error)),
             // A partition that does not answer has uploaded the moment before, or will do so later.
-            Err(_) if is_uploading.is_err() => Ok(None),
-            planned => Ok(Some(planned.map_err(|error| error.to_string()))),
+            Err(_) if is_uploading.is_err() => Ok(Planned::Pending(problem)),
+            Err(error) => Ok(Planned::Lost(error.to_string())),
+            Ok(parts) => Ok(Planned::Ready(parts)),
         }
-    }
-
-    /// Why a partition of a table cannot upload.
-    #[cfg(feature = "server")]
-    pub(crate) async fn upload_problem(&self, table: &str, cx: &CallContext) -> Option<String> {
-        let table = self.service.table_record(table, cx).await.ok()??;
-        self.status.progress_of(&table).await.problem
     }
 
     /// Counts a failure of the store.
@@ -72,10 +79,10 @@ impl Backups {
     async fn is_uploading(
         &self,
         source: TableRecord,
+        progress: &Progress,
         moment_ms: u64,
         cx: &CallContext,
     ) -> Result<bool> {
-        let progress = self.status.progress_of(&source).await;
         let is_behind = progress.archives().map(|it| it.is_none_or(|it| it.latest_ms < moment_ms));
         let behind: Vec<_> =
             is_behind.enumerate().filter_map(|(at, is)| is.then_some(at)).collect();

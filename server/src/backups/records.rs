@@ -102,6 +102,11 @@ impl BackupRecord {
         format!("{id}/{table_name}")
     }
 
+    /// When the backup with this id was requested.
+    pub(crate) fn created_ms_of(id: &str) -> Option<u64> {
+        id.split('-').next()?.parse().ok()
+    }
+
     pub(crate) fn arn(&self) -> String {
         backup_arn(&self.table.name, &self.id)
     }

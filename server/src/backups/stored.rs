@@ -15,7 +15,7 @@ use super::plan::common_end_ms;
 use super::records::{ArchiveRecord, BackupRecord};
 use super::restores::{Source, refusal_of};
 use super::store::BackupStore;
-use super::{Backups, table_not_found};
+use super::{Backups, show_time, table_not_found};
 use crate::context::CallContext;
 use crate::status::backups::{Window, period_start_ms};
 
@@ -66,6 +66,15 @@ impl Backups {
     ) -> Result<RestoreDescription> {
         let (store, cluster) = (self.store()?, self.other_cluster(&request.store_url, cx).await?);
         let (name, limit_ms) = (&request.source_table_name, request.moment_ms.unwrap_or(u64::MAX));
+        if request.moment_ms.is_none()
+            && let Some(StoredTable { problem: Some(why), latest_ms: latest_ms @ 1.., .. }) =
+                self.in_time(cx, self.stored_table(store, &cluster, name)).await?
+        {
+            return Err(Error::validation(format!(
+                "{name} can only be restored as of {}: {why}. Request that moment to accept this",
+                show_time(latest_ms)
+            )));
+        }
         let refusal = match self.stored_source(store, &cluster, name, limit_ms, cx).await {
             Ok(source) => return self.restore(source, &request.target_table_name, cx).await,
             Err(error) if error.kind() == stator_model::ErrorKind::Unavailable => {
@@ -228,5 +237,5 @@ async fn last_backup(
 
 /// When the backup with this manifest was requested.
 fn created_ms(manifest: &str) -> Option<u64> {
-    manifest.rsplit('/').next()?.split('-').next()?.parse().ok()
+    BackupRecord::created_ms_of(manifest.rsplit('/').next()?)
 }

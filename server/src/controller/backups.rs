@@ -20,7 +20,7 @@ use crate::backups::records::{
     ArchiveRecord, BackupRecord, BackupState, Definition, RestoreJob, Stored, invalid_json,
     partition_count,
 };
-use crate::backups::{Backups, failure_id};
+use crate::backups::{Backups, Planned, failure_id};
 use crate::catalog::table::Table;
 use crate::context::CallContext;
 use crate::status::backups::DAY_MS;
@@ -231,8 +231,7 @@ impl BackupTask {
         let Some(Stored(mut backup, revision)) =
             self.backups.read::<BackupRecord>(&key, &self.context()).await?
         else {
-            let created_ms =
-                id.split('-').next().and_then(|ms| ms.parse::<u64>().ok()).unwrap_or(0);
+            let created_ms = BackupRecord::created_ms_of(id).unwrap_or(0);
             return Ok(self.backups.clock.wall_ms().saturating_sub(created_ms) > ABANDONED_AFTER_MS);
         };
         if backup.state != BackupState::Creating {
@@ -240,14 +239,14 @@ impl BackupTask {
         }
         let source = (&*table.name, &*backup.archive, backup.table.partitions);
         let parts = match self.backups.plan(source, [backup.moment_ms; 2], &self.context()).await? {
-            None => return Ok(false),
-            Some(Err(why)) => {
+            Planned::Pending(_) => return Ok(false),
+            Planned::Lost(why) => {
                 return self
                     .backups
                     .fail_backup(Stored(backup, revision), why, &self.context())
                     .await;
             }
-            Some(Ok(parts)) => parts,
+            Planned::Ready(parts) => parts,
         };
         backup.state = BackupState::Available;
         let name =
@@ -279,9 +278,9 @@ impl BackupTask {
             let partitions = partition_count(table);
             let source = (&*job.source_name, &*job.archive, partitions);
             return match self.backups.plan(source, [job.moment_ms; 2], &self.context()).await? {
-                None => Ok(false),
-                Some(Err(why)) => self.fail_restore(table, &why).await,
-                Some(Ok(parts)) => {
+                Planned::Pending(_) => Ok(false),
+                Planned::Lost(why) => self.fail_restore(table, &why).await,
+                Planned::Ready(parts) => {
                     self.put_manifest(
                         &own,
                         Manifest { moment_ms: job.moment_ms, about: Default::default(), parts },

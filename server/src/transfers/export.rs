@@ -21,7 +21,7 @@ use tokio::time::Instant;
 
 use super::{Export, Job, POLL_INTERVAL, Stop, context};
 use crate::backups::records::table_uuid;
-use crate::backups::show_time;
+use crate::backups::{Planned, show_time};
 use crate::runtime::run_blocking;
 
 /// The size of the encoded items in a file.
@@ -136,11 +136,11 @@ impl Job<'_> {
         loop {
             let (source, cx) =
                 ((table, &*export.archive, export.partitions), context(self.backups));
-            if let Some(planned) = self.backups.plan(source, export.moments_ms(), &cx).await? {
-                return planned.map_err(|why| Stop::failed("InvalidExportTime", why));
-            }
-            if let Some(why) = self.backups.upload_problem(table, &cx).await {
-                return Err(Stop::Store(why));
+            match self.backups.plan(source, export.moments_ms(), &cx).await? {
+                Planned::Ready(parts) => return Ok(parts),
+                Planned::Lost(why) => return Err(Stop::failed("InvalidExportTime", why)),
+                Planned::Pending(Some(why)) => return Err(Stop::Store(why)),
+                Planned::Pending(None) => {}
             }
             // A table's first copy can take longer than a job waits for a failing store.
             self.failing.take_if(|_| begun.elapsed() >= STORE_RECOVERED);

@@ -45,7 +45,9 @@ pub(super) async fn run(
         if let Some(why) = &table.problem {
             bars.suspend(|| note(format_args!("WARNING: {name}: {why}")));
         }
-        if let Some(moment_ms) = moment_ms.or(wanted_ms) {
+        // A table that has passed `check_last_moments` with a problem exists, and is skipped below.
+        let accepted_ms = Some(table.latest_ms).filter(|ms| *ms > 0 && table.problem.is_some());
+        if let Some(moment_ms) = moment_ms.or(wanted_ms).or(accepted_ms) {
             request = request.moment_ms(moment_ms);
         }
         let mut started = request.source_table_name(name).target_table_name(name).send().await;

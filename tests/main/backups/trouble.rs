@@ -48,8 +48,8 @@ fn the_status_shows_a_backup_that_the_store_does_not_delete() {
     assert!(eventually(|| !is_shown() && files(&dir.path().join("store")).is_empty()));
 }
 
-#[test]
-fn a_new_cluster_gets_a_table_with_a_missing_run_only_on_request() {
+#[tokio::test]
+async fn a_new_cluster_gets_a_table_with_a_missing_run_only_on_request() {
     let dir = directory();
     let (node, database) = start(dir.path());
     database.run(&["table", "update", "music", "--recovery", "1"]).ok();
@@ -65,6 +65,10 @@ fn a_new_cluster_gets_a_table_with_a_missing_run_only_on_request() {
     let refused = database.run(&["restore", "--all"]);
     assert!(refused.err.contains("/changes/") && refused.err.contains("--to now"), "{refused:?}");
     assert_eq!((refused.code, database.run(&["table", "list"]).out), (Some(1), String::new()));
+    let client = stator::Client::connect([database.endpoints()]).expect("valid");
+    let request = client.restore_stored_table().source_table_name("music");
+    let refused = request.target_table_name("music").send().await.expect_err("a broken history");
+    assert!(refused.to_string().contains("/changes/"), "{refused}");
     let restored = database.run(&["restore", "--all", "--to", "now"]);
     assert!(restored.err.contains("WARNING: music: the backup store lacks"), "{restored:?}");
     assert!(restored.ok().starts_with("restored music: 1 item"));
