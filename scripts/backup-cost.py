@@ -21,6 +21,8 @@ from compare.builds import alternate
 from compare.processes import Failure, run, wait_until_idle
 
 CLEANUP_SECONDS = 300
+# Writes on busy processors make a backup at most this many times as long.
+BUSY_SLOWDOWN = 8
 
 
 def used_mib(pid: int) -> int:
@@ -101,16 +103,16 @@ class Table:
         self.delete_backup("during")
         return sample
 
-    def time_busy_backup(self, seconds: int, rate: int) -> None:
-        """Times a backup while puts run from its start to its end."""
+    def time_busy_backup(self, seconds: int, rate: int) -> float:
+        """Times a backup beside puts that last `seconds`."""
         wait_until_idle()
         with ThreadPoolExecutor() as pool:
-            backup = pool.submit(self.timed, "backup", "create", self.name, "--name=busy")
-            each = []
-            while not backup.done():
-                each.append(f"{self.puts(seconds, rate).p99_ms:.0f}")
-        print(f"backup beside puts: {backup.result():.1f} s; p99_ms {', '.join(each)}", flush=True)
+            puts = pool.submit(self.puts, seconds, rate)
+            took = self.timed("backup", "create", self.name, "--name=busy")
+            puts.result()
+        print(f"backup beside {seconds} s of puts: {took:.1f} s", flush=True)
         self.delete_backup("busy")
+        return took
 
     def with_recovery(self) -> Sample:
         self.command("table", "update", self.name, "--recovery=1")
@@ -137,10 +139,16 @@ def compare(name: str, sides: list[Callable[[], Sample]], field: str, rounds: in
     )
 
 
-def compare_puts(table: Table, seconds: int, rate: int, rounds: int) -> None:
+def compare_p99(table: Table, seconds: int, rate: int, rounds: int) -> None:
     sides = [lambda: table.puts(seconds, rate), lambda: table.during_backup(seconds, rate)]
-    compare("p99 of puts during a backup (at most 2x)", sides, "p99_ms", rounds)
-    table.time_busy_backup(seconds, rate)
+    compare(f"p99 of puts in {seconds} s of a backup (at most 2x)", sides, "p99_ms", rounds)
+
+
+def compare_puts(table: Table, seconds: int, rate: int, rounds: int) -> None:
+    """`seconds` is the time of a backup on idle nodes. Beside puts, it takes longer."""
+    compare_p99(table, seconds, rate, rounds)
+    whole = round(table.time_busy_backup(BUSY_SLOWDOWN * seconds, rate))
+    compare_p99(table, max(whole, 1), rate, max(rounds // 3, 1))
     sides = [lambda: table.puts(4), table.with_recovery]
     compare("puts with recovery (at least 0.75x)", sides, "rate", rounds)
 

@@ -137,3 +137,14 @@ pub(crate) async fn fatal_on_panic(
         fatal(format!("{name} panicked"));
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_running_time_of_a_thread_grows_if_the_system_reports_it() {
+        let ([before, _], [after, _]) = (read_thread_times(), read_thread_times());
+        assert_eq!(after > before, std::path::Path::new("/proc/thread-self/schedstat").exists());
+    }
+}

@@ -8,7 +8,7 @@ use stator_backup::{Error as StoreError, Manifest, Store as _, document, names};
 use stator_model::api::{
     ListStoredTables, ListStoredTablesAnswer, RestoreDescription, RestoreStoredTable, StoredTable,
 };
-use stator_model::{Error, Result};
+use stator_model::{Error, ErrorKind, Result};
 use tokio::time::Instant;
 
 use super::plan::common_end_ms;
@@ -66,18 +66,11 @@ impl Backups {
     ) -> Result<RestoreDescription> {
         let (store, cluster) = (self.store()?, self.other_cluster(&request.store_url, cx).await?);
         let (name, limit_ms) = (&request.source_table_name, request.moment_ms.unwrap_or(u64::MAX));
-        if request.moment_ms.is_none()
-            && let Some(StoredTable { problem: Some(why), latest_ms: latest_ms @ 1.., .. }) =
-                self.in_time(cx, self.stored_table(store, &cluster, name)).await?
-        {
-            return Err(Error::validation(format!(
-                "{name} can only be restored as of {}: {why}. Request that moment to accept this",
-                show_time(latest_ms)
-            )));
-        }
-        let refusal = match self.stored_source(store, &cluster, name, limit_ms, cx).await {
-            Ok(source) => return self.restore(source, &request.target_table_name, cx).await,
-            Err(error) if error.kind() == stator_model::ErrorKind::Unavailable => {
+        let refusal = match self.stored_source(store, &cluster, name, request.moment_ms, cx).await {
+            Ok(Some(source)) => return self.restore(source, &request.target_table_name, cx).await,
+            Ok(None) => table_not_found(name),
+            // Only a caller that names a moment accepts an older backup instead of the recovery.
+            Err(error) if error.kind() == ErrorKind::Unavailable || request.moment_ms.is_none() => {
                 return Err(error);
             }
             Err(error) => error,
@@ -87,20 +80,27 @@ impl Backups {
         self.restore(Source::of_backup(&backup, manifest)?, &request.target_table_name, cx).await
     }
 
-    /// The last moment up to `limit_ms` that the recovery of a table has.
+    /// The last moment up to `limit_ms` that the recovery of a table has. `None` without recovery.
     async fn stored_source(
         &self,
         store: &BackupStore,
         cluster: &str,
         name: &str,
-        limit_ms: u64,
+        limit_ms: Option<u64>,
         cx: &CallContext,
-    ) -> Result<Source> {
+    ) -> Result<Option<Source>> {
         let recovery = self.in_time(cx, self.stored_recovery(store, cluster, name)).await?;
-        let StoredRecovery {
-            archive: ArchiveRecord { folder, table, recovery, .. }, window, ..
-        } = recovery.ok_or_else(|| table_not_found(name))?;
-        let mut moment_ms = limit_ms.min(window.latest_ms);
+        let Some(StoredRecovery { archive, window, break_in_history }) = recovery else {
+            return Ok(None);
+        };
+        if let (None, Some(why)) = (limit_ms, break_in_history) {
+            return Err(Error::validation(format!(
+                "{name} can only be restored as of {}: {why}. Request that moment to accept this",
+                show_time(window.latest_ms)
+            )));
+        }
+        let ArchiveRecord { folder, table, recovery, .. } = archive;
+        let mut moment_ms = limit_ms.unwrap_or(u64::MAX).min(window.latest_ms);
         if let Some(refusal) = refusal_of(moment_ms, window, false) {
             return Err(refusal);
         }
@@ -111,7 +111,7 @@ impl Backups {
         }
         let mut source = Source::of_archive(&folder, &table, moment_ms)?;
         source.job.recovery_days = recovery.map(|(days, _)| days);
-        Ok(source)
+        Ok(Some(source))
     }
 
     /// The folder of the cluster that a URL names, or of the only other cluster in the store.

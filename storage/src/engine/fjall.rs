@@ -31,7 +31,7 @@
 //!   exist while flushes and merges run.
 //! - *Bursts.* fjall syncs a new file at its end, all at once, and the log has to wait. So files
 //!   are also synced while they grow: see `early_sync.rs`. For the journal, [`Engine::flush_ahead`]
-//!   does the same. It also frees removed files in pieces: see `slow_removal.rs`.
+//!   does the same. Removed files are freed in pieces: see `slow_removal.rs`.
 //! - *Locks.* fjall blocks commits while it syncs the journal, so this engine's own syncs use other
 //!   descriptors. fjall also blocks reads while it frees a memtable: see `memtables.rs`.
 //! - *Merges.* The index of a new file refers to the last key of each block, and that key keeps its
@@ -213,8 +213,7 @@ impl Engine for FjallEngine {
 
     fn flush_ahead(&self) {
         let Ok(open) = self.slot.get() else { return };
-        open.removal().step(&open.keyspace);
-        open.free_flushed();
+        open.free_unused();
         let written = self.journal_written_bytes.load(Ordering::Relaxed);
         let synced = self.journal_synced_bytes.load(Ordering::Relaxed);
         if written >= synced + AHEAD_BYTES && !open.gap.is_open() {
@@ -272,11 +271,7 @@ impl Engine for FjallEngine {
         let tables_written_bytes = self.count_tables(&open);
         EngineSize {
             disk_bytes: reclaim::bytes_on_disk(&self.dir).unwrap_or_default(),
-            // fjall does not count the batches that skip the journal.
-            buffer_bytes: open
-                .db
-                .write_buffer_size()
-                .max(open.keyspace.tree.active_memtable().size()),
+            buffer_bytes: open.buffered_bytes(),
             journal_written_bytes: self.journal_written_bytes.load(Ordering::Relaxed),
             tables_written_bytes,
         }

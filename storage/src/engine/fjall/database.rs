@@ -261,6 +261,13 @@ impl OpenDatabase {
         (0..SNAPSHOTS_CLOSED).for_each(|_| drop(self.db.snapshot()));
     }
 
+    /// Frees a piece of the removed files, and the flushed memtables.
+    pub(super) fn free_unused(&self) {
+        // This comes first, because dropping versions removes files.
+        self.removal().step(&self.keyspace);
+        self.free_flushed();
+    }
+
     /// Frees the memtables that were flushed since the last rotation.
     pub(super) fn free_flushed(&self) {
         let tree = &self.keyspace.tree;

@@ -37,6 +37,8 @@ const COPY_BYTES_MAX: u64 = 2 << 20;
 pub(super) const MEMTABLE_BYTES_MIN: u64 = 8 << 20;
 /// A gap opens when a memtable has filled within this time, and a flush waits this long for the next.
 const FILL_TIME_MAX: Duration = Duration::from_secs(3);
+/// A flush that waits frees memory and files every 50 ms, as the flusher does between flushes.
+const ROUNDS_PER_UPKEEP: u32 = 10;
 
 /// Whether batches skip the journal. It changes only between commits.
 #[derive(Default)]
@@ -47,6 +49,8 @@ struct State {
     last_full: Option<Instant>,
     /// While a gap is open: when the active memtable should be full.
     due: Option<Instant>,
+    /// Whether the last flush could not wait. Gaps would then only cause small files.
+    is_urgent: bool,
 }
 
 impl JournalGap {
@@ -58,11 +62,18 @@ impl JournalGap {
         self.state().due.is_some()
     }
 
+    /// Returns when the active memtable should be full, if a gap is open.
+    fn record_flush(&self, is_urgent: bool) -> Option<Instant> {
+        let mut state = self.state();
+        state.is_urgent = is_urgent;
+        state.due
+    }
+
     /// Records a full memtable. Returns whether that has opened a gap.
     fn record_full(&self, now: Instant) -> bool {
         let mut state = self.state();
         let is_fast = state.last_full.replace(now).is_some_and(|last| now < last + FILL_TIME_MAX);
-        is_fast && state.due.replace(now + FILL_TIME_MAX).is_none()
+        is_fast && !state.is_urgent && state.due.replace(now + FILL_TIME_MAX).is_none()
     }
 }
 
@@ -85,26 +96,38 @@ impl OpenDatabase {
         self.db.supervisor.snapshot_tracker.publish(seqno);
     }
 
+    /// The bytes in memtables. fjall does not count the batches in a gap.
+    pub(super) fn buffered_bytes(&self) -> u64 {
+        if !self.gap.is_open() {
+            return self.db.write_buffer_size();
+        }
+        let tree = &self.keyspace.tree;
+        tree.active_memtable().size() + tree.sealed_memtable_count() as u64 * self.memtable_bytes
+    }
+
     /// Returns when each earlier batch is in a sorted file or in the journal.
     pub(super) fn cover_gap(&self, is_urgent: &dyn Fn() -> bool) -> Result<()> {
         let tree = &self.keyspace.tree;
         let last_batch = tree.get_highest_memtable_seqno();
-        for _ in 0..STALLS {
-            let Some(due) = self.gap.state().due else { return Ok(()) };
+        for round in 1..=STALLS {
+            let is_urgent = is_urgent();
+            let Some(due) = self.gap.record_flush(is_urgent) else { return Ok(()) };
             self.check_threads("flushing")?;
             let is_covered = tree.get_highest_persisted_seqno() >= last_batch;
-            let must_close = now() >= due || (!is_covered && is_urgent());
+            let must_close = is_urgent || now() >= due;
             if (must_close && self.close_gap(is_covered)?) || is_covered {
                 return Ok(());
             }
-            self.free_flushed();
+            if round % ROUNDS_PER_UPKEEP == 0 {
+                self.free_unused();
+            }
             sleep(STALL);
         }
         Err(stalled())
     }
 
-    /// Returns false if a memtable has to reach a sorted file first. With `has_waited`, one has done
-    /// so already, and another rotation might leave as much to copy.
+    /// Returns false if a memtable has to reach a sorted file first. A flush that `has_waited` for
+    /// one does not rotate again, so that it ends while the writes go on.
     fn close_gap(&self, has_waited: bool) -> Result<bool> {
         let commits = self.commits.lock().unwrap_or_else(PoisonError::into_inner);
         if self.gap.is_open() {

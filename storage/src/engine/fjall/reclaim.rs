@@ -290,6 +290,9 @@ impl OpenDatabase {
         self.release()?;
         let _merging = self.merger.pause();
         let _flushing = tree.get_flush_lock();
+        // A check for damage may still read a file that is removed here, so it must not shrink.
+        let mut removal = self.removal();
+        removal.finish();
         // Remove nothing while a compaction writes files, or while a reader may open the files of
         // an old tree version.
         if self.db.active_compactions() > 0 || tree.version_free_list_len() > 0 {

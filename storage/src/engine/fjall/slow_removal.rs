@@ -51,6 +51,8 @@ impl SlowRemoval {
         if self.version.replace(version.id()) == Some(version.id()) {
             return;
         }
+        // A file with another link never counts as removed.
+        self.files.retain(|path, file| path.exists() || removed_bytes(file).is_some());
         let tables = version.iter_tables().map(|table| table.id()).collect();
         let (before, dir) = (std::mem::replace(&mut self.tables, tables), tables_dir(keyspace));
         let merged = before.difference(&self.tables).map(|id| dir.join(id.to_string()));
@@ -64,9 +66,9 @@ impl SlowRemoval {
     }
 
     fn free_piece(&mut self, has_space: impl Fn(&Path) -> bool) {
-        let removed = self.files.iter().find_map(|(path, file)| {
-            Some((path.clone(), file, file.metadata().ok().filter(|it| it.nlink() == 0)?.len()))
-        });
+        let mut files = self.files.iter();
+        let removed =
+            files.find_map(|(path, file)| Some((path.clone(), file, removed_bytes(file)?)));
         let Some((path, file, bytes)) = removed else { return };
         if !has_space(&self.data) {
             return self.finish();
@@ -77,6 +79,11 @@ impl SlowRemoval {
             self.files.remove(&path);
         }
     }
+}
+
+/// The size of a file that has no name left.
+fn removed_bytes(file: &File) -> Option<u64> {
+    file.metadata().ok().filter(|it| it.nlink() == 0).map(|it| it.len())
 }
 
 #[cfg(test)]

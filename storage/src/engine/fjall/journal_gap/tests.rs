@@ -36,6 +36,7 @@ impl Live {
     fn open_gap(&self) {
         let open = self.engine.slot.get().unwrap();
         let commits = open.commits.lock().unwrap();
+        open.gap.record_flush(false);
         (0..2).for_each(|_| open.record_full_memtable(now() + HOUR, &commits));
     }
 
@@ -68,6 +69,10 @@ fn only_a_memtable_that_fills_quickly_opens_a_gap() {
         [0, 3, 5, 6, 20].map(|second| gap.record_full(start + Duration::from_secs(second)));
     assert_eq!(opened, [false, false, true, false, false]);
     assert_eq!(gap.state().due, Some(start + Duration::from_secs(6) + FILL_TIME_MAX));
+
+    let gap = JournalGap::default();
+    gap.record_flush(true);
+    assert!(!gap.record_full(start) && !gap.record_full(start), "flushes cannot wait");
 }
 
 #[test]
@@ -127,6 +132,7 @@ fn a_gap_stays_open_until_its_sealed_memtables_are_flushed() {
     let no_flush = open.keyspace.tree.get_flush_lock();
     open.rotate(&open.commits.lock().unwrap()).unwrap();
     live.write(2..=2);
+    assert!(live.engine.size().buffer_bytes > MEMTABLE_BYTES_MIN, "both memtables count");
     assert!(!open.close_gap(true).unwrap() && live.has_gap());
     drop(no_flush);
     live.engine.flush().unwrap();
