@@ -47,7 +47,8 @@ impl Fixture {
 
     /// Fills the first level to one file less than is due, and checks that they stay.
     fn fill(&self) {
-        for _ in 0..FILES_DUE {
+        // A merge that was planned for three files can find a fourth, and then takes them all.
+        for _ in 0..4 * FILES_DUE {
             self.add_files(usize::from(self.files() < FILES_DUE - 1));
         }
         thread::sleep(3 * INTERVAL);
