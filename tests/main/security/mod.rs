@@ -35,6 +35,7 @@ fn client_of(transport: GrpcTransportBuilder) -> Client {
     client.timeout(stator_test_support::process::PATIENCE).build()
 }
 
+#[expect(clippy::print_stderr, reason = "the logs explain a failed test")]
 impl Drop for Secure {
     fn drop(&mut self) {
         if std::thread::panicking() {
