@@ -5,8 +5,6 @@
 
 use std::time::Duration;
 
-use crate::runtime::Executor;
-
 /// After slow steps, the copies catch up by this much at most.
 const LAG_MAX: Duration = Duration::from_secs(5);
 /// Busy processors make a step this many times as long, but add at most `BUSY_PAUSE_MAX`, because the
@@ -24,9 +22,13 @@ pub(super) enum Load {
 }
 
 impl Load {
-    /// Runs a step. The processors are busy if it waits for one longer than it runs.
-    pub(super) fn during<T>(executor: &dyn Executor, step: impl FnOnce() -> T) -> (T, Self) {
-        let (before, result, after) = (executor.thread_times(), step(), executor.thread_times());
+    /// Runs a step. The processors are busy if it waits for one longer than it runs. `times`
+    /// returns how long the thread has run and waited so far.
+    pub(super) fn during<T>(
+        mut times: impl FnMut() -> [Duration; 2],
+        step: impl FnOnce() -> T,
+    ) -> (T, Self) {
+        let (before, result, after) = (times(), step(), times());
         let [ran, waited] = [0, 1].map(|at| after[at].saturating_sub(before[at]));
         (result, if waited > ran.max(WAIT_MIN) { Self::Busy } else { Self::Light })
     }
@@ -64,10 +66,6 @@ impl Pace {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Mutex;
-
-    use futures::future::BoxFuture;
-
     use super::*;
 
     #[test]
@@ -81,30 +79,11 @@ mod tests {
         assert_eq!(pace.pause_after(400, Duration::from_secs(1), Load::Light).as_secs(), 3);
     }
 
-    /// Reports these milliseconds of running and waiting, one pair after the other.
-    struct Scheduler(Mutex<std::array::IntoIter<[u64; 2], 2>>);
-
-    impl Executor for Scheduler {
-        fn sleep(&self, _: Duration) -> BoxFuture<'static, ()> {
-            unreachable!()
-        }
-
-        fn spawn(&self, _: BoxFuture<'static, ()>) {}
-
-        fn run_blocking(&self, _: Box<dyn FnOnce() + Send>) -> BoxFuture<'static, ()> {
-            unreachable!()
-        }
-
-        fn thread_times(&self) -> [Duration; 2] {
-            crate::lock(&self.0).next().expect("two readings").map(Duration::from_millis)
-        }
-    }
-
     #[test]
     fn a_step_that_waits_longer_than_it_runs_slows_the_copy() {
         let pauses = [[110, 509], [110, 511], [101, 503]].map(|after| {
-            let scheduler = Scheduler(Mutex::new([[100, 500], after].into_iter()));
-            let ((), load) = Load::during(&scheduler, || ());
+            let mut times = [[100, 500], after].into_iter().map(|ms| ms.map(Duration::from_millis));
+            let ((), load) = Load::during(|| times.next().expect("two readings"), || ());
             [1, 100]
                 .map(|bytes| Pace::new(100).pause_after(bytes, Duration::ZERO, load).as_millis())
         });

@@ -193,7 +193,8 @@ impl Uploader {
         let (begun, executor) = (runtime.now(), runtime.executor.clone());
         let read = move |reader: &dyn Reader, _: &PartitionSpec| {
             let step = || reading::items(reader, &range, bytes);
-            let (items, load) = bulk::run(bytes as u64, || Load::during(&*executor, step));
+            let times = || executor.thread_times();
+            let (items, load) = bulk::run(bytes as u64, || Load::during(times, step));
             Ok((items?, load))
         };
         let records = || leader.node.log.stats().records;

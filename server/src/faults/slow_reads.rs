@@ -62,6 +62,7 @@ impl Engine for SlowReads {
         discard(ranges: &[KeyRange]) -> Result<()>;
         reclaim(is_disk_short: bool) -> Result<bool>;
         bytes_to_merge() -> u64;
+        merge_pauses() -> Duration;
         snapshot() -> Option<Box<dyn Reader>>;
         hold_writes() -> Option<RwLockReadGuard<'_, ()>>;
         isolation() -> Isolation;

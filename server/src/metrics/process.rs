@@ -1,6 +1,6 @@
 //! Process metrics, with the standard Prometheus names and without the node's prefix.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use prometheus_client::metrics::counter::Counter;
@@ -10,6 +10,7 @@ use rustix::process::{Resource, getrlimit};
 use rustix::time::{ClockId, clock_gettime};
 
 use super::Level;
+use super::record::raise_seconds;
 use super::registration::Registration;
 
 /// The metrics of the process. One stays zero if the operating system does not report it.
@@ -26,9 +27,7 @@ impl Process {
         let started = ConstGauge::new(started_ms as f64 / 1e3);
         let help = "When the node started, since 1970";
         process.0.register_with_unit("start_time", help, Unit::Seconds, started);
-        let cpu_seconds = Counter::<f64, AtomicU64>::default();
-        let help = "User and system CPU time";
-        process.0.register_with_unit("cpu", help, Unit::Seconds, cpu_seconds.clone());
+        let cpu_seconds = process.seconds_counter("cpu", "User and system CPU time");
         Self {
             resident_bytes: process.bytes("resident_memory", "Memory in use"),
             cpu_seconds,
@@ -43,8 +42,7 @@ impl Process {
             self.resident_bytes.set(bytes);
         }
         if let Ok(time) = Duration::try_from(clock_gettime(ClockId::ProcessCPUTime)) {
-            // The bits of positive floats sort like their values, so the counter never decreases.
-            self.cpu_seconds.inner().fetch_max(time.as_secs_f64().to_bits(), Ordering::Relaxed);
+            raise_seconds(&self.cpu_seconds, time);
         }
         let directory = if cfg!(target_os = "linux") { "/proc/self/fd" } else { "/dev/fd" };
         if let Ok(files) = std::fs::read_dir(directory) {

@@ -1,6 +1,6 @@
 //! The functions that record what happens on a node.
 
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use prometheus_client::metrics::counter::Counter;
@@ -205,6 +205,11 @@ impl Metrics {
         raise(&self.engine_tables_written_bytes, size.tables_written_bytes);
     }
 
+    /// Records how long the engine's merges have paused so far.
+    pub(crate) fn merge_pauses(&self, total: Duration) {
+        raise_seconds(&self.engine_merge_paused_seconds, total);
+    }
+
     /// The engine failed, and is opened again.
     pub fn engine_failed(&self) {
         self.engine_failures.inc();
@@ -284,4 +289,9 @@ impl Metrics {
 /// Raises a counter to a total that another component maintains.
 fn raise(counter: &Counter, to: u64) {
     counter.inner().fetch_max(to, Ordering::Relaxed);
+}
+
+/// Raises a counter of seconds. The bits of positive floats sort like their values.
+pub(super) fn raise_seconds(counter: &Counter<f64, AtomicU64>, to: Duration) {
+    counter.inner().fetch_max(to.as_secs_f64().to_bits(), Ordering::Relaxed);
 }

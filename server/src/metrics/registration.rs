@@ -26,6 +26,12 @@ impl Registration<'_> {
         counter
     }
 
+    pub(super) fn seconds_counter(&mut self, name: &str, help: &str) -> Counter<f64, AtomicU64> {
+        let counter = Counter::default();
+        self.0.register_with_unit(name, help, Unit::Seconds, Counter::clone(&counter));
+        counter
+    }
+
     pub(super) fn level(&mut self, name: &str, help: &str) -> Level {
         let level = Level::default();
         self.0.register(name, help, level.clone());

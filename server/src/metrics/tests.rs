@@ -115,6 +115,7 @@ fn each_function_has_its_metric() {
         tables_written_bytes: 4,
     });
     metrics.engine_flush(Duration::from_millis(3));
+    metrics.merge_pauses(Duration::from_millis(1500));
     metrics.disk_free(9);
     metrics.mailbox(0, 11);
     metrics.mailbox(1, 12);
@@ -151,6 +152,7 @@ fn each_function_has_its_metric() {
         ("engine_disk_bytes", "1"),
         ("engine_buffer_bytes", "2"),
         ("engine_journal_written_bytes_total", "3"),
+        ("engine_merge_paused_seconds_total", "1.5"),
         ("engine_tables_written_bytes_total", "4"),
         ("engine_flush_seconds_sum", "0.003"),
         ("disk_free_bytes", "9"),

@@ -1,7 +1,7 @@
 //! Frees the disk space of deleted data, in the background.
 //!
 //! The engine decides whether there is enough to free, and works in small steps. After each step
-//! the node rests for as long as the step took, unless the disk is nearly full.
+//! the node rests for as long as the step has worked, unless the disk is nearly full.
 
 use std::fs;
 use std::path::Path;
@@ -41,7 +41,7 @@ impl Reclaimer {
         let (mut is_failing, mut checked) = (false, None::<Instant>);
         loop {
             let is_short = self.resources.disk_space.is_short();
-            let begun = Instant::now();
+            let (begun, paused) = (Instant::now(), self.resources.engine.merge_pauses());
             // Look for old engines to delete at most once per `INTERVAL`, although steps may be
             // only milliseconds apart.
             let is_due = checked.is_none_or(|checked| begun - checked >= INTERVAL);
@@ -65,9 +65,11 @@ impl Reclaimer {
             if matches!(step, Err(Error::Corruption { .. })) {
                 self.damage_found.notify_one();
             }
+            // A pause is no work, and counts as rest.
+            let paused = self.resources.engine.merge_pauses().saturating_sub(paused);
             let rest = match log_first_failure(step, &mut is_failing) {
                 true if is_short => REST_MIN,
-                true => REST_MIN.max(begun.elapsed()),
+                true => REST_MIN.max(begun.elapsed().saturating_sub(2 * paused)),
                 false if self.resources.disk_space.is_tight() => INTERVAL_TIGHT,
                 false => INTERVAL,
             };

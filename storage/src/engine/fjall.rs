@@ -19,16 +19,16 @@
 //!   even if these threads have died of an error. So this engine waits first, before fjall's own
 //!   limits are reached. It checks for poisoning, and gives up after a while.
 //! - *Early merges.* fjall rewrites a whole level for every four memtables. So threads of this
-//!   engine decide when they are merged: see `merger.rs`. A restore gets a level of its own: see
-//!   `staging.rs`.
+//!   engine decide when they are merged, and how fast: see `merger.rs` and `merge_pace.rs`. A
+//!   restore gets a level of its own: see `staging.rs`.
 //! - *Half a batch in a snapshot.* When a flush or compaction ends, it makes all sequence numbers
 //!   up to its own visible, also those of a batch that is still being written to the memtable. A
 //!   snapshot opened at that moment shows half of the batch. So snapshots are opened only between
 //!   commits, one after each, and readers share them without waiting for a commit. All reads use
 //!   them: a read without a snapshot could show more than the next read with one.
 //! - *Memtables.* fjall stores their size when the keyspace is created, and ignores later settings.
-//!   So this engine rotates them. Each has a quarter of the configured buffer size, and up to four
-//!   exist while flushes and merges run.
+//!   So this engine rotates them. Each has up to a quarter of the configured buffer size, and up
+//!   to four exist while flushes and merges run.
 //! - *Bursts.* fjall syncs a new file at its end, all at once, and the log has to wait. So files
 //!   are also synced while they grow: see `early_sync.rs`. For the journal, [`Engine::flush_ahead`]
 //!   does the same. Removed files are freed in pieces: see `slow_removal.rs`.
@@ -59,6 +59,7 @@ mod journal;
 mod journal_files;
 mod journal_gap;
 mod memtables;
+mod merge_pace;
 mod merge_plan;
 mod merge_space;
 mod merger;
@@ -72,6 +73,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::Duration;
 
 use bytes::Bytes;
 use fjall::{AbstractTree, Readable};
@@ -203,6 +205,7 @@ impl Engine for FjallEngine {
             // few are missed.
             self.tables().count_new(&open);
         }
+        open.merger.note_write(bytes as u64);
         self.journal_written_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
         Ok(())
     }
@@ -247,10 +250,16 @@ impl Engine for FjallEngine {
 
     fn reclaim(&self, is_disk_short: bool) -> Result<bool> {
         let open = self.slot.get()?;
-        if is_disk_short {
-            open.removal().finish();
+        let step = || self.reclaim.step(&open, is_disk_short, || open.merger.sync_new_files());
+        if !is_disk_short {
+            return step();
         }
-        self.reclaim.step(&open, is_disk_short, || open.merger.sync_new_files())
+        open.removal().finish();
+        open.merger.pace().hurry(step)
+    }
+
+    fn merge_pauses(&self) -> Duration {
+        self.slot.get().map_or(Duration::ZERO, |open| open.merger.pace().paused())
     }
 
     fn bytes_to_merge(&self) -> u64 {

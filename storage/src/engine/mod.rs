@@ -23,6 +23,7 @@ mod slot;
 use std::ops::{Bound, ControlFlow};
 use std::path::PathBuf;
 use std::sync::RwLockReadGuard;
+use std::time::Duration;
 
 use bytes::Bytes;
 
@@ -188,6 +189,10 @@ pub trait Engine: Reader + 'static {
     /// engine may fail.
     fn bytes_to_merge(&self) -> u64 {
         0
+    }
+    /// How long merges have paused for the sake of writes, since the engine was last opened.
+    fn merge_pauses(&self) -> Duration {
+        Duration::ZERO
     }
     /// A snapshot of the engine's current state, if the engine supports snapshots.
     fn snapshot(&self) -> Option<Box<dyn Reader>>;

@@ -2,6 +2,7 @@
 //! compaction.
 
 use std::fs;
+use std::hash::{BuildHasher as _, RandomState};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -17,6 +18,7 @@ use super::journal;
 use super::journal_files::JournalFiles;
 use super::journal_gap::{JournalGap, MEMTABLE_BYTES_MIN};
 use super::memtables::SealedMemtables;
+use super::merge_pace::PausingFilters;
 use super::merge_plan::{FILES_MAX, last_resort};
 use super::merger::Merger;
 use super::slow_removal::SlowRemoval;
@@ -61,8 +63,11 @@ pub(super) struct OpenDatabase {
     pub(super) merger: Merger,
     pub(super) keyspace: Keyspace,
     pub(super) db: Database,
-    /// The size at which a memtable is rotated.
+    /// The configured size of a memtable.
     pub(super) memtable_bytes: u64,
+    /// The size at which a memtable is rotated. It is a little smaller, by a random amount, so that
+    /// replicas with the same writes do not flush at the same moment.
+    full_bytes: u64,
     pub(super) slow_scans: SlowScans,
     pub(super) journal_files: JournalFiles,
     pub(super) gap: JournalGap,
@@ -123,6 +128,7 @@ impl OpenDatabase {
         let view = RwLock::new(Arc::new(db.snapshot()));
         let (in_use_snapshots, commits, slow_scans, failed) = Default::default();
         let journal_files = JournalFiles::new(data)?;
+        let memtable_bytes = memtable_bytes(options);
         Ok(Self {
             view,
             in_use_snapshots,
@@ -130,7 +136,9 @@ impl OpenDatabase {
             merger: Merger::start((&db, &keyspace), &failed, options)?,
             keyspace,
             db,
-            memtable_bytes: memtable_bytes(options),
+            memtable_bytes,
+            full_bytes: memtable_bytes
+                - RandomState::new().hash_one(()) % (memtable_bytes / 16 + 1),
             slow_scans,
             journal_files,
             gap: JournalGap::default(),
@@ -180,17 +188,17 @@ impl OpenDatabase {
         }
         self.renew_view(&commits);
         let bytes = self.keyspace.tree.active_memtable().size();
-        let is_full = bytes > self.memtable_bytes
+        let is_full = bytes > self.full_bytes
             || self.slow_scans.needs_rotation(bytes, || self.keyspace.tree.disk_space());
         let has_room = !is_flushing
-            && bytes < self.memtable_bytes / 64 * 63
+            && bytes < self.full_bytes / 64 * 63
             && self.keyspace.tree.l0_run_count() < usize::from(FILES_MAX);
         self.had_room.store(has_room, Ordering::Relaxed);
         if is_full {
             self.rotate(&commits)?;
             self.drop_versions(&commits)?;
         }
-        if bytes > self.memtable_bytes {
+        if bytes > self.full_bytes {
             self.record_full_memtable(now(), &commits);
         }
         Ok(is_full)
@@ -264,12 +272,7 @@ impl OpenDatabase {
     /// Frees a piece of the removed files, and the flushed memtables.
     pub(super) fn free_unused(&self) {
         // This comes first, because dropping versions removes files.
-        self.removal().step(&self.keyspace);
-        self.free_flushed();
-    }
-
-    /// Frees the memtables that were flushed since the last rotation.
-    pub(super) fn free_flushed(&self) {
+        self.removal().step(&self.keyspace, self.merger.pace().rate().is_some());
         let tree = &self.keyspace.tree;
         if self.sealed.count() > tree.sealed_memtable_count()
             && tree.version_free_list_len() > 0
@@ -337,6 +340,7 @@ pub(super) fn open_database(data: &Path, options: &EngineOptions) -> Result<Data
             .cache_size(options.cache_bytes / 5 * 3)
             .max_journaling_size(journal_bytes)
             .worker_threads(options.threads.max(1))
+            .with_compaction_filter_factories(Arc::new(|_| Some(Arc::new(PausingFilters))))
             .open()
     };
     match catch_unwind(AssertUnwindSafe(open)) {

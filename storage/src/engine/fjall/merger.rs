@@ -19,8 +19,9 @@ use fjall::{AbstractTree, Database, Keyspace};
 use super::database::tables_dir;
 use super::early_sync::EarlySync;
 use super::faults::fault;
+use super::merge_pace::MergePace;
 use super::merge_plan::{FILES_DUE, Plan, Shape};
-use super::merge_space::{FREE_BYTES_AMPLE, LEVEL_BYTES, free_bytes};
+use super::merge_space::{FREE_BYTES_AMPLE, LEVEL_BYTES};
 use super::staging;
 use crate::clock::now;
 use crate::engine::EngineOptions;
@@ -31,7 +32,7 @@ use crate::error::{Error, Result};
 const SCANS_DUE: u32 = 1000;
 /// A merge waits only if the disk has room for this many write buffers, or for `FREE_BYTES_AMPLE`.
 const FREE_BUFFERS: u64 = 40;
-/// The writes have ended if no memtable was full for this long.
+/// The writes have ended if they were rare for this long.
 const QUIET: Duration = Duration::from_secs(10);
 /// The interval between two checks while a merge waits.
 const INTERVAL: Duration = Duration::from_millis(50);
@@ -51,7 +52,7 @@ struct Shared {
     early_sync: EarlySync,
     /// Each thread has a read lock while it merges.
     merging: RwLock<()>,
-    free_bytes_min: u64,
+    pace: Arc<MergePace>,
     level_bytes: u64,
     /// The number of the staging level, from the start of the merge that creates it.
     staging: Mutex<Option<u8>>,
@@ -59,8 +60,8 @@ struct Shared {
     appended: Mutex<Option<(u64, bool)>>,
     /// The scans since the first level was merged.
     scans: AtomicU32,
-    /// When the memtable was last rotated.
-    rotated: Mutex<Option<Instant>>,
+    /// When writes were last frequent, or have filled a memtable.
+    written: Mutex<Option<Instant>>,
     is_closed: AtomicBool,
 }
 
@@ -86,9 +87,19 @@ impl Merger {
 
     /// Reports that a memtable is about to be flushed.
     pub(super) fn note_rotation(&self) {
-        *self.shared.rotated() = Some(now());
+        *self.shared.written() = Some(now());
         self.sync_new_files();
         self.wake();
+    }
+
+    pub(super) fn note_write(&self, bytes: u64) {
+        if self.shared.pace.record_write(bytes) {
+            *self.shared.written() = Some(now());
+        }
+    }
+
+    pub(super) fn pace(&self) -> &Arc<MergePace> {
+        &self.shared.pace
     }
 
     pub(super) fn note_scan(&self) {
@@ -128,7 +139,7 @@ impl Drop for Merger {
     fn drop(&mut self) {
         self.shared.is_closed.store(true, Ordering::Relaxed);
         self.wake();
-        self.threads.drain(..).for_each(|thread| drop(thread.join()));
+        self.shared.pace.hurry(|| self.threads.drain(..).for_each(|thread| drop(thread.join())));
     }
 }
 
@@ -151,12 +162,12 @@ impl Shared {
             failed: failed.clone(),
             early_sync: EarlySync::new(),
             merging: RwLock::default(),
-            free_bytes_min,
+            pace: MergePace::new(keyspace, free_bytes_min),
             level_bytes: LEVEL_BYTES,
             staging: Mutex::default(),
             appended: Mutex::default(),
             scans: AtomicU32::new(0),
-            rotated: Mutex::default(),
+            written: Mutex::default(),
             is_closed: AtomicBool::new(false),
         }
     }
@@ -196,7 +207,7 @@ impl Shared {
         let (before, files_before) = (tree.current_version().id(), first_files());
         self.sync_new_files();
         let oldest = self.db.supervisor.snapshot_tracker.get_seqno_safe_to_gc();
-        tree.compact(strategy, oldest).map_err(|e| fault("compacting", e.into()))?;
+        self.pace.merge(strategy, oldest).map_err(|e| fault("compacting", e.into()))?;
         if first_files() < files_before {
             self.scans.store(0, Ordering::Relaxed);
         }
@@ -248,10 +259,10 @@ impl Shared {
 
     /// Whether more files are likely to come, and the present ones cost little until then.
     fn may_wait(&self) -> bool {
-        let rotated = *self.rotated();
-        rotated.is_some_and(|rotated| now() - rotated < QUIET)
+        let written = *self.written();
+        written.is_some_and(|written| now() - written < QUIET)
             && self.scans.load(Ordering::Relaxed) < SCANS_DUE
-            && free_bytes(self.keyspace.path()) >= self.free_bytes_min
+            && self.pace.has_space()
     }
 
     fn sync_new_files(&self) {
@@ -260,10 +271,10 @@ impl Shared {
         self.early_sync.start(tables_dir(&self.keyspace), complete);
     }
 
-    fn rotated(&self) -> MutexGuard<'_, Option<Instant>> {
-        self.rotated.lock().unwrap_or_else(PoisonError::into_inner)
+    fn written(&self) -> MutexGuard<'_, Option<Instant>> {
+        self.written.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 #[cfg(test)]
-mod tests;
+pub(super) mod tests;

@@ -209,8 +209,9 @@ impl OpenDatabase {
                 is_within(keys.min()) && is_within(keys.max())
             });
             if drops {
-                tree.drop_range::<&[u8], _>(bounds)
-                    .map_err(|e| fault("dropping files", e.into()))?;
+                // This waits for all merges.
+                let dropped = self.merger.pace().hurry(|| tree.drop_range::<&[u8], _>(bounds));
+                dropped.map_err(|e| fault("dropping files", e.into()))?;
                 has_dropped = true;
             }
         }
@@ -238,11 +239,11 @@ impl OpenDatabase {
     }
 
     fn compact(&self, strategy: Leveled) -> Result<()> {
-        let tree = &self.keyspace.tree;
         let oldest = self.db.supervisor.snapshot_tracker.get_seqno_safe_to_gc();
         let _merging = self.merger.pause();
+        let merged = self.merger.pace().merge(Arc::new(strategy), oldest);
         // Use `read_fault`, so that a damaged input file is reported as corruption.
-        tree.compact(Arc::new(strategy), oldest).map_err(|e| read_fault("reclaiming", e.into()))
+        merged.map_err(|e| read_fault("reclaiming", e.into()))
     }
 
     /// Runs one step to extend the key range of the last level, because fjall merges a file down

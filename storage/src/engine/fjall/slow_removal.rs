@@ -16,8 +16,9 @@ use super::journal::journals;
 use super::merge_space::{FREE_BYTES_AMPLE, free_bytes};
 use crate::engine::open::sync_dir;
 
-/// The bytes that one step frees.
+/// The bytes that one step frees, usually and while merges pause for writes.
 const PIECE_BYTES: u64 = 4 << 20;
+const SMALL_PIECE_BYTES: u64 = 1 << 20;
 const FILES_MAX: usize = 32;
 
 /// The files that fjall has removed, or will remove.
@@ -27,18 +28,21 @@ pub(super) struct SlowRemoval {
     version: Option<u64>,
     tables: BTreeSet<u64>,
     files: BTreeMap<PathBuf, File>,
+    /// The file that shrinks. Its removal is on the disk.
+    shrinking: Option<PathBuf>,
 }
 
 impl SlowRemoval {
     pub(super) fn new(data: &Path) -> Self {
         let (tables, files) = Default::default();
-        Self { data: data.to_owned(), version: None, tables, files }
+        Self { data: data.to_owned(), version: None, tables, files, shrinking: None }
     }
 
     /// Opens the files that fjall will remove next, and frees a piece of a removed one.
-    pub(super) fn step(&mut self, keyspace: &Keyspace) {
+    pub(super) fn step(&mut self, keyspace: &Keyspace, is_paced: bool) {
         self.open_obsolete(keyspace);
-        self.free_piece(|path| free_bytes(path) >= FREE_BYTES_AMPLE);
+        let piece_bytes = if is_paced { SMALL_PIECE_BYTES } else { PIECE_BYTES };
+        self.free_piece(piece_bytes, || free_bytes(keyspace.path()) >= FREE_BYTES_AMPLE);
     }
 
     /// Frees all space now.
@@ -65,17 +69,21 @@ impl SlowRemoval {
         }
     }
 
-    fn free_piece(&mut self, has_space: impl Fn(&Path) -> bool) {
+    fn free_piece(&mut self, piece_bytes: u64, has_space: impl Fn() -> bool) {
         let mut files = self.files.iter();
         let removed =
             files.find_map(|(path, file)| Some((path.clone(), file, removed_bytes(file)?)));
         let Some((path, file, bytes)) = removed else { return };
-        if !has_space(&self.data) {
+        if !has_space() {
             return self.finish();
         }
         // A journal that a power cut brings back must not be shorter, or it would count as damaged.
-        let is_gone = || path.parent().is_some_and(|dir| sync_dir(dir).is_ok());
-        if bytes <= PIECE_BYTES || !is_gone() || file.set_len(bytes - PIECE_BYTES).is_err() {
+        if self.shrinking.as_ref() != Some(&path) {
+            let is_gone = path.parent().is_some_and(|dir| sync_dir(dir).is_ok());
+            self.shrinking = is_gone.then(|| path.clone());
+        }
+        let rest = bytes.saturating_sub(piece_bytes);
+        if rest == 0 || self.shrinking.is_none() || file.set_len(rest).is_err() {
             self.files.remove(&path);
         }
     }
@@ -102,7 +110,7 @@ mod tests {
         let mut removal = SlowRemoval::new(&dir.path().join("data"));
         let mut pieces_after_step = |has_space: bool| {
             removal.open_obsolete(&open.keyspace);
-            removal.free_piece(|_| has_space);
+            removal.free_piece(PIECE_BYTES, || has_space);
             let tables = removal.files.iter().filter(|(path, _)| path.extension().is_none());
             tables.map(|(_, file)| file.metadata().unwrap().len() / PIECE_BYTES).sum::<u64>()
         };

@@ -65,7 +65,7 @@ impl Fixture {
     }
 }
 
-fn until(what: &str, is_done: impl Fn() -> bool) {
+pub(in super::super) fn until(what: &str, is_done: impl Fn() -> bool) {
     let waits = (0..6000).take_while(|_| !is_done());
     assert!(waits.map(|_| thread::sleep(Duration::from_millis(5))).count() < 6000, "{what}");
 }
@@ -96,7 +96,7 @@ fn a_merge_does_not_wait_on_a_short_disk() {
     let open = fixture.engine.slot.get().unwrap();
     let may_wait = |free_bytes_min| {
         let shared = Shared::new((&open.db, &open.keyspace), &open.failed, free_bytes_min);
-        *shared.rotated() = Some(now());
+        *shared.written() = Some(now());
         shared.may_wait()
     };
     assert_eq!([may_wait(0), may_wait(u64::MAX)], [true, false]);
@@ -107,8 +107,19 @@ fn files_are_merged_after_the_writes_have_ended() {
     let fixture = Fixture::new();
     fixture.fill();
     let open = fixture.engine.slot.get().unwrap();
-    *open.merger.shared.rotated() = (now() + 2 * INTERVAL).checked_sub(QUIET);
+    *open.merger.shared.written() = (now() + 2 * INTERVAL).checked_sub(QUIET);
     until("the merge", || fixture.files() == 0);
+}
+
+#[test]
+fn frequent_writes_have_not_ended_although_no_memtable_fills() {
+    let fixture = Fixture::new();
+    let merger = &fixture.engine.slot.get().unwrap().merger;
+    *merger.shared.written() = None;
+    until("the next second", || {
+        merger.note_write(1 << 20);
+        merger.shared.may_wait()
+    });
 }
 
 #[test]
@@ -129,7 +140,7 @@ fn a_failed_merge_stops_writes_until_the_engine_is_reopened() {
     let (file, intact) = (File::options().write(true).open(&path), std::fs::read(&path).unwrap());
     let file = file.unwrap();
     file.write_all_at(&[0; 32], 0).unwrap();
-    *open.merger.shared.rotated() = None;
+    *open.merger.shared.written() = None;
     drop(open);
     let write = || fixture.engine.write(&Batch::default());
     until("the failure", || write().is_err());
@@ -209,8 +220,8 @@ impl<'a> SmallTree<'a> {
         assert!(is_filled);
     }
 
-    fn merge(&self, rotated: Option<Instant>) {
-        *self.merger.rotated() = rotated;
+    fn merge(&self, written: Option<Instant>) {
+        *self.merger.written() = written;
         let merge = || while matches!(self.merger.check().unwrap(), Next::Now) {};
         thread::scope(|scope| (0..self.threads).for_each(|_| drop(scope.spawn(merge))));
     }

@@ -1,0 +1,120 @@
+use tempfile::TempDir;
+
+use super::*;
+use crate::engine::conformance::puts;
+use crate::engine::fjall::merger::tests::until;
+use crate::engine::fjall::{FjallEngine, OpenDatabase};
+use crate::engine::{Engine as _, EngineOptions, KeyRange, Reader as _};
+
+const MIB: u64 = 1 << 20;
+
+impl MergePace {
+    /// Reports writes at this rate, for an hour.
+    pub(in super::super) fn pretend_writes(&self, rate: u64) {
+        *self.writes() =
+            RecentWrites { previous_rate: rate, ..RecentWrites::new(now() + 3600 * SECOND) };
+    }
+}
+
+fn engine() -> (FjallEngine, TempDir) {
+    let dir = TempDir::new().unwrap();
+    let options = EngineOptions { buffer_bytes: 16 * MIB, ..EngineOptions::default() };
+    (FjallEngine::new(dir.path(), &options).unwrap().0, dir)
+}
+
+/// Flushes a file whose keys overlap those of all others. The merger does not hear of it.
+fn add_file(open: &OpenDatabase, number: u8, items: u16) {
+    let key = |item: u16| [&b"k"[..], &item.to_be_bytes(), &[number]].concat();
+    let items = (0..items).map(|item| (key(item), vec![number; 16 << 10]));
+    open.write(puts(items).changes, &open.commits.lock().unwrap()).unwrap();
+    open.keyspace.rotate_memtable_and_wait().unwrap();
+}
+
+fn first_files(open: &OpenDatabase) -> usize {
+    open.keyspace.tree.current_version().l0().table_count()
+}
+
+#[test]
+fn the_rate_of_writes_rises_at_once_and_ends_within_two_seconds() {
+    let start = now();
+    let (mut writes, at) = (RecentWrites::new(start), |ms| start + Duration::from_millis(ms));
+    assert!(!writes.record(MIB, at(0)) && !writes.record(MIB, at(999)));
+    assert_eq!(writes.rate(at(999)), 2 * MIB);
+    assert!(writes.record(1, at(1000)));
+    assert_eq!([2999, 3000].map(|ms| writes.rate(at(ms))), [2 * MIB, 0]);
+    assert!(!writes.record(MIB, at(5000)), "one byte in four seconds is rare");
+    assert!(!writes.record(1, at(105_000)));
+    assert_eq!(writes.rate(at(105_000)), MIB / 100);
+}
+
+#[test]
+fn only_moderate_writes_limit_a_merge_that_nothing_waits_for() {
+    let (engine, _dir) = engine();
+    let open = engine.slot.get().unwrap();
+    let (pace, _no_merges) = (MergePace::new(&open.keyspace, 0), open.merger.pause());
+    let rate_at = |pace: &MergePace, written| {
+        pace.pretend_writes(written);
+        pace.rate().map(|rate| rate / MIB)
+    };
+    assert_eq!([1000, MIB, 8 * MIB].map(|it| rate_at(&pace, it)), [None, Some(4), None]);
+    assert_eq!(pace.hurry(|| rate_at(&pace, MIB)), None);
+    assert_eq!(rate_at(&MergePace::new(&open.keyspace, u64::MAX), MIB), None, "a short disk");
+    for (files, expected) in [(4, Some(8)), (17, Some(21)), (18, None)] {
+        while first_files(&open) < files {
+            add_file(&open, first_files(&open) as u8, 2);
+        }
+        assert_eq!(rate_at(&pace, 2 * MIB), expected, "{files} files");
+    }
+}
+
+#[test]
+fn a_merge_pauses_beside_the_engines_writes_and_keeps_all_items() {
+    let (engine, _dir) = engine();
+    let open = engine.slot.get().unwrap();
+    until("a pause", || {
+        // The batches of two seconds have less than the upper limit of moderate writes.
+        engine.write(&puts([(vec![b'w'], vec![0; 8 << 10])])).unwrap();
+        add_file(&open, 1, 16);
+        open.merger.wake();
+        !engine.merge_pauses().is_zero()
+    });
+    open.merger.pace().pretend_writes(0);
+    drop(open.merger.pause());
+    open.release().unwrap();
+    assert!((0..16).all(|item| engine.get(&[b'k', 0, item, 1]).unwrap().is_some()));
+}
+
+#[test]
+fn other_merges_than_those_of_the_pace_never_pause() {
+    let (engine, _dir) = engine();
+    let open = engine.slot.get().unwrap();
+    let (pace, _no_merges) = (open.merger.pace(), open.merger.pause());
+    pace.pretend_writes(MIB);
+    // This one finds nothing to do, and must not leave its pace to the next.
+    pace.merge(Arc::new(fjall::compaction::Leveled::default()), 0).unwrap();
+    (0..2).for_each(|number| add_file(&open, number, 16));
+    open.keyspace.major_compact().unwrap();
+    assert_eq!((first_files(&open), pace.paused()), (0, Duration::ZERO));
+}
+
+/// Calls `wait` during a merge whose pauses would add up to about seven seconds.
+fn assert_hurries(wait: impl FnOnce(FjallEngine)) {
+    let (engine, _dir) = engine();
+    let open = engine.slot.get().unwrap();
+    let (pace, no_merges) = (open.merger.pace().clone(), open.merger.pause());
+    pace.pretend_writes(MODERATE.start);
+    (0..5).for_each(|number| add_file(&open, number, 400));
+    drop(no_merges);
+    open.merger.wake();
+    until("a pause", || !pace.paused().is_zero());
+    drop(open);
+    wait(engine);
+    assert!(pace.paused() < 3 * SECOND);
+}
+
+#[test]
+fn discarding_and_closing_do_not_wait_for_pauses() {
+    let all = KeyRange { start: b"a"[..].into(), end: None };
+    assert_hurries(|engine| engine.discard(&[all]).unwrap());
+    assert_hurries(drop);
+}
