@@ -135,20 +135,17 @@ def compare(name: str, sides: list[Callable[[], Sample]], field: str, rounds: in
     print(
         f"{name}: {statistics.median(ratios):.2f}x (rounds {min(ratios):.2f} to {max(ratios):.2f});"
         f" {field} {without:,.1f} and {within:,.1f}",
+        *(f"  {', '.join(f'{it:,.0f}' for it in side)}" for side in values),
+        sep="\n",
         flush=True,
     )
 
 
-def compare_p99(table: Table, seconds: int, rate: int, rounds: int) -> None:
+def compare_puts(table: Table, idle_seconds: int, rate: int, rounds: int) -> None:
+    """`idle_seconds` is the time of a backup on idle nodes. Beside puts, it takes longer."""
+    seconds = max(round(table.time_busy_backup(BUSY_SLOWDOWN * idle_seconds, rate)), 1)
     sides = [lambda: table.puts(seconds, rate), lambda: table.during_backup(seconds, rate)]
-    compare(f"p99 of puts in {seconds} s of a backup (at most 2x)", sides, "p99_ms", rounds)
-
-
-def compare_puts(table: Table, seconds: int, rate: int, rounds: int) -> None:
-    """`seconds` is the time of a backup on idle nodes. Beside puts, it takes longer."""
-    compare_p99(table, seconds, rate, rounds)
-    whole = round(table.time_busy_backup(BUSY_SLOWDOWN * seconds, rate))
-    compare_p99(table, max(whole, 1), rate, max(rounds // 3, 1))
+    compare(f"p99 of puts in the {seconds} s of a backup (at most 2x)", sides, "p99_ms", rounds)
     sides = [lambda: table.puts(4), table.with_recovery]
     compare("puts with recovery (at least 0.75x)", sides, "rate", rounds)
 

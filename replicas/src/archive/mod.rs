@@ -24,8 +24,8 @@ use tokio::sync::{Notify, Semaphore};
 
 use self::pace::Pace;
 use crate::runtime::OwnedTask;
-use crate::upkeep::UpkeepService;
-use crate::{Replica, Resources, lock};
+use crate::upkeep::Upkeep;
+use crate::{Replica, lock};
 
 /// How often to check which partitions this node leads, and how much they have written.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -131,7 +131,8 @@ impl Archives {
     }
 
     /// Runs the tasks of all partitions that this node leads, until the task is cancelled.
-    pub async fn run(self: Arc<Self>, node: Arc<Resources>, service: Arc<dyn UpkeepService>) {
+    pub async fn run(self: Arc<Self>, upkeep: Upkeep) {
+        let node = &upkeep.node;
         // For each partition: the applied index at which its settings were read, and its task.
         let mut led: BTreeMap<GroupId, (u64, Option<OwnedTask>)> = BTreeMap::new();
         loop {
@@ -144,10 +145,8 @@ impl Archives {
                     (read_at, task) = (0, None);
                 }
                 if task.is_none() && read_at != applied {
-                    let (archives, node, service) = (self.clone(), node.clone(), service.clone());
-                    let leader = Leader { archives, node, service, replica };
-                    let runtime = leader.node.runtime.clone();
-                    task = leader.has_work().then(|| runtime.spawn_owned(leader.run()));
+                    let leader = Leader { archives: self.clone(), upkeep: upkeep.clone(), replica };
+                    task = leader.has_work().then(|| node.runtime.spawn_owned(leader.run()));
                 }
                 led.insert(group, (applied, task));
             }
@@ -180,8 +179,7 @@ impl From<Error> for Failure {
 /// A partition that this node leads.
 struct Leader {
     archives: Arc<Archives>,
-    node: Arc<Resources>,
-    service: Arc<dyn UpkeepService>,
+    upkeep: Upkeep,
     replica: Arc<Replica>,
 }
 
@@ -209,20 +207,20 @@ impl Leader {
                 continue;
             };
             if let Failure::Store(error) = failure {
-                self.node.recorder.archive(ArchiveEvent::StoreFailed);
+                self.upkeep.node.recorder.archive(ArchiveEvent::StoreFailed);
                 if lock(&self.archives.problems).insert(group, error.to_string()).is_none() {
                     let table = &self.replica.spec.table_name;
                     tracing::warn!(table, group = group.0, %error, "the backup store fails: will retry");
                 }
             }
-            self.node.runtime.sleep(pause).await;
+            self.upkeep.node.runtime.sleep(pause).await;
             pause = (2 * pause).min(PAUSE_MAX);
         }
     }
 
     fn settings(&self) -> Result<Settings, Failure> {
         let ticket = self.replica.data.note().ok_or(Failure::Replica)?;
-        let settings = Settings::read(self.node.engine.as_ref(), self.replica.spec.group);
+        let settings = Settings::read(self.upkeep.node.engine.as_ref(), self.replica.spec.group);
         settings.ok().filter(|_| self.replica.data.holds(ticket)).ok_or(Failure::Replica)
     }
 
@@ -232,7 +230,7 @@ impl Leader {
 
     async fn submit(&self, step: ArchiveStep) -> Result<PartitionOutcome, Failure> {
         let request = PartitionRequest::Archive(step);
-        self.service.outcome_of(&self.replica, request).await.ok_or(Failure::Replica)
+        self.upkeep.service.outcome_of(&self.replica, request).await.ok_or(Failure::Replica)
     }
 
     /// Records that the store has worked.

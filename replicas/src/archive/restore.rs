@@ -65,8 +65,8 @@ impl Leader {
     /// Waits until this node has loaded its replica of the table's previous partition. Partitions
     /// on other nodes do not matter, so a larger cluster loads several at a time.
     async fn await_turn(&self) {
-        let (runtime, own) = (&self.node.runtime, &self.replica.spec);
-        let earlier = self.node.replicas.matching(|replica| {
+        let (runtime, own) = (&self.upkeep.node.runtime, &self.replica.spec);
+        let earlier = self.upkeep.node.replicas.matching(|replica| {
             replica.spec.table_id == own.table_id && replica.spec.hash_start < own.hash_start
         });
         let Some(previous) = earlier.iter().max_by_key(|it| it.spec.hash_start) else { return };
@@ -85,8 +85,8 @@ impl Leader {
     /// The last key that a replica has loaded, which is empty at first. `None` once its restore has
     /// ended.
     fn position(&self, replica: &Replica) -> Option<Bytes> {
-        self.node.replicas.get(replica.spec.group)?;
-        match Settings::read(self.node.engine.as_ref(), replica.spec.group).ok()?.restore {
+        self.upkeep.node.replicas.get(replica.spec.group)?;
+        match Settings::read(self.upkeep.node.engine.as_ref(), replica.spec.group).ok()?.restore {
             Some(restore) => restore.end.is_none().then_some(restore.after),
             None => Some(Bytes::new()),
         }
@@ -137,7 +137,7 @@ impl Leader {
         let spec = &self.replica.spec;
         let (mut batch, mut bytes) =
             (Batch { after, items: Vec::new(), last_key: Bytes::new() }, 0);
-        while bytes < self.node.batches.delivery_bytes
+        while bytes < self.upkeep.node.batches.delivery_bytes
             && let Some(Version { key, item, .. }) = cut.next().await?
         {
             let Some(item) = item else { continue };
@@ -173,7 +173,7 @@ impl Leader {
             batches = &batches[batches.partition_point(|batch| batch.last_key <= loaded)..];
             // A busy log refuses entries. Reading the store again would cost more than waiting.
             if outcomes.iter().any(Result::is_err) {
-                self.node.runtime.sleep(PAUSE_MIN).await;
+                self.upkeep.node.runtime.sleep(PAUSE_MIN).await;
             }
         }
         Ok(())

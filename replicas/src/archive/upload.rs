@@ -18,6 +18,7 @@ use super::pace::Load;
 use super::reading::{self, NextChanges};
 use super::{ArchiveEvent, Failure, Leader, PAUSE_MIN, POLL_INTERVAL};
 use crate::runtime::{Instant, until};
+use crate::upkeep::changes;
 use crate::{bulk, lock};
 
 /// A run of changes counts as this share of `rebase_bytes` at least, because each one costs a
@@ -29,6 +30,11 @@ const MERGE_SHARE: u64 = 32;
 const MERGE_BYTES: (u64, u64) = (16 << 20, 128 << 20);
 /// The memory that a restore needs for a run, besides its block.
 const RUN_BYTES: u64 = 1024;
+/// Between the steps of a first base, changes are uploaded and deleted once they have this share of
+/// an object. Otherwise all partitions would do that at the same moment, and delay the writes.
+const EARLY_SHARE: u64 = 2;
+/// That ends when a restore needs this much memory for the runs.
+const EARLY_MERGE_BYTES: u64 = MERGE_BYTES.0 / 4;
 
 /// What a leader knows about its uploads, besides the state in the partition.
 #[derive(Default)]
@@ -45,6 +51,8 @@ pub(super) struct Uploader {
     /// About how much the change log has grown since the last upload.
     new_bytes: u64,
     copy: Option<Copy>,
+    /// Whether the last step has copied items.
+    has_copied: bool,
 }
 
 /// A base that is being copied. Another leader begins again.
@@ -59,7 +67,7 @@ struct Copy {
 impl Uploader {
     /// Does the next piece of work, or waits a moment.
     pub(super) async fn step(&mut self, leader: &Leader, archive: Archive) -> Result<(), Failure> {
-        let (archives, runtime) = (&leader.archives, &leader.node.runtime);
+        let (archives, runtime) = (&leader.archives, &leader.upkeep.node.runtime);
         let history = Some((archive.folder.clone(), archive.gap));
         if self.history != history {
             *self = Self { history, ..Self::default() };
@@ -67,7 +75,7 @@ impl Uploader {
         let has_work = archives.has_work.notified();
         let (options, group) = (archives.options, leader.replica.spec.group);
         lock(&archives.latest).insert(group, archive.latest_ms());
-        let log = ChangeLog::read(leader.node.engine.as_ref(), group).unwrap_or_default();
+        let log = ChangeLog::read(leader.upkeep.node.engine.as_ref(), group).unwrap_or_default();
         self.new_bytes += log.size_bytes.saturating_sub(self.log_bytes);
         self.log_bytes = log.size_bytes;
         // Locks can keep a moment open. Before the first base, nothing can be restored anyway.
@@ -80,7 +88,18 @@ impl Uploader {
             || archive.backlog.bytes > archive.base_bytes.max(options.rebase_bytes)
             || archive.backlog.merge_bytes
                 > (archive.base_bytes / MERGE_SHARE).clamp(MERGE_BYTES.0, MERGE_BYTES.1);
+        // One such upload for each step of the copy, so that fast writes cannot starve it.
+        let uploads_early = std::mem::take(&mut self.has_copied)
+            && archive.start.is_some()
+            && self.new_bytes >= options.object_bytes as u64 / EARLY_SHARE
+            && archive.backlog.merge_bytes < EARLY_MERGE_BYTES;
         match left {
+            _ if uploads_early => {
+                self.upload_changes(leader, archive).await?;
+                let budget = leader.upkeep.retention.budget_bytes;
+                changes::trim(&leader.upkeep, &leader.replica, budget).await;
+                Ok(())
+            }
             Some(left) if self.new_bytes < 2 * options.object_bytes as u64 && needs_base => {
                 let rest = match &self.copy {
                     Some(copy) => copy.rest.clone(),
@@ -111,13 +130,13 @@ impl Uploader {
         let (store, archives) = (leader.store()?, &leader.archives);
         let _permit = archives.uploads.acquire().await;
         leader.check_store(&archive).await?;
-        let begun = leader.node.runtime.now();
+        let begun = leader.upkeep.node.runtime.now();
         let close = ArchiveStep::Close(archives.wanted_ms(leader.replica.spec.group));
         let closed = match leader.submit(close).await {
             Ok(PartitionOutcome::Closed(closed)) => closed,
             Err(_) if planted(Mutation::DeposedLeaderCloses) => {
                 let (index, now_ms) =
-                    (leader.replica.view.applied(), leader.service.agreed_ms().unwrap_or(0));
+                    (leader.replica.view.applied(), leader.upkeep.service.agreed_ms().unwrap_or(0));
                 Closed { index, closed_ms: now_ms, clock_ms: now_ms }
             }
             _ => return Err(Failure::Replica),
@@ -189,7 +208,7 @@ impl Uploader {
             base: Base::default(),
             rest: Some(range.clone()),
         });
-        let runtime = &leader.node.runtime;
+        let runtime = &leader.upkeep.node.runtime;
         let (begun, executor) = (runtime.now(), runtime.executor.clone());
         let read = move |reader: &dyn Reader, _: &PartitionSpec| {
             let step = || reading::items(reader, &range, bytes);
@@ -197,7 +216,7 @@ impl Uploader {
             let (items, load) = bulk::run(bytes as u64, || Load::during(times, step));
             Ok((items?, load))
         };
-        let records = || leader.node.log.stats().records;
+        let records = || leader.upkeep.node.log.stats().records;
         let (records_before, (items, load)) = (records(), leader.read(read).await?);
         // Merges alone can keep the processors busy, too.
         let has_writes = records() > records_before;
@@ -205,7 +224,7 @@ impl Uploader {
         let is_urgent = archive.start.and(archive.gap).is_some();
         let load = if has_writes && !is_urgent { load } else { Load::Light };
         if load == Load::Busy {
-            leader.node.recorder.archive(ArchiveEvent::Slowed);
+            leader.upkeep.node.recorder.archive(ArchiveEvent::Slowed);
         }
         let copied = items.run.bytes.len();
         if items.count > 0 {
@@ -214,7 +233,7 @@ impl Uploader {
             let last_hash = Chunk::hash_of(&items.last_key);
             copy.base.chunks.push(Chunk { object, items: items.count, last_hash });
         }
-        copy.rest = items.rest;
+        (copy.rest, self.has_copied) = (items.rest, true);
         let pause = lock(&leader.archives.pace).pause_after(copied, runtime.since(begun), load);
         runtime.sleep(pause).await;
         Ok(())
@@ -255,7 +274,7 @@ impl Leader {
             Err(Error::Missing(name)) => Err(Error::Unavailable(format!(
                 "the backup store of node {} lacks {name}: all nodes need the same --backup-store. \
                  If its contents are lost, turn recovery off and on again",
-                self.node.own
+                self.upkeep.node.own
             ))),
             found => found.map(drop),
         }
@@ -282,8 +301,8 @@ impl Leader {
         read: impl FnOnce(&dyn Reader, &PartitionSpec) -> stator_storage::Result<T> + Send + 'static,
     ) -> Result<T, Failure> {
         let ticket = self.replica.data.note().ok_or(Failure::Replica)?;
-        let (engine, spec) = (self.node.engine.clone(), self.replica.spec.clone());
-        match self.node.runtime.run_blocking(move || read(engine.as_ref(), &spec)).await {
+        let (engine, spec) = (self.upkeep.node.engine.clone(), self.replica.spec.clone());
+        match self.upkeep.node.runtime.run_blocking(move || read(engine.as_ref(), &spec)).await {
             Ok(Ok(read)) if self.replica.data.holds(ticket) => Ok(read),
             Ok(Err(error)) if self.replica.data.holds(ticket) => {
                 Err(Error::Unavailable(format!("cannot read the partition: {error}")).into())
@@ -295,7 +314,7 @@ impl Leader {
     async fn put(&self, name: Name, folder: &str, contents: Bytes) -> Result<Object, Error> {
         let bytes = contents.len() as u64;
         self.store()?.put(&name.below(folder), contents).await?;
-        self.node.recorder.archive(ArchiveEvent::Uploaded(bytes));
+        self.upkeep.node.recorder.archive(ArchiveEvent::Uploaded(bytes));
         self.succeeded();
         Ok(Object { name: name.to_string(), bytes })
     }
@@ -311,7 +330,7 @@ impl Leader {
             self.submit(ArchiveStep::Restart([archive.clone(), stored].into())).await.is_ok();
         let now = self.settings().ok().and_then(|settings| settings.archive);
         if is_sent && now.is_some_and(|now| now.gap != archive.gap) {
-            self.node.recorder.archive(ArchiveEvent::Gap);
+            self.upkeep.node.recorder.archive(ArchiveEvent::Gap);
             tracing::warn!(
                 table = self.replica.spec.table_name,
                 partition = self.replica.spec.name(),

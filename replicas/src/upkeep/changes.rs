@@ -85,9 +85,14 @@ pub(crate) async fn run(upkeep: Arc<Upkeep>) {
             } else {
                 budget
             };
-            while node.leads(&replica) && trim_changes(&upkeep, &replica, most).await {}
+            trim(&upkeep, &replica, most).await;
         }
     }
+}
+
+/// Deletes all changes of a partition that are not needed, or exceed `most` bytes.
+pub(crate) async fn trim(upkeep: &Upkeep, replica: &Arc<Replica>, most: u64) {
+    while upkeep.node.leads(replica) && trim_changes(upkeep, replica, most).await {}
 }
 
 /// Deletes the oldest changes of a partition if they are too old, or while the log is larger than

@@ -36,6 +36,7 @@ pub trait UpkeepService: Send + Sync + 'static {
 }
 
 /// Maintains the partitions that this node leads.
+#[derive(Clone)]
 pub struct Upkeep {
     pub node: Arc<Resources>,
     pub service: Arc<dyn UpkeepService>,

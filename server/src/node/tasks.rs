@@ -116,10 +116,7 @@ impl Node {
             ("the search for damage", damage.run().boxed()),
             ("the freeing of disk space", reclaim.run().boxed()),
             ("the verification", node.verify.clone().run().boxed()),
-            (
-                "the archives",
-                status.archives.clone().run(resources.clone(), service.clone()).boxed(),
-            ),
+            ("the archives", status.archives.clone().run(upkeep.clone()).boxed()),
             // These run on the node that leads the catalog.
             ("the control of replicas", control!(replicas())),
             ("the control of indexes", control!(indexes)),

@@ -65,7 +65,7 @@ impl Reclaimer {
             if matches!(step, Err(Error::Corruption { .. })) {
                 self.damage_found.notify_one();
             }
-            // A pause is no work, and counts as rest.
+            // Pauses are subtracted twice: they were no work, and they were rest already.
             let paused = self.resources.engine.merge_pauses().saturating_sub(paused);
             let rest = match log_first_failure(step, &mut is_failing) {
                 true if is_short => REST_MIN,

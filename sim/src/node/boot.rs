@@ -221,7 +221,7 @@ impl World {
             feeds: Arc::default(),
             retention: self.plan.retention,
         };
-        upkeep.tasks(endpoint.clone()).into_iter().for_each(|(_, task)| world.spawn(task));
+        upkeep.clone().tasks(endpoint.clone()).into_iter().for_each(|(_, task)| world.spawn(task));
         world.start(outgoing::run(
             resources.clone(),
             loops.applier.clone(),
@@ -229,7 +229,7 @@ impl World {
             orders,
         ));
         if self.plan.layout.backups {
-            world.start(self.archives(world).run(resources.clone(), endpoint.clone()));
+            world.start(self.archives(world).run(upkeep));
         }
         world.start(endpoint.clone().control_catalog());
         world.start(endpoint.clone().follow_catalog());

@@ -27,11 +27,12 @@
 //!   commits, one after each, and readers share them without waiting for a commit. All reads use
 //!   them: a read without a snapshot could show more than the next read with one.
 //! - *Memtables.* fjall stores their size when the keyspace is created, and ignores later settings.
-//!   So this engine rotates them. Each has up to a quarter of the configured buffer size, and up
-//!   to four exist while flushes and merges run.
+//!   So this engine rotates them. Each has a quarter of the configured buffer size, and up to four
+//!   exist while flushes and merges run.
 //! - *Bursts.* fjall syncs a new file at its end, all at once, and the log has to wait. So files
 //!   are also synced while they grow: see `early_sync.rs`. For the journal, [`Engine::flush_ahead`]
-//!   does the same. Removed files are freed in pieces: see `slow_removal.rs`.
+//!   does the same. Beside moderate writes, files are written slowly: see `slow_flush.rs`. Removed
+//!   files are freed in pieces: see `slow_removal.rs`.
 //! - *Locks.* fjall blocks commits while it syncs the journal, so this engine's own syncs use other
 //!   descriptors. fjall also blocks reads while it frees a memtable: see `memtables.rs`.
 //! - *Merges.* The index of a new file refers to the last key of each block, and that key keeps its
@@ -64,6 +65,7 @@ mod merge_plan;
 mod merge_space;
 mod merger;
 mod reclaim;
+mod slow_flush;
 mod slow_removal;
 mod slow_scans;
 mod staging;
@@ -102,6 +104,8 @@ pub struct FjallEngine {
     journal_synced_bytes: AtomicU64,
     tables: Mutex<FileCounter>,
     reclaim: Reclaim,
+    /// How long merges had paused when the database was last closed.
+    earlier_pauses: Mutex<Duration>,
 }
 
 /// Sums the sizes of the sorted files (SSTables) that fjall writes. `present` has the ids of the
@@ -143,12 +147,17 @@ impl FjallEngine {
             journal_synced_bytes: AtomicU64::new(0),
             tables: Mutex::new(tables),
             reclaim: Reclaim::default(),
+            earlier_pauses: Mutex::default(),
         };
         Ok((engine, cut_bytes))
     }
 
     fn tables(&self) -> MutexGuard<'_, FileCounter> {
         self.tables.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn earlier_pauses(&self) -> MutexGuard<'_, Duration> {
+        self.earlier_pauses.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns how many bytes of sorted files were written so far.
@@ -205,7 +214,7 @@ impl Engine for FjallEngine {
             // few are missed.
             self.tables().count_new(&open);
         }
-        open.merger.note_write(bytes as u64);
+        open.merger.record_write(bytes as u64);
         self.journal_written_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
         Ok(())
     }
@@ -250,16 +259,16 @@ impl Engine for FjallEngine {
 
     fn reclaim(&self, is_disk_short: bool) -> Result<bool> {
         let open = self.slot.get()?;
-        let step = || self.reclaim.step(&open, is_disk_short, || open.merger.sync_new_files());
-        if !is_disk_short {
-            return step();
+        open.merger.pace().set_disk_short(is_disk_short);
+        if is_disk_short {
+            open.removal().finish();
         }
-        open.removal().finish();
-        open.merger.pace().hurry(step)
+        self.reclaim.step(&open, is_disk_short, || open.merger.sync_new_files())
     }
 
     fn merge_pauses(&self) -> Duration {
-        self.slot.get().map_or(Duration::ZERO, |open| open.merger.pace().paused())
+        let current = self.slot.get().map(|open| open.merger.pace().paused());
+        *self.earlier_pauses() + current.unwrap_or_default()
     }
 
     fn bytes_to_merge(&self) -> u64 {
@@ -298,7 +307,11 @@ impl Engine for FjallEngine {
     }
 
     fn reopen(&self) -> Result<()> {
-        self.slot.reopen(|| Ok(OpenDatabase::new(&self.dir, &self.options)?.0))
+        let paused = self.merge_pauses();
+        self.slot.reopen(|| {
+            *self.earlier_pauses() = paused;
+            Ok(OpenDatabase::new(&self.dir, &self.options)?.0)
+        })
     }
 }
 
@@ -346,7 +359,7 @@ fn walk(
             bytes += v.len();
             visit(k, v)
         });
-    open.merger.note_scan();
+    open.merger.pace().record_scan();
     // Do not record scans of a local index, whose values are empty. Their time includes the lookups
     // of the items, so it does not show a slow memtable.
     if bytes > 0 {

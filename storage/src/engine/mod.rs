@@ -190,7 +190,7 @@ pub trait Engine: Reader + 'static {
     fn bytes_to_merge(&self) -> u64 {
         0
     }
-    /// How long merges have paused for the sake of writes, since the engine was last opened.
+    /// How long merges have paused so far, to keep writes fast.
     fn merge_pauses(&self) -> Duration {
         Duration::ZERO
     }

@@ -1,6 +1,7 @@
 //! Backups, recovery, exports and imports.
 
 mod bucket;
+mod copying;
 mod disaster;
 mod failover;
 mod http;

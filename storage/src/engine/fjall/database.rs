@@ -2,7 +2,6 @@
 //! compaction.
 
 use std::fs;
-use std::hash::{BuildHasher as _, RandomState};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -21,6 +20,7 @@ use super::memtables::SealedMemtables;
 use super::merge_pace::PausingFilters;
 use super::merge_plan::{FILES_MAX, last_resort};
 use super::merger::Merger;
+use super::slow_flush::SlowFlush;
 use super::slow_removal::SlowRemoval;
 use super::slow_scans::SlowScans;
 use super::versions::ReadSnapshots;
@@ -60,14 +60,12 @@ pub(super) struct OpenDatabase {
     pub(super) in_use_snapshots: ReadSnapshots,
     /// Locked while a batch is committed and the next snapshot is opened.
     pub(super) commits: Mutex<()>,
+    slow_flush: SlowFlush,
     pub(super) merger: Merger,
     pub(super) keyspace: Keyspace,
     pub(super) db: Database,
-    /// The configured size of a memtable.
+    /// The size at which a memtable is rotated.
     pub(super) memtable_bytes: u64,
-    /// The size at which a memtable is rotated. It is a little smaller, by a random amount, so that
-    /// replicas with the same writes do not flush at the same moment.
-    full_bytes: u64,
     pub(super) slow_scans: SlowScans,
     pub(super) journal_files: JournalFiles,
     pub(super) gap: JournalGap,
@@ -128,17 +126,16 @@ impl OpenDatabase {
         let view = RwLock::new(Arc::new(db.snapshot()));
         let (in_use_snapshots, commits, slow_scans, failed) = Default::default();
         let journal_files = JournalFiles::new(data)?;
-        let memtable_bytes = memtable_bytes(options);
+        let merger = Merger::start((&db, &keyspace), &failed, options)?;
         Ok(Self {
             view,
             in_use_snapshots,
             commits,
-            merger: Merger::start((&db, &keyspace), &failed, options)?,
+            slow_flush: SlowFlush::start((&db, &keyspace), merger.pace(), &failed)?,
+            merger,
             keyspace,
             db,
-            memtable_bytes,
-            full_bytes: memtable_bytes
-                - RandomState::new().hash_one(()) % (memtable_bytes / 16 + 1),
+            memtable_bytes: memtable_bytes(options),
             slow_scans,
             journal_files,
             gap: JournalGap::default(),
@@ -149,6 +146,12 @@ impl OpenDatabase {
             failed,
             sealed: SealedMemtables::default(),
         })
+    }
+
+    /// About the bytes in memtables. fjall's own count misses gaps in the journal, and slow flushes.
+    pub(super) fn buffered_bytes(&self) -> u64 {
+        let tree = &self.keyspace.tree;
+        tree.active_memtable().size() + tree.sealed_memtable_count() as u64 * self.memtable_bytes
     }
 
     pub(super) fn tables_dir(&self) -> PathBuf {
@@ -188,17 +191,17 @@ impl OpenDatabase {
         }
         self.renew_view(&commits);
         let bytes = self.keyspace.tree.active_memtable().size();
-        let is_full = bytes > self.full_bytes
+        let is_full = bytes > self.memtable_bytes
             || self.slow_scans.needs_rotation(bytes, || self.keyspace.tree.disk_space());
         let has_room = !is_flushing
-            && bytes < self.full_bytes / 64 * 63
+            && bytes < self.memtable_bytes / 64 * 63
             && self.keyspace.tree.l0_run_count() < usize::from(FILES_MAX);
         self.had_room.store(has_room, Ordering::Relaxed);
         if is_full {
             self.rotate(&commits)?;
             self.drop_versions(&commits)?;
         }
-        if bytes > self.full_bytes {
+        if bytes > self.memtable_bytes {
             self.record_full_memtable(now(), &commits);
         }
         Ok(is_full)
@@ -252,13 +255,19 @@ impl OpenDatabase {
     pub(super) fn rotate(&self, _: &MutexGuard<'_, ()>) -> Result<()> {
         // Bounds the memory if nobody flushes the engine.
         self.sealed.free_unused();
-        if !self.keyspace.tree.active_memtable().is_empty() {
-            self.sealed.add(self.keyspace.tree.active_memtable());
+        let memtable = self.keyspace.tree.active_memtable();
+        if !memtable.is_empty() {
+            self.sealed.add(memtable.clone());
         }
         self.may_have_new_journal.store(true, Ordering::Relaxed);
         self.had_room.store(false, Ordering::Relaxed);
         self.close_snapshots();
+        // A flush of the engine waits for the file that covers a gap.
+        let slow_flush = if self.gap.is_open() { None } else { self.slow_flush.offer(memtable) };
         self.keyspace.rotate_memtable().map_err(|e| fault("rotating the memtable", e))?;
+        if let Some(successor) = slow_flush {
+            let _ = successor.send(self.keyspace.tree.active_memtable().id());
+        }
         self.merger.note_rotation();
         Ok(())
     }

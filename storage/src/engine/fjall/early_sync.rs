@@ -47,19 +47,25 @@ impl EarlySync {
 /// A file that is being written.
 struct GrowingFile {
     file: File,
+    bytes: u64,
     synced_bytes: u64,
     checks: u32,
 }
 
 impl GrowingFile {
+    const fn new(file: File) -> Self {
+        Self { file, bytes: 0, synced_bytes: 0, checks: 0 }
+    }
+
     /// Syncs the file if it has grown enough. Returns whether it may still grow.
     fn sync_grown(&mut self) -> bool {
         let Ok(bytes) = self.file.metadata().map(|it| it.len()) else { return false };
-        self.checks += 1;
+        self.checks = if bytes > self.bytes { 0 } else { self.checks + 1 };
+        self.bytes = bytes;
         if bytes < self.synced_bytes + PIECE_BYTES {
             return self.checks < IDLE_CHECKS_MAX;
         }
-        (self.synced_bytes, self.checks) = (bytes, 0);
+        self.synced_bytes = bytes;
         self.file.sync_data().is_ok()
     }
 }
@@ -72,7 +78,7 @@ fn run(dir: &Path, mut known: BTreeSet<u64>) {
         let names = read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.file_name());
         let present: BTreeSet<u64> = names.filter_map(|name| name.to_str()?.parse().ok()).collect();
         let new = present.difference(&known).map(|id| File::open(dir.join(id.to_string())));
-        let new = new.flatten().map(|file| GrowingFile { file, synced_bytes: 0, checks: 0 });
+        let new = new.flatten().map(GrowingFile::new);
         growing.extend(new);
         known = present;
         growing.retain_mut(GrowingFile::sync_grown);

@@ -96,15 +96,6 @@ impl OpenDatabase {
         self.db.supervisor.snapshot_tracker.publish(seqno);
     }
 
-    /// The bytes in memtables. fjall does not count the batches in a gap.
-    pub(super) fn buffered_bytes(&self) -> u64 {
-        if !self.gap.is_open() {
-            return self.db.write_buffer_size();
-        }
-        let tree = &self.keyspace.tree;
-        tree.active_memtable().size() + tree.sealed_memtable_count() as u64 * self.memtable_bytes
-    }
-
     /// Returns when each earlier batch is in a sorted file or in the journal.
     pub(super) fn cover_gap(&self, is_urgent: &dyn Fn() -> bool) -> Result<()> {
         let tree = &self.keyspace.tree;

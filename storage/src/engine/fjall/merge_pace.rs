@@ -2,18 +2,19 @@
 //!
 //! At full speed, a merge takes a processor and most of the disk for seconds, and the replicas of a
 //! table all merge at the same moment. But moderate writes leave minutes until the next merge is
-//! due. So a merge pauses after each small piece. Its rate grows with the rate of the writes, and
-//! with the files that wait in the first level.
+//! due. So a merge pauses after each small piece. Its rate grows with the rate of the writes, with
+//! the files that wait in the first level, and with the size of the tree.
 //!
 //! It does not pause if the writes are rare or fast, if the first level is almost at its limit, if
 //! the disk is short of space, or if a caller waits for it. fjall's own threads never pause, because
 //! they also flush the memtables.
 //!
-//! fjall has no rate limit. The pauses happen in a compaction filter that keeps every item.
+//! fjall has no rate limit. The pauses happen in a compaction filter that keeps every item. It sees
+//! neither tombstones nor the versions that a merge drops, so these pass at full speed.
 
 use std::cell::RefCell;
 use std::ops::Range;
-use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
@@ -23,16 +24,25 @@ use lsm_tree::compaction::CompactionStrategy;
 use lsm_tree::compaction::filter::{CompactionFilter, Context, Factory, ItemAccessor, Verdict};
 
 use super::merge_plan::FILES_MAX;
-use super::merge_space::free_bytes;
+use super::merge_space::{LEVEL_BYTES, free_bytes};
+use super::slow_scans::REWRITTEN_BYTES_PER_SECOND;
 use crate::clock::now;
 
 /// Moderate writes have this many bytes per second.
 const MODERATE: Range<u64> = 64 << 10..6 << 20;
-/// A merge reads at least this many bytes per second.
+/// A merge reads at least this many bytes per second, and enough for the whole tree in this time.
 const RATE_MIN: u64 = 4 << 20;
+const TREE_SECONDS: u64 = 600;
+/// Each doubling of a large tree makes merges rewrite a byte three more times. The deep levels are
+/// merged only while the first one has few files, which is a third of the time.
+const REWRITES_PER_DOUBLING: u64 = 3 * 3;
+/// After this many scans since the first level was merged, its files cost too much.
+pub(super) const SCANS_DUE: u32 = 1000;
+/// This many scans in each second of writes do not count. Background tasks make dozens.
+const SCANS_FREE: u32 = 200;
 /// With this many files in the first level, merges do not pause.
 const FILES_URGENT: u64 = FILES_MAX as u64 - 2;
-/// A merge pauses after this many bytes. Each item counts `ITEM_BYTES` more, for its processor time.
+/// Paced work pauses after this many bytes. Each item counts `ITEM_BYTES` more, for its processor time.
 const PIECE_BYTES: u64 = 64 << 10;
 const ITEM_BYTES: usize = 64;
 const SECOND: Duration = Duration::from_secs(1);
@@ -46,7 +56,11 @@ thread_local! {
 pub(super) struct MergePace {
     keyspace: Keyspace,
     free_bytes_min: u64,
+    /// Whether the node has reported a lack of disk space.
+    is_disk_short: AtomicBool,
     writes: Mutex<RecentWrites>,
+    /// The scans since the first level was merged.
+    scans: AtomicU32,
     /// The number of callers that wait for the running merges.
     waiting: AtomicU32,
     paused_ns: AtomicU64,
@@ -54,18 +68,50 @@ pub(super) struct MergePace {
 
 impl MergePace {
     pub(super) fn new(keyspace: &Keyspace, free_bytes_min: u64) -> Arc<Self> {
-        let (writes, (waiting, paused_ns)) = (RecentWrites::new(now()).into(), Default::default());
-        Arc::new(Self { keyspace: keyspace.clone(), free_bytes_min, writes, waiting, paused_ns })
+        Arc::new(Self {
+            keyspace: keyspace.clone(),
+            free_bytes_min,
+            is_disk_short: AtomicBool::new(false),
+            writes: Mutex::new(RecentWrites::new(now())),
+            scans: AtomicU32::new(0),
+            waiting: AtomicU32::new(0),
+            paused_ns: AtomicU64::new(0),
+        })
     }
 
     /// Counts a batch. Returns true once a second, unless the writes are rare.
     pub(super) fn record_write(&self, bytes: u64) -> bool {
-        self.writes().record(bytes, now())
+        let is_second = self.writes().record(bytes, now());
+        if is_second {
+            let forgive =
+                |scans: u32| (scans < SCANS_DUE).then(|| scans.saturating_sub(SCANS_FREE));
+            let _ = self.scans.fetch_update(Ordering::Relaxed, Ordering::Relaxed, forgive);
+        }
+        is_second
     }
 
-    /// Whether the disk has room for merges that wait or pause.
+    pub(super) fn record_scan(&self) {
+        if !self.has_many_scans() {
+            self.scans.fetch_add(1, Ordering::Relaxed);
+        }
+    }
+
+    pub(super) fn forget_scans(&self) {
+        self.scans.store(0, Ordering::Relaxed);
+    }
+
+    pub(super) fn has_many_scans(&self) -> bool {
+        self.scans.load(Ordering::Relaxed) >= SCANS_DUE
+    }
+
+    pub(super) fn set_disk_short(&self, is_short: bool) {
+        self.is_disk_short.store(is_short, Ordering::Relaxed);
+    }
+
+    /// Whether the disk has space for merges that wait or pause.
     pub(super) fn has_space(&self) -> bool {
-        free_bytes(self.keyspace.path()) >= self.free_bytes_min
+        !self.is_disk_short.load(Ordering::Relaxed)
+            && free_bytes(self.keyspace.path()) >= self.free_bytes_min
     }
 
     /// Runs a merge at this pace.
@@ -96,24 +142,25 @@ impl MergePace {
     /// The bytes per second that a merge may read now. `None` is no limit.
     pub(super) fn rate(&self) -> Option<u64> {
         let written = Some(self.writes().rate(now())).filter(|it| MODERATE.contains(it))?;
-        let files = self.keyspace.tree.current_version().l0().table_count() as u64;
+        let version = self.keyspace.tree.current_version();
+        let files = version.l0().table_count() as u64;
+        let tree_bytes = version.iter_levels().map(|level| level.size()).sum();
+        let least = if self.has_many_scans() { REWRITTEN_BYTES_PER_SECOND } else { RATE_MIN };
         let is_awaited = self.waiting.load(Ordering::Relaxed) > 0;
-        // A due merge then reads about thirty memtables' bytes before it becomes urgent.
-        let rate = RATE_MIN + written * files / 2;
-        (files < FILES_URGENT && !is_awaited && self.has_space()).then_some(rate)
-    }
-
-    /// Pauses after a piece of a merge that has taken this long.
-    fn pause_after(&self, bytes: u64, took: Duration) {
-        let Some(rate) = self.rate() else { return };
-        let pause = Duration::from_secs_f64(bytes as f64 / rate as f64).saturating_sub(took);
-        self.paused_ns.fetch_add(pause.as_nanos() as u64, Ordering::Relaxed);
-        sleep(pause);
+        (files < FILES_URGENT && !is_awaited && self.has_space())
+            .then(|| least.max(tree_bytes / TREE_SECONDS) + written * rewrites(files, tree_bytes))
     }
 
     fn writes(&self) -> MutexGuard<'_, RecentWrites> {
         self.writes.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// The bytes that a merge may read for each written byte. In a small tree, it then reads about 30
+/// memtables' bytes while the first level grows from 14 to 18 files.
+fn rewrites(first_files: u64, tree_bytes: u64) -> u64 {
+    let doublings = (tree_bytes / (2 * LEVEL_BYTES)).checked_ilog2().unwrap_or(0);
+    first_files / 2 + REWRITES_PER_DOUBLING * u64::from(doublings)
 }
 
 /// Measures the written bytes per second.
@@ -141,9 +188,34 @@ impl RecentWrites {
         has_ended && self.previous_rate >= MODERATE.start
     }
 
-    /// A rise counts at once, and the end of the writes after one or two seconds.
+    /// A rise counts at once. The end of the writes is noticed within two seconds.
     fn rate(&self, now: Instant) -> u64 {
         if now - self.since < 2 * SECOND { self.previous_rate.max(self.bytes) } else { 0 }
+    }
+}
+
+/// The work since the last pause.
+pub(super) struct Piece {
+    since: Instant,
+    bytes: u64,
+}
+
+impl Piece {
+    pub(super) fn new() -> Self {
+        Self { since: now(), bytes: 0 }
+    }
+
+    /// Counts an item. After a full piece, pauses as long as `rate` demands, and returns the pause.
+    pub(super) fn add(&mut self, bytes: usize, rate: impl Fn() -> Option<u64>) -> Option<Duration> {
+        self.bytes += (ITEM_BYTES + bytes) as u64;
+        if self.bytes < PIECE_BYTES {
+            return None;
+        }
+        let allowed = rate().map(|rate| Duration::from_secs_f64(self.bytes as f64 / rate as f64));
+        let pause =
+            allowed.map(|it| it.saturating_sub(now() - self.since)).inspect(|it| sleep(*it));
+        *self = Self::new();
+        pause
     }
 }
 
@@ -156,24 +228,21 @@ impl Factory for PausingFilters {
     }
 
     fn make_filter(&self, _: &Context) -> Box<dyn CompactionFilter> {
-        Box::new(PausingFilter { pace: CURRENT.take(), since: now(), bytes: 0 })
+        Box::new(PausingFilter { pace: CURRENT.take(), piece: Piece::new() })
     }
 }
 
 struct PausingFilter {
     pace: Option<Arc<MergePace>>,
-    /// The start of the current piece, and its size so far.
-    since: Instant,
-    bytes: u64,
+    piece: Piece,
 }
 
 impl CompactionFilter for PausingFilter {
     fn filter_item(&mut self, item: ItemAccessor<'_>, _: &Context) -> lsm_tree::Result<Verdict> {
         let Some(pace) = &self.pace else { return Ok(Verdict::Keep) };
-        self.bytes += (ITEM_BYTES + item.key().len() + item.value()?.len()) as u64;
-        if self.bytes >= PIECE_BYTES {
-            pace.pause_after(self.bytes, now() - self.since);
-            (self.since, self.bytes) = (now(), 0);
+        if let Some(pause) = self.piece.add(item.key().len() + item.value()?.len(), || pace.rate())
+        {
+            pace.paused_ns.fetch_add(pause.as_nanos() as u64, Ordering::Relaxed);
         }
         Ok(Verdict::Keep)
     }

@@ -9,7 +9,7 @@
 //! strategy, they merge first, and these threads find little to do.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockWriteGuard, TryLockError};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
@@ -28,8 +28,6 @@ use crate::engine::EngineOptions;
 use crate::engine::first_failure::FirstFailure;
 use crate::error::{Error, Result};
 
-/// A merge does not wait after this many scans since the first level was merged.
-const SCANS_DUE: u32 = 1000;
 /// A merge waits only if the disk has room for this many write buffers, or for `FREE_BYTES_AMPLE`.
 const FREE_BUFFERS: u64 = 40;
 /// The writes have ended if they were rare for this long.
@@ -58,9 +56,7 @@ struct Shared {
     staging: Mutex<Option<u8>>,
     /// Whether the files of the first level append, with the id of the oldest one.
     appended: Mutex<Option<(u64, bool)>>,
-    /// The scans since the first level was merged.
-    scans: AtomicU32,
-    /// When writes were last frequent, or have filled a memtable.
+    /// The last time at which writes were frequent, or a memtable was rotated.
     written: Mutex<Option<Instant>>,
     is_closed: AtomicBool,
 }
@@ -92,7 +88,7 @@ impl Merger {
         self.wake();
     }
 
-    pub(super) fn note_write(&self, bytes: u64) {
+    pub(super) fn record_write(&self, bytes: u64) {
         if self.shared.pace.record_write(bytes) {
             *self.shared.written() = Some(now());
         }
@@ -100,12 +96,6 @@ impl Merger {
 
     pub(super) fn pace(&self) -> &Arc<MergePace> {
         &self.shared.pace
-    }
-
-    pub(super) fn note_scan(&self) {
-        if self.shared.scans.load(Ordering::Relaxed) < SCANS_DUE {
-            self.shared.scans.fetch_add(1, Ordering::Relaxed);
-        }
     }
 
     /// Makes the threads look for work.
@@ -166,7 +156,6 @@ impl Shared {
             level_bytes: LEVEL_BYTES,
             staging: Mutex::default(),
             appended: Mutex::default(),
-            scans: AtomicU32::new(0),
             written: Mutex::default(),
             is_closed: AtomicBool::new(false),
         }
@@ -192,6 +181,10 @@ impl Shared {
         // A merge keeps all memtables in memory that exist when it starts.
         let is_flushing = || tree.sealed_memtable_count() > 0;
         (0..FLUSH_CHECKS).take_while(|_| is_flushing()).for_each(|_| thread::sleep(INTERVAL / 5));
+        // A slow flush takes longer, but is not followed by another one at once.
+        if is_flushing() && self.pace.rate().is_some() {
+            return Ok(Next::Soon);
+        }
         // A flush or a merge of fjall may leave work behind, and wakes nobody.
         let is_changing = is_flushing() || self.db.active_compactions() > 0;
         let (shape, plan) = self.plan();
@@ -209,7 +202,7 @@ impl Shared {
         let oldest = self.db.supervisor.snapshot_tracker.get_seqno_safe_to_gc();
         self.pace.merge(strategy, oldest).map_err(|e| fault("compacting", e.into()))?;
         if first_files() < files_before {
-            self.scans.store(0, Ordering::Relaxed);
+            self.pace.forget_scans();
         }
         Ok(match tree.current_version().id() == before {
             true if is_changing || shape.is_staged => Next::Soon,
@@ -261,7 +254,7 @@ impl Shared {
     fn may_wait(&self) -> bool {
         let written = *self.written();
         written.is_some_and(|written| now() - written < QUIET)
-            && self.scans.load(Ordering::Relaxed) < SCANS_DUE
+            && !self.pace.has_many_scans()
             && self.pace.has_space()
     }
 

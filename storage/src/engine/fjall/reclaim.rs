@@ -289,7 +289,7 @@ impl OpenDatabase {
         let listed = fs::read_dir(&dir).and_then(Iterator::collect::<io::Result<Vec<_>>>);
         let listed = listed.map_err(|e| failed(&e))?;
         self.release()?;
-        let _merging = self.merger.pause();
+        let _merging = self.merger.pace().hurry(|| self.merger.pause());
         let _flushing = tree.get_flush_lock();
         // A check for damage may still read a file that is removed here, so it must not shrink.
         let mut removal = self.removal();

@@ -16,7 +16,7 @@ use super::journal::journals;
 use super::merge_space::{FREE_BYTES_AMPLE, free_bytes};
 use crate::engine::open::sync_dir;
 
-/// The bytes that one step frees, usually and while merges pause for writes.
+/// The bytes that one step frees, usually and beside moderate writes.
 const PIECE_BYTES: u64 = 4 << 20;
 const SMALL_PIECE_BYTES: u64 = 1 << 20;
 const FILES_MAX: usize = 32;
@@ -39,9 +39,10 @@ impl SlowRemoval {
     }
 
     /// Opens the files that fjall will remove next, and frees a piece of a removed one.
-    pub(super) fn step(&mut self, keyspace: &Keyspace, is_paced: bool) {
+    pub(super) fn step(&mut self, keyspace: &Keyspace, has_moderate_writes: bool) {
         self.open_obsolete(keyspace);
-        let piece_bytes = if is_paced { SMALL_PIECE_BYTES } else { PIECE_BYTES };
+        let has_time = has_moderate_writes && self.files.len() <= FILES_MAX / 2;
+        let piece_bytes = if has_time { SMALL_PIECE_BYTES } else { PIECE_BYTES };
         self.free_piece(piece_bytes, || free_bytes(keyspace.path()) >= FREE_BYTES_AMPLE);
     }
 
@@ -77,12 +78,12 @@ impl SlowRemoval {
         if !has_space() {
             return self.finish();
         }
+        let rest = bytes.saturating_sub(piece_bytes);
         // A journal that a power cut brings back must not be shorter, or it would count as damaged.
-        if self.shrinking.as_ref() != Some(&path) {
+        if rest > 0 && self.shrinking.as_ref() != Some(&path) {
             let is_gone = path.parent().is_some_and(|dir| sync_dir(dir).is_ok());
             self.shrinking = is_gone.then(|| path.clone());
         }
-        let rest = bytes.saturating_sub(piece_bytes);
         if rest == 0 || self.shrinking.is_none() || file.set_len(rest).is_err() {
             self.files.remove(&path);
         }

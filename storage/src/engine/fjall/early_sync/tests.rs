@@ -7,7 +7,7 @@ fn a_growing_file_is_synced_until_it_is_complete() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("7");
     let mut writer = File::create(&path).unwrap();
-    let mut growing = GrowingFile { file: File::open(&path).unwrap(), synced_bytes: 0, checks: 0 };
+    let mut growing = GrowingFile::new(File::open(&path).unwrap());
     let piece = vec![7; PIECE_BYTES as usize];
     for pieces in 1..4 {
         writer.write_all(&piece[1..]).unwrap();
@@ -20,6 +20,10 @@ fn a_growing_file_is_synced_until_it_is_complete() {
         writer.write_all(&piece[..1]).unwrap();
         assert!(growing.sync_grown());
         assert_eq!(growing.synced_bytes, pieces * PIECE_BYTES);
+    }
+    for _ in 0..2 * IDLE_CHECKS_MAX {
+        writer.write_all(&[7]).unwrap();
+        assert!(growing.sync_grown(), "a merge that pauses writes slowly");
     }
     assert_eq!((1..).take_while(|_| growing.sync_grown()).count(), IDLE_CHECKS_MAX as usize - 1);
 }

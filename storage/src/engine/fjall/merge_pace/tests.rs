@@ -59,7 +59,12 @@ fn only_moderate_writes_limit_a_merge_that_nothing_waits_for() {
     assert_eq!([1000, MIB, 8 * MIB].map(|it| rate_at(&pace, it)), [None, Some(4), None]);
     assert_eq!(pace.hurry(|| rate_at(&pace, MIB)), None);
     assert_eq!(rate_at(&MergePace::new(&open.keyspace, u64::MAX), MIB), None, "a short disk");
-    for (files, expected) in [(4, Some(8)), (17, Some(21)), (18, None)] {
+    let reported = |is_short| engine.reclaim(is_short).map(|_| rate_at(open.merger.pace(), MIB));
+    assert_eq!([true, false].map(|it| reported(it).unwrap()), [None, Some(4)]);
+    (0..SCANS_DUE).for_each(|_| pace.record_scan());
+    assert_eq!(rate_at(&pace, MIB), Some(16));
+    pace.forget_scans();
+    for (files, expected) in [(4, Some(8)), (17, Some(20)), (18, None)] {
         while first_files(&open) < files {
             add_file(&open, first_files(&open) as u8, 2);
         }
@@ -68,20 +73,44 @@ fn only_moderate_writes_limit_a_merge_that_nothing_waits_for() {
 }
 
 #[test]
-fn a_merge_pauses_beside_the_engines_writes_and_keeps_all_items() {
+fn only_frequent_scans_add_up() {
     let (engine, _dir) = engine();
-    let open = engine.slot.get().unwrap();
-    until("a pause", || {
-        // The batches of two seconds have less than the upper limit of moderate writes.
-        engine.write(&puts([(vec![b'w'], vec![0; 8 << 10])])).unwrap();
-        add_file(&open, 1, 16);
-        open.merger.wake();
-        !engine.merge_pauses().is_zero()
-    });
-    open.merger.pace().pretend_writes(0);
-    drop(open.merger.pause());
-    open.release().unwrap();
-    assert!((0..16).all(|item| engine.get(&[b'k', 0, item, 1]).unwrap().is_some()));
+    let pace = MergePace::new(&engine.slot.get().unwrap().keyspace, 0);
+    let has_many_after = |scans_per_second| {
+        for _ in 0..10 {
+            (0..scans_per_second).for_each(|_| pace.record_scan());
+            *pace.writes() = RecentWrites { bytes: 1 << 30, ..RecentWrites::new(now()) };
+            pace.writes().since -= SECOND;
+            assert!(pace.record_write(1));
+        }
+        pace.has_many_scans()
+    };
+    assert_eq!([SCANS_FREE, 2 * SCANS_FREE, 0].map(has_many_after), [false, true, true]);
+}
+
+#[test]
+fn a_large_tree_needs_faster_merges() {
+    assert_eq!([0, 1000, 1024, 10_000].map(|mib| rewrites(5, mib * MIB)), [2, 2, 11, 38]);
+}
+
+#[test]
+fn the_engine_counts_its_writes() {
+    let (engine, _dir) = engine();
+    engine.write(&puts([(vec![b'w'], vec![0; MIB as usize])])).unwrap();
+    assert_eq!(engine.slot.get().unwrap().merger.pace().writes().bytes, MIB + 1);
+}
+
+#[test]
+fn a_merge_pauses_and_keeps_all_items() {
+    let (engine, _dir) = engine();
+    let pace = start_merge(&engine, 40);
+    until("the merge", || pace.keyspace.tree.current_version().l0().is_empty());
+    let paused = pace.paused();
+    drop(pace);
+    engine.reopen().unwrap();
+    assert!(engine.merge_pauses() >= paused);
+    let mut keys = (0..5).flat_map(|number| (0..40).map(move |item| [b'k', 0, item, number]));
+    assert!(keys.all(|key| engine.get(&key).unwrap().is_some()));
 }
 
 #[test]
@@ -97,17 +126,22 @@ fn other_merges_than_those_of_the_pace_never_pause() {
     assert_eq!((first_files(&open), pace.paused()), (0, Duration::ZERO));
 }
 
-/// Calls `wait` during a merge whose pauses would add up to about seven seconds.
-fn assert_hurries(wait: impl FnOnce(FjallEngine)) {
-    let (engine, _dir) = engine();
+/// Adds five files of so many items, and returns when their merge has paused.
+fn start_merge(engine: &FjallEngine, items: u16) -> Arc<MergePace> {
     let open = engine.slot.get().unwrap();
     let (pace, no_merges) = (open.merger.pace().clone(), open.merger.pause());
     pace.pretend_writes(MODERATE.start);
-    (0..5).for_each(|number| add_file(&open, number, 400));
+    (0..5).for_each(|number| add_file(&open, number, items));
     drop(no_merges);
     open.merger.wake();
-    until("a pause", || !pace.paused().is_zero());
-    drop(open);
+    until("a pause", || !engine.merge_pauses().is_zero());
+    pace
+}
+
+/// Calls `wait` during a merge whose pauses would add up to about seven seconds.
+fn assert_hurries(wait: impl FnOnce(FjallEngine)) {
+    let (engine, _dir) = engine();
+    let pace = start_merge(&engine, 400);
     wait(engine);
     assert!(pace.paused() < 3 * SECOND);
 }

@@ -6,6 +6,7 @@ use std::os::unix::fs::FileExt as _;
 use tempfile::TempDir;
 
 use super::*;
+use crate::engine::fjall::merge_pace::SCANS_DUE;
 use crate::engine::fjall::staging::is_useful;
 use crate::engine::fjall::{FjallEngine, OpenDatabase};
 use crate::engine::{Batch, Direction, Engine as _, KeyRange, Reader as _};
@@ -117,7 +118,7 @@ fn frequent_writes_have_not_ended_although_no_memtable_fills() {
     let merger = &fixture.engine.slot.get().unwrap().merger;
     *merger.shared.written() = None;
     until("the next second", || {
-        merger.note_write(1 << 20);
+        merger.record_write(1 << 20);
         merger.shared.may_wait()
     });
 }

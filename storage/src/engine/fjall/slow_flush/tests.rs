@@ -1,0 +1,105 @@
+use proptest::collection::vec;
+use proptest::prelude::*;
+use tempfile::TempDir;
+
+use super::*;
+use crate::engine::conformance::puts;
+use crate::engine::fjall::merger::tests::until;
+use crate::engine::fjall::tests::copy_dir;
+use crate::engine::fjall::{FjallEngine, OpenDatabase};
+use crate::engine::{Batch, Engine as _, EngineOptions, Reader as _};
+
+fn open() -> (OpenDatabase, TempDir) {
+    let dir = TempDir::new().unwrap();
+    (OpenDatabase::new(dir.path(), &EngineOptions::default()).unwrap().0, dir)
+}
+
+/// Seals the active memtable, without a flush by fjall's threads.
+fn seal(open: &OpenDatabase) -> Request {
+    let (memtable, (sender, successor)) =
+        (open.keyspace.tree.rotate_memtable().unwrap(), sync_channel(1));
+    sender.send(open.keyspace.tree.active_memtable().id()).unwrap();
+    Request { memtable, successor }
+}
+
+fn stored(open: &OpenDatabase) -> Vec<String> {
+    let version = open.keyspace.tree.current_version();
+    let items = version.iter_tables().flat_map(|file| file.range(..));
+    items.map(|item| format!("{:?}", item.unwrap())).collect()
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(16))]
+
+    #[test]
+    fn a_slow_flush_writes_the_same_versions_as_fjall(
+        writes in vec((0..6_u8, any::<Option<u8>>()), 1..40),
+        oldest in 0..45_u64,
+    ) {
+        let [(slow, _slow_dir), (usual, _usual_dir)] = [open(), open()];
+        for (seqno, (key, value)) in (0..).zip(writes) {
+            for tree in [&slow.keyspace.tree, &usual.keyspace.tree] {
+                match value {
+                    Some(value) => tree.insert([key], [value], seqno),
+                    None => tree.remove([key], seqno),
+                };
+            }
+        }
+        flush(&slow.keyspace, &seal(&slow), || oldest, slow.merger.pace()).unwrap();
+        seal(&usual);
+        usual.keyspace.tree.flush(&usual.keyspace.tree.get_flush_lock(), oldest).unwrap();
+        prop_assert_eq!(slow.keyspace.tree.sealed_memtable_count(), 0);
+        prop_assert_eq!(stored(&slow), stored(&usual));
+    }
+}
+
+#[test]
+fn no_memtable_overtakes_an_older_one_or_is_written_twice() {
+    let (open, _dir) = open();
+    let tree = &open.keyspace.tree;
+    let sealed = |key: u8| {
+        tree.insert([key], [key], key.into());
+        seal(&open)
+    };
+    let files_after = |request: Request| {
+        flush(&open.keyspace, &request, || 0, open.merger.pace()).unwrap();
+        std::fs::read_dir(open.tables_dir()).unwrap().count()
+    };
+    let (older, newer) = (sealed(1), sealed(2));
+    assert_eq!(files_after(newer), 0);
+    tree.flush(&tree.get_flush_lock(), 0).unwrap();
+    let third = sealed(3);
+    assert_eq!([older, third].map(files_after), [1, 2]);
+}
+
+#[test]
+fn writes_around_a_slow_flush_survive_a_crash() {
+    let (dir, options) = (TempDir::new().unwrap(), EngineOptions::default());
+    let (engine, _) = FjallEngine::new(dir.path(), &options).unwrap();
+    let open = engine.slot.get().unwrap();
+    // fjall subtracts a memtable from its count only if it has flushed it itself.
+    let is_slow = |round: u8| {
+        engine.write(&puts((0..=64).map(|key| (vec![key], vec![round; 64 << 10])))).unwrap();
+        open.merger.pace().pretend_writes(1 << 20);
+        open.rotate(&open.commits.lock().unwrap()).unwrap();
+        let mut later = Batch::default();
+        later.delete(vec![7]);
+        engine.write(&later).unwrap();
+        until("the flush", || open.keyspace.tree.sealed_memtable_count() == 0);
+        thread::sleep(std::time::Duration::from_millis(50));
+        open.db.write_buffer_size() >= BYTES_MIN
+    };
+    let round = (0..12).find(|round| is_slow(*round)).expect("a slow flush");
+    assert!(engine.size().buffer_bytes < BYTES_MIN);
+
+    let (copy, tree) = (TempDir::new().unwrap(), &open.keyspace.tree);
+    let still = (open.merger.pause(), tree.get_flush_lock(), tree.get_version_history_lock());
+    copy_dir(dir.path(), copy.path());
+    drop(still);
+    let (restarted, _) = FjallEngine::new(copy.path(), &options).unwrap();
+    for (engine, key) in
+        [&engine, &restarted].into_iter().flat_map(|it| (0..=64).map(move |key| (it, key)))
+    {
+        assert_eq!(engine.get(&[key]).unwrap().map(|value| value[0]), (key != 7).then_some(round));
+    }
+}
