@@ -4,7 +4,7 @@
 use std::fs;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 use std::thread::sleep;
 use std::time::Duration;
@@ -80,6 +80,8 @@ pub(super) struct OpenDatabase {
     syncing: Mutex<()>,
     pub(super) failed: Arc<FirstFailure>,
     pub(super) sealed: SealedMemtables,
+    /// The size of the last sealed memtable.
+    sealed_bytes: AtomicU64,
 }
 
 impl OpenDatabase {
@@ -145,13 +147,15 @@ impl OpenDatabase {
             syncing: Mutex::default(),
             failed,
             sealed: SealedMemtables::default(),
+            sealed_bytes: AtomicU64::new(0),
         })
     }
 
     /// About the bytes in memtables. fjall's own count misses gaps in the journal, and slow flushes.
     pub(super) fn buffered_bytes(&self) -> u64 {
         let tree = &self.keyspace.tree;
-        tree.active_memtable().size() + tree.sealed_memtable_count() as u64 * self.memtable_bytes
+        let sealed_bytes = self.sealed_bytes.load(Ordering::Relaxed);
+        tree.active_memtable().size() + tree.sealed_memtable_count() as u64 * sealed_bytes
     }
 
     pub(super) fn tables_dir(&self) -> PathBuf {
@@ -191,8 +195,10 @@ impl OpenDatabase {
         }
         self.renew_view(&commits);
         let bytes = self.keyspace.tree.active_memtable().size();
+        // An early rotation during a flush would stall the writes.
         let is_full = bytes > self.memtable_bytes
-            || self.slow_scans.needs_rotation(bytes, || self.keyspace.tree.disk_space());
+            || (!is_flushing
+                && self.slow_scans.needs_rotation(bytes, || self.keyspace.tree.disk_space()));
         let has_room = !is_flushing
             && bytes < self.memtable_bytes / 64 * 63
             && self.keyspace.tree.l0_run_count() < usize::from(FILES_MAX);
@@ -262,8 +268,10 @@ impl OpenDatabase {
         self.may_have_new_journal.store(true, Ordering::Relaxed);
         self.had_room.store(false, Ordering::Relaxed);
         self.close_snapshots();
-        // A flush of the engine waits for the file that covers a gap.
-        let slow_flush = if self.gap.is_open() { None } else { self.slow_flush.offer(memtable) };
+        self.sealed_bytes.store(memtable.size(), Ordering::Relaxed);
+        // Scans, deletes or a flush of the engine wait for the file of any other memtable.
+        let may_be_slow = memtable.size() > self.memtable_bytes && !self.gap.is_open();
+        let slow_flush = may_be_slow.then(|| self.slow_flush.offer(memtable)).flatten();
         self.keyspace.rotate_memtable().map_err(|e| fault("rotating the memtable", e))?;
         if let Some(successor) = slow_flush {
             let _ = successor.send(self.keyspace.tree.active_memtable().id());
@@ -300,6 +308,11 @@ impl OpenDatabase {
         self.db.persist(PersistMode::Buffer).map_err(|e| fault(what, e))
     }
 
+    /// Waits a moment for flushes and merges, which do not pause meanwhile.
+    pub(super) fn stall(&self) {
+        self.merger.pace().hurry(|| sleep(STALL));
+    }
+
     /// Waits until flushes and compactions have caught up. Otherwise, the commit would stall inside
     /// fjall, which has no timeout.
     pub(super) fn wait_for_room(&self) -> Result<()> {
@@ -311,7 +324,7 @@ impl OpenDatabase {
             }
             self.check_threads("waiting")?;
             self.merger.wake();
-            sleep(STALL);
+            self.stall();
             waited += if self.merger.is_merging() { 1 } else { MERGE_PATIENCE };
         }
         Err(stalled())

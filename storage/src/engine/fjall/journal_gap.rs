@@ -17,13 +17,12 @@
 //!   with its number, so each gap begins by writing [`ANCHOR`], which is never deleted.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use fjall::AbstractTree;
 
-use super::database::{OpenDatabase, STALL, STALLS, stalled};
+use super::database::{OpenDatabase, STALLS, stalled};
 use crate::clock::now;
 use crate::engine::Change;
 use crate::error::Result;
@@ -112,7 +111,7 @@ impl OpenDatabase {
             if round % ROUNDS_PER_UPKEEP == 0 {
                 self.free_unused();
             }
-            sleep(STALL);
+            self.stall();
         }
         Err(stalled())
     }

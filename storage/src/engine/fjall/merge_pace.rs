@@ -6,8 +6,8 @@
 //! the files that wait in the first level, and with the size of the tree.
 //!
 //! It does not pause if the writes are rare or fast, if the first level is almost at its limit, if
-//! the disk is short of space, or if a caller waits for it. fjall's own threads never pause, because
-//! they also flush the memtables.
+//! the disk is short of space, or during [`MergePace::hurry`]. fjall's own threads never pause,
+//! because they also flush the memtables.
 //!
 //! fjall has no rate limit. The pauses happen in a compaction filter that keeps every item. It sees
 //! neither tombstones nor the versions that a merge drops, so these pass at full speed.

@@ -181,7 +181,7 @@ impl Shared {
         // A merge keeps all memtables in memory that exist when it starts.
         let is_flushing = || tree.sealed_memtable_count() > 0;
         (0..FLUSH_CHECKS).take_while(|_| is_flushing()).for_each(|_| thread::sleep(INTERVAL / 5));
-        // A slow flush takes longer, but is not followed by another one at once.
+        // A slow flush outlasts that wait. Moderate writes leave time for a merge after it.
         if is_flushing() && self.pace.rate().is_some() {
             return Ok(Next::Soon);
         }

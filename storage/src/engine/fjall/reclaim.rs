@@ -160,6 +160,10 @@ impl Reclaim {
             if !self.should_compact(open, is_disk_short) {
                 return Ok(false);
             }
+            // A rotation during a flush would stall the writes.
+            if tree.sealed_memtable_count() > 0 {
+                return Ok(true);
+            }
             open.rotate(&open.commits.lock().unwrap_or_else(PoisonError::into_inner))?;
             let dead_bytes = self.dead_bytes.swap(0, Ordering::Relaxed);
             // Limit the steps by the number of files, including the small ones that merges may
@@ -289,8 +293,8 @@ impl OpenDatabase {
         let listed = fs::read_dir(&dir).and_then(Iterator::collect::<io::Result<Vec<_>>>);
         let listed = listed.map_err(|e| failed(&e))?;
         self.release()?;
-        let _merging = self.merger.pace().hurry(|| self.merger.pause());
-        let _flushing = tree.get_flush_lock();
+        let _no_new_files =
+            self.merger.pace().hurry(|| (self.merger.pause(), tree.get_flush_lock()));
         // A check for damage may still read a file that is removed here, so it must not shrink.
         let mut removal = self.removal();
         removal.finish();

@@ -1,9 +1,13 @@
-//! Writes a large memtable to its sorted file slowly, while moderate writes arrive.
+//! Writes a full memtable to its sorted file slowly, while moderate writes arrive.
 //!
 //! fjall would write it within a tenth of a second, and the log's syncs would wait for the disk
 //! meanwhile. Its flush cannot pause. So a thread takes fjall's flush lock, and does the same work
 //! with pauses. fjall's own thread then finds nothing to flush, and only removes old journals. If it
 //! gets the lock first, it flushes as usual.
+//!
+//! If this flush fails, the engine fails, but fjall's thread still tries again. After an error at the
+//! very end, that rewrites a manifest which the disk may already name. A crash in the middle of it
+//! would leave an engine that needs a rebuild. fjall's merges have the same weakness.
 //!
 //! # Invariants
 //! - Memtables reach their files in order (R15): the thread flushes only the one sealed memtable.
@@ -55,7 +59,7 @@ impl SlowFlush {
                 drop(failed.record(flushed.map_err(|e| fault("flushing", e.into()))));
             }
         };
-        let thread = thread::Builder::new().name("stator-sorted".to_owned()).spawn(serve);
+        let thread = thread::Builder::new().name("stator-memtable".to_owned()).spawn(serve);
         let thread = thread.map_err(|e| Error::io("starting a thread", &e))?;
         Ok(Self { pace: pace.clone(), running: Some((sender, thread)) })
     }
@@ -91,15 +95,11 @@ fn flush(
     if tree.sealed_memtable_count() != 1 || tree.active_memtable().id() != successor {
         return Ok(());
     }
-    // Writes stall if a third memtable is full.
-    let rate = || pace.rate().filter(|_| tree.sealed_memtable_count() == 1).map(|_| RATE);
     let (mut piece, oldest_snapshot) = (Piece::new(), oldest_snapshot());
-    let paced = memtable.iter().inspect(|item| {
-        piece.add(item.key.user_key.len() + item.value.len(), rate);
+    let items = needed(memtable.iter(), oldest_snapshot).inspect(|item| {
+        piece.add(item.key.user_key.len() + item.value.len(), || pace.rate().map(|_| RATE));
     });
-    let Some((files, _)) = tree.flush_to_tables(needed(paced, oldest_snapshot).map(Ok))? else {
-        return Ok(());
-    };
+    let Some((files, _)) = tree.flush_to_tables(items.map(Ok))? else { return Ok(()) };
     tree.register_tables(&files, None, None, &[memtable.id()], oldest_snapshot)
 }
 

@@ -132,7 +132,7 @@ fn a_gap_stays_open_until_its_sealed_memtables_are_flushed() {
     let no_flush = open.keyspace.tree.get_flush_lock();
     open.rotate(&open.commits.lock().unwrap()).unwrap();
     live.write(2..=2);
-    assert!(live.engine.size().buffer_bytes > MEMTABLE_BYTES_MIN, "both memtables count");
+    assert!(live.engine.size().buffer_bytes > 50_000, "both memtables count");
     assert!(!open.close_gap(true).unwrap() && live.has_gap());
     drop(no_flush);
     live.engine.flush().unwrap();

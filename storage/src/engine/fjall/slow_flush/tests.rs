@@ -1,3 +1,5 @@
+use std::time::Duration;
+
 use proptest::collection::vec;
 use proptest::prelude::*;
 use tempfile::TempDir;
@@ -73,33 +75,36 @@ fn no_memtable_overtakes_an_older_one_or_is_written_twice() {
 }
 
 #[test]
-fn writes_around_a_slow_flush_survive_a_crash() {
-    let (dir, options) = (TempDir::new().unwrap(), EngineOptions::default());
+fn a_crash_during_or_after_a_slow_flush_loses_no_write() {
+    let options = EngineOptions { buffer_bytes: 4 * BYTES_MIN, ..EngineOptions::default() };
+    let dir = TempDir::new().unwrap();
     let (engine, _) = FjallEngine::new(dir.path(), &options).unwrap();
     let open = engine.slot.get().unwrap();
-    // fjall subtracts a memtable from its count only if it has flushed it itself.
-    let is_slow = |round: u8| {
-        engine.write(&puts((0..=64).map(|key| (vec![key], vec![round; 64 << 10])))).unwrap();
+    let (tree, _no_merges) = (&open.keyspace.tree, open.merger.pause());
+    let assert_survives = |round: u8| {
+        let (copy, still) = (TempDir::new().unwrap(), tree.get_version_history_lock());
+        copy_dir(dir.path(), copy.path());
+        drop(still);
+        let (restarted, _) = FjallEngine::new(copy.path(), &options).unwrap();
+        for (key, engine) in (0..=64).flat_map(|key| [(key, &engine), (key, &restarted)]) {
+            let value = engine.get(&[key]).unwrap();
+            assert_eq!(value.map(|value| value[0]), (key != 7).then_some(round));
+        }
+    };
+    // fjall's thread may get the lock first.
+    let was_slow = (0..12).any(|round| {
         open.merger.pace().pretend_writes(1 << 20);
-        open.rotate(&open.commits.lock().unwrap()).unwrap();
+        engine.write(&puts((0..=64).map(|key| (vec![key], vec![round; 64 << 10])))).unwrap();
         let mut later = Batch::default();
         later.delete(vec![7]);
         engine.write(&later).unwrap();
-        until("the flush", || open.keyspace.tree.sealed_memtable_count() == 0);
-        thread::sleep(std::time::Duration::from_millis(50));
+        // The flush takes a quarter of a second.
+        thread::sleep(Duration::from_millis(100));
+        assert_survives(round);
+        until("the flush", || tree.sealed_memtable_count() == 0);
+        assert_survives(round);
+        // fjall subtracts a memtable from its count only if it has flushed it itself.
         open.db.write_buffer_size() >= BYTES_MIN
-    };
-    let round = (0..12).find(|round| is_slow(*round)).expect("a slow flush");
-    assert!(engine.size().buffer_bytes < BYTES_MIN);
-
-    let (copy, tree) = (TempDir::new().unwrap(), &open.keyspace.tree);
-    let still = (open.merger.pause(), tree.get_flush_lock(), tree.get_version_history_lock());
-    copy_dir(dir.path(), copy.path());
-    drop(still);
-    let (restarted, _) = FjallEngine::new(copy.path(), &options).unwrap();
-    for (engine, key) in
-        [&engine, &restarted].into_iter().flat_map(|it| (0..=64).map(move |key| (it, key)))
-    {
-        assert_eq!(engine.get(&[key]).unwrap().map(|value| value[0]), (key != 7).then_some(round));
-    }
+    });
+    assert!(was_slow && engine.size().buffer_bytes < BYTES_MIN);
 }
