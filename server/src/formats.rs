@@ -2,8 +2,10 @@
 //! the one that a cluster writes.
 
 /// The newest format that this program knows.
-pub(crate) const NEWEST: u32 = WITH_TRANSACTIONS;
+pub(crate) const NEWEST: u32 = WITH_CHECKED_BACKUPS;
 
+/// The format from which the cluster records damage in its backups, and backs up its settings.
+pub(crate) const WITH_CHECKED_BACKUPS: u32 = 7;
 /// The format from which partitions may have locks, commit records and tokens (R47).
 pub(crate) const WITH_TRANSACTIONS: u32 = 6;
 /// The format from which the members of groups may change (R36).

@@ -81,7 +81,7 @@ impl Cluster {
         for name in ["home", "other"] {
             call(&nodes[0], new_table(name)).await.expect("created");
         }
-        until(|| nodes.iter().all(|it| it.inner.catalog.written_format() == WITH_TRANSACTIONS))
+        until(|| nodes.iter().all(|it| it.inner.catalog.written_format() >= WITH_TRANSACTIONS))
             .await;
         for dir in nodes.iter().map(|node| node.inner.membership.dir.as_ref().expect("on disk")) {
             assert_eq!(dir.identity().format, 3, "older programs must refuse the directory");
