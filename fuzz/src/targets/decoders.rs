@@ -7,7 +7,7 @@ use stator_model::expr::{
     Condition, ExpressionKind, KeyCondition, Projection, SortCondition, Substitutions, Update,
 };
 use stator_model::key::Key;
-use stator_model::partiql::{ReadOptions, Statement, TransactStatement};
+use stator_model::partiql::{Diagnosis, ReadOptions, Statement, TransactStatement};
 use stator_model::schema::{KeyAttribute, KeySchema, KeyType};
 use stator_model::{Answer, AttributeValue, EncodedItem, Item, Number, Request};
 use stator_proto::json as as_json;
@@ -218,6 +218,7 @@ pub fn key_conditions(data: &[u8]) {
 /// or is refused.
 pub fn partiql(data: &[u8]) {
     let Ok(text) = std::str::from_utf8(data) else { return };
+    drop(Diagnosis::of(text));
     let parameters = [AttributeValue::from("text"), 7.into()];
     let used = text.matches('?').count().min(parameters.len());
     if let Ok(statement) = TransactStatement::parse(text, &parameters[..used]) {

@@ -13,6 +13,8 @@ pub(super) enum TokenKind {
     Number,
     /// An operator or punctuation of one or two characters, such as `,` or `<=`.
     Symbol,
+    /// A character that PartiQL does not have, or the start of a quote or comment without an end.
+    Invalid,
     /// The end of the statement.
     End,
 }
@@ -31,6 +33,19 @@ impl Token<'_> {
         self.kind == TokenKind::Word && self.text.eq_ignore_ascii_case(keyword)
     }
 
+    /// Whether the token is one of these keywords or symbols, which spaces separate.
+    pub(super) fn is_any(&self, list: &str) -> bool {
+        matches!(self.kind, TokenKind::Word | TokenKind::Symbol)
+            && list.split(' ').any(|it| self.text.eq_ignore_ascii_case(it))
+    }
+
+    /// The line and the column of the token in its statement, counted from 1.
+    pub(super) fn position(&self, statement: &str) -> (usize, usize) {
+        let before = statement.get(..self.start).unwrap_or_default();
+        let column = before.rsplit('\n').next().unwrap_or_default().chars().count() + 1;
+        (before.matches('\n').count() + 1, column)
+    }
+
     pub(super) fn is_symbol(&self, symbol: &str) -> bool {
         self.kind == TokenKind::Symbol && self.text == symbol
     }
@@ -45,7 +60,9 @@ impl Token<'_> {
 }
 
 /// Symbols of two characters.
-const PAIRS: [&str; 6] = ["<<", ">>", "<=", ">=", "<>", "!="];
+const PAIRS: [&str; 7] = ["<<", ">>", "<=", ">=", "<>", "!=", "||"];
+/// Symbols of one character.
+const SYMBOLS: &str = "()[]{},.:;?*+-/%<>=@";
 
 /// Reads a statement into tokens; the last is [`TokenKind::End`].
 pub(super) fn tokens(text: &str) -> Vec<Token<'_>> {
@@ -77,17 +94,21 @@ fn first_token(text: &str) -> (TokenKind, usize) {
     let second = text[first.len_utf8()..].chars().next().unwrap_or_default();
     let in_word = |c: char| c.is_alphanumeric() || matches!(c, '_' | '$');
     match first {
-        '"' | '\'' => match quoted(text, first) {
+        '"' | '\'' | '`' => match quoted(text, first) {
             Some(len) if first == '"' => (TokenKind::Name, len),
+            // A literal of Ion, which no rule of the parser accepts.
+            Some(len) if first == '`' => (TokenKind::Symbol, len),
             Some(len) => (TokenKind::Text, len),
-            None => (TokenKind::Symbol, 1),
+            None => (TokenKind::Invalid, 1),
         },
+        '/' if second == '*' => (TokenKind::Invalid, 2),
         _ if first.is_ascii_digit() || (first == '.' && second.is_ascii_digit()) => {
             (TokenKind::Number, number(text))
         }
         _ if in_word(first) => (TokenKind::Word, text.find(|c| !in_word(c)).unwrap_or(text.len())),
         _ if PAIRS.iter().any(|pair| text.starts_with(pair)) => (TokenKind::Symbol, 2),
-        _ => (TokenKind::Symbol, first.len_utf8()),
+        _ if SYMBOLS.contains(first) => (TokenKind::Symbol, 1),
+        _ => (TokenKind::Invalid, first.len_utf8()),
     }
 }
 

@@ -8,7 +8,7 @@
 //! |---|---|
 //! | `SELECT`, each key attribute equal to a value | GetItem |
 //! | `SELECT`, each partition key attribute equal to a value | Query, with conditions on the sort key where it can use them |
-//! | `SELECT`, up to 50 keys or ranges: `key IN […]`, `key = … AND (sort = … OR sort > …)` | one of these for each |
+//! | `SELECT`, up to 100 keys or ranges: `key IN […]`, `key = … AND (sort = … OR sort > …)` | one of these for each |
 //! | any other `SELECT` | Scan |
 //! | `INSERT` | PutItem, if the item does not exist |
 //! | `UPDATE`, `DELETE`, each key attribute equal to a value | UpdateItem, if the item exists; DeleteItem |
@@ -29,7 +29,7 @@
 //! - `lexer`: text to tokens. `parser`: tokens to the tree in `ast`.
 //! - `expressions`: conditions and changes to the texts that requests contain. `plan`: the tree to
 //!   a request.
-//! - `selection`: what a `SELECT` returns of an item.
+//! - `selection`: what a `SELECT` returns of an item. `diagnosis`: advice about syntax errors.
 //! - `transaction`: a [`TransactStatement`] can also be `EXISTS(SELECT …)`, and becomes an
 //!   element of a transaction.
 //!
@@ -43,6 +43,7 @@
 //! - Joins, aggregates and aliases are refused.
 
 mod ast;
+mod diagnosis;
 mod expressions;
 mod lexer;
 mod parser;
@@ -52,6 +53,8 @@ mod selection;
 mod tests;
 mod transaction;
 
+#[doc(hidden)]
+pub use diagnosis::Diagnosis;
 pub use plan::{Plan, ReadOptions, StatementAnswer};
 pub use transaction::{TransactPlan, TransactStatement};
 

@@ -1,14 +1,20 @@
 //! Parses tokens to the syntax tree of a statement.
 //!
 //! - `conditions`: `WHERE`. `values`: literals and parameters. `writes`: statements that write.
+//! - `booleans`: conditions that are compared like values. `refusals`: DynamoDB's texts of errors.
+//!
+//! After an error, the parser's next token is the one that caused it.
 
+mod booleans;
 mod conditions;
+mod refusals;
 mod values;
 mod writes;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use self::refusals::{AFTER_EXPRESSION, malformed};
 use super::ast::{Operand, Order, Select, Statement};
 use super::lexer::{Token, TokenKind, tokens};
 use super::selection::column;
@@ -18,7 +24,7 @@ use crate::limits::{STATEMENT_CHARS_MAX, TOP_LEVEL};
 use crate::value::AttributeValue;
 
 /// Words that cannot be a name unless they are in quotes.
-const KEYWORDS: [&str; 17] = [
+pub(super) const KEYWORDS: [&str; 17] = [
     "SELECT",
     "FROM",
     "WHERE",
@@ -39,7 +45,7 @@ const KEYWORDS: [&str; 17] = [
 ];
 
 /// The functions that a statement can call in `WHERE` or `SET`.
-const FUNCTIONS: [&str; 10] = [
+pub(super) const FUNCTIONS: [&str; 10] = [
     "attribute_exists",
     "attribute_not_exists",
     "attribute_type",
@@ -59,6 +65,10 @@ struct Parser<'a> {
     at: usize,
     parameters: &'a [AttributeValue],
     parameters_used: usize,
+    /// The path inside the literal that is being read, such as `.a[0]`.
+    literal_path: String,
+    /// The first error that DynamoDB reports only if the syntax is valid, with its token's index.
+    deferred: Option<(Error, usize)>,
 }
 
 /// A statement of any kind.
@@ -78,29 +88,51 @@ pub(super) fn parse(text: &str, parameters: &[AttributeValue]) -> Result<Parsed>
              Member must have length less than or equal to {STATEMENT_CHARS_MAX}"
         )));
     }
-    let tokens = tokens(text);
-    let mut parser = Parser { text, tokens, at: 0, parameters, parameters_used: 0 };
-    let statement = if parser.peek().is("EXISTS") && parser.peek_second().is_symbol("(") {
-        Parsed::Exists(parser.exists()?)
-    } else {
-        Parsed::Plain(parser.statement()?)
-    };
-    parser.finish()?;
-    // Too few parameters are an error, but extra parameters are ignored.
-    if parser.parameters_used > parameters.len() {
-        return Err(Error::validation(
-            "Number of parameters in request and statement don't match.",
-        ));
-    }
-    Ok(statement)
+    Parser::new(text, parameters).whole()
 }
 
-/// Creates the syntax error for a malformed statement.
-fn malformed(why: &str) -> Error {
-    Error::validation(format!("Statement wasn't well formed, can't be processed: {why}"))
+/// Returns the tokens of a statement that does not parse, and the index of the first wrong one.
+pub(super) fn find_error(text: &str) -> Option<(Vec<Token<'_>>, usize)> {
+    if text.chars().nth(STATEMENT_CHARS_MAX).is_some() {
+        return None;
+    }
+    let mut parser = Parser::new(text, &[]);
+    parser.whole().err()?;
+    let at = parser.at.min(parser.tokens.len() - 1);
+    Some((parser.tokens, at))
 }
 
 impl<'a> Parser<'a> {
+    fn new(text: &'a str, parameters: &'a [AttributeValue]) -> Self {
+        let (tokens, literal_path) = (tokens(text), String::new());
+        Self { text, tokens, at: 0, parameters, parameters_used: 0, literal_path, deferred: None }
+    }
+
+    fn whole(&mut self) -> Result<Parsed> {
+        if let Some(at) = self.tokens.iter().position(|token| token.kind == TokenKind::Invalid) {
+            self.at = at;
+            return Err(malformed(""));
+        }
+        let statement = if self.peek().is("EXISTS") && self.peek_second().is_symbol("(") {
+            Parsed::Exists(self.exists()?)
+        } else {
+            Parsed::Plain(self.statement()?)
+        };
+        self.finish()?;
+        if let Some((error, at)) = self.deferred.take() {
+            self.at = at;
+            return Err(error);
+        }
+        // Too few parameters are an error, but extra parameters are ignored.
+        if self.parameters_used > self.parameters.len() {
+            self.at = self.tokens.iter().rposition(|it| it.is_symbol("?")).unwrap_or_default();
+            return Err(Error::validation(
+                "Number of parameters in request and statement don't match.",
+            ));
+        }
+        Ok(statement)
+    }
+
     fn statement(&mut self) -> Result<Statement> {
         let token = self.next();
         if token.is("SELECT") {
@@ -113,10 +145,9 @@ impl<'a> Parser<'a> {
             self.update_from().map(Statement::Update)
         } else if token.is("DELETE") {
             self.delete().map(Statement::Delete)
-        } else if matches!(self.peek().kind, TokenKind::Word | TokenKind::Name) {
-            Err(malformed("Unexpected token after expression"))
         } else {
-            Err(malformed("Expected data manipulation"))
+            self.at = 0;
+            Err(self.unknown_statement())
         }
     }
 
@@ -139,12 +170,9 @@ impl<'a> Parser<'a> {
             }
             _ if ["LIMIT", "OFFSET", "GROUP", "HAVING"].iter().any(|word| token.is(word)) => {
                 let clause = token.text.to_ascii_uppercase();
-                Err(Error::validation(format!(
-                    "Unsupported clause: {clause} at {}",
-                    self.location(token)
-                )))
+                Err(self.error_at(token, format_args!("Unsupported clause: {clause}")))
             }
-            _ => Err(malformed("Unexpected token after expression")),
+            _ => Err(malformed(AFTER_EXPRESSION)),
         }
     }
 
@@ -153,24 +181,26 @@ impl<'a> Parser<'a> {
         if !self.take("*") {
             loop {
                 let first = self.peek();
-                paths.push(self.path()?);
+                paths.push(self.term(Self::path)?);
                 if self.peek().is_symbol("(") {
                     return Err(self.unexpected_component(first));
                 }
+                self.refuse_alias()?;
                 if !self.take(",") {
                     break;
                 }
             }
+        } else if self.peek().is("AS") {
+            self.refuse_alias()?;
         }
-        self.refuse_alias()?;
         let mut columns = BTreeSet::new();
         if let Some(twice) = paths.iter().map(column).find(|name| !columns.insert(name.clone())) {
             let what = format!("Duplicate identifiers in select clause: {twice}");
             return Err(Error::validation(what));
         }
         self.expect_word("FROM", "Expected FROM after SELECT list")?;
-        let table = self.name()?;
-        let index = if self.take(".") { Some(self.name()?) } else { None };
+        let table = self.term(Self::name)?;
+        let index = if self.take(".") { Some(self.name_after_dot()?) } else { None };
         self.refuse_alias()?;
         let condition = self.where_clause()?;
         let mut order = Vec::new();
@@ -186,21 +216,12 @@ impl<'a> Parser<'a> {
         Ok(Select { paths, table, index, condition, order })
     }
 
-    fn refuse_alias(&self) -> Result<()> {
-        if self.peek().is("AS") {
-            return Err(Error::validation("Aliasing is not supported"));
-        }
-        Ok(())
-    }
-
     fn order(&mut self) -> Result<Order> {
         let first = self.peek();
-        let path = self.path()?;
+        let path = self.term(Self::path)?;
         if path.levels() > 1 {
-            return Err(Error::validation(format!(
-                "Argument to ORDER BY must be of type VariableReference. Type: PATH at {}",
-                self.location(first)
-            )));
+            let what = "Argument to ORDER BY must be of type VariableReference. Type: PATH";
+            return Err(self.error_at(first, what));
         }
         let descending = self.take_word("DESC");
         if !descending {
@@ -209,7 +230,11 @@ impl<'a> Parser<'a> {
         Ok(Order { attribute: path.root().to_string(), descending })
     }
 
-    fn list<T>(&mut self, out: &mut Vec<T>, item: impl Fn(&mut Self) -> Result<T>) -> Result<()> {
+    fn list<T>(
+        &mut self,
+        out: &mut Vec<T>,
+        mut item: impl FnMut(&mut Self) -> Result<T>,
+    ) -> Result<()> {
         loop {
             out.push(item(self)?);
             if !self.take(",") {
@@ -224,7 +249,7 @@ impl<'a> Parser<'a> {
         let mut rest = Vec::new();
         loop {
             if self.take(".") {
-                rest.push(Element::Name(Arc::from(self.name()?)));
+                rest.push(Element::Name(Arc::from(self.name_after_dot()?)));
             } else if self.take("[") {
                 rest.push(Element::Index(self.index()?));
                 self.expect("]", "Expected RIGHT_BRACKET")?;
@@ -242,25 +267,29 @@ impl<'a> Parser<'a> {
         }
         let index = token.text.parse().ok().filter(|index| i32::try_from(*index).is_ok());
         index.ok_or_else(|| {
-            Error::validation(format!(
-                "List index is not within the allowable range; index: [{}] at {}",
-                token.text,
-                self.location(token)
-            ))
+            let what = "List index is not within the allowable range";
+            self.error_at(token, format_args!("{what}; index: [{}]", token.text))
         })
     }
 
     /// Reads the name of a table, index or attribute.
     fn name(&mut self) -> Result<String> {
-        let token = self.next();
-        match token.kind {
-            TokenKind::Name => Ok(token.unquoted()),
-            TokenKind::Word if KEYWORDS.iter().any(|keyword| token.is(keyword)) => {
-                Err(malformed("Unexpected keyword"))
-            }
-            TokenKind::Word => Ok(token.text.to_owned()),
+        match self.peek().kind {
+            TokenKind::Name => Ok(self.next().unquoted()),
+            TokenKind::Word if self.is_at_name() => Ok(self.next().text.to_owned()),
+            TokenKind::Word => Err(malformed("Unexpected keyword")),
             _ => Err(malformed("Expected identifier for simple path")),
         }
+    }
+
+    fn name_after_dot(&mut self) -> Result<String> {
+        self.name().map_err(|_| malformed("Invalid path dot component"))
+    }
+
+    fn is_at_name(&self) -> bool {
+        let token = self.peek();
+        matches!(token.kind, TokenKind::Name | TokenKind::Word)
+            && !KEYWORDS.iter().any(|keyword| token.is(keyword))
     }
 
     fn peek(&self) -> Token<'a> {
@@ -302,18 +331,6 @@ impl<'a> Parser<'a> {
     fn expect_word(&mut self, keyword: &str, why: &str) -> Result<()> {
         if self.take_word(keyword) { Ok(()) } else { Err(malformed(why)) }
     }
-
-    /// The position of a token in error texts: line, column and length.
-    fn location(&self, token: Token<'_>) -> String {
-        let before = self.text.get(..token.start).unwrap_or_default();
-        let line = before.matches('\n').count() + 1;
-        let column = before.rsplit('\n').next().unwrap_or_default().chars().count() + 1;
-        format!("{line}:{column}:{}", token.text.chars().count())
-    }
-
-    fn unexpected_component(&self, token: Token<'_>) -> Error {
-        Error::validation(format!("Unexpected path component at {}", self.location(token)))
-    }
 }
 
 /// Returns the next nesting level of parentheses or calls.
@@ -327,10 +344,9 @@ impl Parser<'_> {
     fn operand(&mut self, level: usize) -> Result<Operand> {
         if self.peek().kind == TokenKind::Word && self.peek_second().is_symbol("(") {
             let token = self.peek();
-            let name = self.name()?.to_ascii_lowercase();
+            let name = self.term(Self::name)?.to_ascii_lowercase();
             if !FUNCTIONS.contains(&name.as_str()) {
-                let what = format!("Unrecognized function: {name} at {}", self.location(token));
-                return Err(Error::validation(what));
+                return Err(self.error_at(token, format_args!("Unrecognized function: {name}")));
             }
             self.next();
             let level = deeper(level)?;
@@ -343,7 +359,7 @@ impl Parser<'_> {
         }
         match self.value(TOP_LEVEL)? {
             Some(value) => Ok(Operand::Value(value)),
-            None => self.path().map(Operand::Path),
+            None => self.term(Self::path).map(Operand::Path),
         }
     }
 }

@@ -1,6 +1,8 @@
 //! Tests how PartiQL statements are converted to requests, which items they return, and which
 //! statements are refused.
 
+mod booleans;
+mod diagnoses;
 mod laws;
 mod ranges;
 mod refusals;

@@ -31,6 +31,14 @@ use crate::parts::NodeParts;
 
 /// The maximum number of keys or ranges that a page reads, as in DynamoDB.
 const PARTS_PER_PAGE: usize = 10;
+/// Version 0.1.1 scans the table for more partition keys than this.
+const EARLIER_KEYS_MAX: usize = 50;
+
+/// Whether a plan has several parts where version 0.1.1 has one request. Programs expect their
+/// items on one page, and the tokens of the two plans must differ.
+const fn is_finely_split(plan: &Plan) -> bool {
+    plan.splits_partition_key || plan.parts > EARLIER_KEYS_MAX
+}
 
 /// A statement, and how to run it.
 #[derive(Debug)]
@@ -40,7 +48,7 @@ pub(crate) struct Execution {
     /// this hash.
     hash: u64,
     options: ReadOptions,
-    /// Whether the `NextToken` is of a plan that splits a partition key. `None` without a token.
+    /// Whether the `NextToken` is of a finely split plan. `None` without a token.
     continues_split: Option<bool>,
     /// Whether the error of a failed condition contains the item.
     returns_old: bool,
@@ -89,7 +97,7 @@ impl Execution {
         };
         let name = self.statement.table_name();
         let (table, mut plan) = node.service.prepare_for_table(name, cx, plan).await?;
-        if self.continues_split.is_some_and(|is_split| is_split != plan.splits_partition_key) {
+        if self.continues_split.is_some_and(|is_split| is_split != is_finely_split(&plan)) {
             return Err(token::mismatch());
         }
         match &mut plan.request {
@@ -119,7 +127,7 @@ impl Execution {
     }
 
     /// Runs the statement's requests one by one until a page is full. Returns the items, and the
-    /// start of the next page if there is one, with [`Plan::splits_partition_key`].
+    /// start of the next page if there is one, with [`is_finely_split`].
     async fn run(
         &self,
         node: &NodeParts,
@@ -143,7 +151,7 @@ impl Execution {
             items.extend(answer.items);
             options.exclusive_start_key = answer.last_evaluated_key;
             if options.exclusive_start_key.is_some() {
-                return Ok((items, Some((options, plan.splits_partition_key))));
+                return Ok((items, Some((options, is_finely_split(&plan)))));
             }
             options.part += 1;
             parts_read += 1;
@@ -152,10 +160,9 @@ impl Execution {
             }
             options.limit = options.limit.map(|left| left.saturating_sub(answer.scanned_count));
             let is_full = options.limit == Some(0) || size >= PAGE_BYTES_MAX;
-            // A program that names the sort keys of one partition key expects them on one page.
-            let is_enough = parts_read == PARTS_PER_PAGE && !plan.splits_partition_key;
+            let is_enough = parts_read == PARTS_PER_PAGE && !is_finely_split(&plan);
             if is_full || is_enough || is_late() || !space.reserve(part_size) {
-                return Ok((items, Some((options, plan.splits_partition_key))));
+                return Ok((items, Some((options, is_finely_split(&plan)))));
             }
         }
     }

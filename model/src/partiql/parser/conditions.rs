@@ -1,9 +1,11 @@
 //! Parses `WHERE` clauses. `NOT` binds most tightly, then `AND`, then `OR`.
 
-use super::{Parser, deeper, malformed};
+use super::booleans::{compare, member_of, negate_if};
+use super::{AFTER_EXPRESSION, Parser, deeper, malformed};
 use crate::error::{Error, Result};
 use crate::limits::TOP_LEVEL;
 use crate::partiql::ast::{Condition, Operand};
+use crate::partiql::lexer::TokenKind;
 use crate::value::AttributeValue;
 
 /// Maps each PartiQL comparison operator to its equivalent in DynamoDB expressions.
@@ -30,7 +32,7 @@ impl Parser<'_> {
 
     fn condition(&mut self, level: usize) -> Result<Condition> {
         let mut parts = vec![self.conjunction(level)?];
-        while self.take_word("OR") {
+        while self.take_infix("OR")? {
             parts.push(self.conjunction(level)?);
         }
         Condition::any(parts).ok_or_else(|| malformed("Unexpected term"))
@@ -38,7 +40,7 @@ impl Parser<'_> {
 
     fn conjunction(&mut self, level: usize) -> Result<Condition> {
         let mut parts = vec![self.negation(level)?];
-        while self.take_word("AND") {
+        while self.take_infix("AND")? {
             parts.push(self.negation(level)?);
         }
         Condition::all(parts).ok_or_else(|| malformed("Unexpected term"))
@@ -49,42 +51,69 @@ impl Parser<'_> {
         while self.take_word("NOT") {
             negated = !negated;
         }
-        let condition = if self.take("(") {
-            let condition = self.condition(deeper(level)?)?;
-            self.expect(")", "Expected RIGHT_PAREN")?;
-            condition
-        } else {
-            self.test(level)?
-        };
-        Ok(negate_if(negated, condition))
+        let condition = if self.take("(") { self.group(level)? } else { self.test(level)? };
+        // Any condition can be compared with `true` or `false`.
+        loop {
+            let at = self.at;
+            let Some(operator) = self.comparison()? else {
+                return Ok(negate_if(negated, condition));
+            };
+            let Some(negates) = negates(operator, &self.operand(level)?) else {
+                self.at = at;
+                return Err(malformed(AFTER_EXPRESSION));
+            };
+            negated ^= negates;
+        }
+    }
+
+    /// Reads a condition in parentheses, after the opening one.
+    fn group(&mut self, level: usize) -> Result<Condition> {
+        let condition = self.condition(deeper(level)?)?;
+        self.expect(")", "Expected RIGHT_PAREN")?;
+        Ok(condition)
+    }
+
+    /// Takes the next token if it is a comparison operator.
+    fn comparison(&mut self) -> Result<Option<&'static str>> {
+        for (symbol, operator) in COMPARISONS {
+            if self.take_infix(symbol)? {
+                return Ok(Some(operator));
+            }
+        }
+        Ok(None)
     }
 
     fn test(&mut self, level: usize) -> Result<Condition> {
         let operand = self.operand(level)?;
-        if let Some((_, operator)) = COMPARISONS.into_iter().find(|(symbol, _)| self.take(symbol)) {
-            return Ok(Condition::Compare(operand, operator, self.operand(level)?));
+        if let Some(operator) = self.comparison()? {
+            return Ok(match negates(operator, &operand) {
+                Some(negated) if self.take("(") => negate_if(negated, self.group(level)?),
+                _ => compare(operand, operator, self.operand(level)?),
+            });
         }
-        if self.take_word("IS") {
+        if self.take_infix("IS")? {
             return self.existence(operand);
         }
         let negated = self.take_word("NOT");
-        if self.take_word("BETWEEN") {
+        if self.take_infix("BETWEEN")? {
             let lower = self.operand(level)?;
-            self.expect_word("AND", "Expected AND after BETWEEN")?;
+            self.expect_word("AND", "Expected AND keyword")?;
+            if self.peek().kind == TokenKind::End {
+                return Err(malformed("Expected expression after AND"));
+            }
             let upper = self.operand(level)?;
             return Ok(negate_if(negated, Condition::Between(operand, lower, upper)));
         }
-        if self.take_word("IN") {
-            let mut members = self.members(level)?;
-            // `IN` with one value becomes an equality, so that it can select a key.
-            let condition = match members.pop() {
-                Some(only) if members.is_empty() => Condition::Compare(operand, "=", only),
-                last => Condition::In(operand, members.into_iter().chain(last).collect()),
-            };
-            return Ok(negate_if(negated, condition));
+        if self.take_infix("IN")? {
+            return Ok(negate_if(negated, member_of(operand, self.members(level)?)));
         }
+        let is_at_literal = matches!(self.peek().kind, TokenKind::Text | TokenKind::Number);
         match operand {
+            _ if self.peek().is("LIKE") => Err(Error::validation(
+                "Unsupported operator in Condition Expression. Operator: like",
+            )),
             Operand::Call(..) if !negated => Ok(Condition::Test(operand)),
+            _ if negated || is_at_literal || self.is_at_name() => Err(malformed(AFTER_EXPRESSION)),
             _ => Err(malformed("Unexpected term")),
         }
     }
@@ -117,16 +146,20 @@ impl Parser<'_> {
         };
         let mut members = Vec::new();
         if self.take(close) {
-            return Err(no_members());
+            return Err(if close == ")" { malformed("Unexpected term") } else { no_members() });
         }
         self.list(&mut members, |parser| parser.operand(level))?;
-        self.expect(close, "Expected RIGHT_BRACKET")?;
+        let why = if close == ")" { "Expected RIGHT_PAREN" } else { "Expected RIGHT_BRACKET" };
+        self.expect(close, why)?;
         Ok(members)
     }
 }
 
-fn negate_if(negated: bool, condition: Condition) -> Condition {
-    if negated { Condition::Not(Box::new(condition)) } else { condition }
+/// Whether the comparison of a condition with `other` negates it. `None` unless this is `=` or `<>`
+/// with a Boolean.
+fn negates(operator: &str, other: &Operand) -> Option<bool> {
+    let Operand::Value(AttributeValue::Bool(value)) = other else { return None };
+    matches!(operator, "=" | "<>").then(|| *value == (operator == "<>"))
 }
 
 fn no_members() -> Error {

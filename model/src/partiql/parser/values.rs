@@ -1,11 +1,11 @@
 //! Literals and parameters.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::{self, Write as _};
 
 use super::{Parser, malformed};
 use crate::error::{Error, Result};
-use crate::limits::deeper;
-use crate::number::Number;
+use crate::limits::{TOP_LEVEL, deeper};
 use crate::partiql::lexer::TokenKind;
 use crate::value::AttributeValue;
 
@@ -16,7 +16,7 @@ impl Parser<'_> {
         let token = self.peek();
         let value = match token.kind {
             TokenKind::Text => AttributeValue::S(token.unquoted()),
-            TokenKind::Number => AttributeValue::N(token.text.parse()?),
+            TokenKind::Number => self.number(token.text),
             TokenKind::Word if token.is("TRUE") => true.into(),
             TokenKind::Word if token.is("FALSE") => false.into(),
             TokenKind::Word if token.is("NULL") => AttributeValue::Null,
@@ -36,15 +36,23 @@ impl Parser<'_> {
             "?" => self.parameter(),
             "[" => {
                 let level = deeper(level)?;
-                let elements = self.until("]", |parser| parser.expect_value(level))?;
+                let mut count = 0;
+                let elements = self.until("]", |parser| {
+                    count += 1;
+                    parser.member(format_args!("[{}]", count - 1), level)
+                })?;
                 AttributeValue::L(elements)
             }
             "{" => AttributeValue::M(self.map(deeper(level)?)?),
             "<<" => {
                 let level = deeper(level)?;
-                set(self.until(">>", |parser| parser.expect_value(level))?)?
+                let elements = self.until(">>", |parser| parser.expect_value(level))?;
+                set(elements).unwrap_or_else(|error| {
+                    self.defer(error);
+                    AttributeValue::Null
+                })
             }
-            sign => AttributeValue::N(self.signed(sign == "-")?),
+            sign => self.signed(sign == "-")?,
         };
         Ok(Some(value))
     }
@@ -58,7 +66,7 @@ impl Parser<'_> {
     }
 
     /// Parses a number whose first sign has been consumed. More signs may follow, as in `- -1`.
-    fn signed(&mut self, mut negative: bool) -> Result<Number> {
+    fn signed(&mut self, mut negative: bool) -> Result<AttributeValue> {
         loop {
             if self.take("-") {
                 negative = !negative;
@@ -66,23 +74,46 @@ impl Parser<'_> {
                 break;
             }
         }
-        let token = self.next();
+        let token = self.peek();
         if token.kind != TokenKind::Number {
-            return Err(malformed("Unexpected operator"));
+            let is_end = token.kind == TokenKind::End;
+            return Err(malformed(if is_end { "Unexpected term" } else { "Unexpected operator" }));
         }
         let sign = if negative { "-" } else { "" };
-        format!("{sign}{}", token.text).parse()
+        let number = self.number(&format!("{sign}{}", token.text));
+        self.next();
+        Ok(number)
+    }
+
+    /// Converts the number of the next token. An invalid one fails the statement at its end.
+    fn number(&mut self, text: &str) -> AttributeValue {
+        text.parse().map(AttributeValue::N).unwrap_or_else(|error: Error| {
+            let message = format!("{} under root{}", error.message(), self.literal_path);
+            self.defer(error.with_message(message));
+            AttributeValue::Null
+        })
+    }
+
+    /// Reads a value in a list or map. Each attribute of an item is a root of its own.
+    fn member(&mut self, step: fmt::Arguments<'_>, level: usize) -> Result<AttributeValue> {
+        let length = self.literal_path.len();
+        if level > TOP_LEVEL {
+            let _ = self.literal_path.write_fmt(step);
+        }
+        let value = self.expect_value(level);
+        self.literal_path.truncate(length);
+        value
     }
 
     fn expect_value(&mut self, level: usize) -> Result<AttributeValue> {
-        self.value(level)?.ok_or_else(|| malformed("Unexpected term"))
+        self.value(level)?.ok_or_else(|| self.unexpected_term())
     }
 
     /// Reads elements with commas between them up to the closing symbol.
     fn until<T>(
         &mut self,
         close: &str,
-        element: impl Fn(&mut Self) -> Result<T>,
+        element: impl FnMut(&mut Self) -> Result<T>,
     ) -> Result<Vec<T>> {
         let mut elements = Vec::new();
         if !self.take(close) {
@@ -94,15 +125,18 @@ impl Parser<'_> {
 
     fn map(&mut self, level: usize) -> Result<BTreeMap<String, AttributeValue>> {
         let entries = self.until("}", |parser| {
-            let name = parser.next();
-            if name.kind != TokenKind::Text {
-                return Err(Error::validation(format!(
-                    "Tuple keys must be of type String. Actual type: Id under root at {}",
-                    parser.location(name)
-                )));
+            let name = parser.peek();
+            if matches!(name.kind, TokenKind::End) || name.is_any(", }") {
+                return Err(parser.unexpected_term());
+            }
+            if parser.next().kind != TokenKind::Text {
+                let what = "Tuple keys must be of type String. Actual type: Id under root";
+                return Err(parser.error_at(name, what));
             }
             parser.expect(":", "Expected COLON")?;
-            Ok((name.unquoted(), parser.expect_value(level)?))
+            let name = name.unquoted();
+            let value = parser.member(format_args!(".{name}"), level)?;
+            Ok((name, value))
         })?;
         Ok(entries.into_iter().collect())
     }

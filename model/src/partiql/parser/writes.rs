@@ -1,10 +1,11 @@
 //! Parses the statements that write: `INSERT`, `UPDATE` and `DELETE`.
 
-use super::{Parser, malformed};
+use super::{AFTER_EXPRESSION, Parser, malformed};
 use crate::api::ReturnValues;
 use crate::error::{Error, Result};
 use crate::limits::TOP_LEVEL;
 use crate::partiql::ast::{Change, Delete, Insert, Operand, Update};
+use crate::partiql::lexer::TokenKind;
 use crate::value::AttributeValue;
 
 impl Parser<'_> {
@@ -14,18 +15,26 @@ impl Parser<'_> {
         if self.peek().is("VALUES") {
             return Err(malformed("Expected LEFT_PAREN for row value constructor"));
         }
-        self.expect_word("VALUE", "Expected VALUE")?;
+        if !self.take_word("VALUE") {
+            return Err(match self.peek() {
+                token if token.is("AS") => malformed("Unexpected keyword"),
+                token if token.is_symbol("(") || self.is_at_name() => malformed(AFTER_EXPRESSION),
+                token if token.is_any("{ [ << ? .") => malformed("Expected VALUE"),
+                _ => self.unexpected_term(),
+            });
+        }
         let first = self.peek();
         match self.value(TOP_LEVEL - 1)? {
             _ if self.peek().is("RETURNING") => {
                 Err(Error::validation("RETURNING is not supported in INSERT"))
             }
             Some(AttributeValue::M(item)) => Ok(Insert { table, item }),
-            _ => Err(Error::validation(format!(
-                "Unsupported format in item expression. Please use struct format {{...}} to express item values for \
-                 insert statement. at {}",
-                self.location(first)
-            ))),
+            None if first.kind == TokenKind::End => Err(self.unexpected_term()),
+            _ => Err(self.error_at(
+                first,
+                "Unsupported format in item expression. Please use struct format {...} to express item values for \
+                 insert statement.",
+            )),
         }
     }
 
@@ -72,13 +81,12 @@ impl Parser<'_> {
             && ["set_add", "set_delete"].contains(&name.as_str())
             && !matches!(operands.first(), Some(Operand::Path(source)) if *source == path)
         {
-            return Err(Error::validation(format!(
-                "The first argument to {} must equal the assignment value at {}",
-                name.to_ascii_uppercase(),
-                self.location(start)
-            )));
+            let name = name.to_ascii_uppercase();
+            let what = format!("The first argument to {name} must equal the assignment value");
+            return Err(self.error_at(start, what));
         }
-        let sign = ['+', '-'].into_iter().find(|sign| self.take(&sign.to_string()));
+        let sign =
+            if self.take_infix("+")? { Some('+') } else { self.take_infix("-")?.then_some('-') };
         let second = sign.map(|sign| Ok((sign, self.operand(TOP_LEVEL)?))).transpose()?;
         Ok(Change::Set(path, first, second))
     }
@@ -102,7 +110,7 @@ impl Parser<'_> {
         if !self.take_word("RETURNING") {
             return Ok(None);
         }
-        let (which, image) = (self.next(), self.next());
+        let (at, which, image) = (self.at, self.next(), self.next());
         let star = self.take("*");
         let returned =
             match (which.is("ALL"), which.is("MODIFIED"), image.is("OLD"), image.is("NEW")) {
@@ -111,6 +119,7 @@ impl Parser<'_> {
                 (_, true, true, _) => ReturnValues::UpdatedOld,
                 (_, true, _, true) => ReturnValues::UpdatedNew,
                 _ => {
+                    self.at = at;
                     return Err(malformed(
                         "Expected ALL or MODIFIED, and OLD or NEW, after RETURNING",
                     ));
@@ -125,6 +134,7 @@ impl Parser<'_> {
         if self.peek().is_symbol(".") {
             return Err(Error::validation("This operation is not supported on an index"));
         }
+        self.refuse_alias()?;
         Ok(table)
     }
 }

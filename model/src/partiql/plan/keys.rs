@@ -6,6 +6,9 @@
 //! DynamoDB refuses branches that read the same items, as in `sort > 1 OR sort < 4`, and so does
 //! Stator. If it cannot decide whether they do, one part reads their whole partition key,
 //! so that no item is returned twice.
+//!
+//! With too many branches, each part reads a whole partition key. With too many of those, one
+//! request scans the table. The clause is then a filter, which the limits of expressions bound.
 
 use std::cmp::Ordering;
 
@@ -14,11 +17,12 @@ use super::check_key_type;
 use crate::error::{Error, Result};
 use crate::expr::condition::order;
 use crate::expr::path::Path;
+use crate::limits::IN_OPERANDS_MAX;
 use crate::partiql::ast::{Condition, Operand};
 use crate::schema::{KeyAttribute, KeySchema};
 
-/// DynamoDB's limit for the branches of a statement that reads by key.
-const READS_MAX: usize = 50;
+/// DynamoDB refuses statements with more branches, so its rule about overlaps ends here.
+const DYNAMODB_BRANCHES_MAX: usize = 50;
 
 /// The requests that a `WHERE` clause needs.
 pub(super) struct Parts<'a> {
@@ -36,7 +40,7 @@ impl<'a> Parts<'a> {
     /// Splits a clause. The flags reverse the order of the partition keys, and of the sort keys.
     ///
     /// # Errors
-    /// A partition key has the wrong type, or the clause has far too many branches.
+    /// A partition key has the wrong type, or a list of keys is too long.
     pub(super) fn new(
         conditions: &'a [Condition],
         schema: &'a KeySchema,
@@ -50,7 +54,18 @@ impl<'a> Parts<'a> {
         if !conditions.iter().any(has_alternatives) || !schema.partition_keys().all(is_listed) {
             return Ok(split);
         }
-        let mut branches = branches::of_all(conditions, schema).ok_or_else(too_many_reads)?;
+        let by_range = branches::of_all(conditions, schema);
+        if by_range.is_none() && conditions.iter().any(has_long_list) {
+            return Err(Error::validation(
+                "Too many decomposed read operations for a given query.",
+            ));
+        }
+        let is_exact = by_range.as_ref().is_some_and(|all| {
+            all.len() <= DYNAMODB_BRANCHES_MAX && all.iter().all(|branch| branch.is_exact)
+        });
+        let by_partition_key =
+            || branches::of_all(conditions, &KeySchema { sort: None, ..schema.clone() });
+        let Some(mut branches) = by_range.or_else(by_partition_key) else { return Ok(split) };
         // A branch lacks its partition key only if the alternatives contradict themselves.
         if branches.iter().any(|branch| branch.partition.contains(&None)) {
             return Ok(split);
@@ -69,7 +84,6 @@ impl<'a> Parts<'a> {
             let by_sort_key = directed(start_a.cmp(&start_b), sort_descends);
             directed(partition_order(a, b), partition_descends).then(by_sort_key)
         });
-        let is_exact = branches.iter().all(|branch| branch.is_exact);
         let is_decided = is_exact && schema.sort.is_some() && schema.more.is_empty();
         for of_key in branches.chunk_by(|a, b| a.partition == b.partition) {
             split.partition_keys += 1;
@@ -111,15 +125,12 @@ impl<'a> Parts<'a> {
         }
     }
 
-    /// Refuses branches that overlap, and too many branches.
+    /// Refuses branches that overlap.
     pub(super) fn check(&self) -> Result<()> {
         if self.has_overlap {
             return Err(Error::validation(
                 "Overlapping conditions with range keys are not supported in where clause",
             ));
-        }
-        if self.parts.iter().map(Vec::len).sum::<usize>() > READS_MAX {
-            return Err(too_many_reads());
         }
         Ok(())
     }
@@ -130,6 +141,11 @@ fn partition_order(a: &Branch<'_>, b: &Branch<'_>) -> Ordering {
     values.filter_map(|(a, b)| order(a, b)).find(|it| it.is_ne()).unwrap_or(Ordering::Equal)
 }
 
-fn too_many_reads() -> Error {
-    Error::validation("Too many decomposed read operations for a given query.")
+/// Whether an `IN` has more members than a filter can have.
+fn has_long_list(condition: &Condition) -> bool {
+    match condition {
+        Condition::All(parts) | Condition::Any(parts) => parts.iter().any(has_long_list),
+        Condition::In(_, members) => members.len() > IN_OPERANDS_MAX,
+        _ => false,
+    }
 }

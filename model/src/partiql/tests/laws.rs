@@ -142,8 +142,7 @@ fn check_select(tree: &Tree) -> std::result::Result<(), TestCaseError> {
     let plans = match parts(&format!("SELECT * FROM tracks WHERE {}", tree.text())) {
         Ok(plans) => plans,
         Err(error) => {
-            let limits = ["Overlapping conditions", "Too many decomposed"];
-            prop_assert!(limits.iter().any(|text| error.message().starts_with(text)), "{}", error);
+            prop_assert!(error.message().starts_with("Overlapping conditions"), "{}", error);
             return Ok(());
         }
     };

@@ -2,6 +2,59 @@
 
 use super::*;
 
+const NO_RIGHT_SIDE: &str = "Missing right-hand side expression of infix operator";
+
+#[test]
+fn broken_conditions_have_dynamodbs_texts_in_all_statements() {
+    for (why, conditions) in [
+        ("Unexpected term", &["", "NOT", "(", "a IN ()", "a IN [1,]", "size(", "(a = )"][..]),
+        (NO_RIGHT_SIDE, &["a = 1 AND", "a = 1 or -- b", "a <", "a NOT IN", "a BETWEEN", "a IS"]),
+        ("Unexpected operator", &["IS NULL", "= 1", "a == 1", "a = 1 AND OR b = 1", "IN (1)"]),
+        ("Unexpected keyword", &["ORDER BY a", "a = WHERE"]),
+        ("", &["a = 1 # note", "a = 'open", "\"a = 1", "= 1 && b", "a = ‘b’", "!a", "a = `b"]),
+    ] {
+        let why = format!("Statement wasn't well formed, can't be processed: {why}");
+        for start in ["SELECT * FROM tracks", "UPDATE tracks SET a = 1", "DELETE FROM tracks"] {
+            for condition in conditions {
+                assert_eq!(refused(&format!("{start} WHERE {condition}"), &[]), why, "{condition}");
+            }
+        }
+    }
+}
+
+#[test]
+fn aliases_are_refused_with_and_without_as() {
+    for form in [
+        "SELECT * FROM tracks # WHERE a = 1",
+        "SELECT * FROM tracks.i #",
+        "SELECT a #, b FROM tracks",
+        "UPDATE tracks # SET a = 1",
+        "FROM tracks # WHERE a = 1 REMOVE b",
+        "DELETE FROM tracks # WHERE t.a = 1",
+        "EXISTS(SELECT * FROM tracks #)",
+    ] {
+        for text in ["t", "as t", "\"t\""].map(|alias| form.replace('#', alias)) {
+            assert_eq!(refused(&text, &[]), "Aliasing is not supported", "{text}");
+        }
+    }
+}
+
+#[test]
+fn an_invalid_number_is_refused_with_its_path() {
+    for number in ["1e126", "-1e126", "1e-131", &"1".repeat(39)] {
+        let error = number.parse::<crate::number::Number>().expect_err(number);
+        for (form, path) in [
+            ("INSERT INTO tracks VALUE {'a': #}", ""),
+            ("INSERT INTO tracks VALUE {'l': [1], 'm': {'w': 1, 'x': #}}", ".x"),
+            ("UPDATE tracks SET a = {'x': [0, {'y': #}]}", ".x[1].y"),
+            ("SELECT * FROM tracks WHERE a = <<1, #>>", ""),
+        ] {
+            let why = format!("{} under root{path}", error.message());
+            assert_eq!(refused(&form.replace('#', number), &[]), why);
+        }
+    }
+}
+
 #[test]
 fn texts_that_are_not_statements_are_refused() {
     let cases = [
@@ -13,13 +66,19 @@ fn texts_that_are_not_statements_are_refused() {
             "SELECT * FROM tracks; SELECT",
             "Unexpected token after semicolon. (Only one query is allowed.)",
         ),
-        ("SELECT * FROM tracks garbage", "Unexpected token after expression"),
+        ("SELECT * FROM tracks WERE a = 1", "Unexpected token after expression"),
+        ("INSERT INTO tracks t VALUE {'a': 1}", "Unexpected token after expression"),
+        ("INSERT INTO tracks VALUE {'a': 1e126} t", "Unexpected token after expression"),
+        ("INSERT INTO tracks VALUE", "Unexpected term"),
+        ("SELECT", "Unexpected term"),
+        ("SELECT * FROM", "Unexpected term"),
+        ("SELECT a. FROM tracks", "Invalid path dot component"),
+        ("UPDATE tracks SET a =", "Unexpected term"),
+        ("UPDATE tracks SET a = a +", NO_RIGHT_SIDE),
         ("SELECT from FROM tracks", "Unexpected keyword"),
-        ("SELECT * FROM tracks WHERE a = ", "Expected identifier for simple path"),
         ("SELECT * FROM tracks WHERE a", "Unexpected term"),
         ("SELECT * FROM tracks WHERE a IS b", "Expected type name"),
-        ("SELECT * FROM tracks WHERE a = 'open", "Expected identifier for simple path"),
-        ("SELECT * FROM tracks /* open", "Unexpected token after expression"),
+        ("SELECT * FROM tracks /* open", ""),
         ("EXISTS(DELETE FROM tracks)", "Expected SELECT after EXISTS"),
         ("EXISTS(SELECT * FROM tracks", "Expected RIGHT_PAREN"),
         ("EXISTS(SELECT * FROM tracks) AND a = 1", "Unexpected token after expression"),
@@ -217,7 +276,7 @@ fn alternatives_that_read_the_same_items_are_refused() {
 }
 
 #[test]
-fn a_select_reads_at_most_50_keys() {
+fn a_select_needs_at_most_100_requests() {
     let list = |count: usize, form: &str, between: &str| {
         let values = (0..count).map(|number| form.replace('#', &number.to_string()));
         values.collect::<Vec<_>>().join(between)
@@ -226,14 +285,19 @@ fn a_select_reads_at_most_50_keys() {
     let tracks = |count| format!("track IN [{}]", list(count, "#", ","));
     for (condition, parts) in [
         (albums(50), Some(50)),
-        (albums(51), None),
+        (albums(51), Some(51)),
+        (albums(100), Some(100)),
+        (albums(101), None),
         (albums(500), None),
-        (list(51, "album = '#'", " OR "), None),
-        (format!("{} OR album IN ['a', 'b']", albums(49)), None),
+        (list(51, "album = '#'", " OR "), Some(51)),
+        (list(101, "album = '#'", " OR "), Some(1)),
+        (format!("{} OR album IN ['a', 'b']", albums(49)), Some(51)),
         (format!("album = 'a' AND {}", tracks(50)), Some(50)),
-        (format!("album = 'a' AND {}", tracks(51)), None),
+        (format!("album = 'a' AND {}", tracks(51)), Some(51)),
+        (format!("album = 'a' AND {}", tracks(101)), None),
         (format!("{} AND {}", albums(10), tracks(5)), Some(50)),
-        (format!("{} AND {}", albums(17), tracks(3)), None),
+        (format!("{} AND {}", albums(17), tracks(3)), Some(51)),
+        (format!("{} AND {}", albums(17), tracks(100)), Some(17)),
         (format!("{} AND {} AND album = '1'", albums(60), tracks(2)), Some(2)),
         // Values that no sort key can have are not read.
         ("album = 'a' AND track IN [1, NULL, '', 2]".to_owned(), Some(2)),
@@ -252,19 +316,26 @@ fn a_select_reads_at_most_50_keys() {
 }
 
 #[test]
-fn lists_that_multiply_to_very_many_keys_are_refused() {
+fn lists_that_multiply_to_very_many_keys_find_their_items() {
     let list = |name: &str, quote: &str, numbers: std::ops::Range<u32>| {
         let values: Vec<_> = numbers.map(|number| format!("{quote}{number}{quote}")).collect();
         format!("{name} IN [{}]", values.join(","))
     };
     let (albums, tracks) = (list("album", "'", 0..100), list("track", "", 0..100));
+    let mut table = Table::default();
+    for (album, track) in [("99", 7), ("99", 100), ("a", 7)] {
+        table.put(&format!(r#"{{album: "{album}", track: {track}}}"#));
+    }
     for condition in [
-        // The full product has 100^11 branches.
-        format!("{albums}{}", format!(" AND {tracks}").repeat(10)),
+        // The full product has 100^4 branches.
+        format!("{albums}{}", format!(" AND {tracks}").repeat(3)),
+        format!("({albums} OR {}) AND track = 7", list("album", "'", 50..150)),
+        format!("({} OR album = '99') AND track = 7", list("album", "'", 40..100)),
         // Only the last album matches, so a truncated product would contain no key.
         format!("{albums} AND {tracks} AND {}", list("album", "'", 99..199)),
     ] {
-        let why = refused(&format!("SELECT * FROM tracks WHERE {condition}"), &[]);
-        assert_eq!(why, "Too many decomposed read operations for a given query.", "{condition}");
+        let plans = parts(&format!("SELECT * FROM tracks WHERE {condition}")).expect(&condition);
+        let found: Vec<_> = plans.iter().flat_map(|plan| table.run(plan).expect("items")).collect();
+        assert_eq!(found, [item(r#"{album: "99", track: 7}"#)], "{condition}");
     }
 }

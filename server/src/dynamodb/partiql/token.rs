@@ -5,7 +5,7 @@
 //! node accepts it, and only for the same statement and parameters. DynamoDB's model bounds its
 //! length.
 //!
-//! Version 0.1.1 has one part for each partition key. If a plan has more, its tokens contain the
+//! If a plan is split into more parts than in version 0.1.1, its tokens contain the
 //! inverted hash, so that neither version continues at a part that the other has numbered.
 
 use base64::Engine as _;
@@ -26,19 +26,19 @@ pub(super) fn hash(text: &str, parameters: &[AttributeValue]) -> u64 {
     hash64(&bytes)
 }
 
-/// Encodes a token for the page that begins at `start`. `is_split` is true if the plan splits a
-/// partition key.
+/// Encodes a token for the page that begins at `start`. `is_split` is true if the plan is
+/// finely split.
 pub(super) fn write(hash: u64, start: &ReadOptions, is_split: bool) -> String {
     let hash = if is_split { !hash } else { hash };
     let key = start.exclusive_start_key.as_ref().map(EncodedItem::encode);
     let key = key.as_ref().map_or(&[][..], |key| key.as_bytes());
-    // A statement has at most 50 parts, so the index fits into a byte.
+    // A statement has at most 100 parts, so the index fits into a byte.
     let part = u8::try_from(start.part).unwrap_or(u8::MAX);
     let body = [&hash.to_be_bytes(), &[part][..], key].concat();
     BASE64.encode([&crc32fast::hash(&body).to_be_bytes(), &body[..]].concat())
 }
 
-/// Returns where the next page starts, and whether its plan splits a partition key. The token must
+/// Returns where the next page starts, and whether its plan is finely split. The token must
 /// belong to the statement with this hash.
 pub(super) fn read(token: &str, hash: u64) -> Result<(ReadOptions, bool)> {
     let invalid = || Error::validation("Invalid NextToken");
