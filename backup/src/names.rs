@@ -3,6 +3,7 @@
 //! ```text
 //! stator/CLUSTER/backups/TABLE/ID.json               the manifest of a backup
 //!                jobs/ID.json                        the manifest of a running restore
+//!                settings.json                       the settings, revocations and keys
 //!                tables/TABLE/ARCHIVE.json           the description of an archive
 //!                archives/TABLE/ARCHIVE/FIRST-LAST/  the objects of a partition: each a `Name`
 //! ```
@@ -17,6 +18,24 @@ pub const ROOT: &str = "stator";
 #[must_use]
 pub fn cluster(id: &str) -> String {
     format!("{ROOT}/{id}")
+}
+
+/// The id of the cluster whose folder is or contains this name.
+#[must_use]
+pub fn cluster_id(name: &str) -> &str {
+    name.split('/').nth(1).unwrap_or_default()
+}
+
+/// The settings, revocations and keys of a cluster.
+#[must_use]
+pub fn settings(cluster: &str) -> String {
+    format!("{cluster}/settings.json")
+}
+
+/// The folder with a table's archives.
+#[must_use]
+pub fn archives_of(cluster: &str, table_name: &str) -> String {
+    format!("{cluster}/archives/{table_name}")
 }
 
 /// The folder of the archive that a table has begun at this time.

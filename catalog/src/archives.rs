@@ -62,7 +62,7 @@ impl ArchiveSetting {
 pub struct Filling {
     /// The job, as JSON.
     pub job: String,
-    /// The manifest that the partitions load, once the store has it.
+    /// What the partitions load, once the store has it: the text of a `stator_backup::Locator`.
     pub manifest: Option<String>,
 }
 
@@ -77,6 +77,41 @@ impl Filling {
     pub(crate) fn from_fields(fields: &Fields<'_>) -> Result<Self> {
         let manifest = fields.optional("manifest", Fields::text)?.map(str::to_owned);
         Ok(Self { job: fields.text("job")?.to_owned(), manifest })
+    }
+}
+
+/// The restore that has created a table.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Restored {
+    pub cluster_id: String,
+    pub table_name: String,
+    pub moment_ms: u64,
+    /// Whether the table replaces its source, with its settings. Otherwise it is a copy.
+    pub is_successor: bool,
+    /// Which partitions lack items, and why.
+    pub loss: Option<String>,
+}
+
+impl Restored {
+    pub(crate) fn to_value(&self) -> AttributeValue {
+        let mut map = BTreeMap::from([
+            ("cluster_id".to_owned(), self.cluster_id.as_str().into()),
+            ("table_name".to_owned(), self.table_name.as_str().into()),
+            ("moment_ms".to_owned(), number(self.moment_ms)),
+        ]);
+        map.extend(self.is_successor.then(|| ("is_successor".to_owned(), true.into())));
+        map.extend(self.loss.as_deref().map(|loss| ("loss".to_owned(), loss.into())));
+        AttributeValue::M(map)
+    }
+
+    pub(crate) fn from_fields(fields: &Fields<'_>) -> Result<Self> {
+        Ok(Self {
+            cluster_id: fields.text("cluster_id")?.to_owned(),
+            table_name: fields.text("table_name")?.to_owned(),
+            moment_ms: fields.number("moment_ms")?,
+            is_successor: fields.0.contains_key("is_successor"),
+            loss: fields.optional("loss", Fields::text)?.map(str::to_owned),
+        })
     }
 }
 
@@ -116,6 +151,8 @@ pub struct Failure {
 }
 
 const FAILURE: &str = "failure";
+/// The kind and the id of the document about the last upload of the cluster's settings.
+pub const SETTINGS_UPLOAD: &str = "settings_upload";
 
 impl Failure {
     fn from_item(item: &Item) -> Result<Self> {

@@ -15,7 +15,7 @@ use stator_model::{AttributeValue, Result};
 use stator_storage::partition::settings::STREAMS_MAX;
 use stator_storage::partition::{TableSettings, TableStream};
 
-use crate::archives::{ArchiveSetting, Filling};
+use crate::archives::{ArchiveSetting, Filling, Restored};
 use crate::indexes::{IndexOf, IndexRecord};
 use crate::records::{Fields, malformed, number};
 use crate::regions::RegionsRecord;
@@ -44,6 +44,8 @@ pub struct SettingsRecord {
     /// The version that last began or ended an archive, or a restore.
     pub archive_version: u64,
     pub filling: Option<Filling>,
+    /// Needs format 7.
+    pub restored: Option<Restored>,
 }
 
 /// The record of a table's change stream, enabled or disabled.
@@ -204,6 +206,7 @@ impl SettingsRecord {
         map.extend(self.index_of.map(|it| ("index_of".to_owned(), it.to_value())));
         map.extend(self.archive.as_ref().map(|it| ("archive".to_owned(), it.to_value())));
         map.extend(self.filling.as_ref().map(|it| ("filling".to_owned(), it.to_value())));
+        map.extend(self.restored.as_ref().map(|it| ("restored".to_owned(), it.to_value())));
         if self.archive_version > 0 {
             map.insert("archive_version".to_owned(), number(self.archive_version));
         }
@@ -230,10 +233,12 @@ impl SettingsRecord {
         let index_of = fields.optional("index_of", Fields::map)?;
         let archive = fields.optional("archive", Fields::map)?;
         let filling = fields.optional("filling", Fields::map)?;
+        let restored = fields.optional("restored", Fields::map)?;
         Ok(Self {
             archive: archive.map(|map| ArchiveSetting::from_fields(&Fields(map))).transpose()?,
             archive_version: fields.optional("archive_version", Fields::number)?.unwrap_or(0),
             filling: filling.map(|map| Filling::from_fields(&Fields(map))).transpose()?,
+            restored: restored.map(|map| Restored::from_fields(&Fields(map))).transpose()?,
             version: fields.number("version")?,
             taken_up: fields.number("taken_up")?,
             streams: streams.collect::<Result<_>>()?,

@@ -37,6 +37,8 @@ pub(crate) struct NodeParts {
     pub(crate) verifier: Arc<crate::signature::Verifier>,
     #[cfg(feature = "server")]
     pub(crate) access: Arc<crate::access::AccessControl>,
+    #[cfg(not(feature = "server"))]
+    pub(crate) access: crate::security::NoAccessControl,
     #[cfg(feature = "server")]
     pub(crate) limits: Arc<crate::limits::Limits>,
     #[cfg(feature = "server")]

@@ -1,10 +1,12 @@
 //! `stator backup`: creates, lists, verifies and deletes backups.
 
+pub(super) mod stored;
+
 use std::time::Duration;
 
 use indicatif::{HumanBytes, ProgressBar};
 use serde_json::{Value, json};
-use stator_client::api::BackupDescription;
+use stator_client::api::{BackupDescription, VerifyBackupAnswer, split_backup_arn};
 
 use super::endpoints::{Connection, Endpoints};
 use super::output::{self, Failure, Format, Output, Question, note, print, print_columns, time};
@@ -19,6 +21,39 @@ pub(super) const POLL_EVERY: Duration = Duration::from_millis(100);
 pub(crate) struct Backup {
     #[command(subcommand)]
     command: Command,
+}
+
+/// A backup, and the folder of its cluster if that is another one.
+pub(super) struct Located {
+    pub(super) backup: BackupDescription,
+    pub(super) folder: Option<String>,
+}
+
+impl From<BackupDescription> for Located {
+    fn from(backup: BackupDescription) -> Self {
+        Self { backup, folder: None }
+    }
+}
+
+#[derive(Debug, clap::Args)]
+struct Source {
+    /// Use other clusters' backups: in the nodes' --backup-store, one of their --restore-stores, or
+    /// one cluster's folder there
+    #[arg(long, value_name = "URL", value_parser = stored::parse_url)]
+    from: Option<String>,
+}
+
+#[derive(Debug, clap::Args)]
+#[group(required = true, multiple = false)]
+struct Selection {
+    /// Name or ARN of the backup
+    backup: Option<String>,
+    /// With --from: select this table instead of a backup
+    #[arg(long, requires = "from")]
+    table: Option<String>,
+    /// With --from: select the cluster's whole folder
+    #[arg(long, requires = "from")]
+    all: bool,
 }
 
 #[derive(Debug, clap::Subcommand)]
@@ -43,21 +78,36 @@ enum Command {
         /// List only the backups of this table
         table: Option<String>,
         #[command(flatten)]
+        source: Source,
+        #[command(flatten)]
         output: Output,
         #[command(flatten)]
         endpoints: Endpoints,
     },
-    /// Read a backup to its end, and check its objects
-    Verify {
-        /// Name or ARN of the backup
-        backup: String,
+    /// List the tables that other clusters have left in a store, with their times
+    Tables {
+        #[command(flatten)]
+        source: Source,
+        #[command(flatten)]
+        output: Output,
         #[command(flatten)]
         endpoints: Endpoints,
     },
-    /// Delete a backup
+    /// Read a backup or a stored table's last moment to its end, and check its objects
+    Verify {
+        #[command(flatten)]
+        selection: Selection,
+        #[command(flatten)]
+        source: Source,
+        #[command(flatten)]
+        endpoints: Endpoints,
+    },
+    /// Delete a backup, or what another cluster has left in the store
     Delete {
-        /// Name or ARN of the backup
-        backup: String,
+        #[command(flatten)]
+        selection: Selection,
+        #[command(flatten)]
+        source: Source,
         /// Delete without asking
         #[arg(long)]
         yes: bool,
@@ -75,20 +125,69 @@ pub(crate) async fn run(backup: Backup) -> Result<(), Failure> {
                 backup = wait(&connection, backup).await?;
             }
             note_shared_disk(backup.shares_disk);
-            show(&[backup], output)
+            let result = check_failure(&backup);
+            result.and(show(&[backup.into()], output))
         }
-        Command::List { table, output, endpoints } => {
-            show(&list(&endpoints.connect()?, table.as_deref()).await?, output)
-        }
-        Command::Verify { backup, endpoints } => {
+        Command::List { table, source: Source { from: Some(url) }, output, endpoints } => {
             let connection = endpoints.for_backup_store().connect()?;
-            verify(&connection, &find(&connection, &backup).await?).await
+            show(&stored::backups(&connection, &url, table.as_deref()).await?, output)
         }
-        Command::Delete { backup, yes, endpoints } => {
+        Command::List { table, output, endpoints, .. } => {
             let connection = endpoints.connect()?;
-            delete(&connection, find(&connection, &backup).await?, yes).await
+            show(&list(&connection, table.as_deref()).await?, output)?;
+            if !output.json(Format::Text) {
+                stored::hint(&connection).await.into_iter().for_each(note);
+            }
+            Ok(())
+        }
+        Command::Tables { source, output, endpoints } => {
+            let connection = endpoints.for_backup_store().connect()?;
+            stored::show_tables(&connection, &source.from.unwrap_or_default(), output).await
+        }
+        Command::Verify { selection, source: Source { from }, endpoints } => {
+            let connection = &endpoints.for_backup_store().connect()?;
+            let Some(name) = selection.backup else {
+                let (url, table) = (from.unwrap_or_default(), selection.table.as_deref());
+                return stored::verify_tables(connection, &url, table).await;
+            };
+            let Located { backup, folder } = find(connection, &name, from.as_deref()).await?;
+            let name = &backup.backup_name;
+            if let Some(folder) = folder {
+                return stored::verify_backup(connection, &folder, &backup, name).await;
+            }
+            let request = connection.client.verify_backup().backup_arn(&backup.backup_arn);
+            verify(connection, name, |at| request.clone().position(at).send()).await
+        }
+        Command::Delete { selection, source: Source { from }, yes, endpoints } => {
+            let endpoints = if from.is_some() { endpoints.for_backup_store() } else { endpoints };
+            let connection = &endpoints.connect()?;
+            let Some(name) = selection.backup else {
+                let (url, table) = (from.unwrap_or_default(), selection.table.as_deref());
+                return stored::delete_tables(connection, &url, table, yes).await;
+            };
+            delete(connection, find(connection, &name, from.as_deref()).await?, yes).await
         }
     }
+}
+
+fn check_failure(backup: &BackupDescription) -> Result<(), Failure> {
+    let failed = |why| Err(Failure::refused(format!("the backup has failed: {why}")));
+    backup.failure.as_ref().map_or(Ok(()), failed)
+}
+
+/// Backs a table up, unless it has a backup from its own lifetime.
+pub(super) async fn create_unless_present(
+    connection: &Connection,
+    table: &str,
+) -> Result<(), Failure> {
+    let described = connection.client.describe_table().table_name(table).send().await;
+    let created_ms = described.map_err(|error| connection.failure(error))?.table.created_ms;
+    let is_own = |it: &Located| it.backup.is_available && it.backup.created_ms >= created_ms;
+    if !list(connection, Some(table)).await?.iter().any(is_own) {
+        let backup = wait(connection, create(connection, table, None).await?).await?;
+        note(format_args!("backed up {table} again, as {}", backup.backup_name));
+    }
+    Ok(())
 }
 
 pub(super) fn note_shared_disk(shares_disk: bool) {
@@ -118,9 +217,7 @@ async fn wait(
     bar.set_message(format!("backing up about {} items", backup.item_count));
     let mut watch = StoreWatch::new();
     while !backup.is_available {
-        if let Some(why) = backup.failure {
-            return Err(Failure::refused(format!("the backup has failed: {why}")));
-        }
+        check_failure(&backup)?;
         tokio::time::sleep(POLL_EVERY).await;
         bar.tick();
         watch.check(connection, &backup.table_name, &bar).await;
@@ -157,10 +254,7 @@ impl StoreWatch {
     }
 }
 
-async fn list(
-    connection: &Connection,
-    table: Option<&str>,
-) -> Result<Vec<BackupDescription>, Failure> {
+async fn list(connection: &Connection, table: Option<&str>) -> Result<Vec<Located>, Failure> {
     let mut request = connection.client.list_backups();
     if let Some(table) = table {
         request = request.table_name(table);
@@ -168,7 +262,7 @@ async fn list(
     let mut backups = Vec::new();
     loop {
         let page = request.clone().send().await.map_err(|error| connection.failure(error))?;
-        backups.extend(page.backups);
+        backups.extend(page.backups.into_iter().map(Located::from));
         let Some(last) = page.last_evaluated_backup_arn else { return Ok(backups) };
         request = request.exclusive_start_backup_arn(last);
     }
@@ -178,18 +272,28 @@ async fn list(
 pub(super) async fn find(
     connection: &Connection,
     name: &str,
-) -> Result<BackupDescription, Failure> {
-    if name.starts_with("arn:") {
-        let described = connection.client.describe_backup().backup_arn(name).send().await;
-        return described.map_err(|error| connection.failure(error));
-    }
-    let mut named = list(connection, None).await?;
-    named.retain(|backup| backup.backup_name == name);
+    from: Option<&str>,
+) -> Result<Located, Failure> {
+    let arn = split_backup_arn(name);
+    let mut named = match from {
+        Some(url) => stored::backups(connection, url, arn.map(|(table, _)| table)).await?,
+        None if name.starts_with("arn:") => {
+            let described = connection.client.describe_backup().backup_arn(name).send().await;
+            return described.map(Located::from).map_err(|error| connection.failure(error));
+        }
+        None => list(connection, None).await?,
+    };
+    named.retain(|Located { backup, .. }| match arn {
+        Some(_) => split_backup_arn(&backup.backup_arn) == arn,
+        None => backup.backup_name == name && !name.is_empty(),
+    });
     match <[_; 1]>::try_from(named) {
         Ok([backup]) => Ok(backup),
-        Err(none) if none.is_empty() => Err(Failure::refused(format!(
-            "no backup has the name {name}: see `stator backup list`"
-        ))),
+        Err(none) if none.is_empty() => {
+            let text = format!("no backup has the name {name}: see `stator backup list`");
+            let hint = if from.is_none() { stored::hint(connection).await } else { None };
+            Err(hint.as_deref().into_iter().fold(Failure::refused(text), Failure::and))
+        }
         Err(several) => Err(Failure::refused(format!(
             "{} backups have the name {name}: give an ARN from `stator backup list`",
             several.len()
@@ -197,23 +301,28 @@ pub(super) async fn find(
     }
 }
 
-async fn verify(connection: &Connection, backup: &BackupDescription) -> Result<(), Failure> {
+/// Calls `next` with each position, and prints the result.
+async fn verify<F: Future<Output = stator_client::Result<VerifyBackupAnswer>>>(
+    connection: &Connection,
+    name: &str,
+    next: impl Fn(u64) -> F,
+) -> Result<(), Failure> {
     let bar = output::bar(ProgressBar::new_spinner(), "{spinner} {bytes} verified {elapsed}");
     let (mut position, mut records) = (Some(0), 0);
     while let Some(at) = position {
-        let request = connection.client.verify_backup().backup_arn(&backup.backup_arn).position(at);
-        let verified = request.send().await.map_err(|error| connection.failure(error))?;
+        let verified = next(at).await.map_err(|error| connection.failure(error))?;
         bar.inc(verified.verified_bytes);
         (position, records) = (verified.next_position, records + verified.records);
     }
-    let (name, bytes) = (&backup.backup_name, HumanBytes(bar.position()));
+    let (records, bytes) = (output::counted(records, "record"), HumanBytes(bar.position()));
     drop(bar);
-    print(format_args!("{name} is intact: {} in {bytes}", output::counted(records, "record")))
+    output::print_status(format_args!("{name} is intact: {records} in {bytes}"));
+    Ok(())
 }
 
 async fn delete(
     connection: &Connection,
-    backup: BackupDescription,
+    Located { backup, folder }: Located,
     is_confirmed: bool,
 ) -> Result<(), Failure> {
     let BackupDescription { backup_arn, backup_name, table_name, created_ms, .. } = backup;
@@ -221,6 +330,10 @@ async fn delete(
         let created = time(created_ms);
         let text = format!("Delete the backup {backup_name} of {table_name} from {created}?");
         Question { text, what: "to delete the backup", declined: "nothing was deleted" }.ask()?;
+    }
+    if let Some(folder) = folder {
+        let request = connection.client.delete_stored_backups().store_url(folder);
+        return stored::delete(connection, request.backup_arn(backup_arn)).await;
     }
     let deleted = connection.client.delete_backup().backup_arn(backup_arn).send().await;
     deleted.map(drop).map_err(|error| connection.backup_failure(error))
@@ -234,8 +347,8 @@ fn state(backup: &BackupDescription) -> &'static str {
     }
 }
 
-fn to_json(backup: &BackupDescription) -> Value {
-    json!({
+fn to_json(Located { backup, folder }: &Located) -> Value {
+    let mut fields = json!({
         "name": backup.backup_name,
         "table": backup.table_name,
         "arn": backup.backup_arn,
@@ -245,15 +358,19 @@ fn to_json(backup: &BackupDescription) -> Value {
         "expires": backup.expires_ms.map(time),
         "item_count": backup.item_count,
         "size_bytes": backup.size_bytes,
-    })
+    });
+    if let Some(folder) = folder {
+        fields["folder"] = folder.as_str().into();
+    }
+    fields
 }
 
-fn show(backups: &[BackupDescription], output: Output) -> Result<(), Failure> {
+fn show(backups: &[Located], output: Output) -> Result<(), Failure> {
     if output.json(Format::Text) {
         return backups.iter().map(to_json).try_for_each(print);
     }
     let mut rows = vec![["NAME", "TABLE", "CREATED", "STATE", "ITEMS", "ARN"].map(str::to_owned)];
-    rows.extend(backups.iter().map(|backup| {
+    rows.extend(backups.iter().map(|Located { backup, .. }| {
         [
             backup.backup_name.clone(),
             backup.table_name.clone(),

@@ -2,14 +2,16 @@
 
 mod all;
 mod moment;
+mod stored;
 
-use futures::{StreamExt as _, TryStreamExt as _};
+use futures::StreamExt as _;
 use indicatif::{MultiProgress, ProgressBar};
 use stator_client::api::RestoreDescription;
 
-use super::backup::{self, POLL_EVERY, StoreWatch};
+use self::stored::StoredRestore;
+use super::backup::{self, Located, POLL_EVERY, StoreWatch};
 use super::endpoints::{Connection, Endpoints};
-use super::output::{self, Failure, counted, note, print, time};
+use super::output::{self, Failure, counted, note, print_status, time};
 
 /// How many tables are restored at the same time.
 const AT_ONCE: usize = 8;
@@ -29,50 +31,111 @@ pub(crate) struct Restore {
     #[arg(long, group = "source", conflicts_with = "to")]
     backup: Option<String>,
 
-    /// Restore all tables of a lost cluster, with their names, indexes and settings
+    /// Give the new tables these names [default: TABLE-restored]
+    #[arg(long = "as", value_name = "NEW,...", value_delimiter = ',')]
+    names: Vec<String>,
+
+    #[command(flatten)]
+    options: Options,
+
+    #[command(flatten)]
+    endpoints: Endpoints,
+}
+
+#[derive(Debug, clap::Args)]
+struct Options {
+    /// Restore a lost cluster: its settings, revocations, keys and tables
     #[arg(long, group = "source", conflicts_with = "names")]
     all: bool,
 
-    /// Read this store, which must be the nodes' --backup-store, or one cluster's folder in it
-    /// [default: the nodes' store]
-    #[arg(long, value_name = "URL", conflicts_with_all = ["tables", "backup"])]
+    /// Read another cluster's backups: in the nodes' --backup-store, one of their --restore-stores,
+    /// or one cluster's folder there [default with --all: the --backup-store]
+    #[arg(long, value_name = "URL", value_parser = backup::stored::parse_url)]
     from: Option<String>,
 
     /// Restore this moment, as in 2026-12-01T08:00:00Z or "10 minutes ago" [default: the last one]
     #[arg(long, value_name = "TIME", value_parser = moment::parse)]
     to: Option<u64>,
 
-    /// Give the new tables these names [default: TABLE-restored]
-    #[arg(long = "as", value_name = "NEW,...", value_delimiter = ',')]
-    names: Vec<String>,
+    /// Keep the intact partitions of a damaged table; the command still fails
+    #[arg(long)]
+    partial: bool,
 
-    #[command(flatten)]
-    endpoints: Endpoints,
+    /// With --all: leave expiry off, so that items which have expired since stay
+    #[arg(long, conflicts_with_all = ["tables", "backup"])]
+    no_expiry: bool,
+
+    /// With --all: neither turn recovery on nor back the tables up again, as in a drill
+    #[arg(long, conflicts_with_all = ["tables", "backup"])]
+    no_backups: bool,
+
+    /// With --all: leave out the cluster's settings, revocations and keys
+    #[arg(long, conflicts_with_all = ["tables", "backup"])]
+    no_settings: bool,
+
+    /// With --all: accept settings and keys that were not signed with the nodes' cluster.secret
+    #[arg(long, conflicts_with_all = ["tables", "backup", "no_settings"])]
+    trust_store: bool,
 }
 
 pub(crate) async fn run(restore: Restore) -> Result<(), Failure> {
-    let Restore { tables, backup, all, from, to, names, endpoints } = restore;
+    let Restore { tables, backup, names, options, endpoints } = restore;
     let connection = &endpoints.for_backup_store().connect()?;
-    let (client, bars) = (&connection.client, &MultiProgress::new());
-    if all {
-        return all::run(connection, from, to, bars).await;
+    let (client, bars, partial) = (&connection.client, &MultiProgress::new(), options.partial);
+    if options.all {
+        return StoredRestore::new(connection, &options, bars).await?.all().await;
     }
     if let Some(backup) = backup {
-        let backup = backup::find(connection, &backup).await?;
+        let Located { backup, folder } =
+            backup::find(connection, &backup, options.from.as_deref()).await?;
         let target = targets(std::slice::from_ref(&backup.table_name), names)?.concat();
-        let request = client.restore_table_from_backup().backup_arn(backup.backup_arn);
-        return follow(connection, request.target_table_name(target).send().await, bars).await;
+        let started = if let Some(folder) = folder {
+            let request = client.restore_stored_table().store_url(folder).omits_settings(true);
+            let request =
+                request.source_table_name(backup.table_name).backup_arn(backup.backup_arn);
+            request.allows_partial(partial).target_table_name(target).send().await
+        } else {
+            let request = client.restore_table_from_backup().backup_arn(backup.backup_arn);
+            request.allows_partial(partial).target_table_name(target).send().await
+        };
+        return follow(connection, started, bars).await;
     }
     let targets = targets(&tables, names)?;
-    let moment_ms = common_moment(connection, &tables, to).await?;
+    if options.from.is_some() {
+        return StoredRestore::new(connection, &options, bars).await?.copy(&tables, &targets).await;
+    }
+    let moment_ms = common_moment(connection, &tables, options.to).await?;
     let restores = tables.iter().zip(targets).map(|(source, target)| async move {
         let mut request = client.restore_table_to_point_in_time().source_table_name(source);
         if let Some(moment_ms) = moment_ms {
             request = request.moment_ms(moment_ms);
         }
-        follow(connection, request.target_table_name(target).send().await, bars).await
+        let request = request.allows_partial(partial).target_table_name(target);
+        follow(connection, request.send().await, bars).await
     });
-    futures::stream::iter(restores).buffer_unordered(AT_ONCE).try_collect().await
+    for_each_table(bars, restores).await
+}
+
+/// Runs all restores, even if some fail. The last failure gives the exit code.
+async fn for_each_table(
+    bars: &MultiProgress,
+    restores: impl ExactSizeIterator<Item = impl Future<Output = Result<(), Failure>>>,
+) -> Result<(), Failure> {
+    let (all, mut failed, mut last) = (restores.len(), 0, None::<Failure>);
+    let mut results = futures::stream::iter(restores).buffer_unordered(AT_ONCE);
+    while let Some(result) = results.next().await {
+        let Err(failure) = result else { continue };
+        failed += 1;
+        if let Some(earlier) = last.replace(failure) {
+            bars.suspend(|| earlier.report());
+        }
+    }
+    match last {
+        Some(last) if all > 1 => {
+            Err(last.and(&format!("{failed} of {all} tables are not restored")))
+        }
+        last => last.map_or(Ok(()), Err),
+    }
 }
 
 /// The names of the new tables.
@@ -138,13 +201,13 @@ async fn follow(
     });
     let (request, mut watch) =
         (connection.client.describe_restore().table_name(name), StoreWatch::new());
-    let items = loop {
+    let end = loop {
         let state = request.clone().send().await.map_err(|error| connection.failure(error))?;
         if let Some(why) = state.failure {
             return Err(Failure::refused(why));
         }
         if state.is_complete {
-            break state.item_count;
+            break state;
         }
         bar.set_position(state.item_count);
         bar.set_message(format!("{name}{}", state.moment_ms.map_or(": indexes", |_| "")));
@@ -153,5 +216,13 @@ async fn follow(
     };
     drop(bar);
     let moment = started.moment_ms.map(|ms| format!(" as of {}", time(ms))).unwrap_or_default();
-    bars.suspend(|| print(format_args!("restored {name}: {}{moment}", counted(items, "item"))))
+    let items = counted(end.item_count, "item");
+    if let Some(loss) = end.loss {
+        return Err(Failure::refused(format!(
+            "{name} is incomplete, with {items}{moment}: {loss}"
+        )));
+    }
+    // A closed output must not end the other restores.
+    bars.suspend(|| print_status(format_args!("restored {name}: {items}{moment}")));
+    Ok(())
 }

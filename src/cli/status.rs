@@ -193,6 +193,7 @@ fn json(cluster: &DescribeClusterResponse, polled: &[serde_json::Value]) -> Resu
         "tables": tables.map(|tables| tables.iter().map(copies::to_json).collect::<Vec<_>>()),
         "backups": cluster.backups.iter().map(backups::to_json).collect::<Vec<_>>(),
         "backup_failures": cluster.backup_failures,
+        "settings_backup_problem": cluster.settings_backup_problem,
         "partition_count": cluster.partition_count,
         "partitions": cluster.partitions.iter().map(partition).collect::<Vec<_>>(),
     }))

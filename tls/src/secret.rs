@@ -52,6 +52,15 @@ impl ClusterSecret {
         URL_SAFE_NO_PAD.encode(&tag.as_ref()[..KEY_SECRET_BYTES])
     }
 
+    /// Signs the contents of an object in the backup store. The prefix keeps a signature from ever
+    /// being the secret of a key.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn sign_object(&self, name: &str, contents: &str) -> String {
+        let text = format!("object {name}\n{contents}");
+        URL_SAFE_NO_PAD.encode(hmac::sign(&self.0, text.as_bytes()))
+    }
+
     /// A public value that shows whether two nodes have the same secret.
     #[must_use]
     pub fn fingerprint(&self) -> String {

@@ -56,6 +56,9 @@ const fn reads_backup_store(request: &Request) -> bool {
         request,
         Request::DescribeContinuousBackups(_)
             | Request::ListStoredTables(_)
+            | Request::ListStoredClusters(_)
+            | Request::ListStoredBackups(_)
+            | Request::VerifyStoredTable(_)
             | Request::VerifyBackup(_)
     )
 }

@@ -123,6 +123,8 @@ operations! {
         backup_arn: impl Into<String> => String,
         /// The name of the new table.
         target_table_name: impl Into<String> => String,
+        /// Whether to keep the table although some partitions cannot be read.
+        allows_partial: bool,
     }
     /// Creates a table with the items that another one had at a moment.
     fn restore_table_to_point_in_time() -> RestoreTableToPointInTimeBuilder of RestoreTableToPointInTime {
@@ -132,6 +134,8 @@ operations! {
         target_table_name: impl Into<String> => String,
         /// The moment, in milliseconds since the Unix epoch. By default the last one.
         moment_ms: u64,
+        /// Whether to keep the table although some partitions cannot be read.
+        allows_partial: bool,
     }
     /// Describes the restore that creates a table.
     fn describe_restore() -> DescribeRestoreBuilder of DescribeRestore {
@@ -140,14 +144,16 @@ operations! {
     }
     /// Lists the tables that another cluster has left in the store.
     fn list_stored_tables() -> ListStoredTablesBuilder of ListStoredTables {
-        /// The store of the nodes, or the folder of one cluster in it. Empty for the store itself.
+        /// A store of the nodes, or the folder of one cluster in it. Empty for their backup store.
         store_url: impl Into<String> => String,
         /// Only those after this one.
         exclusive_start_table_name: impl Into<String> => String,
+        /// Whether to ignore the partitions that have lost objects.
+        allows_partial: bool,
     }
     /// Creates a table that another cluster has left in the store, with all its settings.
     fn restore_stored_table() -> RestoreStoredTableBuilder of RestoreStoredTable {
-        /// The store of the nodes, or the folder of one cluster in it. Empty for the store itself.
+        /// A store of the nodes, or the folder of one cluster in it. Empty for their backup store.
         store_url: impl Into<String> => String,
         /// The table's name in that cluster.
         source_table_name: impl Into<String> => String,
@@ -156,5 +162,60 @@ operations! {
         /// The latest moment to restore. Before the period of recovery, it chooses a backup.
         /// It is required if the store has lost later changes of the table.
         moment_ms: u64,
+        /// Whether to keep the table although some partitions cannot be read.
+        allows_partial: bool,
+        /// Restore this backup of the table instead of a moment. Needs nodes of version 0.1.3.
+        backup_arn: impl Into<String> => String,
+        /// Whether to leave out stream, expiry, recovery, tags and protection, as DynamoDB does.
+        omits_settings: bool,
+        /// Whether to leave expiry off.
+        omits_expiry: bool,
+        /// Whether to leave recovery off.
+        omits_recovery: bool,
+    }
+    /// Lists the other clusters that have a folder in a store.
+    fn list_stored_clusters() -> ListStoredClustersBuilder of ListStoredClusters {
+        /// A store of the nodes, or the folder of one cluster in it. Empty for their backup store.
+        store_url: impl Into<String> => String,
+        /// Only those after this one.
+        exclusive_start_cluster_id: impl Into<String> => String,
+    }
+    /// Lists the backups in the folder of a cluster, by table and time.
+    fn list_stored_backups() -> ListStoredBackupsBuilder of ListStoredBackups {
+        /// A store of the nodes, or the folder of one cluster in it. Empty for their backup store.
+        store_url: impl Into<String> => String,
+        /// Only those of tables with this name.
+        table_name: impl Into<String> => String,
+        /// Only those after this one.
+        exclusive_start_backup_arn: impl Into<String> => String,
+    }
+    /// Reads the next objects of a stored backup or moment, and checks them.
+    fn verify_stored_table() -> VerifyStoredTableBuilder of VerifyStoredTable {
+        /// A store of the nodes, or the folder of one cluster in it. Empty for their backup store.
+        store_url: impl Into<String> => String,
+        /// The table's name in that cluster.
+        table_name: impl Into<String> => String,
+        /// A backup of the table.
+        backup_arn: impl Into<String> => String,
+        /// A moment of its recovery, instead of a backup.
+        moment_ms: u64,
+        /// 0 at first, and then `next_position` of the last answer.
+        position: u64,
+    }
+    /// Deletes the next objects that another cluster has left in the backup store.
+    fn delete_stored_backups() -> DeleteStoredBackupsBuilder of DeleteStoredBackups {
+        /// The folder of that cluster.
+        store_url: impl Into<String> => String,
+        /// Only the backups and the recovery of this table.
+        table_name: impl Into<String> => String,
+        /// Only this backup, instead of a table.
+        backup_arn: impl Into<String> => String,
+    }
+    /// Restores the settings, revocations, keys and policies of another cluster.
+    fn restore_stored_settings() -> RestoreStoredSettingsBuilder of RestoreStoredSettings {
+        /// A store of the nodes, or the folder of one cluster in it. Empty for their backup store.
+        store_url: impl Into<String> => String,
+        /// Whether to accept records that were not signed with this cluster's secret.
+        trusts_store: bool,
     }
 }

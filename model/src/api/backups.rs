@@ -220,13 +220,19 @@ pub struct RestoreTableFromBackup {
     pub backup_arn: String,
     /// The name of the new table.
     pub target_table_name: String,
+    /// Whether to keep the table although some partitions cannot be read.
+    pub allows_partial: bool,
 }
 
 impl RestoreTableFromBackup {
     /// Creates a request.
     #[must_use]
     pub fn new(backup_arn: impl Into<String>, target_table_name: impl Into<String>) -> Self {
-        Self { backup_arn: backup_arn.into(), target_table_name: target_table_name.into() }
+        Self {
+            backup_arn: backup_arn.into(),
+            target_table_name: target_table_name.into(),
+            ..Self::default()
+        }
     }
 }
 
@@ -240,6 +246,8 @@ pub struct RestoreTableToPointInTime {
     pub target_table_name: String,
     /// The moment, in milliseconds since the Unix epoch. By default the last one.
     pub moment_ms: Option<u64>,
+    /// Whether to keep the table although some partitions cannot be read.
+    pub allows_partial: bool,
 }
 
 impl RestoreTableToPointInTime {
@@ -286,16 +294,24 @@ pub struct RestoreDescription {
     pub item_count: u64,
     /// About how many items there are. 0 if unknown.
     pub expected_item_count: u64,
+    /// The restored table, as `CLUSTER/TABLE`. `None` if no restore is known to have created it.
+    pub source: Option<String>,
+    /// The restored moment of the source.
+    pub source_ms: u64,
+    /// Which partitions lack items after a partial restore, and why.
+    pub loss: Option<String>,
 }
 
 /// Lists the tables that another cluster has left in the store.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ListStoredTables {
-    /// The store of the nodes, or the folder of one cluster in it. Empty for the store itself.
+    /// A store of the nodes, or the folder of one cluster in it. Empty for their backup store.
     pub store_url: String,
     /// Only those after this one.
     pub exclusive_start_table_name: Option<String>,
+    /// Whether to ignore the partitions that have lost objects.
+    pub allows_partial: bool,
 }
 
 /// A table that another cluster has left in the store.
@@ -312,6 +328,12 @@ pub struct StoredTable {
     pub is_deleted: bool,
     /// Why the table cannot be restored, or only as of an earlier moment than its last one.
     pub problem: Option<String>,
+    /// Its period of recovery.
+    pub recovery_days: Option<u32>,
+    /// The attribute by which its items expire.
+    pub expires_by: Option<String>,
+    /// Whether its reads omit expired items.
+    pub hides_expired: bool,
 }
 
 /// A page of stored tables.
@@ -328,7 +350,7 @@ pub struct ListStoredTablesAnswer {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct RestoreStoredTable {
-    /// The store of the nodes, or the folder of one cluster in it. Empty for the store itself.
+    /// A store of the nodes, or the folder of one cluster in it. Empty for their backup store.
     pub store_url: String,
     /// The table's name in that cluster.
     pub source_table_name: String,
@@ -337,6 +359,16 @@ pub struct RestoreStoredTable {
     /// The latest moment to restore. Before the period of recovery, it chooses a backup.
     /// It is required if the store has lost later changes of the table.
     pub moment_ms: Option<u64>,
+    /// Whether to keep the table although some partitions cannot be read.
+    pub allows_partial: bool,
+    /// Restore this backup of the table instead of a moment. Needs nodes of version 0.1.3.
+    pub backup_arn: Option<String>,
+    /// Whether to leave out stream, expiry, recovery, tags and protection, as DynamoDB does.
+    pub omits_settings: bool,
+    /// Whether to leave expiry off.
+    pub omits_expiry: bool,
+    /// Whether to leave recovery off.
+    pub omits_recovery: bool,
 }
 
 impl RestoreStoredTable {

@@ -383,6 +383,56 @@ macro_rules! with_operations {
                     messages: RestoreStoredTableRequest -> RestoreDescription,
                     rpc: [restore_stored_table], peer_id: [],
                 }
+                /// Lists the other clusters that have a folder in a store.
+                ListStoredClusters -> ListStoredClustersAnswer {
+                    access: ReadCluster, forwarded: false, memory: Message,
+                    tables: { |_| NO_TABLES },
+                    bytes: { |_| 0 },
+                } {
+                    handler: backups.list_stored_clusters,
+                    messages: ListStoredClustersRequest -> ListStoredClustersResponse,
+                    rpc: [list_stored_clusters], peer_id: [],
+                }
+                /// Lists the backups in the folder of a cluster, by table and time.
+                ListStoredBackups -> ListBackupsAnswer {
+                    access: ReadCluster, forwarded: false, memory: Page,
+                    tables: { |_| NO_TABLES },
+                    bytes: { |_| 0 },
+                } {
+                    handler: backups.list_stored_backups,
+                    messages: ListStoredBackupsRequest -> ListBackupsResponse,
+                    rpc: [list_stored_backups], peer_id: [],
+                }
+                /// Reads the next objects of a stored backup or moment, and checks them.
+                VerifyStoredTable -> VerifyBackupAnswer {
+                    access: ReadCluster, forwarded: false, memory: Page,
+                    tables: { |_| NO_TABLES },
+                    bytes: { |_| 0 },
+                } {
+                    handler: backups.verify_stored_table,
+                    messages: VerifyStoredTableRequest -> VerifyBackupResponse,
+                    rpc: [verify_stored_table], peer_id: [],
+                }
+                /// Deletes the next objects that another cluster has left in the backup store.
+                DeleteStoredBackups -> DeleteStoredBackupsAnswer {
+                    access: ChangeCluster, forwarded: false, memory: Message,
+                    tables: { |_| NO_TABLES },
+                    bytes: { |_| 0 },
+                } {
+                    handler: backups.delete_stored_backups,
+                    messages: DeleteStoredBackupsRequest -> DeleteStoredBackupsResponse,
+                    rpc: [delete_stored_backups], peer_id: [],
+                }
+                /// Restores the settings, revocations, keys and policies of another cluster.
+                RestoreStoredSettings -> RestoreStoredSettingsAnswer {
+                    access: ChangeCluster, forwarded: false, memory: Message,
+                    tables: { |_| NO_TABLES },
+                    bytes: { |_| 0 },
+                } {
+                    handler: access.restore_stored_settings,
+                    messages: RestoreStoredSettingsRequest -> RestoreStoredSettingsResponse,
+                    rpc: [restore_stored_settings], peer_id: [],
+                }
             }
             others {
                 // gRPC passes these to DynamoDB's API.

@@ -27,8 +27,9 @@ const OF_DYNAMODB: [&str; 14] = [
 ];
 
 /// Stator's own actions.
-const OF_STATOR: [&str; 14] = [
+const OF_STATOR: [&str; 15] = [
     "AddRegion",
+    "DeleteStoredBackups",
     "DescribeCluster",
     "ListRegions",
     "ManageCertificates",

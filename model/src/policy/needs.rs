@@ -94,14 +94,16 @@ impl OperationKind {
             ListStreams DescribeStream GetShardIterator GetRecords => stream;
             DescribeEndpoints DescribeLimits DescribeCluster ListRegions VerifyPartition AddRegion
             RemoveRegion SetNodeState RemoveLostNodes SetClusterCopies SetThroughputEnforcement
-                => cluster;
+            DeleteStoredBackups => cluster;
             @
             Self::CreateTableWithCopies => (action!(CreateTable), table),
             Self::SetTableCopies => (action!(UpdateTable), table),
             Self::DescribeRoutes => (Action::DESCRIBE_ROUTES, table),
             Self::VerifyBackup => (action!(DescribeBackup), backup),
             Self::DescribeRestore => (action!(DescribeTable), table),
-            Self::ListStoredTables | Self::RestoreStoredTable => (action!(RestoreCluster), cluster),
+            Self::ListStoredTables | Self::ListStoredClusters | Self::ListStoredBackups
+            | Self::VerifyStoredTable | Self::RestoreStoredTable | Self::RestoreStoredSettings
+                => (action!(RestoreCluster), cluster),
             Self::Watch => (action!(GetRecords), stream),
             Self::CreateKey | Self::ChangeKey | Self::ListKeys => (action!(ManageKeys), cluster),
             Self::RevokeCertificate | Self::RequireTls => (action!(ManageCertificates), cluster),
@@ -144,6 +146,7 @@ impl Request {
             Self::Watch(it) => [whole].into_iter().chain(scan_need(it)).collect(),
             Self::RestoreTableFromBackup(it) => restore_needs(whole, &it.target_table_name),
             Self::RestoreTableToPointInTime(it) => restore_needs(whole, &it.target_table_name),
+            Self::RestoreStoredSettings(_) => settings_needs(whole),
             Self::UpdateContinuousBackups(_)
             | Self::DescribeContinuousBackups(_)
             | Self::CreateBackup(_)
@@ -154,6 +157,10 @@ impl Request {
             | Self::DescribeRestore(_)
             | Self::ListStoredTables(_)
             | Self::RestoreStoredTable(_)
+            | Self::ListStoredClusters(_)
+            | Self::ListStoredBackups(_)
+            | Self::VerifyStoredTable(_)
+            | Self::DeleteStoredBackups(_)
             | Self::CreateTable(_)
             | Self::CreateTableWithCopies(_)
             | Self::DescribeTable(_)
@@ -190,6 +197,18 @@ fn restore_needs<'a>(source: Need<'a>, target: &'a str) -> Vec<Need<'a>> {
     let actions = [source.action].into_iter().chain(writes).chain(reads);
     let on_target = actions.map(|action| Need::new(action, Resource::Table(target)));
     [source].into_iter().chain(on_target).collect()
+}
+
+/// A restore of settings needs the permission for each change that it can make.
+fn settings_needs(restore: Need<'_>) -> Vec<Need<'_>> {
+    let actions = [
+        restore.action,
+        action!(ManageKeys),
+        action!(ManageCertificates),
+        action!(SetClusterCopies),
+        action!(SetThroughputEnforcement),
+    ];
+    actions.map(|action| Need { action, ..restore }).into()
 }
 
 /// Adding a region copies all items there, and removing one deletes them there (S7).

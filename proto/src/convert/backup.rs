@@ -18,6 +18,11 @@ without_capacity! {
     DescribeRestoreRequest,
     ListStoredTablesRequest => ListStoredTablesResponse,
     RestoreStoredTableRequest,
+    ListStoredClustersRequest => ListStoredClustersResponse,
+    ListStoredBackupsRequest,
+    VerifyStoredTableRequest,
+    DeleteStoredBackupsRequest => DeleteStoredBackupsResponse,
+    RestoreStoredSettingsRequest => RestoreStoredSettingsResponse,
 }
 
 /// Converts between messages and types with the same fields, which have no literals outside of
@@ -72,20 +77,62 @@ convert_growing! {
     ListBackupsAnswer <-> ListBackupsResponse { last_evaluated_backup_arn } [backups]
     VerifyBackup <-> VerifyBackupRequest { backup_arn, position }
     VerifyBackupAnswer <-> VerifyBackupResponse { next_position, verified_bytes, records }
-    RestoreTableFromBackup <-> RestoreTableFromBackupRequest { backup_arn, target_table_name }
+    RestoreTableFromBackup <-> RestoreTableFromBackupRequest {
+        backup_arn, target_table_name,
+        allows_partial
+    }
     RestoreTableToPointInTime <-> RestoreTableToPointInTimeRequest {
-        source_table_name, target_table_name, moment_ms
+        source_table_name, target_table_name, moment_ms,
+        allows_partial
     }
     DescribeRestore <-> DescribeRestoreRequest { table_name }
     RestoreDescription <-> RestoreDescription {
-        table_name, is_complete, failure, moment_ms, item_count, expected_item_count
+        table_name, is_complete, failure, moment_ms, item_count, expected_item_count,
+        source, source_ms, loss
     }
-    ListStoredTables <-> ListStoredTablesRequest { store_url, exclusive_start_table_name }
-    StoredTable <-> StoredTable { table_name, latest_ms, earliest_ms, is_deleted, problem }
+    ListStoredTables <-> ListStoredTablesRequest {
+        store_url, exclusive_start_table_name,
+        allows_partial
+    }
+    StoredTable <-> StoredTable {
+        table_name, latest_ms, earliest_ms, is_deleted, problem,
+        recovery_days, expires_by, hides_expired
+    }
     ListStoredTablesAnswer <-> ListStoredTablesResponse {
         last_evaluated_table_name
     } [tables]
     RestoreStoredTable <-> RestoreStoredTableRequest {
-        store_url, source_table_name, target_table_name, moment_ms
+        store_url, source_table_name, target_table_name, moment_ms,
+        allows_partial, backup_arn, omits_settings, omits_expiry, omits_recovery
+    }
+    ListStoredClusters <-> ListStoredClustersRequest {
+        store_url, exclusive_start_cluster_id
+    }
+    RecordedTable <-> RecordedTable {
+        table_name, has_recovery, restored_from
+    }
+    StoredCluster <-> StoredCluster {
+        cluster_id, url, settings_ms, problem
+    } [tables]
+    ListStoredClustersAnswer <-> ListStoredClustersResponse {
+        last_evaluated_cluster_id
+    } [clusters]
+    ListStoredBackups <-> ListStoredBackupsRequest {
+        store_url, table_name, exclusive_start_backup_arn
+    }
+    VerifyStoredTable <-> VerifyStoredTableRequest {
+        store_url, table_name, backup_arn, moment_ms, position
+    }
+    DeleteStoredBackups <-> DeleteStoredBackupsRequest {
+        store_url, table_name, backup_arn
+    }
+    DeleteStoredBackupsAnswer <-> DeleteStoredBackupsResponse {
+        deleted_objects, is_complete
+    }
+    RestoreStoredSettings <-> RestoreStoredSettingsRequest {
+        store_url, trusts_store
+    }
+    RestoreStoredSettingsAnswer <-> RestoreStoredSettingsResponse {
+        keys, revocations, keeps_secrets, problems
     }
 }

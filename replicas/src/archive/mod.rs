@@ -76,6 +76,8 @@ pub enum ArchiveEvent {
 pub struct Archives {
     /// The store, or why the node has none.
     pub store: Result<Arc<dyn Store>, Error>,
+    /// The other stores that restores may read.
+    pub restore_stores: BTreeMap<stator_backup::StoreId, Arc<dyn Store>>,
     pub options: ArchiveOptions,
     /// The moment that somebody waits for, by partition.
     wanted: Mutex<BTreeMap<GroupId, u64>>,
@@ -95,6 +97,7 @@ impl Archives {
     pub fn new(store: Result<Arc<dyn Store>, Error>, options: ArchiveOptions) -> Self {
         Self {
             store,
+            restore_stores: BTreeMap::new(),
             options,
             latest: Mutex::default(),
             wanted: Mutex::default(),

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::{join, join_all};
-use stator_backup::{Cut, Error, Manifest, Part, Version, document, names};
+use stator_backup::{Cut, Error, Locator, Part, Store, StoreId, Version};
 use stator_model::EncodedItem;
 use stator_model::api::PutItem;
 use stator_model::write::PreparedWrite;
@@ -92,12 +92,21 @@ impl Leader {
         }
     }
 
+    fn source_store(&self, id: Option<StoreId>) -> Result<&dyn Store, Error> {
+        let Some(id) = id else { return self.store() };
+        self.archives.restore_stores.get(&id).map(|store| &**store).ok_or_else(|| {
+            let node = self.upkeep.node.own;
+            Error::Unavailable(format!(
+                "node {node} lacks the store of this restore: give all nodes the same \
+                 --restore-stores"
+            ))
+        })
+    }
+
     async fn load(&self, restore: Restore) -> Result<(), Failure> {
-        let (store, spec) = (self.store()?, &self.replica.spec);
-        let Manifest { moment_ms, parts, .. } = document::get(store, &restore.manifest).await?;
-        let own = names::partition("", spec.hash_start, spec.hash_end);
-        let part = parts.into_iter().find(|part| part.folder.ends_with(&own));
-        let part = part.ok_or_else(|| Error::damaged(&restore.manifest, "it lacks a partition"))?;
+        let (locator, spec) = (Locator::parse(&restore.manifest), &self.replica.spec);
+        let store = self.source_store(locator.store)?;
+        let (part, moment_ms) = locator.part(store, spec.hash_start, spec.hash_end).await?;
         let mut cut = Cut::open(store, &part, [moment_ms; 2], restore.after.clone()).await?;
         let mut batches = self.next_batches(&mut cut, &part, restore.after).await?;
         while let Some(last) = batches.last() {

@@ -20,7 +20,7 @@ use crate::errors::unavailable;
 
 /// How long another node may take to adopt a change, or to report its state.
 const NODE_TIMEOUT: Duration = Duration::from_secs(2);
-const REVOKED_MAX: usize = 10_000;
+pub(super) const REVOKED_MAX: usize = 10_000;
 
 impl AccessControl {
     pub(crate) async fn revoke_certificate(
@@ -91,7 +91,7 @@ impl AccessControl {
 
     /// The state of each node that was not removed. The others are asked over TLS, which shows that
     /// both sides accept each other's certificates.
-    async fn reports(
+    pub(super) async fn reports(
         &self,
         cx: &CallContext,
     ) -> Result<Vec<(NodeId, Result<NodeSecurity, String>)>> {
@@ -137,7 +137,8 @@ impl AccessControl {
 
     async fn refresh_all(&self, cx: &CallContext) -> Vec<u64> {
         let others = self.call_others(RefreshAccessRequest::default());
-        let (here, mut late) = tokio::join!(biased; self.refresh(cx), others);
+        let uploaded = self.backups.await_settings_upload(cx);
+        let (here, mut late, ()) = tokio::join!(biased; self.refresh(cx), others, uploaded);
         if here.is_err() {
             late.extend(self.peers.as_ref().map(|peers| peers.identity().node.0));
         }

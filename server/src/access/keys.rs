@@ -13,7 +13,7 @@ use crate::config::is_name;
 use crate::context::CallContext;
 
 /// Every node holds all keys in memory.
-const KEYS_MAX: usize = 1000;
+pub(super) const KEYS_MAX: usize = 1000;
 /// The longest time for which a rotated key keeps its old id.
 const GRACE_MAX: Duration = Duration::from_secs(90 * 24 * 3600);
 

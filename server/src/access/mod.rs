@@ -3,6 +3,7 @@
 //! - `keyring`: the keys that this node accepts. `refresh`: reads them from the catalog.
 //! - `keys`: creates and changes keys. `changes`: revokes certificates, switches to TLS, and makes
 //!   all nodes adopt a change.
+//! - `restore`: takes the keys, revocations and settings of a lost cluster from a backup store.
 //!
 //! # Invariants
 //! - Recognizing a caller never reads the catalog (S9).
@@ -13,6 +14,7 @@ mod changes;
 mod keyring;
 mod keys;
 mod refresh;
+mod restore;
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -39,6 +41,7 @@ pub(crate) struct AccessControl {
     pub(crate) security: Option<Arc<Security>>,
     pub(crate) audit: Option<AuditLog>,
     pub(crate) keyring: Keyring,
+    pub(crate) backups: Arc<crate::backups::Backups>,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) catalog: Arc<Catalog>,

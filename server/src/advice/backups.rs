@@ -28,8 +28,16 @@ pub(super) fn findings(cluster: &DescribeClusterResponse) -> Vec<Finding> {
         }
         all.extend(backup_warnings(table).map(|warning| Level::Warning.of(warning)));
     }
+    all.extend(settings_warning(cluster).map(|warning| Level::Warning.of(warning)));
     all.extend(cluster.backup_failures.iter().map(|failure| Level::Warning.of(failure)));
     all
+}
+
+/// Why a restore would not bring back the current settings, revocations and keys.
+#[must_use]
+pub fn settings_warning(cluster: &DescribeClusterResponse) -> Option<String> {
+    let why = cluster.settings_backup_problem.as_ref()?;
+    Some(format!("the cluster's revocations, settings and keys are not backed up: {why}"))
 }
 
 /// Why a table cannot be restored as far as it should.

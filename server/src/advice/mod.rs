@@ -11,7 +11,7 @@ use std::fmt;
 use stator_consensus::GroupId;
 use stator_proto::v1::{DescribeClusterResponse, PartitionDescription};
 
-pub use self::backups::{backup_warnings, gap};
+pub use self::backups::{backup_warnings, gap, settings_warning};
 pub use self::copies::{
     ADD_NODE, is_under_replicated, missing_copies, solution_in, upgrade_advice,
 };

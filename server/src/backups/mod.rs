@@ -5,7 +5,9 @@
 //!
 //! - `recovery`: enables and describes point-in-time recovery. `on_demand`: creates, lists and
 //!   deletes backups. `verify`: reads one to its end.
-//! - `restores`: creates tables from both. `stored`: finds the tables of another cluster.
+//! - `restores`: creates tables from both.
+//! - [`sources`]: finds the folders of other clusters. `stored`, `stored_backups`, `stored_deletion`:
+//!   list, restore and delete their contents. [`settings`]: the object with settings and keys.
 //! - `plan`: chooses the objects of a moment.
 //! - [`records`]: what the catalog and the store say about them. [`store`], `bucket`: where the
 //!   objects are.
@@ -17,8 +19,12 @@ mod plan;
 pub(crate) mod records;
 mod recovery;
 mod restores;
+pub(crate) mod settings;
+pub(crate) mod sources;
 pub(crate) mod store;
 mod stored;
+mod stored_backups;
+mod stored_deletion;
 mod verify;
 
 use std::sync::Arc;
@@ -57,6 +63,8 @@ const DISK_TIMEOUT: Duration = Duration::from_secs(1);
 /// Creates and restores backups.
 pub(crate) struct Backups {
     pub(crate) store: Option<Arc<BackupStore>>,
+    /// The stores that restores may read.
+    pub(crate) sources: Vec<sources::SourceStore>,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) tables: Arc<TableOperations>,
@@ -65,11 +73,21 @@ pub(crate) struct Backups {
 }
 
 /// Creates what the tasks of leaders share.
-pub(crate) fn archives(store: Option<Arc<BackupStore>>, config: &NodeConfig) -> Archives {
+pub(crate) fn archives(
+    store: Option<Arc<BackupStore>>,
+    sources: &[sources::SourceStore],
+    config: &NodeConfig,
+) -> Archives {
     let store = store.map(|store| store as Arc<dyn stator_backup::Store>);
     let store = store.ok_or_else(|| stator_backup::Error::Unavailable(no_store()));
     let (rate, entries) = (config.backup_rate.bytes(), config.memory_plan().restore_entries());
-    Archives::new(store, ArchiveOptions::new(config.backup_interval, rate, entries))
+    let mut archives =
+        Archives::new(store, ArchiveOptions::new(config.backup_interval, rate, entries));
+    for source in sources {
+        let objects: Arc<dyn stator_backup::Store> = source.objects.clone();
+        archives.restore_stores.extend(source.id.zip(Some(objects)));
+    }
+    archives
 }
 
 /// Why a node without a store refuses.
@@ -118,8 +136,18 @@ impl Backups {
         cx: &CallContext,
         calls: impl Future<Output = stator_backup::Result<T>>,
     ) -> Result<T> {
+        self.in_time_at(self.store()?.url(), cx, calls).await
+    }
+
+    /// Like [`Self::in_time`], for the store with this URL.
+    pub(crate) async fn in_time_at<T>(
+        &self,
+        url: &str,
+        cx: &CallContext,
+        calls: impl Future<Output = stator_backup::Result<T>>,
+    ) -> Result<T> {
         let limit = cx.left(self.clock.monotonic_ns()) * 7 / 8;
-        let slow = format!("the backup store {} has not answered in time", self.store()?.url());
+        let slow = format!("the backup store {url} has not answered in time");
         let result = tokio::time::timeout(limit, calls).await;
         result.unwrap_or(Err(stator_backup::Error::Unavailable(slow))).map_err(store_error)
     }

@@ -120,20 +120,36 @@ impl Backups {
         archive: &str,
         partitions: u32,
     ) -> stator_backup::Result<Vec<History>> {
-        let folders = store.folders(archive).await?;
-        if folders.len() != partitions as usize {
-            return Err(StoreError::NotRestorable(format!(
-                "the folder {archive} of the backup store has {} of {partitions} partitions",
-                folders.len()
-            )));
-        }
-        let mut histories = Vec::new();
-        for some in folders.chunks(16) {
-            let read = some.iter().map(|folder| History::read(store, folder));
-            histories.extend(futures::future::try_join_all(read).await?);
-        }
-        Ok(histories)
+        read_histories(store, &partition_folders(store, archive, partitions).await?).await
     }
+}
+
+/// The folders of all partitions of an archive.
+pub(super) async fn partition_folders(
+    store: &BackupStore,
+    archive: &str,
+    partitions: u32,
+) -> stator_backup::Result<Vec<String>> {
+    let folders = store.folders(archive).await?;
+    if folders.len() != partitions as usize {
+        return Err(StoreError::NotRestorable(format!(
+            "the folder {archive} of the backup store has {} of {partitions} partitions",
+            folders.len()
+        )));
+    }
+    Ok(folders)
+}
+
+pub(super) async fn read_histories(
+    store: &BackupStore,
+    folders: &[String],
+) -> stator_backup::Result<Vec<History>> {
+    let mut histories = Vec::new();
+    for some in folders.chunks(16) {
+        let read = some.iter().map(|folder| History::read(store, folder));
+        histories.extend(futures::future::try_join_all(read).await?);
+    }
+    Ok(histories)
 }
 
 /// The last moment up to `limit_ms` that all partitions of an archive have.

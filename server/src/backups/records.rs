@@ -4,7 +4,7 @@
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use stator_catalog::archives::Document;
+use stator_catalog::archives::{Document, Restored};
 use stator_catalog::records::{TableRecord, record_key};
 use stator_catalog::settings::SettingsRecord;
 use stator_model::api::{BackupDescription, backup_arn};
@@ -137,9 +137,26 @@ pub(crate) struct RestoreJob {
     pub(crate) item_count: u64,
     /// The period of recovery that the table gets afterwards.
     pub(crate) recovery_days: Option<u32>,
+    /// Whether the table stays although partitions fail. Needs format 7.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) allows_partial: bool,
+    /// Whether the table replaces that of another cluster. Needs format 7.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_successor: bool,
 }
 
 impl RestoreJob {
+    /// What the table's record keeps of the job.
+    pub(crate) fn origin(&self) -> Restored {
+        Restored {
+            cluster_id: stator_backup::names::cluster_id(&self.archive).to_owned(),
+            table_name: self.source_name.clone(),
+            moment_ms: self.moment_ms,
+            is_successor: self.is_successor,
+            loss: None,
+        }
+    }
+
     /// The restore that fills a table, if there is one.
     pub(crate) fn of(table: &TableRecord) -> Option<Self> {
         serde_json::from_str(&table.settings.filling.as_ref()?.job).ok()

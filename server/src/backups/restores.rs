@@ -1,7 +1,7 @@
 //! Starts and describes restores. A restore is a new table whose record names what to load.
 
 use serde_json::{Map, Value};
-use stator_backup::names;
+use stator_backup::{Locator, StoreId, names};
 use stator_catalog::archives::Filling;
 use stator_catalog::records::TableRecord;
 use stator_catalog::settings::SettingsRecord;
@@ -13,6 +13,7 @@ use stator_model::error::ErrorCode;
 use stator_model::limits::RESTORES_MAX;
 use stator_model::schema::{IndexStatus, TableStatus};
 use stator_model::{Error, ErrorKind, Result};
+use stator_storage::partition::archive::TEXT_BYTES_MAX;
 
 use super::on_demand::in_use;
 use super::records::{ArchiveRecord, BackupRecord, Definition, RestoreJob, Stored, invalid_json};
@@ -26,7 +27,7 @@ pub(crate) struct Source {
     pub(crate) table: TableRecord,
     pub(crate) job: RestoreJob,
     partitions: u32,
-    /// Without one, the controller chooses the objects.
+    /// The text of a [`Locator`]. Without one, the controller chooses the objects.
     manifest: Option<String>,
 }
 
@@ -56,12 +57,25 @@ impl Source {
             moment_ms,
             item_count: 0,
             recovery_days: None,
+            allows_partial: false,
+            is_successor: false,
         };
         Ok(Self { table, job, partitions: definition.partitions, manifest: None })
     }
 
+    /// Makes the partitions read a store directly.
+    pub(super) fn located_in(self, store: Option<StoreId>) -> Result<Self> {
+        let moment_ms = self.manifest.is_none().then_some(self.job.moment_ms);
+        let name = self.manifest.unwrap_or_else(|| self.job.archive.clone());
+        let locator = Locator { store, name, moment_ms }.to_string();
+        if locator.len() > TEXT_BYTES_MAX {
+            return Err(Error::validation("The name of the stored table's folder is too long"));
+        }
+        Ok(Self { manifest: Some(locator), ..self })
+    }
+
     /// Leaves out what DynamoDB does not restore: stream, expiry, protection, tags and class.
-    fn without_settings(mut self) -> Self {
+    pub(super) fn without_settings(mut self) -> Self {
         let table = &mut self.table;
         let indexes = std::mem::take(&mut table.settings.indexes);
         table.settings = SettingsRecord { indexes, ..SettingsRecord::default() };
@@ -82,7 +96,7 @@ impl Backups {
         cx: &CallContext,
     ) -> Result<RestoreDescription> {
         let source = self.source_of_backup(&request.backup_arn, cx).await?;
-        self.restore(source, &request.target_table_name, cx).await
+        self.restore(source, &request.target_table_name, request.allows_partial, cx).await
     }
 
     pub(crate) async fn restore_table_to_point_in_time(
@@ -92,15 +106,20 @@ impl Backups {
     ) -> Result<RestoreDescription> {
         let source =
             self.source_of_moment(&request.source_table_name, request.moment_ms, cx).await?;
-        self.restore(source, &request.target_table_name, cx).await
+        self.restore(source, &request.target_table_name, request.allows_partial, cx).await
     }
 
     pub(super) async fn restore(
         &self,
-        source: Source,
+        mut source: Source,
         target: &str,
+        allows_partial: bool,
         cx: &CallContext,
     ) -> Result<RestoreDescription> {
+        if allows_partial {
+            self.await_sources(cx).await?;
+            source.job.allows_partial = true;
+        }
         Ok(describe(&self.start_restore(source, target, cx).await?))
     }
 
@@ -164,7 +183,9 @@ impl Backups {
         cx: &CallContext,
     ) -> Result<TableRecord> {
         let Source { table, job, partitions, manifest } = source;
-        self.store()?;
+        if manifest.as_deref().is_none_or(|it| Locator::parse(it).store.is_none()) {
+            self.store()?;
+        }
         self.service.await_format("Backups", cx).await?;
         self.check_restore(&job, target, cx).await?;
         let create = CreateTable {
@@ -250,6 +271,10 @@ fn describe(table: &TableRecord) -> RestoreDescription {
     description.is_complete =
         table.describe().status == TableStatus::Active && !table.settings.is_pending();
     description.moment_ms = job.as_ref().map(|job| job.moment_ms);
+    if let Some(it) = job.as_ref().map(RestoreJob::origin).or(table.settings.restored.clone()) {
+        description.source = Some(format!("{}/{}", it.cluster_id, it.table_name));
+        (description.source_ms, description.loss) = (it.moment_ms, it.loss);
+    }
     description.expected_item_count = job.map_or(0, |job| job.item_count);
     description
 }

@@ -37,6 +37,7 @@ pub(crate) struct BackupStore {
     url: String,
     /// A folder is created and opened at its first use.
     folder: Option<PathBuf>,
+    creates_folder: bool,
     data_dir: PathBuf,
     folder_calls: Arc<Semaphore>,
     shares_disk: OnceLock<bool>,
@@ -57,7 +58,15 @@ impl BackupStore {
         let new = |url, folder, objects| {
             let (data_dir, shares_disk) = (config.data_dir.clone(), OnceLock::new());
             let folder_calls = Arc::new(Semaphore::new(FOLDER_CALLS_MAX));
-            Ok(Some(Self { url, folder, data_dir, folder_calls, shares_disk, objects }))
+            Ok(Some(Self {
+                url,
+                folder,
+                creates_folder: true,
+                data_dir,
+                folder_calls,
+                shares_disk,
+                objects,
+            }))
         };
         let remote = |url: &str, objects: Arc<dyn ObjectStore>| {
             new(url.trim_end_matches('/').to_owned(), None, objects.into())
@@ -77,6 +86,17 @@ impl BackupStore {
         };
         let folder = std::path::absolute(&folder).unwrap_or(folder);
         new(folder.display().to_string(), Some(folder), OnceLock::new())
+    }
+
+    /// Opens one of the `restore_stores`.
+    pub(crate) fn open_to_read(url: &str, config: &NodeConfig) -> Result<Self, ConfigError> {
+        let mut config = NodeConfig { backup_store: Some(url.to_owned()), ..config.clone() };
+        config.backup_credentials = config.restore_credentials.take().or(config.backup_credentials);
+        let invalid = |why: &dyn std::fmt::Display| {
+            ConfigError::text(format!("cannot open one of restore_stores: {why}"))
+        };
+        let store = Self::open(&config, false, false).map_err(|why| invalid(&why))?;
+        Ok(Self { creates_folder: false, ..store.ok_or_else(|| invalid(&"it has no URL"))? })
     }
 
     pub(crate) fn url(&self) -> &str {
@@ -184,8 +204,8 @@ impl BackupStore {
         let (None, Some(folder)) = (self.objects.get(), &self.folder) else {
             return self.objects.get().cloned().ok_or_else(|| self.failed("it is not open"));
         };
-        let folder = folder.clone();
-        let files = self.on_thread(move || open_folder(&folder)).await?;
+        let (folder, creates) = (folder.clone(), self.creates_folder);
+        let files = self.on_thread(move || open_folder(&folder, creates)).await?;
         let files = files.map_err(|why| self.failed(why))?;
         Ok(self.objects.get_or_init(|| Arc::new(files)).clone())
     }
@@ -282,8 +302,14 @@ impl Store for BackupStore {
     }
 }
 
-fn open_folder(folder: &Path) -> Result<LocalFileSystem, String> {
-    DirBuilder::new().recursive(true).mode(0o700).create(folder).map_err(|it| it.to_string())?;
+fn open_folder(folder: &Path, creates: bool) -> Result<LocalFileSystem, String> {
+    if creates {
+        DirBuilder::new()
+            .recursive(true)
+            .mode(0o700)
+            .create(folder)
+            .map_err(|it| it.to_string())?;
+    }
     let files = LocalFileSystem::new_with_prefix(folder).map_err(|it| it.to_string())?;
     Ok(files.with_fsync(true).with_automatic_cleanup(true))
 }

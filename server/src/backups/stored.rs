@@ -1,31 +1,29 @@
-//! Finds and restores the tables that another cluster has left in the store. It reads only the
-//! store (R60), and never writes into that cluster's folder.
+//! Finds and restores the tables that another cluster has left in a store. It only reads that store
+//! (R60).
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
-use stator_backup::{Error as StoreError, Manifest, Store as _, document, names};
+use stator_backup::{Error as StoreError, Store as _, document, names};
 use stator_model::api::{
     ListStoredTables, ListStoredTablesAnswer, RestoreDescription, RestoreStoredTable, StoredTable,
 };
 use stator_model::{Error, ErrorKind, Result};
 use tokio::time::Instant;
 
-use super::plan::common_end_ms;
-use super::records::{ArchiveRecord, BackupRecord};
+use super::plan::{common_end_ms, partition_folders, read_histories};
+use super::records::{ArchiveRecord, Definition};
 use super::restores::{Source, refusal_of};
-use super::store::BackupStore;
-use super::{Backups, show_time, table_not_found};
+use super::sources::{ClusterFolder, PAGE_TIME};
+use super::{Backups, show_time, store_error, table_not_found};
 use crate::context::CallContext;
 use crate::status::backups::{Window, period_start_ms};
-
-/// A page begins no further table after this time.
-const PAGE_TIME: Duration = Duration::from_secs(1);
 
 /// What the store has of a table with recovery.
 struct StoredRecovery {
     archive: ArchiveRecord,
     window: Window,
+    /// The last moment up to the requested one. It is earlier if that is inside a gap.
+    moment_ms: stator_backup::Result<u64>,
     /// Why changes after the window cannot be restored, although the store has them.
     break_in_history: Option<StoreError>,
 }
@@ -36,19 +34,15 @@ impl Backups {
         request: &ListStoredTables,
         cx: &CallContext,
     ) -> Result<ListStoredTablesAnswer> {
-        let (store, cluster) = (self.store()?, self.other_cluster(&request.store_url, cx).await?);
+        let folder = self.folder_at(&request.store_url, cx).await?;
         let page = async {
             let (mut names, mut answer) = (BTreeSet::new(), ListStoredTablesAnswer::default());
-            for folder in [names::descriptions_of(&cluster, ""), names::backups_of(&cluster, "")] {
-                let tables = store.folders(folder.trim_end_matches('/')).await?;
-                names.extend(
-                    tables.iter().filter_map(|it| it.strip_prefix(&folder)).map(str::to_owned),
-                );
-            }
+            names.extend(folder.names_in(&names::descriptions_of(&folder.name, "")).await?);
+            names.extend(folder.names_in(&names::backups_of(&folder.name, "")).await?);
             names.retain(|name| Some(name) > request.exclusive_start_table_name.as_ref());
             let begun = Instant::now();
             while let Some(name) = names.pop_first() {
-                answer.tables.extend(self.stored_table(store, &cluster, &name).await?);
+                answer.tables.extend(folder.table(&name, request.allows_partial).await?);
                 if begun.elapsed() >= PAGE_TIME && !names.is_empty() {
                     answer.last_evaluated_table_name = Some(name);
                     break;
@@ -56,7 +50,7 @@ impl Backups {
             }
             Ok(answer)
         };
-        self.in_time(cx, page).await
+        self.in_time_at(folder.store().url(), cx, page).await
     }
 
     pub(crate) async fn restore_stored_table(
@@ -64,93 +58,91 @@ impl Backups {
         request: &RestoreStoredTable,
         cx: &CallContext,
     ) -> Result<RestoreDescription> {
-        let (store, cluster) = (self.store()?, self.other_cluster(&request.store_url, cx).await?);
-        let (name, limit_ms) = (&request.source_table_name, request.moment_ms.unwrap_or(u64::MAX));
-        let refusal = match self.stored_source(store, &cluster, name, request.moment_ms, cx).await {
-            Ok(Some(source)) => return self.restore(source, &request.target_table_name, cx).await,
-            Ok(None) => table_not_found(name),
-            // Only a caller that names a moment accepts an older backup instead of the recovery.
-            Err(error) if error.kind() == ErrorKind::Unavailable || request.moment_ms.is_none() => {
-                return Err(error);
-            }
-            Err(error) => error,
-        };
-        let backup = self.in_time(cx, last_backup(store, &cluster, name, limit_ms)).await?;
-        let (backup, manifest) = backup.ok_or(refusal)?;
-        self.restore(Source::of_backup(&backup, manifest)?, &request.target_table_name, cx).await
+        let folder = self.folder_at(&request.store_url, cx).await?;
+        let mut source = self.stored_source(&folder, request, cx).await?;
+        if request.omits_settings {
+            source = source.without_settings();
+        }
+        if request.omits_settings || request.omits_recovery {
+            source.job.recovery_days = None;
+        }
+        if request.omits_expiry {
+            (source.table.settings.expires_by, source.table.settings.hides_expired) = (None, false);
+        }
+        if folder.source.id.is_some() {
+            self.await_sources(cx).await?;
+        }
+        // Otherwise the controller writes a manifest, which older nodes need.
+        if self.knows_sources() {
+            source.job.is_successor = !request.omits_settings;
+            source = source.located_in(folder.source.id)?;
+        }
+        self.restore(source, &request.target_table_name, request.allows_partial, cx).await
     }
 
-    /// The last moment up to `limit_ms` that the recovery of a table has. `None` without recovery.
     async fn stored_source(
         &self,
-        store: &BackupStore,
-        cluster: &str,
-        name: &str,
-        limit_ms: Option<u64>,
+        folder: &ClusterFolder,
+        request: &RestoreStoredTable,
         cx: &CallContext,
-    ) -> Result<Option<Source>> {
-        let recovery = self.in_time(cx, self.stored_recovery(store, cluster, name)).await?;
-        let Some(StoredRecovery { archive, window, break_in_history }) = recovery else {
-            return Ok(None);
+    ) -> Result<Source> {
+        let (url, name) = (folder.store().url(), &request.source_table_name);
+        if let Some(arn) = &request.backup_arn {
+            let manifest = folder.manifest_of(arn);
+            let (backup, _) = self.in_time_at(url, cx, folder.backup(&manifest)).await?;
+            return Source::of_backup(&backup, manifest);
+        }
+        let limit_ms = request.moment_ms.unwrap_or(u64::MAX);
+        let recovery = folder.recovery(name, limit_ms, request.allows_partial);
+        let recovery = self.in_time_at(url, cx, recovery).await.transpose();
+        let refusal = match recovery.map(|it| it?.into_source(request.moment_ms)) {
+            Some(Ok(source)) => return Ok(source),
+            None => table_not_found(name),
+            // Only a caller that names a moment accepts an older backup instead of the recovery.
+            Some(Err(it)) if it.kind() == ErrorKind::Unavailable || request.moment_ms.is_none() => {
+                return Err(it);
+            }
+            Some(Err(error)) => error,
         };
+        let backup = self.in_time_at(url, cx, folder.last_backup(name, limit_ms)).await?;
+        let (backup, manifest) = backup.ok_or(refusal)?;
+        Source::of_backup(&backup, manifest)
+    }
+}
+
+impl StoredRecovery {
+    fn into_source(self, limit_ms: Option<u64>) -> Result<Source> {
+        let Self { archive, window, moment_ms, break_in_history } = self;
         if let (None, Some(why)) = (limit_ms, break_in_history) {
             return Err(Error::validation(format!(
-                "{name} can only be restored as of {}: {why}. Request that moment to accept this",
+                "{} can only be restored as of {}: {why}. Request that moment to accept this",
+                archive.table.name,
                 show_time(window.latest_ms)
             )));
         }
-        let ArchiveRecord { folder, table, recovery, .. } = archive;
-        let mut moment_ms = limit_ms.unwrap_or(u64::MAX).min(window.latest_ms);
-        if let Some(refusal) = refusal_of(moment_ms, window, false) {
+        let wanted_ms = limit_ms.unwrap_or(u64::MAX).min(window.latest_ms);
+        if let Some(refusal) = refusal_of(wanted_ms, window, false) {
             return Err(refusal);
         }
-        // An earlier moment than the last one may be inside a gap.
-        if moment_ms < window.latest_ms {
-            let latest = self.stored_latest_ms(store, &folder, table.partitions, moment_ms);
-            moment_ms = self.in_time(cx, latest).await?;
-        }
-        let mut source = Source::of_archive(&folder, &table, moment_ms)?;
-        source.job.recovery_days = recovery.map(|(days, _)| days);
-        Ok(Some(source))
+        let moment_ms = moment_ms.map_err(store_error)?;
+        let mut source = Source::of_archive(&archive.folder, &archive.table, moment_ms)?;
+        source.job.recovery_days = archive.recovery.map(|(days, _)| days);
+        Ok(source)
     }
+}
 
-    /// The folder of the cluster that a URL names, or of the only other cluster in the store.
-    async fn other_cluster(&self, url: &str, cx: &CallContext) -> Result<String> {
-        let store = self.store()?;
-        // A request must not make a node read other places (R61).
-        let name = self.in_time(cx, store.name_of(url)).await?.ok_or_else(|| {
-            Error::validation(format!(
-                "{url} is not the backup store of the nodes, {}: start them with --backup-store {url}",
-                store.url()
-            ))
-        })?;
-        let own = self.cluster_folder(cx).await?;
-        let mut clusters = self.in_time(cx, store.folders(names::ROOT)).await?;
-        let is_whole = name.is_empty() || name == names::ROOT;
-        clusters.retain(|cluster| if is_whole { *cluster != own } else { *cluster == name });
-        match &clusters[..] {
-            [cluster] => Ok(cluster.clone()),
-            [] => Err(Error::validation(format!(
-                "{}/{name} has no backups of another cluster",
-                store.url()
-            ))),
-            several => {
-                let urls: Vec<_> =
-                    several.iter().map(|it| format!("{}/{it}", store.url())).collect();
-                Err(Error::validation(format!(
-                    "the store has several clusters: choose one of {}",
-                    urls.join(", ")
-                )))
-            }
-        }
-    }
+fn with_expiry(mut table: StoredTable, definition: &Definition) -> StoredTable {
+    let settings = definition.table().map(|it| it.settings).unwrap_or_default();
+    (table.expires_by, table.hides_expired) = (settings.expires_by, settings.hides_expired);
+    table
+}
 
+impl ClusterFolder {
     /// Describes the newest state of a table. A damaged object affects only its own table.
-    async fn stored_table(
+    async fn table(
         &self,
-        store: &BackupStore,
-        cluster: &str,
         name: &str,
+        is_partial: bool,
     ) -> stator_backup::Result<Option<StoredTable>> {
         let mut table = StoredTable::default();
         name.clone_into(&mut table.table_name);
@@ -158,84 +150,82 @@ impl Backups {
             table.problem = Some(error.to_string());
             if error.is_temporary() { Err(error) } else { Ok(()) }
         };
-        let recovery = match self.stored_recovery(store, cluster, name).await {
+        let recovery = match self.recovery(name, u64::MAX, is_partial).await {
             Err(error) => found(error).map(|()| None)?,
             Ok(recovery) => recovery,
         };
-        if let Some(StoredRecovery { archive, window, break_in_history }) = recovery {
+        if let Some(StoredRecovery { archive, window, break_in_history, .. }) = recovery {
             table.problem = break_in_history.map(|error| error.to_string());
             (table.earliest_ms, table.latest_ms) = (Some(window.earliest_ms), window.latest_ms);
             table.is_deleted = archive.ended_ms.is_some();
-            return Ok(Some(table));
+            table.recovery_days = archive.recovery.map(|(days, _)| days);
+            return Ok(Some(with_expiry(table, &archive.table)));
         }
-        match last_backup(store, cluster, name, u64::MAX).await {
+        match self.last_backup(name, u64::MAX).await {
             Ok(Some((backup, _))) => {
                 (table.latest_ms, table.is_deleted) =
                     (backup.moment_ms, backup.expires_ms.is_some());
+                return Ok(Some(with_expiry(table, &backup.table)));
             }
             Ok(None) => {}
             Err(error) => found(error)?,
         }
-        Ok((table.latest_ms > 0 || table.problem.is_some()).then_some(table))
+        Ok(table.problem.is_some().then_some(table))
     }
 
-    /// The newest archive of a table that has recovery.
-    async fn stored_recovery(
+    /// The newest archive with recovery that a table has begun up to a moment, or else its oldest.
+    pub(super) async fn archive(
         &self,
-        store: &BackupStore,
-        cluster: &str,
         name: &str,
-    ) -> stator_backup::Result<Option<StoredRecovery>> {
-        let listed = store.list(&names::descriptions_of(cluster, name)).await?;
+        limit_ms: u64,
+    ) -> stator_backup::Result<Option<ArchiveRecord>> {
+        let listed = self.store().list(&names::descriptions_of(&self.name, name)).await?;
         let descriptions: BTreeSet<_> = listed.into_iter().map(|object| object.name).collect();
+        let mut later = None;
         for description in descriptions.iter().rev() {
-            let archive: ArchiveRecord = document::get(store, description).await?;
-            let Some((days, since_ms)) = archive.recovery else { continue };
-            // A later table of this name may have only backups.
-            if let Some(ended_ms) = archive.ended_ms
-                && let Some((backup, _)) = last_backup(store, cluster, name, u64::MAX).await?
-                && backup.moment_ms > ended_ms
-            {
-                break;
+            let archive: ArchiveRecord = document::get(self.store(), description).await?;
+            let Some((_, since_ms)) = archive.recovery else { continue };
+            // A later table of this name may have only backups, or had no recovery yet.
+            if let Some(ended_ms) = archive.ended_ms.filter(|ended_ms| *ended_ms < limit_ms) {
+                let backup = self.last_backup(name, limit_ms).await?;
+                if later.is_some() || backup.is_some_and(|(it, _)| it.moment_ms > ended_ms) {
+                    break;
+                }
             }
-            let limit_ms = archive.ended_ms.unwrap_or(u64::MAX);
-            let histories =
-                self.histories(store, &archive.folder, archive.table.partitions).await?;
-            let latest_ms = common_end_ms(&histories, &archive.folder, limit_ms)?;
-            let earliest_ms = period_start_ms(days, latest_ms).max(since_ms).min(latest_ms);
-            let window = Window { earliest_ms, latest_ms, gap: None };
-            let break_in_history = histories.iter().find_map(|it| it.check_end(limit_ms).err());
-            return Ok(Some(StoredRecovery { archive, window, break_in_history }));
+            if since_ms <= limit_ms {
+                return Ok(Some(archive));
+            }
+            later = Some(archive);
         }
-        Ok(None)
+        Ok(later)
     }
-}
 
-/// The last backup of a table up to a moment, with the name of its manifest.
-async fn last_backup(
-    store: &BackupStore,
-    cluster: &str,
-    name: &str,
-    limit_ms: u64,
-) -> stator_backup::Result<Option<(BackupRecord, String)>> {
-    let listed = store.list(&names::backups_of(cluster, name)).await?;
-    let manifests: BTreeSet<_> = listed.into_iter().map(|object| object.name).collect();
-    for name in manifests.into_iter().rev() {
-        let Manifest { moment_ms, about, .. } = match document::get(store, &name).await {
-            // A damaged backup does not hide earlier ones from a request for their time.
-            Err(StoreError::Damaged(..)) if created_ms(&name) > Some(limit_ms) => continue,
-            manifest => manifest?,
+    /// With `is_partial`, the partitions that have lost objects do not hold the others back.
+    async fn recovery(
+        &self,
+        name: &str,
+        limit_ms: u64,
+        is_partial: bool,
+    ) -> stator_backup::Result<Option<StoredRecovery>> {
+        let Some(archive) = self.archive(name, limit_ms).await? else { return Ok(None) };
+        let (store, folder) = (self.store(), &archive.folder);
+        let (days, since_ms) = archive.recovery.unwrap_or_default();
+        let end_ms = archive.ended_ms.unwrap_or(u64::MAX);
+        let partitions = match is_partial {
+            true => store.folders(folder).await?,
+            false => partition_folders(store, folder, archive.table.partitions).await?,
         };
-        if moment_ms <= limit_ms {
-            let backup =
-                serde_json::from_value(about).map_err(|it| StoreError::damaged(&name, it))?;
-            return Ok(Some((backup, name)));
+        let mut histories = read_histories(store, &partitions).await?;
+        if is_partial && histories.iter().any(|it| it.check_end(end_ms).is_ok()) {
+            histories.retain(|it| it.check_end(end_ms).is_ok());
         }
+        let latest_ms = common_end_ms(&histories, folder, end_ms)?;
+        let earliest_ms = period_start_ms(days, latest_ms).max(since_ms).min(latest_ms);
+        Ok(Some(StoredRecovery {
+            window: Window { earliest_ms, latest_ms, gap: None },
+            moment_ms: common_end_ms(&histories, folder, limit_ms.min(latest_ms)),
+            break_in_history: histories.iter().find_map(|it| it.check_end(end_ms).err()),
+            archive,
+        }))
     }
-    Ok(None)
-}
-
-/// When the backup with this manifest was requested.
-fn created_ms(manifest: &str) -> Option<u64> {
-    BackupRecord::created_ms_of(manifest.rsplit('/').next()?)
 }

@@ -51,7 +51,7 @@ async fn verify(
     Ok(answer)
 }
 
-async fn count_records(
+pub(super) async fn count_records(
     store: &dyn Store,
     part: &Part,
     run: &Object,

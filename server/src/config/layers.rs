@@ -47,6 +47,7 @@ macro_rules! settings {
 
 settings! {
     data_dir listen advertise admin_listen http_listen access_keys cors initial_nodes join peer_address zone region engine memory log_budget log_segment
+    restore_stores restore_credentials
     min_free snapshot_rate scrub_rate replace_after stream_retention change_log_budget reads insecure rebuild_engine log_format log_filter slow_request request_timeout max_connections
     max_in_flight_requests accept_data_loss require_signed_bodies certs_dir audit_log audit_items audit_budget
     table_partitions query_threads backup_store backup_credentials backup_interval backup_rate insecure_console log_requests otlp_endpoint
@@ -156,6 +157,8 @@ impl PartialConfig {
             backup_credentials: self.backup_credentials,
             backup_interval: self.backup_interval.unwrap_or(defaults.backup_interval),
             backup_rate: self.backup_rate.unwrap_or(defaults.backup_rate),
+            restore_stores: self.restore_stores.unwrap_or_default(),
+            restore_credentials: self.restore_credentials,
             audit_budget: self.audit_budget.unwrap_or(defaults.audit_budget),
             enforces_throughput: defaults.enforces_throughput,
             anonymous_rate: defaults.anonymous_rate,

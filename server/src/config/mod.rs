@@ -138,6 +138,10 @@ pub struct NodeConfig {
     pub backup_interval: Duration,
     /// The rate limit for copying items to the backup store, per second.
     pub backup_rate: ByteSize,
+    /// The other stores from which backups may be restored. They are only read.
+    pub restore_stores: Vec<String>,
+    /// Replaces `backup_credentials` for those stores.
+    pub restore_credentials: Option<PathBuf>,
     /// How strongly consistent reads are served.
     pub reads: ReadMode,
     /// Whether to serve connections without TLS and anonymous callers, although other machines can
@@ -216,6 +220,8 @@ impl Default for NodeConfig {
             backup_credentials: None,
             backup_interval: Duration::from_secs(60),
             backup_rate: ByteSize::mib(40),
+            restore_stores: Vec::new(),
+            restore_credentials: None,
             reads: ReadMode::Lease,
             insecure: false,
             rebuild_engine: false,

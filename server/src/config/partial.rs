@@ -203,6 +203,16 @@ pub struct PartialConfig {
     #[cfg_attr(feature = "cli", arg(long, value_name = "SIZE", value_parser = parse::<ByteSize>))]
     pub backup_rate: Option<ByteSize>,
 
+    /// Also allow restores from these stores, such as a protected copy; they are only read
+    ///
+    /// Each has the form of --backup-store. All nodes of a cluster need the same list.
+    #[cfg_attr(feature = "cli", arg(long, value_name = "URL,...", value_delimiter = ','))]
+    pub restore_stores: Option<Vec<String>>,
+
+    /// Sign requests to the --restore-stores with this key [default: as for --backup-store]
+    #[cfg_attr(feature = "cli", arg(long, value_name = "FILE|role", value_parser = parse::<PathBuf>))]
+    pub restore_credentials: Option<PathBuf>,
+
     /// Serve strongly consistent reads by leader lease (lease), or by asking a majority each time
     /// (read-index) [default: lease]
     ///

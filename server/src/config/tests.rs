@@ -51,6 +51,8 @@ fn a_file_sets_everything() {
         backup_credentials = "role"
         backup_interval = "4s"
         backup_rate = "8MiB"
+        restore_stores = ["/mnt/copy"]
+        restore_credentials = "/etc/reader"
         admin_listen = "127.0.0.1:9000"
         http_listen = "127.0.0.1:8000"
         cors = ["http://localhost:3000"]
@@ -122,6 +124,8 @@ fn a_file_sets_everything() {
         backup_credentials: Some("role".into()),
         backup_interval: Duration::from_secs(4),
         backup_rate: ByteSize::mib(8),
+        restore_stores: vec!["/mnt/copy".into()],
+        restore_credentials: Some("/etc/reader".into()),
         enforces_throughput: false,
         anonymous_rate: 0,
         rebuild_engine: true,

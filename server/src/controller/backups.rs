@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures::StreamExt as _;
 use stator_backup::{Manifest, Store as _, document, names};
-use stator_catalog::archives::{ArchiveSetting, Filling, Recovery};
+use stator_catalog::archives::{ArchiveSetting, Recovery};
 use stator_catalog::records::TableRecord;
 use stator_catalog::settings::SettingsRecord;
 use stator_model::error::ErrorCode;
@@ -18,9 +18,8 @@ use stator_model::{Error, Result};
 use super::ReconcileTask;
 use crate::backups::records::{
     ArchiveRecord, BackupRecord, BackupState, Definition, RestoreJob, Stored, invalid_json,
-    partition_count,
 };
-use crate::backups::{Backups, Planned, failure_id};
+use crate::backups::{Backups, Planned};
 use crate::catalog::table::Table;
 use crate::context::CallContext;
 use crate::status::backups::DAY_MS;
@@ -106,7 +105,9 @@ impl BackupTask {
                 );
                 Ok(true)
             }
-            (Some(filling), _) => self.continue_restore(table, filling).await,
+            (Some(filling), _) => {
+                super::restores::step(&self.backups, table, filling).await.map(|()| false)
+            }
             (None, Some(archive)) => self.continue_archive(table, archive).await,
             (None, None) => Ok(true),
         }
@@ -265,65 +266,5 @@ impl BackupTask {
         document::put(self.backups.store()?, name, &manifest)
             .await
             .map_err(|it| self.backups.store_failed(it))
-    }
-
-    async fn continue_restore(&self, table: &TableRecord, filling: &Filling) -> Result<bool> {
-        if table.status != TableStatus::Active || table.settings.is_pending() {
-            return Ok(false);
-        }
-        let job = RestoreJob::of(table).ok_or_else(|| Error::internal("the job is invalid"))?;
-        let own =
-            names::job(&self.backups.cluster_folder(&self.context()).await?, &table.id.to_string());
-        if filling.manifest.is_none() {
-            let partitions = partition_count(table);
-            let source = (&*job.source_name, &*job.archive, partitions);
-            return match self.backups.plan(source, [job.moment_ms; 2], &self.context()).await? {
-                Planned::Pending(_) => Ok(false),
-                Planned::Lost(why) => self.fail_restore(table, &why).await,
-                Planned::Ready(parts) => {
-                    self.put_manifest(
-                        &own,
-                        Manifest { moment_ms: job.moment_ms, about: Default::default(), parts },
-                    )
-                    .await?;
-                    let filling = Filling { manifest: Some(own), ..filling.clone() };
-                    self.set(table, table.settings.with_filling(Some(filling))).await
-                }
-            };
-        }
-        let partitions = self.backups.status.progress_of(table).await.partitions;
-        if let Some(why) = partitions.iter().flatten().find_map(|it| it.restore_failure.as_ref()) {
-            return self.fail_restore(table, why).await;
-        }
-        if !partitions.iter().all(|status| status.as_ref().is_some_and(|it| it.is_restored)) {
-            return Ok(false);
-        }
-        let mut settings = table.settings.with_filling(None);
-        if let Some(days) = job.recovery_days {
-            let recovery = Some(Recovery { days, since_ms: self.backups.clock.wall_ms() });
-            let archive = self.backups.begin_archive(table, &self.context()).await?;
-            settings.archive = Some(ArchiveSetting { recovery, ..archive });
-        }
-        let new = TableRecord { settings, ..table.clone() };
-        if self.backups.service.records(&self.context()).change(table, &new).await? {
-            self.backups.metrics.backups.restores[0].inc();
-            tracing::info!(table = table.name, from = job.source_name, "all items are restored");
-            drop(self.backups.store()?.delete(&own).await);
-        }
-        Ok(false)
-    }
-
-    /// Deletes the table, so that it never looks complete.
-    async fn fail_restore(&self, table: &TableRecord, why: &str) -> Result<bool> {
-        let text = format!("the restore of the table {} has failed: {why}", table.name);
-        self.backups.report(&failure_id(&table.name), text, &self.context()).await?;
-        let records = self.backups.service.records(&self.context());
-        if records
-            .change(table, &TableRecord { status: TableStatus::Deleting, ..table.clone() })
-            .await?
-        {
-            self.backups.metrics.backups.restores[1].inc();
-        }
-        Ok(false)
     }
 }

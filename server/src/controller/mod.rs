@@ -9,6 +9,7 @@
 //! moves      replaces and moves replicas       region_endpoints   follows the nodes of other regions
 //! indexes    fills and deletes global indexes  backups            completes backups and restores
 //! cleanup    deletes old objects of backups    transfers          runs exports and imports
+//! settings   backs up settings and keys
 //! ```
 
 pub(crate) mod backups;
@@ -22,6 +23,9 @@ pub(crate) mod region_endpoints;
 #[cfg(feature = "server")]
 pub(crate) mod regions;
 pub(crate) mod replicas;
+mod restores;
+#[cfg(feature = "server")]
+pub(crate) mod settings;
 #[cfg(feature = "server")]
 pub(crate) mod transfers;
 

@@ -80,7 +80,8 @@ fn authorize_anonymous(node: &NodeParts, kind: OperationKind) -> Result<()> {
     let Some(security) = &node.access.security else { return Ok(()) };
     // A key that a stranger creates during the switch would outlast it.
     let is_for_administrators =
-        matches!(kind, CreateKey | ChangeKey | ListKeys | RevokeCertificate | RequireTls);
+        matches!(kind, CreateKey | ChangeKey | ListKeys | RevokeCertificate | RequireTls)
+            || kind == OperationKind::RestoreStoredSettings;
     if security.is_required() || is_for_administrators {
         return Err(missing_key());
     }

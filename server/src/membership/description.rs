@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use stator_catalog::archives::{Document, SETTINGS_UPLOAD};
 use stator_catalog::nodes::NodeState;
 use stator_catalog::records::{CATALOG_GROUP, NodeRecord};
 use stator_consensus::NodeId;
@@ -114,6 +115,10 @@ pub(crate) async fn describe_state(
         Ok(_) => membership.service.records(cx).failures(FAILURES_MAX).await.unwrap_or_default(),
         Err(_) => Vec::new(),
     };
+    let settings_backup_problem = match cluster.records {
+        Ok(_) => settings_backup_problem(membership, cx).await,
+        Err(_) => None,
+    };
     let is_upgrading = (FIRST..NEWEST).contains(&written);
     v1::DescribeClusterResponse {
         cluster_id: cluster_id.unwrap_or_default(),
@@ -129,8 +134,17 @@ pub(crate) async fn describe_state(
         enforces_throughput: membership.catalog.enforces_throughput(),
         backups: membership.status.describe_backups(cluster),
         backup_failures: failures.into_iter().map(|failure| failure.text).collect(),
+        settings_backup_problem,
         upgrade: is_upgrading.then(|| pending_upgrade(cluster, written + 1)),
     }
+}
+
+/// Reads the result of the last upload, as `backups::settings` has recorded it.
+async fn settings_backup_problem(membership: &Membership, cx: &CallContext) -> Option<String> {
+    let key = stator_catalog::records::record_key(SETTINGS_UPLOAD, SETTINGS_UPLOAD);
+    let item = membership.service.records(cx).get(key).await.ok()??;
+    let json = Document::from_item(SETTINGS_UPLOAD, &item).ok()?.json;
+    serde_json::from_str::<serde_json::Value>(&json).ok()?["problem"].as_str().map(str::to_owned)
 }
 
 fn describe_node(

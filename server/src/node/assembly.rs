@@ -246,6 +246,7 @@ pub(super) fn assemble_node(
     });
     let backups = Arc::new(Backups {
         store: storage.backup_store,
+        sources: storage.source_stores,
         clock: clock.clone(),
         metrics: metrics.clone(),
         tables: tables.clone(),
@@ -275,6 +276,8 @@ pub(super) fn assemble_node(
         dir: dir.clone(),
     });
     let inner = Arc::new(NodeParts {
+        #[cfg(not(feature = "server"))]
+        access: crate::security::NoAccessControl,
         #[cfg(feature = "server")]
         verifier: Arc::new(crate::signature::Verifier::new(&config, metrics.clone())),
         #[cfg(feature = "server")]
@@ -282,6 +285,7 @@ pub(super) fn assemble_node(
             security,
             audit: storage.audit,
             keyring: Default::default(),
+            backups: backups.clone(),
             clock: clock.clone(),
             metrics: metrics.clone(),
             catalog: catalog.clone(),
@@ -390,7 +394,11 @@ fn service_context(
         is_in_memory: dir.is_none(),
         catalog: catalog.clone(),
         feeds: feeds.clone(),
-        archives: Arc::new(crate::backups::archives(storage.backup_store.clone(), config)),
+        archives: Arc::new(crate::backups::archives(
+            storage.backup_store.clone(),
+            &storage.source_stores,
+            config,
+        )),
         router,
         admission,
         metrics: metrics.clone(),

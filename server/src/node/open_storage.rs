@@ -10,6 +10,7 @@ use stator_storage::engine::Engine;
 
 use super::open::{OpenContext, Stores, open, refuse_losses};
 use super::storage::Storage;
+use crate::backups::sources::SourceStore;
 use crate::backups::store::BackupStore;
 use crate::clock::Clock;
 use crate::clock::cluster::ClusterClock;
@@ -38,6 +39,7 @@ pub(super) struct OpenStorage {
     pub(super) runs: Arc<Runs>,
     pub(super) stored_logs: StoredLogs,
     pub(super) backup_store: Option<Arc<BackupStore>>,
+    pub(super) source_stores: Vec<SourceStore>,
     pub(super) tracer: Option<Arc<Tracer>>,
     #[cfg(feature = "server")]
     pub(super) audit: Option<crate::audit::AuditLog>,
@@ -56,6 +58,8 @@ pub(super) async fn open_storage(
     let catalog = super::assembly::catalog_nodes(identity);
     let is_alone = catalog == [identity.own];
     let backup_store = BackupStore::open(&config, dir.is_none(), is_alone).map_err(refused)?;
+    let backup_store = backup_store.map(Arc::new);
+    let source_stores = SourceStore::open_all(backup_store.clone(), &config).map_err(refused)?;
     let steady = dir.as_ref().and_then(|dir| Steady::read(dir.path())).unwrap_or_default();
     let time = ClusterClock::new(faults.clock(), identity.own, catalog.clone(), steady);
     let clock: Arc<dyn Clock> = time.clone();
@@ -106,7 +110,8 @@ pub(super) async fn open_storage(
         stores,
         runs,
         stored_logs,
-        backup_store: backup_store.map(Arc::new),
+        backup_store,
+        source_stores,
         tracer,
         #[cfg(feature = "server")]
         audit,

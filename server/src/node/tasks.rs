@@ -128,6 +128,11 @@ impl Node {
             "the control of exports and imports",
             control!(controller::transfers::TransferTask::new(node.backups.clone())),
         ));
+        #[cfg(feature = "server")]
+        if peers.is_some() && dir.is_some() {
+            let task = controller::settings::SettingsTask::new(node.backups.clone());
+            tasks.push(("the backup of settings", control!(task)));
+        }
         let routes = FeedRoutes {
             clock: node.clock.clone(),
             catalog: node.catalog.clone(),

@@ -3,9 +3,11 @@
 use std::sync::Arc;
 
 use stator_machine::socket::Dialer;
+use stator_model::api::{RestoreStoredSettings, RestoreStoredSettingsAnswer};
 use stator_proto::v1::NodeSecurity;
 
 use crate::config::NodeConfig;
+use crate::context::CallContext;
 use crate::dir::Identity;
 use crate::errors::StartError;
 use crate::metrics::Metrics;
@@ -23,5 +25,18 @@ impl Security {
 
     pub(crate) fn report(&self, _: &Metrics) -> NodeSecurity {
         match *self {}
+    }
+}
+
+/// Stands in for the keys and revocations.
+pub(crate) struct NoAccessControl;
+
+impl NoAccessControl {
+    pub(crate) async fn restore_stored_settings(
+        &self,
+        _: &RestoreStoredSettings,
+        _: &CallContext,
+    ) -> stator_model::Result<RestoreStoredSettingsAnswer> {
+        Err(stator_model::Error::validation("An embedded database has no settings and no keys"))
     }
 }

@@ -1,126 +1,165 @@
-//! `stator restore --all`: fills a new cluster with the tables that a lost one has left in the
-//! store. It can be repeated, because it skips the tables that exist.
+//! `stator restore --all`: gives a new cluster the settings, keys and tables of a lost one, and backs
+//! the tables up again. A part that fails stops no other one, and a repeated run does what is left.
 
-use futures::StreamExt as _;
-use indicatif::MultiProgress;
-use stator_client::api::StoredTable;
+use std::sync::{Mutex, PoisonError};
 
-use super::{AT_ONCE, follow};
-use crate::cli::endpoints::Connection;
-use crate::cli::output::{Failure, note, print_error, time};
+use stator_client::api::{RecordedTable, StoredTable};
 
-/// A table whose last moment is older than the newest one by this much does not hold the others
-/// back.
-const LATE_MS: u64 = 10 * 60 * 1000;
+use super::for_each_table;
+use super::stored::StoredRestore;
+use crate::cli::backup;
+use crate::cli::output::{Failure, counted, note, print_error, time};
 
-pub(super) async fn run(
-    connection: &Connection,
-    from: Option<String>,
-    wanted_ms: Option<u64>,
-    bars: &MultiProgress,
-) -> Result<(), Failure> {
-    let url = &from.map(absolute).unwrap_or_default();
-    let mut tables = list(connection, url).await?;
-    tables.retain(|StoredTable { table_name, is_deleted, latest_ms, problem, .. }| {
-        // With a problem, the last moment may be before the deletion.
-        let is_later = |wanted_ms| wanted_ms >= *latest_ms && problem.is_none();
-        let is_gone = *is_deleted && wanted_ms.is_none_or(is_later);
-        if is_gone {
-            let deleted = time(*latest_ms);
-            note(format_args!("skipping {table_name}, which was deleted at {deleted}"));
+impl StoredRestore<'_> {
+    pub(super) async fn all(&self) -> Result<(), Failure> {
+        // Revoked certificates must be out before the first item is in.
+        let settings = self.settings().await.map_err(|failure| {
+            failure.report();
+            Failure::refused(
+                "the settings, revocations and keys are not all restored. --no-settings leaves \
+                 them out",
+            )
+        });
+        match (self.all_tables().await, settings) {
+            (Err(tables), Err(settings)) => Err(settings.and(&tables.to_string())),
+            (tables, settings) => settings.and(tables),
         }
-        !is_gone
-    });
-    if tables.is_empty() {
-        return Err(Failure::refused("the store has no table to restore"));
     }
-    if wanted_ms.is_none() {
-        check_last_moments(connection, &tables).await?;
+
+    async fn settings(&self) -> Result<(), Failure> {
+        let Self { connection, options, cluster, .. } = self;
+        let without = |why: &str| {
+            note(format_args!(
+                "WARNING: {why}. Revoke certificates, create access keys, and set copies and \
+                 throughput again."
+            ));
+            Ok(())
+        };
+        let saved_ms = match (cluster.settings_ms, &cluster.problem) {
+            _ if options.no_settings => return Ok(()),
+            _ if self.has_older_nodes() => return without("an older node restores no settings"),
+            (_, Some(why)) => return Err(Failure::refused(why)),
+            (None, None) => return without("the folder has no settings"),
+            (Some(saved_ms), None) => saved_ms,
+        };
+        let request = connection.client.restore_stored_settings().store_url(&cluster.url);
+        let restored = request.trusts_store(options.trust_store).send().await;
+        let restored = restored.map_err(|error| connection.backup_failure(error))?;
+        let keys = counted(restored.keys, "access key");
+        let revocations = counted(restored.revocations, "revocation");
+        let settings = if restored.problems.is_empty() { "the settings, " } else { "" };
+        note(format_args!("restored {settings}{keys} and {revocations} as of {}", time(saved_ms)));
+        if !restored.keeps_secrets {
+            note(
+                "WARNING: this cluster does not have the other one's cluster.secret, so no access \
+                 key keeps its secret. `stator key rotate` gives a restored key a new one.",
+            );
+        }
+        match restored.problems.is_empty() {
+            true => Ok(()),
+            false => Err(Failure::refused(restored.problems.join("\n"))),
+        }
     }
-    let common_ms = common_moment(&tables).map(|last_ms| last_ms.min(wanted_ms.unwrap_or(last_ms)));
-    let restores = tables.iter().map(|table| async move {
-        let name = &table.table_name;
-        let mut request = connection.client.restore_stored_table().store_url(url);
-        let moment_ms = common_ms.filter(|moment_ms| contains(table, *moment_ms));
-        if let Some(why) = &table.problem {
-            bars.suspend(|| note(format_args!("WARNING: {name}: {why}")));
+
+    async fn all_tables(&self) -> Result<(), Failure> {
+        let mut tables = self.tables().await?;
+        tables.retain(|StoredTable { table_name, is_deleted, latest_ms, problem, .. }| {
+            // With a problem, the last moment may be before the deletion.
+            let is_later = |wanted_ms| wanted_ms >= *latest_ms && problem.is_none();
+            let is_gone = *is_deleted && self.options.to.is_none_or(is_later);
+            if is_gone {
+                let deleted = time(*latest_ms);
+                note(format_args!("skipping {table_name}, which was deleted at {deleted}"));
+            }
+            !is_gone
+        });
+        let is_complete = self.check_missing(&tables).await;
+        if tables.is_empty() {
+            return Err(Failure::refused("the store has no table to restore"));
         }
-        // A table that has passed `check_last_moments` with a problem exists, and is skipped below.
-        let accepted_ms = Some(table.latest_ms).filter(|ms| *ms > 0 && table.problem.is_some());
-        if let Some(moment_ms) = moment_ms.or(wanted_ms).or(accepted_ms) {
-            request = request.moment_ms(moment_ms);
+        let common_ms = self.choose_moment(&tables).await?;
+        tables.iter().for_each(|table| self.note_expiry(table));
+        // All tables are usable before the first one is copied again.
+        let restored = &Mutex::new(Vec::new());
+        let lock = || restored.lock().unwrap_or_else(PoisonError::into_inner);
+        let restores = tables.iter().map(|table| async move {
+            self.restore(table, &table.table_name, common_ms).await.map(|()| lock().push(table))
+        });
+        let result = for_each_table(self.bars, restores).await;
+        let restored = std::mem::take(&mut *lock());
+        let is_protected = self.protect_all(&restored).await;
+        note("The store has no other regions: add those again.");
+        result.and(is_complete).and(is_protected)
+    }
+
+    /// Names the tables of the lost cluster that the folder lacks. Fails if an older folder has one.
+    async fn check_missing(&self, stored: &[StoredTable]) -> Result<(), Failure> {
+        let mut result = Ok(());
+        for RecordedTable { table_name: name, restored_from, .. } in &self.cluster.tables {
+            if stored.iter().any(|table| table.table_name == *name)
+                || self.existing(name).await.is_some_and(|it| it.source.is_some())
+            {
+                continue;
+            }
+            let Some(older) = restored_from else {
+                note(format_args!("WARNING: {name} is lost: it had neither recovery nor a backup"));
+                continue;
+            };
+            print_error(&format!(
+                "{name} has no backup in this folder. For its state before the last restore, run \
+                 `stator restore {name} --as {name} --from {older}`"
+            ));
+            result = Err(Failure::refused("not all tables are restored"));
         }
-        let mut started = request.source_table_name(name).target_table_name(name).send().await;
-        if started.as_ref().is_err_and(stator_client::Error::is_resource_in_use) {
-            started = connection.client.describe_restore().table_name(name).send().await;
-            if started.as_ref().is_ok_and(|restore| restore.is_complete) {
-                bars.suspend(|| note(format_args!("skipping {name}, which exists already")));
-                return true;
+        result
+    }
+
+    fn note_expiry(&self, table: &StoredTable) {
+        let (name, Some(by)) = (&table.table_name, &table.expires_by) else { return };
+        if self.options.no_expiry {
+            let hide = if table.hides_expired { " --hide" } else { "" };
+            note(format_args!(
+                "To turn expiry on again: stator table ttl {name} --by {by:?}{hide}"
+            ));
+        } else if self.options.to.is_some() {
+            note(format_args!(
+                "WARNING: {name} deletes the items that have expired since that moment. A restore \
+                 with --no-expiry keeps them."
+            ));
+        }
+    }
+
+    async fn protect_all(&self, tables: &[&StoredTable]) -> Result<(), Failure> {
+        let mut result = Ok(());
+        if self.options.no_backups || self.has_older_nodes() {
+            note("WARNING: the restored tables have no backups in this cluster's folder.");
+            return result;
+        }
+        for table in tables {
+            if let Err(why) = self.protect(table).await {
+                print_error(&format!("cannot back up {}: {why}", table.table_name));
+                result = Err(Failure::under_replicated(
+                    "the tables are restored, but not backed up again: give the nodes a \
+                     --backup-store that they can write, and repeat the command. --no-backups \
+                     leaves this step out",
+                ));
             }
         }
-        let own_ms = started.as_ref().ok().and_then(|restore| restore.moment_ms);
-        if let Some(moments) = own_ms.zip(common_ms).filter(|(own, common)| own != common) {
-            let (own, common) = (time(moments.0), time(moments.1));
-            let warning = format!("WARNING: {name} is restored as of {own}, not {common}");
-            bars.suspend(|| note(warning));
-        }
-        let result = follow(connection, started, bars).await;
-        result.map_err(|why| bars.suspend(|| print_error(&format!("{name}: {why}")))).is_ok()
-    });
-    let results: Vec<bool> =
-        futures::stream::iter(restores).buffer_unordered(AT_ONCE).collect().await;
-    note("Backups contain no access keys and no other regions: create and add those again.");
-    match results.iter().filter(|is_restored| !**is_restored).count() {
-        0 => Ok(()),
-        failed => {
-            Err(Failure::refused(format!("{failed} of {} tables are not restored", tables.len())))
-        }
+        result
     }
-}
 
-/// Fails if a table would come back as of an earlier moment than its last one. Then no table is
-/// restored, because their common moment depends on all of them.
-async fn check_last_moments(
-    connection: &Connection,
-    tables: &[StoredTable],
-) -> Result<(), Failure> {
-    let mut result = Ok(());
-    for StoredTable { table_name: name, latest_ms, problem, .. } in tables {
-        let Some(why) = problem.as_ref().filter(|_| *latest_ms > 0) else { continue };
-        let existing = connection.client.describe_restore().table_name(name).send().await;
-        if !existing.is_ok_and(|restore| restore.failure.is_none()) {
-            note(format_args!("{name} can only be restored as of {}: {why}", time(*latest_ms)));
-            result = Err(Failure::refused("no table is restored: add --to now to accept this"));
+    /// Gives a table its recovery, or a first backup, in the new cluster's own folder.
+    async fn protect(&self, table: &StoredTable) -> Result<(), Failure> {
+        let (connection, name) = (self.connection, &table.table_name);
+        let (client, failure) = (&connection.client, |error| connection.backup_failure(error));
+        let recovery = client.describe_continuous_backups().table_name(name).send().await;
+        match (recovery.map_err(failure)?.recovery_days, table.recovery_days) {
+            (Some(_), _) => Ok(()),
+            (None, Some(days)) => {
+                let request = client.update_continuous_backups().table_name(name).enabled(true);
+                request.recovery_days(days).send().await.map(drop).map_err(failure)
+            }
+            (None, None) => backup::create_unless_present(connection, name).await,
         }
     }
-    result
-}
-
-/// The nodes have another working directory.
-fn absolute(url: String) -> String {
-    let path = std::path::absolute(&url).ok().filter(|_| !url.contains("://"));
-    path.map_or(url, |path| path.display().to_string())
-}
-
-async fn list(connection: &Connection, url: &str) -> Result<Vec<StoredTable>, Failure> {
-    let (mut request, mut tables) = (connection.client.list_stored_tables().store_url(url), vec![]);
-    loop {
-        let page = request.clone().send().await.map_err(|error| connection.failure(error))?;
-        tables.extend(page.tables);
-        let Some(last) = page.last_evaluated_table_name else { return Ok(tables) };
-        request = request.exclusive_start_table_name(last);
-    }
-}
-
-fn contains(table: &StoredTable, moment_ms: u64) -> bool {
-    table
-        .earliest_ms
-        .is_some_and(|earliest_ms| (earliest_ms..=table.latest_ms).contains(&moment_ms))
-}
-
-/// The last moment that the tables with recovery have in common.
-fn common_moment(tables: &[StoredTable]) -> Option<u64> {
-    let ends = || tables.iter().filter(|it| it.earliest_ms.is_some()).map(|it| it.latest_ms);
-    let newest_ms = ends().max()?;
-    ends().filter(|latest_ms| newest_ms - latest_ms <= LATE_MS).min()
 }

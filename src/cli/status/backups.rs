@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 use stator_proto::v1::{DescribeClusterResponse, TableBackups};
-use stator_server::advice::{backup_warnings, gap};
+use stator_server::advice::{backup_warnings, gap, settings_warning};
 
 use crate::cli::output::Failure;
 
@@ -29,6 +29,7 @@ pub(super) fn check(cluster: &DescribeClusterResponse) -> Result<(), Failure> {
     });
     troubled
         .flat_map(backup_warnings)
+        .chain(settings_warning(cluster))
         .next()
         .map_or(Ok(()), |why| Err(Failure::under_replicated(why)))
 }

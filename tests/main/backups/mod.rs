@@ -7,6 +7,7 @@ mod failover;
 mod http;
 mod loading;
 mod moments;
+mod other_clusters;
 mod periods;
 mod requests;
 mod transfers;

@@ -7,6 +7,7 @@ mod keys;
 mod limits;
 mod permissions;
 mod regions;
+mod restores;
 
 use std::path::{Path, PathBuf};
 

@@ -278,6 +278,11 @@ methods! {
     describe_restore: DescribeRestore, DescribeRestoreRequest => RestoreDescription;
     list_stored_tables: ListStoredTables, ListStoredTablesRequest => ListStoredTablesResponse;
     restore_stored_table: RestoreStoredTable, RestoreStoredTableRequest => RestoreDescription;
+    list_stored_clusters: ListStoredClusters, ListStoredClustersRequest => ListStoredClustersResponse;
+    list_stored_backups: ListStoredBackups, ListStoredBackupsRequest => ListBackupsResponse;
+    verify_stored_table: VerifyStoredTable, VerifyStoredTableRequest => VerifyBackupResponse;
+    delete_stored_backups: DeleteStoredBackups, DeleteStoredBackupsRequest => DeleteStoredBackupsResponse;
+    restore_stored_settings: RestoreStoredSettings, RestoreStoredSettingsRequest => RestoreStoredSettingsResponse;
     update_time_to_live: UpdateTimeToLive, UpdateTimeToLiveRequest => UpdateTimeToLiveResponse;
     describe_time_to_live: DescribeTimeToLive, DescribeTimeToLiveRequest => DescribeTimeToLiveResponse;
 }

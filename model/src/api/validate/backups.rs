@@ -1,7 +1,7 @@
 //! Validation of the operations on backups.
 
 #[allow(clippy::wildcard_imports, reason = "all requests of the module are checked here")]
-use crate::api::backups::*;
+use crate::api::{backups::*, stored::*};
 use crate::error::{Error, Result};
 use crate::shape::{Document, check};
 
@@ -39,8 +39,37 @@ validate! {
     DescribeRestore |it| check_table(&it.table_name);
     ListStoredTables |_| Ok(());
     RestoreStoredTable |it| {
-        check_table(&it.source_table_name).and(check_table(&it.target_table_name))
+        check_source(&it.source_table_name, it.backup_arn.as_deref(), it.moment_ms)?;
+        check_table(&it.target_table_name)
     };
+    ListStoredClusters |_| Ok(());
+    ListStoredBackups |it| {
+        it.table_name.as_deref().map_or(Ok(()), check_table)?;
+        it.exclusive_start_backup_arn.as_deref().map_or(Ok(()), check_arn)
+    };
+    VerifyStoredTable |it| match (&it.backup_arn, it.moment_ms) {
+        (None, None) => Err(Error::validation("The request needs a backup or a moment")),
+        (arn, moment_ms) => check_source(&it.table_name, arn.as_deref(), moment_ms),
+    };
+    DeleteStoredBackups |it| match (&it.table_name, &it.backup_arn) {
+        (Some(_), Some(_)) => Err(Error::validation("Give a table or a backup, but not both")),
+        (Some(name), None) => check_table(name),
+        (None, arn) => arn.as_deref().map_or(Ok(()), check_arn),
+    };
+    RestoreStoredSettings |_| Ok(());
+}
+
+fn check_source(table_name: &str, arn: Option<&str>, moment_ms: Option<u64>) -> Result<()> {
+    check_table(table_name)?;
+    let Some(arn) = arn else { return Ok(()) };
+    check_arn(arn)?;
+    if moment_ms.is_some() {
+        return Err(Error::validation("Give a backup or a moment, but not both"));
+    }
+    if table_of_backup(arn) != table_name {
+        return Err(Error::validation(format!("{arn} is not a backup of {table_name}")));
+    }
+    Ok(())
 }
 
 fn check_table(name: &str) -> Result<()> {

@@ -95,6 +95,11 @@ pub(super) fn typed() -> Vec<Request> {
         DescribeRestore::new("songs").into(),
         ListStoredTables::default().into(),
         stored.into(),
+        ListStoredClusters::default().into(),
+        ListStoredBackups::default().into(),
+        VerifyStoredTable::default().into(),
+        DeleteStoredBackups::default().into(),
+        RestoreStoredSettings::default().into(),
         new_table("new").into(),
         CreateTableWithCopies { table: new_table("new"), copies: 1 }.into(),
         DescribeTable { table_name: songs() }.into(),
@@ -157,6 +162,11 @@ fn of_backups(request: Request) -> Option<Vec<u8>> {
         RestoreTableToPointInTime: RestoreTableToPointInTimeRequest,
         DescribeRestore: DescribeRestoreRequest,
         ListStoredTables: ListStoredTablesRequest,
+        ListStoredClusters: ListStoredClustersRequest,
+        ListStoredBackups: ListStoredBackupsRequest,
+        VerifyStoredTable: VerifyStoredTableRequest,
+        DeleteStoredBackups: DeleteStoredBackupsRequest,
+        RestoreStoredSettings: RestoreStoredSettingsRequest,
         RestoreStoredTable: RestoreStoredTableRequest
     }
 }

@@ -1,0 +1,272 @@
+//! A new cluster uses the folders that other clusters have left in stores.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use stator_test_support::process::{
+    CommandResult, Database, Running, directory, eventually, serve,
+};
+
+use super::{files, object_in};
+
+/// A cluster of one node.
+struct Cluster(Database, #[expect(dead_code, reason = "dropping it ends the node")] Running);
+
+impl Cluster {
+    fn start(dir: &Path, name: &str, flags: &str) -> Self {
+        let mut command = serve(dir, name);
+        command.args(flags.split(' ')).args(["--backup-interval=1s", "--request-timeout=60s"]);
+        let node = Running::start(command);
+        Self(Database::at(node.ready["endpoint"].as_str().expect("an endpoint")), node)
+    }
+
+    /// Runs a command whose arguments have no spaces.
+    fn run(&self, line: &str) -> CommandResult {
+        self.0.run(&Vec::from_iter(line.split(' ')))
+    }
+
+    fn run_from(&self, line: &str, from: &Path) -> CommandResult {
+        self.run(&format!("{line} --from {}", from.display()))
+    }
+
+    fn folder_in(&self, store: &Path) -> PathBuf {
+        let id = self.run("status -o json").json()["cluster_id"].take();
+        store.join("stator").join(id.as_str().expect("an id"))
+    }
+
+    /// Creates a table with one partition and one item.
+    fn table(&self, name: &str) {
+        self.run(&format!("table create {name} --key id:N --partitions 1 --wait")).ok();
+        self.run(&format!(r#"item put {name} --item {{"id":1}}"#)).ok();
+    }
+
+    fn dump(&self, table: &str) -> Vec<String> {
+        items_in(&self.run(&format!("dump {table}")).ok())
+    }
+}
+
+fn items_in(dump: &str) -> Vec<String> {
+    let mut items =
+        Vec::from_iter(dump.lines().filter(|it| !it.contains("stator_dump")).map(Into::into));
+    items.sort();
+    items
+}
+
+#[track_caller]
+fn has(text: &str, parts: &[&str]) {
+    assert!(parts.iter().all(|part| text.contains(part)), "{parts:?} in {text}");
+}
+
+/// Unpacks a store of version 0.1.2, and the dumps of its tables. Returns the store.
+fn released_store(dir: &Path) -> PathBuf {
+    let packed = &include_bytes!("../../released/bba6e4e9/data/backups.tar.gz")[..];
+    tar::Archive::new(flate2::read::GzDecoder::new(packed)).unpack(dir).expect("unpacked");
+    dir.join("data/backups")
+}
+
+#[test]
+fn a_released_store_is_listed_verified_and_restored_without_a_write() {
+    let dir = directory();
+    let copy = &released_store(dir.path());
+    let before = files(copy);
+    let new = Cluster::start(dir.path(), "new", "--restore-stores=data/backups,unmounted");
+    let is_dumped = |table, file| {
+        let expected = items_in(&fs::read_to_string(dir.path().join(file)).expect(file));
+        assert!(!expected.is_empty() && new.dump(table) == expected, "{file}");
+    };
+    let states = || {
+        let listed = new.run_from("backup list -o json", copy).lines();
+        Vec::from_iter(listed.iter().map(|it| it["state"] == "available"))
+    };
+    assert_eq!(states(), [true; 3]);
+    has(&new.run_from("backup tables", copy).ok(), &["savings", "blobs", "deleted"]);
+    has(&new.run_from("backup verify music-kept", copy).ok(), &["is intact"]);
+    assert_eq!(new.run_from("backup verify --all", copy).ok().lines().count(), 6);
+
+    new.run_from("restore --backup blobs-kept --as kept", copy).ok();
+    is_dumped("kept", "kept/blobs.jsonl");
+    let moment = jiff::Timestamp::from_second(1_798_669_917).expect("valid");
+    new.run_from(&format!("restore sessions gone --to {moment}"), copy).ok();
+    is_dumped("sessions-restored", "moments/1798669917/sessions.jsonl");
+    is_dumped("gone-restored", "moments/1798669917/gone.jsonl");
+    assert!(new.run("table ttl sessions-restored -o json").json()["attribute"].is_null());
+    let all = new.run_from("restore --all", copy);
+    has(&all.err, &["WARNING: the folder has no settings", "backed up blobs again"]);
+    assert_eq!(all.ok().lines().count(), 5);
+    is_dumped("music", "music.jsonl");
+
+    has(&new.run_from("backup delete music-kept --yes", copy).refused(1), &["only read"]);
+    has(&new.run_from("backup list", dir.path()).refused(1), &["--restore-stores"]);
+    let unmounted = dir.path().join("unmounted");
+    assert!(new.run_from("backup list", &unmounted).code != Some(0) && !unmounted.exists());
+    assert_eq!(files(copy), before);
+
+    // The last run is not in the first partition.
+    let of_blobs = |it: &&PathBuf| {
+        ["/blobs/", "/items/"].map(|part| it.display().to_string().contains(part)) == [true; 2]
+    };
+    fs::remove_file(before.iter().filter(of_blobs).max().expect("a run")).expect("removed");
+    assert_eq!(states(), [true, true, false]);
+    for command in
+        ["backup verify blobs-kept", "backup verify --table blobs", "backup verify --all"]
+    {
+        has(&new.run_from(command, copy).refused(1), &["is missing"]);
+    }
+}
+
+#[test]
+fn a_released_folder_is_deleted_by_backup_by_table_and_whole() {
+    let dir = directory();
+    let store = &released_store(dir.path());
+    let old = &store.join("stator/34385ef61ce41954");
+    let new = Cluster::start(dir.path(), "new", "--backup-store=data/backups");
+    new.table("own");
+    new.run("backup create own --name own").ok();
+    assert!(eventually(|| new.run("backup list").err.contains("add --from")));
+    has(&new.run_from("backup delete --all --yes", &new.folder_in(store)).refused(1), &["own"]);
+    has(&new.run_from("backup delete --all --yes", store).refused(1), &["named in full"]);
+    has(&new.run_from("backup delete --all", old).refused(2), &["--yes"]);
+    new.run_from("backup delete --table unknown --yes", old).refused(1);
+
+    for what in ["music-kept", "blobs-kept", "--table savings"] {
+        new.run_from(&format!("backup delete {what} --yes"), old).ok();
+    }
+    assert!(
+        ["archives/blobs", "archives/savings"].iter().all(|it| files(&old.join(it)).is_empty())
+    );
+    let verified = new.run_from("backup verify --all", old).ok();
+    assert!(verified.contains("music") && verified.lines().count() == 4, "{verified}");
+    new.run_from("backup delete --all --yes", old).ok();
+    assert!(files(old).is_empty() && !files(&store.join("files")).is_empty());
+    new.run("backup verify own").ok();
+}
+
+#[test]
+fn a_second_loss_omits_no_table_in_silence() {
+    let dir = directory();
+    let store = &dir.path().join("store");
+    let start = |name| Cluster::start(dir.path(), name, "--backup-store=store");
+    let is_recorded = |folder: &Path| {
+        let read = || fs::read_to_string(folder.join("settings.json")).unwrap_or_default();
+        assert!(eventually(|| read().contains("music")));
+    };
+    let first = start("first");
+    ["scratch", "notes", "music"].into_iter().for_each(|name| first.table(name));
+    first.run("table update music --recovery 2").ok();
+    first.run("backup create music").ok();
+    first.run("backup create notes").ok();
+    let oldest = &first.folder_in(store);
+    is_recorded(oldest);
+    drop(first);
+
+    // The cluster cannot write to its store, and an application has created its table.
+    let second = start("second");
+    let older = &second.folder_in(store);
+    fs::write(older, "no folder").expect("written");
+    second.table("notes");
+    has(&second.run("restore --all").refused(1), &["notes exists, but was not restored"]);
+    second.run("table delete notes --yes --wait").ok();
+    has(&second.run("restore --all").refused(5), &["WARNING: scratch is lost", "not backed up"]);
+    assert_eq!([second.dump("music").len(), second.dump("notes").len()], [1, 1]);
+    has(&second.run("status").out, &["music has failed to turn its recovery on"]);
+    second.run("restore --all --no-backups").ok();
+    has(&second.run_from("backup delete --all --yes", oldest).refused(1), &["no other backup"]);
+    second.run("admin throughput enforce").ok();
+    let check = || second.run("status --check");
+    assert!(eventually(|| check().out.contains("settings and keys are not backed up")));
+    assert_eq!(check().code, Some(5));
+    fs::remove_file(older).expect("removed");
+    assert!(eventually(|| !check().out.contains("not backed up")));
+    second.run("restore --all").ok();
+    assert_eq!(second.run("table describe music -o json").json()["recovery_days"], 2);
+    second.run("backup create music").ok();
+    let read = || fs::read_to_string(older.join("settings.json")).expect("uploaded");
+    assert!(eventually(|| read().contains(r#"has_recovery\":true"#)));
+    drop(second);
+
+    let third = start("third");
+    has(&third.run("restore --all").refused(1), &["last upload 20", "2 tables: music, notes"]);
+    for (lost, error) in
+        [("tables/music", "lost its recovery"), ("backups/notes", "notes has no backup")]
+    {
+        fs::rename(older.join(lost), dir.path().join("away")).expect("moved");
+        has(&third.run_from("restore --all", older).refused(1), &[error]);
+        fs::rename(dir.path().join("away"), older.join(lost)).expect("moved");
+    }
+    has(&third.run_from("restore --all", older).ok(), &["restored notes: 1 item"]);
+    assert_eq!(third.run("status -o json").json()["enforces_throughput"], true);
+}
+
+#[test]
+fn a_restore_to_a_moment_keeps_expired_items_on_request() {
+    let dir = directory();
+    let old = Cluster::start(dir.path(), "old", "--backup-store=store");
+    old.table("sessions");
+    let ends = stator_machine::wall_ms() / 1000;
+    old.run(&format!(r#"item put sessions --item {{"id":2,"ends":{ends}}}"#)).ok();
+    old.run("table update sessions --recovery 1").ok();
+    old.run("backup create sessions").ok();
+    let moment = jiff::Timestamp::now();
+    old.run("table ttl sessions --by ends --hide").ok();
+    old.run("backup create sessions").ok();
+    drop(old);
+
+    let new = Cluster::start(dir.path(), "new", "--backup-store=store");
+    new.run("restore --all --no-backups").ok();
+    assert_eq!(new.dump("sessions").len(), 1);
+    let refused = new.run(&format!("restore --all --to {moment}")).refused(1);
+    has(&refused, &["--no-expiry keeps them", "as of a later moment"]);
+    new.run("table delete sessions --yes --wait").ok();
+    let restored = new.run(&format!("restore --all --to {moment} --no-expiry"));
+    has(&restored.err, &[r#"stator table ttl sessions --by "ends" --hide"#]);
+    assert_eq!((restored.code, new.dump("sessions").len()), (Some(0), 2));
+    assert!(new.run("table ttl sessions -o json").json()["attribute"].is_null());
+}
+
+#[test]
+fn a_partial_restore_saves_the_intact_partitions_and_fails() {
+    let dir = directory();
+    let store = &dir.path().join("store");
+    let old = Cluster::start(dir.path(), "old", "--backup-store=store");
+    old.run("table create music --key id:N --partitions 2 --wait").ok();
+    for id in 1..=8 {
+        old.run(&format!(r#"item put music --item {{"id":{id}}}"#)).ok();
+    }
+    old.run("table update music --recovery 1").ok();
+    let moment = jiff::Timestamp::now();
+    old.run("backup create music --name first").ok();
+    let (all, object) = (old.dump("music"), object_in(store, "items"));
+    fs::write(&object, "damaged").expect("written");
+    let loss = ["is incomplete", "1 of 2 partitions"];
+    old.run("restore --backup first").refused(1);
+    let partial = old.run("restore --backup first --as saved --partial");
+    assert_eq!(partial.out, "");
+    has(&partial.refused(1), &loss);
+    let saved = old.dump("saved");
+    assert!((1..8).contains(&saved.len()) && saved.iter().all(|item| all.contains(item)));
+    has(&old.run("status").out, &["saved is partial"]);
+    has(&old.run(&format!("restore music --to {moment} --partial --as earlier")).refused(1), &loss);
+    assert_eq!(old.dump("earlier"), saved);
+    drop(old);
+
+    fs::remove_dir_all(object.ancestors().nth(2).expect("a partition")).expect("removed");
+    let new = Cluster::start(dir.path(), "new", "--backup-store=store");
+    for command in ["restore --all --partial", "restore --all --to now"] {
+        has(&new.run(command).refused(1), &loss);
+    }
+    assert_eq!(new.dump("music"), saved);
+}
+
+#[test]
+fn a_closed_output_ends_no_restore() {
+    let dir = directory();
+    let cluster = Cluster::start(dir.path(), "data", "--backup-store=store");
+    cluster.table("music");
+    cluster.run("table update music --recovery 1").ok();
+    // More tables than are restored at once.
+    let names = Vec::from_iter((1..=9).map(|number| format!("copy-{number}"))).join(",");
+    let mut child = cluster.0.start(&[&["restore", "--as", &names][..], &["music"; 9]].concat());
+    drop(child.stdout.take());
+    assert!(child.wait().expect("ends").success());
+    assert_eq!(cluster.dump("copy-9").len(), 1);
+}

@@ -1,0 +1,116 @@
+//! The settings, revocations and keys of a lost cluster come back from the store.
+
+use std::fs;
+
+use stator_test_support::process::serve;
+
+use super::*;
+
+/// A cluster of one node. All of them share their certificates and their store.
+struct Node<'a>(&'a Path, Running);
+
+impl<'a> Node<'a> {
+    fn start(dir: &'a Path, name: &str) -> Self {
+        let mut command = serve(dir, name);
+        command.args(["--certs-dir=certs", "--backup-store=store", "--request-timeout=60s"]);
+        Self(dir, Running::start(command))
+    }
+
+    fn endpoint(&self) -> &str {
+        self.1.ready["endpoint"].as_str().expect("an endpoint")
+    }
+
+    fn run(&self, line: &str) -> CommandResult {
+        run(self.0, &format!("{line} --certs-dir certs --endpoints {}", self.endpoint()))
+    }
+
+    fn admits_bob(&self) -> bool {
+        let line =
+            format!("table list --certs-dir certs/admin-bob --endpoints {}", self.endpoint());
+        let listed = run(self.0, &line);
+        assert!(listed.code == Some(0) || listed.err.contains("is revoked"), "{listed:?}");
+        listed.code == Some(0)
+    }
+
+    fn client(&self, key: &AccessKey) -> Client {
+        let builder = GrpcTransport::builder().endpoint(self.endpoint());
+        client_of(builder.ca_file(self.0.join("certs/ca.crt")).access_key(key.clone()))
+    }
+
+    async fn can_read(&self, key: &AccessKey) -> bool {
+        self.client(key).scan().table_name("music").send().await.is_ok()
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restored_cluster_has_its_last_revocations_keys_and_settings() {
+    let temporary = directory();
+    let dir = temporary.path();
+    run(dir, "cert create").ok();
+    run(dir, "cert create --admin bob").ok();
+    let mut old = Node::start(dir, "old");
+    let key =
+        |node: &Node<'_>, line: &str| key_in(&node.run(&format!("key {line} -o json")).json());
+    let [shop, leaked, retired] = ["shop", "leaked", "retired"]
+        .map(|name| key(&old, &format!("create {name} --role read --table music")));
+    old.run("table create music --key id:S --partitions 1 --wait").ok();
+    old.run("backup create music").ok();
+    let moment = jiff::Timestamp::now();
+    for line in
+        ["admin copies 5", "admin throughput enforce", "key disable leaked", "key delete retired"]
+    {
+        old.run(line).ok();
+    }
+    let (keys, status) = (old.run("key list -o json").ok(), old.run("status -o json").json());
+    let folder = format!("store/stator/{}", status["cluster_id"].as_str().expect("an id"));
+    let object = dir.join(&folder).join("settings.json");
+    old.run("cert revoke certs/admin-bob/admin.crt").ok();
+    let read = || fs::read_to_string(&object).unwrap_or_default();
+    until("the revocation is uploaded", async || read().contains(r#"revoked\":[\""#)).await;
+    old.1.kill();
+    let (stored, secret_file) = (read(), dir.join("certs/cluster.secret"));
+    let secret = fs::read_to_string(&secret_file).expect("read");
+    assert!(!stored.contains(secret.trim()) && !stored.contains(shop.secret()));
+
+    // A changed object with a correct checksum grants nothing.
+    let restore = format!("restore --all --from {folder} --to {moment}");
+    let new = Node::start(dir, "new");
+    let changed = stored.lines().nth(1).expect("a document").replace("leaked", "forged");
+    let changed = stator_backup::document::encode(&changed.parse::<Value>().expect("JSON"));
+    for (contents, why) in [(changed.expect("encoded"), "signature"), ("cut".into(), "damaged")] {
+        fs::write(&object, contents).expect("written");
+        let refused = new.run(&format!("{restore} --trust-store")).refused(1);
+        assert!(refused.contains(why), "{refused}");
+    }
+    assert!(new.admits_bob() && !new.can_read(&shop).await);
+
+    fs::write(&object, stored).expect("written");
+    new.run(&restore).ok();
+    assert!(!new.admits_bob() && new.can_read(&shop).await);
+    assert!(!new.can_read(&leaked).await && !new.can_read(&retired).await);
+    assert_eq!(new.run("key list -o json").ok(), keys);
+    let status = new.run("status -o json").json();
+    assert!(status["copies_setting"] == 5 && status["enforces_throughput"] == true, "{status}");
+    new.run("key delete shop").ok();
+    new.run(&restore).ok();
+    assert!(!new.can_read(&shop).await, "a repeated restore brings back no deleted key");
+
+    // The permission to restore tables neither creates keys nor deletes backups.
+    let allow = json!({"Effect": "Allow", "Action": "stator:RestoreCluster", "Resource": "*"});
+    let policy = json!({"Version": "2012-10-17", "Statement": [allow]});
+    fs::write(dir.join("policy.json"), policy.to_string()).expect("written");
+    let client = new.client(&key(&new, "create drill --policy policy.json"));
+    client.list_stored_backups().send().await.expect("listed");
+    assert!(client.restore_stored_settings().send().await.is_err_and(|it| it.is_access_denied()));
+    assert!(client.delete_stored_backups().send().await.is_err_and(|it| it.is_access_denied()));
+    drop(new);
+
+    fs::write(secret_file, "another secret of at least 32 characters").expect("written");
+    let other = Node::start(dir, "other");
+    let refused = other.run(&restore).refused(1);
+    assert!(refused.contains("cluster.secret") && !other.admits_bob(), "{refused}");
+    assert!(!other.run("key list").ok().contains("shop"));
+    let trusted = other.run(&format!("{restore} --trust-store"));
+    assert!(trusted.code == Some(0) && trusted.err.contains("key rotate"), "{trusted:?}");
+    assert!(!other.can_read(&shop).await && other.can_read(&key(&other, "rotate shop")).await);
+}
