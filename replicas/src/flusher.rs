@@ -165,11 +165,10 @@ impl FlushLoop {
             self.reported = None;
             return Stage::Report { applied, reopened };
         }
-        let is_urgent = || self.links.log.is_nearly_full() || self.links.disk_space.is_tight();
         let begun = std::time::Instant::now();
         let flushed = match planted(Mutation::DurableUnflushed) {
             true => Ok(()),
-            false => self.links.engine.flush_lazily(&is_urgent),
+            false => self.links.engine.flush(),
         };
         match flushed {
             Ok(()) => {

@@ -57,7 +57,6 @@ impl Engine for SlowReads {
         write(batch: &Batch) -> Result<()>;
         has_room() -> bool;
         flush() -> Result<()>;
-        flush_lazily(is_urgent: &dyn Fn() -> bool) -> Result<()>;
         flush_ahead() -> ();
         discard(ranges: &[KeyRange]) -> Result<()>;
         reclaim(is_disk_short: bool) -> Result<bool>;

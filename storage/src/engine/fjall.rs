@@ -2,7 +2,7 @@
 //!
 //! One keyspace contains all keys of a node: only then does a crash leave a prefix of the batches
 //! (R15). The disk has a batch after [`Engine::flush`] (R16). The operating system has it when
-//! [`Engine::write`] returns, unless very fast writes skip the journal: see `journal_gap.rs`.
+//! [`Engine::write`] returns. `hidden.rs` lists what this engine needs beyond fjall's documentation.
 //!
 //! # Caveats of fjall, and what this engine does about them
 //! - *A lost page of the journal.* If a machine dies and loses a page in the middle of the
@@ -19,8 +19,7 @@
 //!   even if these threads have died of an error. So this engine waits first, before fjall's own
 //!   limits are reached. It checks for poisoning, and gives up after a while.
 //! - *Early merges.* fjall rewrites a whole level for every four memtables. So threads of this
-//!   engine decide when they are merged, and how fast: see `merger.rs` and `merge_pace.rs`. A
-//!   restore gets a level of its own: see `staging.rs`.
+//!   engine decide when they are merged, and how fast: see `merger.rs` and `merge_pace.rs`.
 //! - *Half a batch in a snapshot.* When a flush or compaction ends, it makes all sequence numbers
 //!   up to its own visible, also those of a batch that is still being written to the memtable. A
 //!   snapshot opened at that moment shows half of the batch. So snapshots are opened only between
@@ -31,8 +30,7 @@
 //!   exist while flushes and merges run.
 //! - *Bursts.* fjall syncs a new file at its end, all at once, and the log has to wait. So files
 //!   are also synced while they grow: see `early_sync.rs`. For the journal, [`Engine::flush_ahead`]
-//!   does the same. Beside moderate writes, files are written slowly: see `slow_flush.rs`. Removed
-//!   files are freed in pieces: see `slow_removal.rs`.
+//!   does the same. Removed files are freed in pieces: see `slow_removal.rs`.
 //! - *Locks.* fjall blocks commits while it syncs the journal, so this engine's own syncs use other
 //!   descriptors. fjall also blocks reads while it frees a memtable: see `memtables.rs`.
 //! - *Merges.* The index of a new file refers to the last key of each block, and that key keeps its
@@ -56,19 +54,17 @@ mod check;
 mod database;
 mod early_sync;
 mod faults;
+mod hidden;
 mod journal;
 mod journal_files;
-mod journal_gap;
 mod memtables;
 mod merge_pace;
 mod merge_plan;
 mod merge_space;
 mod merger;
 mod reclaim;
-mod slow_flush;
 mod slow_removal;
 mod slow_scans;
-mod staging;
 mod versions;
 
 use std::collections::BTreeSet;
@@ -228,7 +224,7 @@ impl Engine for FjallEngine {
         open.free_unused();
         let written = self.journal_written_bytes.load(Ordering::Relaxed);
         let synced = self.journal_synced_bytes.load(Ordering::Relaxed);
-        if written >= synced + AHEAD_BYTES && !open.gap.is_open() {
+        if written >= synced + AHEAD_BYTES {
             self.journal_synced_bytes.store(written, Ordering::Relaxed);
             // The next write or flush reports a failure.
             let _ = open.sync();
@@ -236,14 +232,9 @@ impl Engine for FjallEngine {
     }
 
     fn flush(&self) -> Result<()> {
-        self.flush_lazily(&|| true)
-    }
-
-    fn flush_lazily(&self, is_urgent: &dyn Fn() -> bool) -> Result<()> {
         let written = self.journal_written_bytes.load(Ordering::Relaxed);
         self.journal_synced_bytes.store(written, Ordering::Relaxed);
         let open = self.slot.get()?;
-        open.cover_gap(is_urgent)?;
         open.sync()?;
         // Renew the shared snapshot even if nothing is written, because an old snapshot keeps
         // compaction from dropping obsolete versions.
@@ -289,7 +280,7 @@ impl Engine for FjallEngine {
         let tables_written_bytes = self.count_tables(&open);
         EngineSize {
             disk_bytes: reclaim::bytes_on_disk(&self.dir).unwrap_or_default(),
-            buffer_bytes: open.buffered_bytes(),
+            buffer_bytes: open.db.write_buffer_size(),
             journal_written_bytes: self.journal_written_bytes.load(Ordering::Relaxed),
             tables_written_bytes,
         }
@@ -359,7 +350,7 @@ fn walk(
             bytes += v.len();
             visit(k, v)
         });
-    open.merger.pace().record_scan();
+    open.merger.record_scan();
     // Do not record scans of a local index, whose values are empty. Their time includes the lookups
     // of the items, so it does not show a slow memtable.
     if bytes > 0 {
@@ -376,7 +367,7 @@ fn walk_all(mut found: fjall::Iter, direction: Direction, visit: &mut Visitor<'_
         };
         let Some(next) = next else { return Ok(()) };
         let (key, value) = next.into_inner().map_err(|e| read_fault("scanning", e))?;
-        if *key != *journal_gap::ANCHOR && visit(key.into(), value.into())?.is_break() {
+        if *key != *hidden::ANCHOR && visit(key.into(), value.into())?.is_break() {
             return Ok(());
         }
     }

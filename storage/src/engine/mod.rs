@@ -115,7 +115,7 @@ pub struct EngineSize {
     /// Bytes in buffers that are not written to the disk yet, if the engine reports them.
     pub buffer_bytes: u64,
     /// Bytes of keys and values written to the journal since this process opened the engine, if it
-    /// has a journal. Very fast writes that skip the journal count, too.
+    /// has a journal.
     pub journal_written_bytes: u64,
     /// Bytes of sorted files that flushes and compactions have written since this process opened
     /// the engine. Zero for an engine without such files.
@@ -156,11 +156,11 @@ pub trait Engine: Reader + 'static {
     /// # Errors
     /// A fault of the engine.
     fn flush(&self) -> Result<()>;
-    /// Like [`Engine::flush`], but may wait a few seconds if that saves writes to the disk. It stops
-    /// waiting when `is_urgent` returns true.
+    /// The same as [`Engine::flush`].
     ///
     /// # Errors
     /// A fault of the engine.
+    #[deprecated(note = "use `flush`")]
     fn flush_lazily(&self, _is_urgent: &dyn Fn() -> bool) -> Result<()> {
         self.flush()
     }

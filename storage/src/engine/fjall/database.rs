@@ -4,7 +4,7 @@
 use std::fs;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 use std::thread::sleep;
 use std::time::Duration;
@@ -15,16 +15,13 @@ use fjall::{AbstractTree, Database, Keyspace, KeyspaceCreateOptions, PersistMode
 use super::faults::fault;
 use super::journal;
 use super::journal_files::JournalFiles;
-use super::journal_gap::{JournalGap, MEMTABLE_BYTES_MIN};
 use super::memtables::SealedMemtables;
 use super::merge_pace::PausingFilters;
 use super::merge_plan::{FILES_MAX, last_resort};
 use super::merger::Merger;
-use super::slow_flush::SlowFlush;
 use super::slow_removal::SlowRemoval;
 use super::slow_scans::SlowScans;
 use super::versions::ReadSnapshots;
-use crate::clock::now;
 use crate::engine::first_failure::FirstFailure;
 use crate::engine::{Change, EngineOptions};
 use crate::error::{Error, Result};
@@ -48,9 +45,9 @@ const RUNS_MAX: usize = 24;
 const SNAPSHOTS_CLOSED: u32 = 10_000;
 /// A stalled write sleeps for `STALL` at most this many times (a minute in total), and then fails.
 /// While a merge runs, it waits `MERGE_PATIENCE` times as long.
-pub(super) const STALLS: u32 = 12_000;
+const STALLS: u32 = 12_000;
 const MERGE_PATIENCE: u32 = 10;
-pub(super) const STALL: Duration = Duration::from_millis(5);
+const STALL: Duration = Duration::from_millis(5);
 
 /// An open fjall database. Its directory stays locked until both `db` and `keyspace` are dropped.
 pub(super) struct OpenDatabase {
@@ -60,7 +57,6 @@ pub(super) struct OpenDatabase {
     pub(super) in_use_snapshots: ReadSnapshots,
     /// Locked while a batch is committed and the next snapshot is opened.
     pub(super) commits: Mutex<()>,
-    slow_flush: SlowFlush,
     pub(super) merger: Merger,
     pub(super) keyspace: Keyspace,
     pub(super) db: Database,
@@ -68,7 +64,6 @@ pub(super) struct OpenDatabase {
     pub(super) memtable_bytes: u64,
     pub(super) slow_scans: SlowScans,
     pub(super) journal_files: JournalFiles,
-    pub(super) gap: JournalGap,
     removal: Mutex<SlowRemoval>,
     /// Whether fjall may have started a journal that `journal_files` lacks. It starts journals only
     /// when it flushes a memtable.
@@ -80,8 +75,6 @@ pub(super) struct OpenDatabase {
     syncing: Mutex<()>,
     pub(super) failed: Arc<FirstFailure>,
     pub(super) sealed: SealedMemtables,
-    /// The size of the last sealed memtable.
-    sealed_bytes: AtomicU64,
 }
 
 impl OpenDatabase {
@@ -133,29 +126,19 @@ impl OpenDatabase {
             view,
             in_use_snapshots,
             commits,
-            slow_flush: SlowFlush::start((&db, &keyspace), merger.pace(), &failed)?,
             merger,
             keyspace,
             db,
             memtable_bytes: memtable_bytes(options),
             slow_scans,
             journal_files,
-            gap: JournalGap::default(),
             removal: Mutex::new(SlowRemoval::new(data)),
             may_have_new_journal: AtomicBool::new(true),
             had_room: AtomicBool::new(false),
             syncing: Mutex::default(),
             failed,
             sealed: SealedMemtables::default(),
-            sealed_bytes: AtomicU64::new(0),
         })
-    }
-
-    /// About the bytes in memtables. fjall's own count misses gaps in the journal, and slow flushes.
-    pub(super) fn buffered_bytes(&self) -> u64 {
-        let tree = &self.keyspace.tree;
-        let sealed_bytes = self.sealed_bytes.load(Ordering::Relaxed);
-        tree.active_memtable().size() + tree.sealed_memtable_count() as u64 * sealed_bytes
     }
 
     pub(super) fn tables_dir(&self) -> PathBuf {
@@ -207,26 +190,11 @@ impl OpenDatabase {
             self.rotate(&commits)?;
             self.drop_versions(&commits)?;
         }
-        if bytes > self.memtable_bytes {
-            self.record_full_memtable(now(), &commits);
-        }
         Ok(is_full)
     }
 
-    pub(super) fn write(&self, changes: Vec<Change>, commits: &MutexGuard<'_, ()>) -> Result<()> {
-        if !self.gap.is_open() {
-            return self.write_to_journal(changes, commits);
-        }
-        self.write_to_memtable(changes, commits);
-        Ok(())
-    }
-
     /// Writes a batch to the journal, and then to the memtable.
-    pub(super) fn write_to_journal(
-        &self,
-        changes: Vec<Change>,
-        _: &MutexGuard<'_, ()>,
-    ) -> Result<()> {
+    pub(super) fn write(&self, changes: Vec<Change>, _: &MutexGuard<'_, ()>) -> Result<()> {
         let mut batch = self.db.batch();
         for change in changes {
             match change {
@@ -263,19 +231,12 @@ impl OpenDatabase {
         self.sealed.free_unused();
         let memtable = self.keyspace.tree.active_memtable();
         if !memtable.is_empty() {
-            self.sealed.add(memtable.clone());
+            self.sealed.add(memtable);
         }
         self.may_have_new_journal.store(true, Ordering::Relaxed);
         self.had_room.store(false, Ordering::Relaxed);
         self.close_snapshots();
-        self.sealed_bytes.store(memtable.size(), Ordering::Relaxed);
-        // Scans, deletes or a flush of the engine wait for the file of any other memtable.
-        let may_be_slow = memtable.size() > self.memtable_bytes && !self.gap.is_open();
-        let slow_flush = may_be_slow.then(|| self.slow_flush.offer(memtable)).flatten();
         self.keyspace.rotate_memtable().map_err(|e| fault("rotating the memtable", e))?;
-        if let Some(successor) = slow_flush {
-            let _ = successor.send(self.keyspace.tree.active_memtable().id());
-        }
         self.merger.note_rotation();
         Ok(())
     }
@@ -289,7 +250,7 @@ impl OpenDatabase {
     /// Frees a piece of the removed files, and the flushed memtables.
     pub(super) fn free_unused(&self) {
         // This comes first, because dropping versions removes files.
-        self.removal().step(&self.keyspace, self.merger.pace().rate().is_some());
+        self.removal().step(&self.keyspace);
         let tree = &self.keyspace.tree;
         if self.sealed.count() > tree.sealed_memtable_count()
             && tree.version_free_list_len() > 0
@@ -308,11 +269,6 @@ impl OpenDatabase {
         self.db.persist(PersistMode::Buffer).map_err(|e| fault(what, e))
     }
 
-    /// Waits a moment for flushes and merges, which do not pause meanwhile.
-    pub(super) fn stall(&self) {
-        self.merger.pace().hurry(|| sleep(STALL));
-    }
-
     /// Waits until flushes and compactions have caught up. Otherwise, the commit would stall inside
     /// fjall, which has no timeout.
     pub(super) fn wait_for_room(&self) -> Result<()> {
@@ -324,15 +280,11 @@ impl OpenDatabase {
             }
             self.check_threads("waiting")?;
             self.merger.wake();
-            self.stall();
+            self.merger.pace().hurry(|| sleep(STALL));
             waited += if self.merger.is_merging() { 1 } else { MERGE_PATIENCE };
         }
-        Err(stalled())
+        Err(Error::Engine("fjall: flushes and compactions do not keep up, or have stopped".into()))
     }
-}
-
-pub(super) fn stalled() -> Error {
-    Error::Engine("fjall: flushes and compactions do not keep up, or have stopped".into())
 }
 
 /// Four memtables share the buffer: two that are written or flushed, and about two that running
@@ -349,18 +301,12 @@ pub(super) fn tables_dir(keyspace: &Keyspace) -> PathBuf {
 /// Opens the database. Converts a panic to an error, because fjall's debug assertions panic on
 /// damaged data.
 pub(super) fn open_database(data: &Path, options: &EngineOptions) -> Result<Database> {
-    // At this limit fjall rotates the memtable, which could split a batch that skips the journal.
-    // Flushes remove old journals anyway.
-    let journal_bytes = match memtable_bytes(options) < MEMTABLE_BYTES_MIN {
-        true => MIN_JOURNAL_BYTES.max(4 * options.buffer_bytes),
-        false => u64::MAX,
-    };
     let open = || {
         // fjall counts the bytes of its cached blocks. They take up to two thirds more, because the
         // allocator rounds each up, and evicted ones leave gaps in its pages.
         Database::builder(data)
             .cache_size(options.cache_bytes / 5 * 3)
-            .max_journaling_size(journal_bytes)
+            .max_journaling_size(MIN_JOURNAL_BYTES.max(options.buffer_bytes.saturating_mul(4)))
             .worker_threads(options.threads.max(1))
             .with_compaction_filter_factories(Arc::new(|_| Some(Arc::new(PausingFilters))))
             .open()

@@ -25,7 +25,6 @@ use lsm_tree::compaction::filter::{CompactionFilter, Context, Factory, ItemAcces
 
 use super::merge_plan::FILES_MAX;
 use super::merge_space::{LEVEL_BYTES, free_bytes};
-use super::slow_scans::REWRITTEN_BYTES_PER_SECOND;
 use crate::clock::now;
 
 /// Moderate writes have this many bytes per second.
@@ -36,13 +35,9 @@ const TREE_SECONDS: u64 = 600;
 /// Each doubling of a large tree makes merges rewrite a byte three more times. The deep levels are
 /// merged only while the first one has few files, which is a third of the time.
 const REWRITES_PER_DOUBLING: u64 = 3 * 3;
-/// After this many scans since the first level was merged, its files cost too much.
-pub(super) const SCANS_DUE: u32 = 1000;
-/// This many scans in each second of writes do not count. Background tasks make dozens.
-const SCANS_FREE: u32 = 200;
 /// With this many files in the first level, merges do not pause.
 const FILES_URGENT: u64 = FILES_MAX as u64 - 2;
-/// Paced work pauses after this many bytes. Each item counts `ITEM_BYTES` more, for its processor time.
+/// A merge pauses after this many bytes. Each item counts `ITEM_BYTES` more, for its processor time.
 const PIECE_BYTES: u64 = 64 << 10;
 const ITEM_BYTES: usize = 64;
 const SECOND: Duration = Duration::from_secs(1);
@@ -59,8 +54,6 @@ pub(super) struct MergePace {
     /// Whether the node has reported a lack of disk space.
     is_disk_short: AtomicBool,
     writes: Mutex<RecentWrites>,
-    /// The scans since the first level was merged.
-    scans: AtomicU32,
     /// The number of callers that wait for the running merges.
     waiting: AtomicU32,
     paused_ns: AtomicU64,
@@ -73,7 +66,6 @@ impl MergePace {
             free_bytes_min,
             is_disk_short: AtomicBool::new(false),
             writes: Mutex::new(RecentWrites::new(now())),
-            scans: AtomicU32::new(0),
             waiting: AtomicU32::new(0),
             paused_ns: AtomicU64::new(0),
         })
@@ -81,27 +73,7 @@ impl MergePace {
 
     /// Counts a batch. Returns true once a second, unless the writes are rare.
     pub(super) fn record_write(&self, bytes: u64) -> bool {
-        let is_second = self.writes().record(bytes, now());
-        if is_second {
-            let forgive =
-                |scans: u32| (scans < SCANS_DUE).then(|| scans.saturating_sub(SCANS_FREE));
-            let _ = self.scans.fetch_update(Ordering::Relaxed, Ordering::Relaxed, forgive);
-        }
-        is_second
-    }
-
-    pub(super) fn record_scan(&self) {
-        if !self.has_many_scans() {
-            self.scans.fetch_add(1, Ordering::Relaxed);
-        }
-    }
-
-    pub(super) fn forget_scans(&self) {
-        self.scans.store(0, Ordering::Relaxed);
-    }
-
-    pub(super) fn has_many_scans(&self) -> bool {
-        self.scans.load(Ordering::Relaxed) >= SCANS_DUE
+        self.writes().record(bytes, now())
     }
 
     pub(super) fn set_disk_short(&self, is_short: bool) {
@@ -140,15 +112,14 @@ impl MergePace {
     }
 
     /// The bytes per second that a merge may read now. `None` is no limit.
-    pub(super) fn rate(&self) -> Option<u64> {
+    fn rate(&self) -> Option<u64> {
         let written = Some(self.writes().rate(now())).filter(|it| MODERATE.contains(it))?;
         let version = self.keyspace.tree.current_version();
         let files = version.l0().table_count() as u64;
         let tree_bytes = version.iter_levels().map(|level| level.size()).sum();
-        let least = if self.has_many_scans() { REWRITTEN_BYTES_PER_SECOND } else { RATE_MIN };
-        let is_awaited = self.waiting.load(Ordering::Relaxed) > 0;
-        (files < FILES_URGENT && !is_awaited && self.has_space())
-            .then(|| least.max(tree_bytes / TREE_SECONDS) + written * rewrites(files, tree_bytes))
+        (files < FILES_URGENT && self.has_space()).then(|| {
+            RATE_MIN.max(tree_bytes / TREE_SECONDS) + written * rewrites(files, tree_bytes)
+        })
     }
 
     fn writes(&self) -> MutexGuard<'_, RecentWrites> {
@@ -194,31 +165,6 @@ impl RecentWrites {
     }
 }
 
-/// The work since the last pause.
-pub(super) struct Piece {
-    since: Instant,
-    bytes: u64,
-}
-
-impl Piece {
-    pub(super) fn new() -> Self {
-        Self { since: now(), bytes: 0 }
-    }
-
-    /// Counts an item. After a full piece, pauses as long as `rate` demands, and returns the pause.
-    pub(super) fn add(&mut self, bytes: usize, rate: impl Fn() -> Option<u64>) -> Option<Duration> {
-        self.bytes += (ITEM_BYTES + bytes) as u64;
-        if self.bytes < PIECE_BYTES {
-            return None;
-        }
-        let allowed = rate().map(|rate| Duration::from_secs_f64(self.bytes as f64 / rate as f64));
-        let pause =
-            allowed.map(|it| it.saturating_sub(now() - self.since)).inspect(|it| sleep(*it));
-        *self = Self::new();
-        pause
-    }
-}
-
 /// Creates the filter of each merge.
 pub(super) struct PausingFilters;
 
@@ -228,21 +174,33 @@ impl Factory for PausingFilters {
     }
 
     fn make_filter(&self, _: &Context) -> Box<dyn CompactionFilter> {
-        Box::new(PausingFilter { pace: CURRENT.take(), piece: Piece::new() })
+        Box::new(PausingFilter { pace: CURRENT.take(), rate: None, since: now(), bytes: 0 })
     }
 }
 
 struct PausingFilter {
     pace: Option<Arc<MergePace>>,
-    piece: Piece,
+    /// When the rate was computed, and its value. It holds for a second.
+    rate: Option<(Instant, Option<u64>)>,
+    /// The start and the size of the current piece.
+    since: Instant,
+    bytes: u64,
 }
 
 impl CompactionFilter for PausingFilter {
     fn filter_item(&mut self, item: ItemAccessor<'_>, _: &Context) -> lsm_tree::Result<Verdict> {
         let Some(pace) = &self.pace else { return Ok(Verdict::Keep) };
-        if let Some(pause) = self.piece.add(item.key().len() + item.value()?.len(), || pace.rate())
-        {
-            pace.paused_ns.fetch_add(pause.as_nanos() as u64, Ordering::Relaxed);
+        self.bytes += (ITEM_BYTES + item.key().len() + item.value()?.len()) as u64;
+        if self.bytes >= PIECE_BYTES {
+            self.rate.take_if(|(computed, _)| now() - *computed >= SECOND);
+            let (_, rate) = self.rate.get_or_insert_with(|| (now(), pace.rate()));
+            if let Some(rate) = rate.filter(|_| pace.waiting.load(Ordering::Relaxed) == 0) {
+                let allowed = Duration::from_secs_f64(self.bytes as f64 / rate as f64);
+                let pause = allowed.saturating_sub(now() - self.since);
+                sleep(pause);
+                pace.paused_ns.fetch_add(pause.as_nanos() as u64, Ordering::Relaxed);
+            }
+            (self.since, self.bytes) = (now(), 0);
         }
         Ok(Verdict::Keep)
     }

@@ -44,10 +44,7 @@ impl OpenDatabase {
             .iter_levels()
             .map(|level| Level { bytes: level.size(), files: level.table_count() as u64 });
         let levels: Vec<_> = levels.collect();
-        // The merge that removes a staging level also reads the level below it.
-        let below = levels.iter().skip(1).filter(|level| level.files > 0).nth(1);
-        let unstaging = below.filter(|_| self.merger.is_staged()).map_or(0, |level| level.bytes);
-        let all = parallel_merges(self.buffered_bytes(), &levels) + unstaging;
+        let all = parallel_merges(self.db.write_buffer_size(), &levels);
         let merged = version.iter_levels().skip(1).flat_map(|level| level.iter());
         let newest = merged.flat_map(|run| run.iter()).map(|table| table.id()).max();
         all.saturating_sub(self.bytes_after(newest.unwrap_or_default()))

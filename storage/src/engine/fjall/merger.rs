@@ -9,7 +9,7 @@
 //! strategy, they merge first, and these threads find little to do.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockWriteGuard, TryLockError};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
@@ -19,10 +19,10 @@ use fjall::{AbstractTree, Database, Keyspace};
 use super::database::tables_dir;
 use super::early_sync::EarlySync;
 use super::faults::fault;
+use super::hidden::oldest_snapshot;
 use super::merge_pace::MergePace;
-use super::merge_plan::{FILES_DUE, Plan, Shape};
-use super::merge_space::{FREE_BYTES_AMPLE, LEVEL_BYTES};
-use super::staging;
+use super::merge_plan::Plan;
+use super::merge_space::FREE_BYTES_AMPLE;
 use crate::clock::now;
 use crate::engine::EngineOptions;
 use crate::engine::first_failure::FirstFailure;
@@ -32,6 +32,10 @@ use crate::error::{Error, Result};
 const FREE_BUFFERS: u64 = 40;
 /// The writes have ended if they were rare for this long.
 const QUIET: Duration = Duration::from_secs(10);
+/// After this many scans since the first level was merged, its files cost too much.
+const SCANS_DUE: u32 = 1000;
+/// This many scans in each second of writes do not count. Background tasks make dozens.
+const SCANS_FREE: u32 = 200;
 /// The interval between two checks while a merge waits.
 const INTERVAL: Duration = Duration::from_millis(50);
 /// A merge waits for the end of a flush for this many fifths of `INTERVAL` at most.
@@ -51,11 +55,8 @@ struct Shared {
     /// Each thread has a read lock while it merges.
     merging: RwLock<()>,
     pace: Arc<MergePace>,
-    level_bytes: u64,
-    /// The number of the staging level, from the start of the merge that creates it.
-    staging: Mutex<Option<u8>>,
-    /// Whether the files of the first level append, with the id of the oldest one.
-    appended: Mutex<Option<(u64, bool)>>,
+    /// The scans since the first level was merged.
+    scans: AtomicU32,
     /// The last time at which writes were frequent, or a memtable was rotated.
     written: Mutex<Option<Instant>>,
     is_closed: AtomicBool,
@@ -90,7 +91,13 @@ impl Merger {
 
     pub(super) fn record_write(&self, bytes: u64) {
         if self.shared.pace.record_write(bytes) {
-            *self.shared.written() = Some(now());
+            self.shared.record_second_of_writes();
+        }
+    }
+
+    pub(super) fn record_scan(&self) {
+        if !self.shared.has_many_scans() {
+            self.shared.scans.fetch_add(1, Ordering::Relaxed);
         }
     }
 
@@ -110,12 +117,7 @@ impl Merger {
 
     /// Waits for the merges of the threads, and keeps them from starting others.
     pub(super) fn pause(&self) -> RwLockWriteGuard<'_, ()> {
-        self.shared.pause()
-    }
-
-    /// Whether the highest level below the first one is a staging level.
-    pub(super) fn is_staged(&self) -> bool {
-        self.shared.shape().is_staged
+        self.shared.merging.write().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Whether any thread merges files now, one of fjall's too.
@@ -153,9 +155,7 @@ impl Shared {
             early_sync: EarlySync::new(),
             merging: RwLock::default(),
             pace: MergePace::new(keyspace, free_bytes_min),
-            level_bytes: LEVEL_BYTES,
-            staging: Mutex::default(),
-            appended: Mutex::default(),
+            scans: AtomicU32::new(0),
             written: Mutex::default(),
             is_closed: AtomicBool::new(false),
         }
@@ -181,80 +181,47 @@ impl Shared {
         // A merge keeps all memtables in memory that exist when it starts.
         let is_flushing = || tree.sealed_memtable_count() > 0;
         (0..FLUSH_CHECKS).take_while(|_| is_flushing()).for_each(|_| thread::sleep(INTERVAL / 5));
-        // A slow flush outlasts that wait. Moderate writes leave time for a merge after it.
-        if is_flushing() && self.pace.rate().is_some() {
-            return Ok(Next::Soon);
-        }
         // A flush or a merge of fjall may leave work behind, and wakes nobody.
         let is_changing = is_flushing() || self.db.active_compactions() > 0;
-        let (shape, plan) = self.plan();
-        let Some(strategy) = shape.strategy(plan) else { return Ok(Next::Soon) };
-        // `PullDown` does not avoid the files of other merges. They may change the plan meanwhile.
-        let alone = (plan == Plan::Unstage).then(|| self.pause());
-        if alone.is_some() && self.plan().1 != plan {
-            return Ok(Next::Now);
-        }
-        let _merging =
-            alone.is_none().then(|| self.merging.read().unwrap_or_else(PoisonError::into_inner));
+        let Some(strategy) = self.plan().strategy() else { return Ok(Next::Soon) };
+        let _merging = self.merging.read().unwrap_or_else(PoisonError::into_inner);
         let first_files = || tree.current_version().l0().table_count();
         let (before, files_before) = (tree.current_version().id(), first_files());
         self.sync_new_files();
-        let oldest = self.db.supervisor.snapshot_tracker.get_seqno_safe_to_gc();
-        self.pace.merge(strategy, oldest).map_err(|e| fault("compacting", e.into()))?;
+        let oldest = oldest_snapshot(&self.db);
+        self.pace.merge(Arc::new(strategy), oldest).map_err(|e| fault("compacting", e.into()))?;
         if first_files() < files_before {
-            self.pace.forget_scans();
+            self.scans.store(0, Ordering::Relaxed);
         }
         Ok(match tree.current_version().id() == before {
-            true if is_changing || shape.is_staged => Next::Soon,
+            true if is_changing => Next::Soon,
             true => Next::WhenWoken,
             false => Next::Now,
         })
     }
 
-    fn plan(&self) -> (Shape, Plan) {
-        let shape = self.shape();
-        let plan = shape.plan(self.may_wait(), || self.are_appended().unwrap_or(shape.is_staged));
-        if plan == Plan::Stage {
-            *self.staging.lock().unwrap_or_else(PoisonError::into_inner) = Some(shape.top - 1);
-        }
-        (shape, plan)
-    }
-
-    /// Whether the files that are due append to the keyspace. Reads them only once. `None` if
-    /// another thread has just merged them.
-    fn are_appended(&self) -> Option<bool> {
+    fn plan(&self) -> Plan {
         let version = self.keyspace.tree.current_version();
-        let mut files: Vec<_> = version.l0().iter().flat_map(|run| run.iter()).collect();
-        files.sort_by_key(|file| file.id());
-        let below = version.iter_levels().skip(1).find(|level| !level.is_empty());
-        let (files, below) = files.get(..FILES_DUE as usize).zip(below)?;
-        let mut known = self.appended.lock().unwrap_or_else(PoisonError::into_inner);
-        known.take_if(|(oldest, _)| *oldest != files[0].id());
-        let read = || staging::are_appended(files, below.aggregate_key_range().max());
-        Some(known.get_or_insert_with(|| (files[0].id(), read())).1)
+        let middle = version.iter_levels().take(version.level_count() - 1).skip(1);
+        let middle: Vec<_> = middle.map(|level| level.size()).collect();
+        Plan::new(version.l0().table_count() as u64, &middle, self.may_wait())
     }
 
-    fn shape(&self) -> Shape {
-        let mut staging = self.staging.lock().unwrap_or_else(PoisonError::into_inner);
-        let version = self.keyspace.tree.current_version();
-        let sizes = version.iter_levels().skip(1).map(|level| level.size());
-        let levels: Vec<_> = sizes.skip_while(|bytes| *bytes == 0).collect();
-        let top = (version.level_count() - levels.len()) as u8;
-        let (first_files, is_staged) = (version.l0().table_count() as u64, *staging == Some(top));
-        // Forget the level once it is empty, or if the merge did not create it.
-        staging.take_if(|_| !is_staged && first_files < FILES_DUE);
-        Shape { first_files, levels, top, is_staged, level_bytes: self.level_bytes }
+    fn record_second_of_writes(&self) {
+        *self.written() = Some(now());
+        let forgive = |scans: u32| (scans < SCANS_DUE).then(|| scans.saturating_sub(SCANS_FREE));
+        let _ = self.scans.fetch_update(Ordering::Relaxed, Ordering::Relaxed, forgive);
     }
 
-    fn pause(&self) -> RwLockWriteGuard<'_, ()> {
-        self.merging.write().unwrap_or_else(PoisonError::into_inner)
+    fn has_many_scans(&self) -> bool {
+        self.scans.load(Ordering::Relaxed) >= SCANS_DUE
     }
 
     /// Whether more files are likely to come, and the present ones cost little until then.
     fn may_wait(&self) -> bool {
         let written = *self.written();
         written.is_some_and(|written| now() - written < QUIET)
-            && !self.pace.has_many_scans()
+            && !self.has_many_scans()
             && self.pace.has_space()
     }
 

@@ -30,6 +30,7 @@ use bytes::Bytes;
 use fjall::AbstractTree;
 use fjall::compaction::Leveled;
 
+use super::hidden::{advance_seqno, oldest_snapshot};
 use super::merge_space::{FILE_BYTES, free_bytes};
 use super::{OpenDatabase, fault, read_fault};
 use crate::engine::open::remove;
@@ -243,7 +244,7 @@ impl OpenDatabase {
     }
 
     fn compact(&self, strategy: Leveled) -> Result<()> {
-        let oldest = self.db.supervisor.snapshot_tracker.get_seqno_safe_to_gc();
+        let oldest = oldest_snapshot(&self.db);
         let _merging = self.merger.pause();
         let merged = self.merger.pace().merge(Arc::new(strategy), oldest);
         // Use `read_fault`, so that a damaged input file is reported as corruption.
@@ -317,10 +318,7 @@ impl OpenDatabase {
     /// Drops old versions of the tree, and the files that only they contain.
     pub(super) fn release(&self) -> Result<()> {
         let commits = self.commits.lock().unwrap_or_else(PoisonError::into_inner);
-        // Advance the sequence number, so that the new snapshot reads the latest tree version and
-        // does not keep an older one alive.
-        let supervisor = &self.db.supervisor;
-        supervisor.snapshot_tracker.publish(supervisor.seqno.next());
+        advance_seqno(&self.db);
         self.renew_view(&commits);
         self.drop_versions(&commits)?;
         drop(commits);
@@ -382,4 +380,4 @@ fn join_ranges(ranges: &[KeyRange]) -> Vec<KeyRange> {
 }
 
 #[cfg(test)]
-pub(super) mod tests;
+mod tests;

@@ -16,9 +16,8 @@ use super::journal::journals;
 use super::merge_space::{FREE_BYTES_AMPLE, free_bytes};
 use crate::engine::open::sync_dir;
 
-/// The bytes that one step frees, usually and beside moderate writes.
+/// The bytes that one step frees.
 const PIECE_BYTES: u64 = 4 << 20;
-const SMALL_PIECE_BYTES: u64 = 1 << 20;
 const FILES_MAX: usize = 32;
 
 /// The files that fjall has removed, or will remove.
@@ -39,11 +38,9 @@ impl SlowRemoval {
     }
 
     /// Opens the files that fjall will remove next, and frees a piece of a removed one.
-    pub(super) fn step(&mut self, keyspace: &Keyspace, has_moderate_writes: bool) {
+    pub(super) fn step(&mut self, keyspace: &Keyspace) {
         self.open_obsolete(keyspace);
-        let has_time = has_moderate_writes && self.files.len() <= FILES_MAX / 2;
-        let piece_bytes = if has_time { SMALL_PIECE_BYTES } else { PIECE_BYTES };
-        self.free_piece(piece_bytes, || free_bytes(keyspace.path()) >= FREE_BYTES_AMPLE);
+        self.free_piece(|| free_bytes(keyspace.path()) >= FREE_BYTES_AMPLE);
     }
 
     /// Frees all space now.
@@ -70,7 +67,7 @@ impl SlowRemoval {
         }
     }
 
-    fn free_piece(&mut self, piece_bytes: u64, has_space: impl Fn() -> bool) {
+    fn free_piece(&mut self, has_space: impl Fn() -> bool) {
         let mut files = self.files.iter();
         let removed =
             files.find_map(|(path, file)| Some((path.clone(), file, removed_bytes(file)?)));
@@ -78,7 +75,7 @@ impl SlowRemoval {
         if !has_space() {
             return self.finish();
         }
-        let rest = bytes.saturating_sub(piece_bytes);
+        let rest = bytes.saturating_sub(PIECE_BYTES);
         // A journal that a power cut brings back must not be shorter, or it would count as damaged.
         if rest > 0 && self.shrinking.as_ref() != Some(&path) {
             let is_gone = path.parent().is_some_and(|dir| sync_dir(dir).is_ok());
@@ -111,7 +108,7 @@ mod tests {
         let mut removal = SlowRemoval::new(&dir.path().join("data"));
         let mut pieces_after_step = |has_space: bool| {
             removal.open_obsolete(&open.keyspace);
-            removal.free_piece(PIECE_BYTES, || has_space);
+            removal.free_piece(|| has_space);
             let tables = removal.files.iter().filter(|(path, _)| path.extension().is_none());
             tables.map(|(_, file)| file.metadata().unwrap().len() / PIECE_BYTES).sum::<u64>()
         };

@@ -19,7 +19,7 @@ const ROTATED_EVERY: Duration = Duration::from_millis(500);
 /// The most data that one merge is assumed to rewrite. Scans let every four early rotations cause
 /// a merge, so they are spaced out to stay within `REWRITTEN_BYTES_PER_SECOND`.
 const MERGED_BYTES_MAX: u64 = 256 << 20;
-pub(super) const REWRITTEN_BYTES_PER_SECOND: u64 = 16 << 20;
+const REWRITTEN_BYTES_PER_SECOND: u64 = 16 << 20;
 
 /// The processor time of this thread, which does not depend on other work on the machine.
 pub(super) fn thread_cpu_time() -> Duration {

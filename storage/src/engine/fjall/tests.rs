@@ -22,7 +22,7 @@ const BATCHES: u8 = 8;
 
 /// Copies a directory, to simulate a crash that loses no page. Keeps only one page of each
 /// journal's trailing zeros.
-pub(super) fn copy_dir(from: &Path, to: &Path) {
+fn copy_dir(from: &Path, to: &Path) {
     fs::create_dir_all(to).unwrap();
     for entry in fs::read_dir(from).unwrap() {
         let (from, to) = (entry.as_ref().unwrap().path(), to.join(entry.unwrap().file_name()));
@@ -39,7 +39,7 @@ pub(super) fn copy_dir(from: &Path, to: &Path) {
 }
 
 /// A batch with a large, a small and a medium item, and with a mark that every batch overwrites.
-pub(super) fn batch(n: u8) -> Batch {
+fn batch(n: u8) -> Batch {
     let value = |len: usize| (0..len).map(|at| (at as u8 ^ n) | 1).collect::<Vec<_>>();
     puts([
         (vec![1, n], value(20_000)),
@@ -50,7 +50,7 @@ pub(super) fn batch(n: u8) -> Batch {
 }
 
 /// The number of batches in an engine. Fails if they are not a prefix, or if one is incomplete.
-pub(super) fn prefix(engine: &dyn Engine) -> u8 {
+fn prefix(engine: &dyn Engine) -> u8 {
     let mark = engine.get(b"mark").unwrap().map_or(0, |value| value[0]);
     let mut expected = std::collections::BTreeMap::new();
     for change in (1..=mark).flat_map(|n| batch(n).changes) {

@@ -10,7 +10,7 @@ const MIB: u64 = 1 << 20;
 
 impl MergePace {
     /// Reports writes at this rate, for an hour.
-    pub(in super::super) fn pretend_writes(&self, rate: u64) {
+    fn pretend_writes(&self, rate: u64) {
         *self.writes() =
             RecentWrites { previous_rate: rate, ..RecentWrites::new(now() + 3600 * SECOND) };
     }
@@ -48,7 +48,7 @@ fn the_rate_of_writes_rises_at_once_and_ends_within_two_seconds() {
 }
 
 #[test]
-fn only_moderate_writes_limit_a_merge_that_nothing_waits_for() {
+fn only_moderate_writes_limit_a_merge() {
     let (engine, _dir) = engine();
     let open = engine.slot.get().unwrap();
     let (pace, _no_merges) = (MergePace::new(&open.keyspace, 0), open.merger.pause());
@@ -57,35 +57,15 @@ fn only_moderate_writes_limit_a_merge_that_nothing_waits_for() {
         pace.rate().map(|rate| rate / MIB)
     };
     assert_eq!([1000, MIB, 8 * MIB].map(|it| rate_at(&pace, it)), [None, Some(4), None]);
-    assert_eq!(pace.hurry(|| rate_at(&pace, MIB)), None);
     assert_eq!(rate_at(&MergePace::new(&open.keyspace, u64::MAX), MIB), None, "a short disk");
     let reported = |is_short| engine.reclaim(is_short).map(|_| rate_at(open.merger.pace(), MIB));
     assert_eq!([true, false].map(|it| reported(it).unwrap()), [None, Some(4)]);
-    (0..SCANS_DUE).for_each(|_| pace.record_scan());
-    assert_eq!(rate_at(&pace, MIB), Some(16));
-    pace.forget_scans();
     for (files, expected) in [(4, Some(8)), (17, Some(20)), (18, None)] {
         while first_files(&open) < files {
             add_file(&open, first_files(&open) as u8, 2);
         }
         assert_eq!(rate_at(&pace, 2 * MIB), expected, "{files} files");
     }
-}
-
-#[test]
-fn only_frequent_scans_add_up() {
-    let (engine, _dir) = engine();
-    let pace = MergePace::new(&engine.slot.get().unwrap().keyspace, 0);
-    let has_many_after = |scans_per_second| {
-        for _ in 0..10 {
-            (0..scans_per_second).for_each(|_| pace.record_scan());
-            *pace.writes() = RecentWrites { bytes: 1 << 30, ..RecentWrites::new(now()) };
-            pace.writes().since -= SECOND;
-            assert!(pace.record_write(1));
-        }
-        pace.has_many_scans()
-    };
-    assert_eq!([SCANS_FREE, 2 * SCANS_FREE, 0].map(has_many_after), [false, true, true]);
 }
 
 #[test]

@@ -1,4 +1,3 @@
-use std::collections::BTreeSet;
 use std::fs::File;
 use std::ops::ControlFlow;
 use std::os::unix::fs::FileExt as _;
@@ -6,9 +5,7 @@ use std::os::unix::fs::FileExt as _;
 use tempfile::TempDir;
 
 use super::*;
-use crate::engine::fjall::merge_pace::SCANS_DUE;
-use crate::engine::fjall::staging::is_useful;
-use crate::engine::fjall::{FjallEngine, OpenDatabase};
+use crate::engine::fjall::FjallEngine;
 use crate::engine::{Batch, Direction, Engine as _, KeyRange, Reader as _};
 
 /// An engine whose files all overlap.
@@ -165,139 +162,17 @@ fn a_flushed_memtable_is_freed_before_the_next_rotation() {
     });
 }
 
-/// Merges step by step, in a tree whose second level has the size of twelve flushed files.
-struct SmallTree<'a> {
-    engine: &'a FjallEngine,
-    open: &'a OpenDatabase,
-    merger: Shared,
-    threads: usize,
-    keys: Vec<Vec<u8>>,
-    /// Each file deletes one of the oldest keys.
-    deleted: usize,
-}
-
-impl<'a> SmallTree<'a> {
-    const FILE_ITEMS: u32 = 64;
-    const VALUE: [u8; 400] = [7; 400];
-
-    /// The caller pauses the engine's own threads.
-    fn new(engine: &'a FjallEngine, open: &'a OpenDatabase, threads: usize) -> Self {
-        let mut merger = Shared::new((&open.db, &open.keyspace), &open.failed, 0);
-        merger.level_bytes = u64::from(12 * Self::FILE_ITEMS) * Self::VALUE.len() as u64;
-        Self { engine, open, merger, threads, keys: Vec::new(), deleted: 0 }
-    }
-
-    /// Flushes files with an applied mark, and merges. Returns whether the tree was ever staged.
-    fn load(&mut self, files: u32, mut keys: impl Iterator<Item = Vec<u8>>) -> bool {
-        let mut was_staged = false;
-        for _ in 0..files {
-            let mut batch = Batch::default();
-            batch.put(&b"applied"[..], self.keys.len().to_string());
-            if let Some(oldest) = self.keys.get(self.deleted) {
-                batch.delete(oldest.clone());
-                self.deleted += 1;
-            }
-            for key in keys.by_ref().take(Self::FILE_ITEMS as usize) {
-                batch.put(key.clone(), &Self::VALUE[..]);
-                self.keys.push(key);
-            }
-            self.engine.write(&batch).unwrap();
-            self.open.rotate(&self.open.commits.lock().unwrap()).unwrap();
-            until("the flush", || self.open.keyspace.tree.sealed_memtable_count() == 0);
-            // A slow machine must not make the writes look ended.
-            self.merge(Some(now() + 100 * QUIET));
-            was_staged |= self.merger.shape().is_staged;
-        }
-        was_staged
-    }
-
-    /// Loads keys that do not append, until a staging level would be useful.
-    fn fill_second_level(&mut self, mut keys: impl Iterator<Item = Vec<u8>>) {
-        let is_filled = (0..8).any(|_| {
-            assert!(!self.load(FILES_DUE as u32, &mut keys));
-            self.merge(None);
-            is_useful(&self.merger.shape().levels, self.merger.level_bytes)
-        });
-        assert!(is_filled);
-    }
-
-    fn merge(&self, written: Option<Instant>) {
-        *self.merger.written() = written;
-        let merge = || while matches!(self.merger.check().unwrap(), Next::Now) {};
-        thread::scope(|scope| (0..self.threads).for_each(|_| drop(scope.spawn(merge))));
-    }
-
-    fn assert_complete(&self) {
-        for (at, key) in self.keys.iter().enumerate() {
-            assert_eq!(self.engine.get(key).unwrap().is_some(), at >= self.deleted, "{key:?}");
-        }
-        let applied = self.keys.len() - Self::FILE_ITEMS as usize;
-        assert_eq!(self.engine.get(b"applied").unwrap().unwrap(), applied.to_string());
-    }
-
-    /// The merged files that contain only items of this table.
-    fn files_of(&self, table: u8) -> BTreeSet<u64> {
-        let version = self.open.keyspace.tree.current_version();
-        let is_own =
-            |range: &lsm_tree::KeyRange| range.min()[0] == table && range.max()[0] == table;
-        let own = version.iter_tables().filter(|file| is_own(&file.metadata.key_range));
-        own.map(lsm_tree::Table::id).collect()
-    }
-}
-
-fn key(table: u8, number: u32) -> Vec<u8> {
-    [&[table][..], &number.to_be_bytes()].concat()
-}
-
-fn scattered(number: u32) -> Vec<u8> {
-    key(b'm', number.wrapping_mul(0x9e37_79b9))
-}
-
 #[test]
-fn a_sorted_load_rewrites_no_other_table_and_leaves_no_level_behind() {
+fn only_frequent_scans_add_up() {
     let fixture = Fixture::new();
-    let (engine, open) = (&fixture.engine, &fixture.engine.slot.get().unwrap());
-    let _paused = open.merger.pause();
-    let mut tree = SmallTree::new(engine, open, 1);
-    let due = FILES_DUE as u32;
-
-    // Half of these keys ascend, like those of a change log.
-    let mut with_changes = (0..).flat_map(|number| [scattered(number), key(b'n', number)]);
-    tree.load(2 * due, &mut with_changes);
-    tree.fill_second_level(&mut with_changes);
-    assert!(!tree.load(due, (0..).map(|number| key(b'l', number))), "higher keys exist");
-    tree.fill_second_level(&mut with_changes);
-    let mut sorted = (0..).map(|number| key(b'~', number));
-    let top = tree.merger.shape().top;
-    assert!(tree.load(2 * due, &mut sorted));
-    let (old_files, new_files) = (tree.files_of(b'm'), tree.files_of(b'~'));
-    assert!(tree.load(2 * due, &mut sorted));
-    assert!(!old_files.is_empty() && old_files == tree.files_of(b'm'));
-    assert!(new_files.len() > 10 && new_files.is_subset(&tree.files_of(b'~')));
-
-    tree.merge(None);
-    assert!(tree.merger.shape().top >= top);
-    tree.assert_complete();
-}
-
-#[test]
-fn several_threads_add_and_remove_a_staging_level_without_losing_keys() {
-    let fixture = Fixture::new();
-    let (engine, open) = (&fixture.engine, &fixture.engine.slot.get().unwrap());
-    let _paused = open.merger.pause();
-    let (mut tree, due) = (SmallTree::new(engine, open, 3), FILES_DUE as u32);
-    let (mut unsorted, mut sorted) = ((0..).map(scattered), (0..).map(|number| key(b'~', number)));
-    tree.load(2 * due, &mut unsorted);
-    // A level ends with the writes, or when they stop appending.
-    for do_writes_end in [true, false] {
-        tree.fill_second_level(&mut unsorted);
-        assert!(tree.load(3 * due, &mut sorted));
-        if do_writes_end {
-            tree.merge(None);
-        } else {
-            tree.load(2 * due, &mut unsorted);
+    let merger = &fixture.engine.slot.get().unwrap().merger;
+    let _no_merges = merger.pause();
+    let has_many_after = |scans_per_second| {
+        for _ in 0..10 {
+            (0..scans_per_second).for_each(|_| merger.record_scan());
+            merger.shared.record_second_of_writes();
         }
-        assert!(!tree.merger.shape().is_staged);
-        tree.assert_complete();
-    }
+        merger.shared.has_many_scans()
+    };
+    assert_eq!([SCANS_FREE, 2 * SCANS_FREE, 0].map(has_many_after), [false, true, true]);
 }
