@@ -39,6 +39,8 @@ fn main() -> Result<(), Box<dyn Error>> {
     let generator = tonic_prost_build::configure().build_client(grpc).build_server(grpc);
     // That message has a secret.
     let generator = generator.skip_debug([".stator.v1.KeyResponse"]);
+    // prost omits these traits for a message with a list of messages, but 0.1.1 had them.
+    let generator = generator.message_attribute(".stator.v1.ErrorDetail", "#[derive(Eq, Hash)]");
     generator.bytes(".").btree_map(".").compile_fds(files)?;
     Ok(())
 }

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Compares the public Rust interfaces with those of released versions: scripts/compat.sh [COMMIT...]
 #
-# Checks stator-model, stator-client and stator-db against each commit in tests/released, unless commits are given. Installs cargo-semver-checks
+# Checks stator-model, stator-proto, stator-client and stator-db against each commit in tests/released, unless commits are given. Installs cargo-semver-checks
 # below target/tools the first time. Ends with 0 if programs written for the released versions still compile.
 set -euo pipefail
 if [[ ${1-} == --help ]]; then exec sed -n '2,/^set/s/^# \{0,1\}//p' "$0"; fi
@@ -15,7 +15,7 @@ fi
 if (($# == 0)); then set -- tests/released/*; fi
 failed=0
 for commit in "${@#tests/released/}"; do
-  for package in stator-model stator-client stator-db; do
+  for package in stator-model stator-proto stator-client stator-db; do
     "$tools/bin/cargo-semver-checks" semver-checks --package $package --baseline-rev "$commit" --release-type minor || failed=1
   done
 done

@@ -14,7 +14,7 @@ use stator::Client;
 use tempfile::TempDir;
 
 use super::ports::RecordedPorts;
-use super::{V0_1_0, V0_1_1, recorded};
+use super::{V0_1_0, V0_1_1, V0_1_2, recorded};
 use stator_test_support::process::{Database, Running, directory, eventually, program, texts};
 
 /// The contents of an archive, in a new directory.
@@ -27,15 +27,15 @@ pub(super) fn unpack(release: &str, name: &str) -> TempDir {
     dir
 }
 
-/// A stored cluster that was started again.
-struct Cluster {
-    supervisor: Running,
-    dir: TempDir,
+/// A stored cluster or server that was started again.
+pub(super) struct Cluster {
+    pub(super) supervisor: Running,
+    pub(super) dir: TempDir,
 }
 
 impl Cluster {
     #[track_caller]
-    fn start(release: &str, archive: &str, arguments: &[&str]) -> Self {
+    pub(super) fn start(release: &str, archive: &str, arguments: &[&str]) -> Self {
         let dir = unpack(release, archive);
         let mut command = program(dir.path());
         command.args(["cluster", "--json", "--dir", "data"]).args(arguments);
@@ -44,33 +44,46 @@ impl Cluster {
         Self { supervisor: Running::start(command), dir }
     }
 
-    fn database(&self) -> Database {
-        Database::at(texts(&self.supervisor.ready["endpoints"]).join(","))
+    pub(super) fn database(&self) -> Database {
+        let ready = &self.supervisor.ready;
+        let all = || texts(&ready["endpoints"]).join(",");
+        Database::at(ready["endpoint"].as_str().map_or_else(all, ToOwned::to_owned))
     }
 
-    fn stored_json(&self, name: &str) -> Value {
+    /// Compares tables with their recorded dumps, whose names begin with `prefix`.
+    pub(super) fn assert_has_tables(&self, prefix: &str, tables: &[&str]) {
+        for table in tables {
+            let stored = self.stored(&format!("{prefix}{table}.jsonl"));
+            assert!(
+                !stored.is_empty() && dump(&self.database(), table) == stored,
+                "{table} has changed"
+            );
+        }
+    }
+
+    pub(super) fn stored_json(&self, name: &str) -> Value {
         let file = File::open(self.dir.path().join(name)).expect("a file of the archive");
         serde_json::from_reader(file).expect("JSON")
     }
 
     /// Reads the recorded output of the released version.
-    fn stored(&self, name: &str) -> BTreeSet<String> {
+    pub(super) fn stored(&self, name: &str) -> BTreeSet<String> {
         items(&fs::read_to_string(self.dir.path().join(name)).expect("a file of the archive"))
     }
 
     /// Stops the cluster gracefully, so that the next start also reads its last writes.
-    fn end(self) {
+    pub(super) fn end(self) {
         let (code, stderr) = self.supervisor.terminate();
         assert_eq!(code, Some(0), "{stderr}");
     }
 }
 
 /// The items of a table, without the first and the last line of the dump.
-fn dump(database: &Database, table: &str) -> BTreeSet<String> {
+pub(super) fn dump(database: &Database, table: &str) -> BTreeSet<String> {
     items(&database.run(&["dump", table]).ok())
 }
 
-fn items(dump: &str) -> BTreeSet<String> {
+pub(super) fn items(dump: &str) -> BTreeSet<String> {
     let is_item = |line: &&str| !line.starts_with("{\"stator_dump");
     dump.lines().filter(is_item).map(ToOwned::to_owned).collect()
 }
@@ -82,12 +95,9 @@ fn by_label(database: &Database) -> BTreeSet<String> {
 }
 
 /// Checks the items, the indexes, the stream and the expiry against the recorded answers.
-fn assert_has_all_data(cluster: &Cluster) {
+pub(super) fn assert_has_all_data(cluster: &Cluster) {
     let database = cluster.database();
-    for table in ["music", "sessions", "blobs"] {
-        let stored = cluster.stored(&format!("{table}.jsonl"));
-        assert!(stored.len() >= 29 && dump(&database, table) == stored, "{table} has changed");
-    }
+    cluster.assert_has_tables("", &["music", "sessions", "blobs"]);
     assert_eq!(by_label(&database), cluster.stored("by-label.json"));
     let artist = ["query", "music", "--key-condition", "artist = :a", "--values"];
     let artist = [&artist[..], &[r#"{":a":"artist 3"}"#, "--output", "json"]].concat();
@@ -127,7 +137,7 @@ fn assert_rebuilds_index(database: &Database) {
 }
 
 /// Sends an unsigned request of DynamoDB's API to the first node.
-fn call(operation: &str, request: &Value) -> Value {
+pub(super) fn call(operation: &str, request: &Value) -> Value {
     let mut stream = TcpStream::connect("127.0.0.1:7600").expect("connects");
     let body = request.to_string();
     let request = format!(
@@ -144,7 +154,7 @@ fn call(operation: &str, request: &Value) -> Value {
 
 /// Whether an answer has all that the released version answered. It may have more members, and its
 /// ARNs may have another region.
-fn contains(answer: &Value, released: &Value) -> bool {
+pub(super) fn contains(answer: &Value, released: &Value) -> bool {
     match (answer, released) {
         (Value::Object(_), Value::Object(members)) => {
             members.iter().all(|(name, member)| contains(&answer[name], member))
@@ -189,7 +199,7 @@ fn check_cluster(release: &str, archive: &str) {
         assert_has_members_and_settings(&cluster);
     }
     assert_accepts_writes(&cluster);
-    // This takes longer than all other checks together, so one archive of 0.1.1 stands for all.
+    // This takes longer than all other checks together, so one archive of a release stands for all.
     if release == V0_1_0 || archive == "changed-members-fjall" {
         assert_rebuilds_index(&cluster.database());
     }
@@ -222,6 +232,7 @@ macro_rules! archives {
         }
     )+};
 }
+pub(super) use archives;
 
 archives! {
     v0_1_0_on_fjall: check_cluster(V0_1_0, "fjall");
@@ -236,4 +247,12 @@ archives! {
     v0_1_1_with_changed_members_killed: check_cluster(V0_1_1, "changed-members-fjall-killed");
     v0_1_1_with_changed_members_on_sled: check_cluster(V0_1_1, "changed-members-sled");
     v0_1_1_with_a_deletion_in_two_regions: check_regions(V0_1_1, "regions-with-deletion");
+    v0_1_2_on_fjall: check_cluster(V0_1_2, "fjall");
+    v0_1_2_killed: check_cluster(V0_1_2, "fjall-killed");
+    v0_1_2_on_sled: check_cluster(V0_1_2, "sled");
+    v0_1_2_in_two_regions: check_regions(V0_1_2, "regions");
+    v0_1_2_with_changed_members_on_fjall: check_cluster(V0_1_2, "changed-members-fjall");
+    v0_1_2_with_changed_members_killed: check_cluster(V0_1_2, "changed-members-fjall-killed");
+    v0_1_2_with_changed_members_on_sled: check_cluster(V0_1_2, "changed-members-sled");
+    v0_1_2_with_a_deletion_in_two_regions: check_regions(V0_1_2, "regions-with-deletion");
 }

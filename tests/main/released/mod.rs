@@ -6,6 +6,7 @@
 
 mod data;
 mod embedded;
+mod features;
 mod ports;
 mod program;
 mod surface;
@@ -18,7 +19,9 @@ use std::path::{Path, PathBuf};
 const V0_1_0: &str = "497485c";
 /// The commit of version 0.1.1.
 const V0_1_1: &str = "3018f681";
-const RELEASES: [&str; 2] = [V0_1_0, V0_1_1];
+/// The commit of version 0.1.2.
+const V0_1_2: &str = "bba6e4e9";
+const RELEASES: [&str; 3] = [V0_1_0, V0_1_1, V0_1_2];
 
 /// The path of a file that was recorded for a release.
 fn recorded(release: &str, file: &str) -> PathBuf {

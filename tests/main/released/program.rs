@@ -12,6 +12,8 @@ use stator_test_support::process::Node;
 mod v0_1_0;
 #[path = "../../released/3018f681/program/mod.rs"]
 mod v0_1_1;
+#[path = "../../released/bba6e4e9/program/mod.rs"]
+mod v0_1_2;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_released_program_runs_embedded() {
@@ -20,6 +22,8 @@ async fn the_released_program_runs_embedded() {
     v0_1_0::run_in_process().await.expect("it works");
     v0_1_1::run(&database.client()).await.expect("it works");
     v0_1_1::run_in_process().await.expect("it works");
+    v0_1_2::run(&database.client()).await.expect("it works");
+    v0_1_2::run_in_process().await.expect("it works");
 }
 
 #[test]
@@ -36,6 +40,13 @@ async fn the_released_program_runs_against_a_node() {
     v0_1_0::run_connected(endpoint).await.expect("it works");
     v0_1_1::run(&client).await.expect("it works");
     v0_1_1::run_connected(endpoint).await.expect("it works");
+    v0_1_2::run(&client).await.expect("it works");
+}
+
+#[test]
+fn error_details_can_be_in_a_set() {
+    let details = [(); 2].map(|()| stator_proto::v1::ErrorDetail::default());
+    assert_eq!(std::collections::HashSet::from(details).len(), 1);
 }
 
 #[test]

@@ -179,7 +179,8 @@ async fn rolling_upgrade_and_downgrade_under_load() {
             assert!(is_healthy, "{status}");
         }
         if round == 1 {
-            transact(&client).await.expect_err("a node runs the released version");
+            let committed = transact(&client).await;
+            assert_eq!(committed.is_ok(), format().as_u64() >= Some(6), "{committed:?}");
         }
     }
     // Now the members can change: the first node loses its disk.
