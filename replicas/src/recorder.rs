@@ -55,6 +55,9 @@ pub trait Recorder: Send + Sync + 'static {
 
     fn snapshot(&self, _step: SnapshotStep) {}
 
+    /// The host has ended a transfer that had not failed.
+    fn snapshot_cancelled(&self) {}
+
     /// A replica cannot install its snapshot, and requests another one.
     fn snapshot_lost(&self, _group: GroupId, _why: &str) {
         self.snapshot(SnapshotStep::Failed);

@@ -6,6 +6,8 @@ pub(crate) const NEWEST: u32 = WITH_CHECKED_BACKUPS;
 
 /// The format from which the cluster records damage in its backups, and backs up its settings.
 pub(crate) const WITH_CHECKED_BACKUPS: u32 = 7;
+/// The format from which a forwarded read can ask for the leader's progress.
+pub(crate) const WITH_LEADER_PROGRESS: u32 = 7;
 /// The format from which partitions may have locks, commit records and tokens (R47).
 pub(crate) const WITH_TRANSACTIONS: u32 = 6;
 /// The format from which the members of groups may change (R36).

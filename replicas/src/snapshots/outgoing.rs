@@ -186,12 +186,13 @@ impl Transfer {
 impl Drop for Transfer {
     fn drop(&mut self) {
         let (group, to, arrived) = (self.group, self.to, self.has_arrived);
-        self.node.recorder.snapshot(if arrived {
-            SnapshotStep::Sent
-        } else {
-            SnapshotStep::Failed
-        });
-        if !self.is_cancelled.load(Relaxed) {
+        let is_cancelled = self.is_cancelled.load(Relaxed);
+        match (arrived, is_cancelled) {
+            (true, _) => self.node.recorder.snapshot(SnapshotStep::Sent),
+            (false, true) => self.node.recorder.snapshot_cancelled(),
+            (false, false) => self.node.recorder.snapshot(SnapshotStep::Failed),
+        }
+        if !is_cancelled {
             self.node.replicas.send_to_host(group, Event::SnapshotSent { group, to, arrived });
         }
     }

@@ -69,6 +69,8 @@ pub(crate) struct CallContext {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Target {
     pub(crate) group: GroupId,
+    /// Whether an eventually consistent read must show the writes that the sender has answered.
+    pub(crate) needs_leader: bool,
 }
 
 impl CallContext {
@@ -169,6 +171,12 @@ impl CallContext {
         if let Some(room) = &self.page_room {
             room.store(self.page_room().saturating_sub(bytes), Ordering::Relaxed);
         }
+    }
+
+    /// Whether another node has forwarded an eventually consistent read that only the leader may
+    /// serve.
+    pub(crate) fn needs_leader(&self) -> bool {
+        self.target.is_some_and(|target| target.needs_leader)
     }
 
     /// Records which other node served the request.

@@ -108,8 +108,10 @@ pub struct Metrics {
     uncertain: Counter,
     catalog_listings: Counter,
     unfinished_table_changes: Counter,
+    reads_without_leader: Counter,
     index_waits: Counter,
     failed_index_waits: Counter,
+    cancelled_snapshots: Counter,
     snapshots: [Counter; SnapshotStep::ALL.len()],
 
     log_syncs: Counter,
@@ -216,11 +218,13 @@ impl Metrics {
             access: access::AccessMetrics::register(t),
             cluster: cluster::ClusterMetrics::register(t),
             spans: t.labelled("trace_spans", "Spans of traces that were offered to the collector", "result", ["sent", "lost"]),
+            reads_without_leader: t.counter("reads_without_leader", "Reads that may have missed a write of this node, because no leader answered"),
             index_waits: t.counter("index_waits", "Reads that waited for a global index"),
             failed_index_waits: t.counter(
                 "failed_index_waits",
                 "Reads that stopped waiting for a global index, and may have missed writes",
             ),
+            cancelled_snapshots: t.counter("raft_snapshots_cancelled", "Snapshots that a leader has stopped sending, for example because another node leads"),
             snapshots: t.labelled(
                 "raft_snapshots",
                 "Snapshots of partitions",
@@ -247,13 +251,13 @@ impl Metrics {
             engine_disk_bytes: t.bytes("engine_disk", "Size of the engine's files"),
             engine_buffer_bytes: t.bytes("engine_buffer", "Size of the engine's unwritten buffers"),
             engine_journal_written_bytes: t
-                .byte_counter("engine_journal_written", "Bytes written to the engine's journal, with very fast writes that skip it"),
+                .byte_counter("engine_journal_written", "Bytes written to the engine's journal"),
             engine_tables_written_bytes: t.byte_counter(
                 "engine_tables_written",
                 "Bytes of the engine's sorted files, written by flushes and compaction",
             ),
             engine_merge_paused_seconds: t.seconds_counter("engine_merge_paused", "Time that merges of the engine's files have paused, to keep writes fast"),
-            engine_flush_seconds: t.seconds("engine_flush", "Time to make the engine durable; during very fast writes it includes a wait of up to 3 s"),
+            engine_flush_seconds: t.seconds("engine_flush", "Time to make the engine durable"),
             engine_failures: t.counter("engine_failures", "Failures of the engine, each followed by reopening it"),
             disk_free_bytes: t.bytes("disk_free", "Free disk space in the data directory"),
 

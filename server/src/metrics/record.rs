@@ -155,6 +155,11 @@ impl Metrics {
         self.unfinished_table_changes.inc();
     }
 
+    /// Counts an eventually consistent read that has given up on the leader.
+    pub(crate) fn read_without_leader(&self) {
+        self.reads_without_leader.inc();
+    }
+
     /// Counts a read that has waited for a global index.
     pub(crate) fn index_awaited(&self, is_current: bool) {
         self.index_waits.inc();

@@ -32,6 +32,10 @@ impl Recorder for Metrics {
         Self::snapshot(self, step);
     }
 
+    fn snapshot_cancelled(&self) {
+        self.cancelled_snapshots.inc();
+    }
+
     fn expired(&self, items: usize, late: Duration) {
         Self::expired(self, items, late);
     }

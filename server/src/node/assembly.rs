@@ -368,7 +368,7 @@ fn service_context(
     let router = Arc::new(Router {
         own,
         replicas: replicas.clone(),
-        tables: catalog.tables.clone(),
+        catalog: catalog.clone(),
         peers: peers.clone(),
         liveness: liveness.clone(),
         clock: clock.clone(),

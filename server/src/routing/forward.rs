@@ -28,14 +28,13 @@ use tokio::time::Instant;
 
 use super::attempts::Candidate;
 use crate::context::{CallContext, REQUEST_TIME_MAX};
+use crate::formats::WITH_LEADER_PROGRESS;
 use crate::peers::{CallFailure, Peers};
 use crate::planted::{PlantedBug, planted};
 use crate::routing::{Attempt, Router};
 
 /// How long another node may take to answer a GetItem before the next one is tried.
 const GET_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long a leader may take to answer a read that any replica can serve.
-const PREFERRED_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long the replicas may take to report their leader before a write is refused.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(1);
 /// The timeout of a forwarded read is its remaining time divided by this, which leaves time to try
@@ -98,8 +97,8 @@ fn has_ignored(response: &wire::ForwardResponse, leader: NodeId) -> bool {
 }
 
 impl Router {
-    /// Sends a request to another node that may lead its partition. With `is_brief`, that node gets
-    /// one short attempt, because another replica can serve the read, too.
+    /// Sends a request to another node that may lead its partition. With `leader_time`, it is an
+    /// eventually consistent read that only the leader may serve, within that time.
     ///
     /// The future is large. It is boxed here, so that requests served on this node do not pay for
     /// it.
@@ -109,14 +108,14 @@ impl Router {
         to: Candidate,
         partition: &'a PartitionRecord,
         request: Q,
-        is_brief: bool,
+        leader_time: Option<Duration>,
         cx: &'a CallContext,
     ) -> BoxFuture<'a, Attempt<Q::Answer>> {
-        let forwarded = Box::pin(self.forward_once(to, partition, request, cx));
-        if !is_brief {
-            return forwarded;
-        }
-        let answer = tokio::time::timeout(PREFERRED_TIMEOUT, forwarded);
+        let needs_leader =
+            leader_time.is_some() && self.catalog.written_format() >= WITH_LEADER_PROGRESS;
+        let forwarded = Box::pin(self.forward_once(to, partition, request, needs_leader, cx));
+        let Some(timeout) = leader_time else { return forwarded };
+        let answer = tokio::time::timeout(timeout, forwarded);
         Box::pin(async move { answer.await.unwrap_or(Attempt::NoAnswer(to.node)) })
     }
 
@@ -125,6 +124,7 @@ impl Router {
         to: Candidate,
         partition: &PartitionRecord,
         request: Q,
+        needs_leader: bool,
         cx: &CallContext,
     ) -> Attempt<Q::Answer> {
         let Some(peers) = &self.peers else { return Attempt::NotHere(None) };
@@ -137,7 +137,8 @@ impl Router {
         } else {
             to.node
         };
-        let mut left = cx.left(self.clock.monotonic_ns());
+        let sent_ns = self.clock.monotonic_ns();
+        let mut left = cx.left(sent_ns);
         if effect == Effect::Read {
             // Use only part of the remaining time, so that the read can be retried on a new leader
             // if this target is paused.
@@ -170,6 +171,7 @@ impl Router {
             leader_node_id: 0,
             returns_usage: table_name.is_some(),
             trace_parent: span.as_ref().map(|span| span.as_parent()).unwrap_or_default(),
+            needs_leader,
         };
         self.metrics.forwarded();
         let sent = self.send_to_leader(peers, to, message, left);
@@ -205,6 +207,9 @@ impl Router {
             },
             Ok(mut response) => {
                 use wire::forward_response::Result::{Answer, Error};
+                if let Some(progress) = &response.progress {
+                    self.confirm_writes(partition.group, sent_ns, progress);
+                }
                 if let Some(table_name) = table_name
                     && matches!(&response.result, Some(Answer(_) | Error(_)))
                 {

@@ -15,8 +15,9 @@
 
 mod attempts;
 mod forward;
+mod leader_reads;
 mod leaders;
-mod recent_transactions;
+mod own_writes;
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
@@ -31,10 +32,12 @@ use stator_replicas::{Replica, Replicas};
 pub(crate) use self::attempts::Backoff;
 use self::attempts::{Attempts, Candidate};
 pub(crate) use self::forward::Forwarded;
+#[cfg(feature = "server")]
+pub(crate) use self::leader_reads::leader_progress;
 use self::leaders::KnownLeaders;
-use self::recent_transactions::RecentTransactions;
+use self::own_writes::OwnWrites;
+use crate::catalog::state::Catalog;
 use crate::catalog::table::Table;
-use crate::catalog::table_cache::TableCache;
 use crate::clock::Clock;
 use crate::context::{CallContext, Freshness};
 use crate::liveness::NodeLiveness;
@@ -84,9 +87,9 @@ pub(crate) struct Located<P> {
     pub(crate) table: Arc<Table>,
     /// The index of the partition in the table.
     pub(crate) index: usize,
-    /// The hash of the partition key, if the request has only one.
-    hash: Option<u64>,
-    prepared: P,
+    /// The hash of the partition key whose writes a read must show. `None` stands for all keys.
+    pub(crate) hash: Option<u64>,
+    pub(crate) prepared: P,
 }
 
 impl<P> Located<P> {
@@ -199,7 +202,7 @@ enum Destination {
 pub(crate) struct Router {
     pub(crate) own: NodeId,
     pub(crate) replicas: Arc<Replicas>,
-    pub(crate) tables: Arc<TableCache>,
+    pub(crate) catalog: Arc<Catalog>,
     pub(crate) peers: Option<Arc<Peers>>,
     pub(crate) liveness: Arc<NodeLiveness>,
     pub(crate) clock: Arc<dyn Clock>,
@@ -211,7 +214,7 @@ pub(crate) struct Router {
 #[derive(Default)]
 pub(crate) struct RoutingState {
     leaders: KnownLeaders,
-    transactions: RecentTransactions,
+    writes: OwnWrites,
     /// A round-robin counter that picks the relay node when this node cannot reach a leader.
     next_relay: AtomicUsize,
 }
@@ -267,25 +270,35 @@ impl Router {
         async move {
             let mut attempts = Attempts::new(cx);
             let mut may_prefer = call.freshness == Freshness::Eventual && cx.target.is_none();
+            let mut leader_deadline = None;
             loop {
                 let Located { table, index, hash, prepared } = locate().await?;
                 let partition = &table.partitions()[index];
-                let prefers_leader = std::mem::take(&mut may_prefer)
-                    && (call.prefers_leader || self.was_just_written(partition.group, hash));
-                let preferred = prefers_leader.then(|| self.other_leader(partition)).flatten();
-                let destination = match preferred {
-                    Some(node) => Destination::Other(Candidate { node, is_guess: false }),
-                    None => self.choose(&mut attempts, partition, call.freshness),
-                };
+                let is_first = std::mem::take(&mut may_prefer);
+                if is_first {
+                    let deadline = self.own_write_deadline(partition.group, hash, cx);
+                    leader_deadline = deadline.or(call.prefers_leader.then_some(0));
+                }
+                let leader_time = leader_deadline
+                    .and_then(|deadline| self.time_for_leader(partition.group, deadline, is_first));
+                if leader_time.is_none() && leader_deadline.take().is_some() {
+                    self.metrics.read_without_leader();
+                }
+                let needs_leader = leader_time.is_some() || cx.needs_leader();
+                let freshness = if needs_leader { Freshness::Strong } else { call.freshness };
+                let destination = self.choose(&mut attempts, partition, freshness);
                 // A stale route from another node may only mean that it lost its replica. Conclude
                 // that the table has changed only after trying all members.
                 let is_conclusive = !matches!(destination, Destination::Other(_))
                     || attempts.have_covered(partition.members.len());
                 let attempt = match destination {
+                    Destination::Here(replica) if needs_leader && !replica.view.serves() => {
+                        Attempt::NotHere(replica.view.leader())
+                    }
                     Destination::Here(replica) => (call.serve)(replica, prepared).await,
                     Destination::Other(node) => {
-                        let (request, is_brief) = ((call.request)(), preferred.is_some());
-                        let answer = self.forward(node, partition, request, is_brief, cx).await;
+                        let request = (call.request)();
+                        let answer = self.forward(node, partition, request, leader_time, cx).await;
                         answer.then(&call.answer)
                     }
                     Destination::Unknown => Attempt::StaleRoute,
@@ -304,7 +317,11 @@ impl Router {
                     return Ok(result);
                 }
                 if !attempts.is_first_hint() {
-                    Box::pin(attempts.backoff.wait(self.clock.as_ref())).await?;
+                    match Box::pin(attempts.backoff.wait(self.clock.as_ref())).await {
+                        // Another replica can still serve the read.
+                        Err(_) if leader_time.is_some() => leader_deadline = Some(0),
+                        waited => waited?,
+                    }
                 }
             }
         }
@@ -329,28 +346,12 @@ impl Router {
         }
     }
 
-    /// Sends the next reads of an item to its leader, because a transaction has just written it.
-    pub(crate) fn record_transaction(&self, group: GroupId, hash: u64) {
-        if self.peers.is_some() {
-            self.state.transactions.record(group, hash, self.clock.monotonic_ns());
-        }
-    }
-
-    fn was_just_written(&self, group: GroupId, hash: Option<u64>) -> bool {
-        self.state.transactions.contains(group, hash, || self.clock.monotonic_ns())
-    }
-
     /// The leader of a partition, if it is known here.
     pub(crate) fn leader_of(&self, group: GroupId) -> Option<NodeId> {
         match self.replicas.get(group) {
             Some(replica) => replica.view.leader(),
             None => self.state.leaders.get(group),
         }
-    }
-
-    /// The leader of a partition, if it is another node that can be reached.
-    fn other_leader(&self, partition: &PartitionRecord) -> Option<NodeId> {
-        self.leader_of(partition.group).filter(|it| *it != self.own && !self.is_unreachable(*it))
     }
 
     /// Whether a node has been silent for so long that it cannot be reached.
@@ -415,7 +416,7 @@ impl Router {
         match miss {
             Miss::NotHere(_) | Miss::StaleRoute if is_forwarded => {
                 if miss == Miss::StaleRoute {
-                    self.tables.remove(&table.record.name);
+                    self.catalog.tables.remove(&table.record.name);
                 }
                 return Err(not_here(leader));
             }
@@ -426,7 +427,7 @@ impl Router {
                 attempts.candidates.set_named(leader, is_unreachable);
             }
             Miss::NoAnswer(node) => attempts.candidates.set_silent(node),
-            Miss::StaleRoute => self.tables.remove(&table.record.name),
+            Miss::StaleRoute => self.catalog.tables.remove(&table.record.name),
         }
         Ok(())
     }

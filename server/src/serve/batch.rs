@@ -6,6 +6,7 @@ mod write;
 
 use std::sync::Arc;
 
+use stator_consensus::GroupId;
 use stator_model::{Error, ErrorKind};
 
 use crate::catalog::table::Table;
@@ -19,9 +20,15 @@ struct Share<T> {
     /// The index of the partition in the table.
     index: usize,
     part: T,
+    /// The hashes of the part's partition keys.
+    hashes: Vec<u64>,
 }
 
 impl<T> Share<T> {
+    fn group(&self) -> GroupId {
+        self.table.partitions()[self.index].group
+    }
+
     fn located<P>(&self, prepared: P) -> Located<P> {
         Located::at(self.table.clone(), self.index, prepared)
     }

@@ -61,10 +61,12 @@ impl Service {
         let locate = move || async move {
             let prepare = |schema: &KeySchema| request.prepare(schema);
             let (table, write) = self.prepare_for_schema(request.table_name(), cx, prepare).await?;
-            let located = Located::by_hash(table, write.key.hash(), write);
-            if let Some(write) = self.begin_write(&located.table, located.index, cx) {
-                *pending.lock().unwrap_or_else(PoisonError::into_inner) = Some(write);
-            }
+            let hash = write.key.hash();
+            let located = Located::by_hash(table, hash, write);
+            let group = located.table.partitions()[located.index].group;
+            let for_indexes = self.begin_write(&located.table, located.index, cx);
+            *pending.lock().unwrap_or_else(PoisonError::into_inner) =
+                Some((group, hash, for_indexes));
             Ok(located)
         };
         let serve = move |replica: Arc<Replica>, write| async move {
@@ -77,7 +79,12 @@ impl Service {
                 _ => Attempt::Done(Err(other_answer())),
             })
         };
-        self.router.route(cx, locate, PartitionCall::of(request, Freshness::Strong, serve)).await
+        let call = PartitionCall::of(request, Freshness::Strong, serve);
+        let answer = self.router.route(cx, locate, call).await?;
+        if let Some((group, hash, _)) = *pending.lock().unwrap_or_else(PoisonError::into_inner) {
+            self.router.record_writes(group, &[hash], cx);
+        }
+        Ok(answer)
     }
 
     /// Reads an item.

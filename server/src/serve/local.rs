@@ -334,10 +334,35 @@ impl ReadRequest for LocalRead<'_> {
         if ranges.is_empty() {
             return None;
         }
-        let wait = async move {
+        let wait = move |freshness| async move {
             self.service.transactions()?.before_read(replica, &ranges, freshness, deadline_ns).await
         };
-        Some(wait.map(|waited| waited.map_err(|failure| Err(failure).into())).boxed())
+        Some(Box::pin(async move {
+            if self.cx.needs_leader() {
+                // The sender decides when to read without the locked items.
+                return wait(Freshness::Strong).await.map_err(|_| Attempt::NotHere(None));
+            }
+            if freshness == Freshness::Eventual
+                && let Some(time) = self.time_for_own_writes(replica)
+            {
+                drop(tokio::time::timeout(time, wait(Freshness::Strong)).await);
+                return Ok(());
+            }
+            wait(freshness).await.map_err(|failure| Err(failure).into())
+        }))
+    }
+}
+
+impl LocalRead<'_> {
+    /// How long to wait for locks that may belong to a transaction which this node has answered.
+    fn time_for_own_writes(&self, replica: &Replica) -> Option<Duration> {
+        let (router, group) = (&self.service.router, replica.spec.group);
+        let hash = match self.items {
+            Items::Keys(keys) => router.last_written(group, keys.iter().map(Key::hash)),
+            Items::Hashes(first, last) => (first == last).then_some(first),
+        };
+        let deadline_ns = router.own_write_deadline(group, hash, self.cx)?;
+        deadline_ns.checked_sub(self.now_ns()).map(Duration::from_nanos)
     }
 }
 

@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use stator::{Client, ErrorCode, GrpcTransport, RetryPolicy};
+use stator::{Client, GrpcTransport};
 use tokio::runtime::Runtime;
 use tokio::task::JoinHandle;
 
@@ -42,11 +42,8 @@ impl Node {
     }
 
     fn client(&self) -> Client {
-        Client::new(self.transport())
-    }
-
-    fn transport(&self) -> GrpcTransport {
-        GrpcTransport::builder().endpoint(endpoint(&self.process)).build().expect("an endpoint")
+        let transport = GrpcTransport::builder().endpoint(endpoint(&self.process)).build();
+        Client::new(transport.expect("an endpoint"))
     }
 
     fn put(&self, id: &str) -> CommandResult {
@@ -123,17 +120,14 @@ fn writes_are_refused_at_the_reserve_and_reads_continue() {
 fn fill_with_items(node: &Node, runtime: &Runtime) -> usize {
     let client = node.client();
     for n in 0..10_000 {
-        let mut refusal = None;
-        // The small log is often full, and on a busy machine for longer than a client retries.
-        let is_answered = eventually(|| {
-            let put = client.put_item().table_name("music").item("id", format!("large {n}"));
-            let put = put.item("value", "x".repeat(64_000)).timeout(PATIENCE);
-            refusal = runtime.block_on(put.send()).err();
-            refusal.as_ref().is_none_or(|error| error.code() != Some(ErrorCode::Overloaded))
-        });
-        if let Some(error) = refusal {
-            assert!(is_answered && error.to_string().contains("disk is nearly full"), "{error}");
-            return n;
+        let put = client.put_item().table_name("music").item("id", format!("large {n}"));
+        let put = put.item("value", "x".repeat(64_000)).timeout(PATIENCE);
+        match runtime.block_on(put.send()) {
+            Ok(_) => {}
+            Err(error) => {
+                assert!(error.to_string().contains("disk is nearly full"), "{error}");
+                return n;
+            }
         }
     }
     panic!("the disk does not fill up");
@@ -149,20 +143,18 @@ fn deleting_items_and_tables_frees_a_full_disk() {
         return;
     };
     let runtime = Runtime::new().expect("a runtime");
-    let until_timeout = RetryPolicy::default().with_attempts_max(u32::MAX);
-    let client = Client::builder(node.transport()).retry(until_timeout).timeout(PATIENCE).build();
     for is_table in [false, true] {
         let count = fill_with_items(&node, &runtime);
         assert!(count > 500, "{count} items of 64 KB");
         if is_table {
-            runtime.block_on(client.delete_table().table_name("music").send()).expect("deleted");
-            let create = ["table", "create", "music", "--key", "id:S", "--wait"];
-            assert!(eventually(|| node.database.run(&create).code == Some(0)));
+            node.database.run(&["table", "delete", "music", "--yes"]).ok();
+            node.database.run(&["table", "create", "music", "--key", "id:S", "--wait"]).ok();
         } else {
+            let client = node.client();
             for n in 0..count {
                 let delete =
                     client.delete_item().table_name("music").key("id", format!("large {n}"));
-                let deleted = runtime.block_on(delete.send());
+                let deleted = runtime.block_on(delete.timeout(PATIENCE).send());
                 if let Err(error) = deleted {
                     let disk = node.disk.describe();
                     let (_, stderr) = node.process.terminate();

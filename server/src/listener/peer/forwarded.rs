@@ -24,6 +24,7 @@ use crate::listener::lane::{self, LaneService};
 use crate::listener::messages::read_ticket;
 use crate::peers::Peers;
 use crate::peers::tickets::Stream;
+use crate::routing::leader_progress;
 
 impl PeerService {
     /// Serves a lane, which must start with the ticket of a stream that this node has accepted.
@@ -61,11 +62,15 @@ impl PeerService {
         if message.returns_usage {
             cx = cx.with_capacity(ReturnConsumedCapacity::Indexes);
         }
-        cx.target = message.target.map(|target| Target { group: GroupId(target.group) });
+        let needs_leader = message.needs_leader;
+        cx.target = message.target.map(|it| Target { group: GroupId(it.group), needs_leader });
         let room = cx.page_room();
         let result = self.serve_here(&message, &cx).await;
         let scanned_bytes = room.saturating_sub(cx.page_room());
-        wire::ForwardResponse { scanned_bytes, usage: cx.usage_to_wire(), ..response(result) }
+        let asked = cx.target.filter(|_| needs_leader);
+        let replica = asked.and_then(|target| self.node.resources.replicas.get(target.group));
+        let (progress, usage) = (replica.as_deref().and_then(leader_progress), cx.usage_to_wire());
+        wire::ForwardResponse { scanned_bytes, usage, progress, ..response(result) }
     }
 
     /// Forwards a request for a node that cannot reach the leader.

@@ -23,7 +23,7 @@ use super::{Share, is_temporary};
 use crate::admission::{AnswerSpace, Limit};
 use crate::clock::Clock as _;
 use crate::context::{CallContext, Freshness};
-use crate::routing::{Backoff, PartitionCall, answer_of};
+use crate::routing::{Backoff, Located, PartitionCall, answer_of};
 use crate::serve::Service;
 use crate::serve::item::stored_size;
 use crate::serve::local::Items;
@@ -132,14 +132,21 @@ impl Service {
         for (name, wanted) in request_items {
             let prepare = |schema: &KeySchema| wanted.prepare(schema);
             let (table, prepared) = self.prepare_for_schema(name, cx, prepare).await?;
-            let mut by_partition: BTreeMap<usize, Vec<_>> = BTreeMap::new();
+            let mut by_partition: BTreeMap<usize, (Vec<_>, Vec<_>)> = BTreeMap::new();
             for (key, attributes) in prepared.keys.iter().zip(&wanted.keys) {
-                let keys = by_partition.entry(table.index_of(key.hash())).or_default();
+                let (keys, hashes) = by_partition.entry(table.index_of(key.hash())).or_default();
                 keys.push(attributes.clone());
+                hashes.push(key.hash());
             }
-            for (index, keys) in by_partition {
+            for (index, (keys, hashes)) in by_partition {
                 let part = KeysAndAttributes { keys, ..wanted.clone() };
-                shares.push(Share { name: name.clone(), table: table.clone(), index, part });
+                shares.push(Share {
+                    name: name.clone(),
+                    table: table.clone(),
+                    index,
+                    part,
+                    hashes,
+                });
             }
         }
         Ok(shares)
@@ -192,7 +199,9 @@ impl Service {
             },
             if_outdated: || Some(None),
         };
-        self.router.route(cx, || ready(Ok(share.located(prepared.clone()))), call).await
+        let hash = self.router.last_written(share.group(), share.hashes.iter().copied());
+        let locate = || ready(Ok(Located { hash, ..share.located(prepared.clone()) }));
+        self.router.route(cx, locate, call).await
     }
 
     /// Reads a few items on the caller's task, and many on a thread for long reads.

@@ -123,13 +123,21 @@ impl Service {
                 let current = self.current_table(table.clone(), cx).await?;
                 self.check_indexes(name, &current, &prepared, cx).await?;
             }
-            let mut by_partition: BTreeMap<usize, Vec<WriteRequest>> = BTreeMap::new();
+            let mut by_partition: BTreeMap<usize, (Vec<_>, Vec<_>)> = BTreeMap::new();
             for (prepared, write) in prepared.iter().zip(writes) {
-                let part = by_partition.entry(table.index_of(prepared.key.hash())).or_default();
+                let hash = prepared.key.hash();
+                let (part, hashes) = by_partition.entry(table.index_of(hash)).or_default();
                 part.push(write.clone());
+                hashes.push(hash);
             }
-            for (index, part) in by_partition {
-                shares.push(Share { name: name.clone(), table: table.clone(), index, part });
+            for (index, (part, hashes)) in by_partition {
+                shares.push(Share {
+                    name: name.clone(),
+                    table: table.clone(),
+                    index,
+                    part,
+                    hashes,
+                });
             }
         }
         Ok(shares)
@@ -201,7 +209,9 @@ impl Service {
             },
             if_outdated: || Some(None),
         };
-        self.router.route(cx, || ready(Ok(share.located(()))), call).await
+        let written = self.router.route(cx, || ready(Ok(share.located(()))), call).await?;
+        self.router.record_writes(share.group(), &share.hashes, cx);
+        Ok(written)
     }
 
     /// Writes one partition's part of a batch on this node, in pieces that each fit into a log

@@ -80,15 +80,12 @@ impl Service {
         };
         let outcome = match self.run_here(&mut items, token, cx).await? {
             Some(outcome) => outcome,
-            None => {
-                // Boxed, because every transaction would carry and move this large future.
-                let outcome = Box::pin(self.run(&mut items, work, token.cloned(), cx)).await?;
-                items
-                    .iter()
-                    .for_each(|it| self.router.record_transaction(it.group(), it.key.hash()));
-                outcome
-            }
+            // Boxed, because every transaction would carry and move this large future.
+            None => Box::pin(self.run(&mut items, work, token.cloned(), cx)).await?,
         };
+        if !matches!(&outcome, Outcome::Evaluated(results) if results.iter().any(Result::is_err)) {
+            items.iter().for_each(|it| self.router.record_writes(it.group(), &[it.key.hash()], cx));
+        }
         let effects = match outcome {
             Outcome::Evaluated(results) => {
                 for ((action, item), result) in request.actions.iter().zip(&items).zip(&results) {

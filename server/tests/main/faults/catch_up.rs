@@ -135,6 +135,9 @@ async fn a_transfer_is_resumed_where_the_receiver_crashed() {
     .await;
     cluster.restart(2).await;
     wait_for("the first frames", || files(&cluster, 2, ".part").1 > 2 << 20).await;
+    // Transfers may have failed while the node was down for the first time.
+    let failed = |cluster: &Cluster| [0, 1].map(|it| snapshot_count(&cluster.node(it), "failed"));
+    let failed_before = failed(&cluster);
     cluster.crash(2).await;
     let (partial_files, _) = files(&cluster, 2, ".part");
     let largest =
@@ -143,7 +146,7 @@ async fn a_transfer_is_resumed_where_the_receiver_crashed() {
     let bytes = part.metadata().expect("a file").len();
     assert!((1 << 20..6 << 20).contains(&bytes), "the transfer should be incomplete: {bytes}");
     cluster.restart(2).await;
-    // A new transfer would use another file. This one never shrinks, and becomes complete.
+    // The transfer resumes in the same file, so the file never shrinks.
     let whole = part.with_extension("whole");
     wait_for("the rest", || {
         let now = part.metadata().map(|data| data.len());
@@ -155,6 +158,7 @@ async fn a_transfer_is_resumed_where_the_receiver_crashed() {
     })
     .await;
     wait_for("the snapshot", || snapshot_count(&cluster.node(2), "installed") >= 1).await;
+    assert_eq!(failed(&cluster), failed_before, "no transfer should fail");
     cluster.wait_equal().await;
 }
 

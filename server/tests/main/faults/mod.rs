@@ -2,6 +2,7 @@
 
 mod catch_up;
 pub(crate) mod disk;
+mod own_writes;
 mod partial_partition;
 mod rebuild;
 mod stopped_partition;

@@ -25,9 +25,9 @@ use stator_test_support::relay::{Relay, Way};
 const CALL_TIMEOUT: Duration = Duration::from_secs(9);
 
 /// A proxy in front of a node, which can hold back all its traffic.
-struct Proxy {
+pub(super) struct Proxy {
     relay: Relay,
-    link: Way,
+    pub(super) link: Way,
 }
 
 impl Proxy {
@@ -39,7 +39,7 @@ impl Proxy {
 }
 
 /// Starts a cluster whose nodes reach each other through proxies.
-async fn start_with_proxies() -> (Cluster, Vec<Proxy>) {
+pub(super) async fn start_with_proxies() -> (Cluster, Vec<Proxy>) {
     let proxies: Mutex<Vec<Proxy>> = Mutex::default();
     let set_up = |config: &mut NodeConfig| {
         let mut proxies = proxies.lock().expect("not poisoned");
@@ -57,7 +57,7 @@ async fn start_with_proxies() -> (Cluster, Vec<Proxy>) {
     (cluster, proxies.into_inner().expect("not poisoned"))
 }
 
-fn key(id: &str) -> Item {
+pub(super) fn key(id: &str) -> Item {
     Item::from([("id".to_owned(), AttributeValue::from(id))])
 }
 

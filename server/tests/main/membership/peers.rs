@@ -216,10 +216,7 @@ async fn forwarded(
         request_id: "hostile".into(),
         deadline_ms: 5000,
         target: Some(wire::PartitionTarget { group, generation: 1 }),
-        page_bytes_max: 0,
-        leader_node_id: 0,
-        returns_usage: false,
-        trace_parent: String::new(),
+        ..Default::default()
     };
     let answer = from.client(node).await.forward(message).await.expect("an answer");
     answer.into_inner().result.expect("a result")

@@ -16,6 +16,7 @@ use bytes::Bytes;
 
 use super::records::{AttemptId, CommitRecord, Intent, Lock, Owner};
 use crate::engine::KeyRange;
+use crate::key::hash_in;
 use crate::mutation::{Mutation, planted};
 
 /// A partition prepares nothing more while its locks take this much memory.
@@ -213,6 +214,16 @@ impl LockTable {
             found.landing.extend(landing.take_while(|(key, _)| range.contains(key)).cloned());
         }
         Some(found)
+    }
+
+    /// The hashes of the locked items. `None` if there are more than `count_max`, or if the replica
+    /// does not lead.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn locked_hashes(&self, count_max: usize) -> Option<Vec<u64>> {
+        let inner = self.inner();
+        inner.term.filter(|_| inner.locks.len() <= count_max)?;
+        inner.locks.keys().map(|key| hash_in(key)).collect()
     }
 
     /// The obstacle of a write that has met a lock. `None` if the replica does not lead.

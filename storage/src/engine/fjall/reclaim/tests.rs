@@ -36,7 +36,7 @@ fn delete(engine: &dyn Engine, table: u8, count: u32) {
     engine.write(&batch).unwrap();
 }
 
-pub(in crate::engine::fjall) fn reclaim_all(engine: &dyn Engine, is_disk_short: bool) -> usize {
+fn reclaim_all(engine: &dyn Engine, is_disk_short: bool) -> usize {
     let is_more = |steps: &usize| {
         if *steps > 0 {
             std::thread::sleep(std::time::Duration::from_millis(1));

@@ -1,0 +1,78 @@
+//! Sends an eventually consistent read to the leader, if other replicas may lack a write that this
+//! node has answered. Without a leader, any replica serves the read after a short wait.
+
+use std::time::Duration;
+
+use stator_catalog::records::CATALOG_GROUP;
+use stator_consensus::GroupId;
+use stator_proto::peer::v1::LeaderProgress;
+use stator_replicas::Replica;
+
+use super::Router;
+use super::own_writes::PATIENCE_NS;
+use crate::context::CallContext;
+
+/// A leader gets at least this time to answer a read that any replica can serve.
+const TIMEOUT_MIN: Duration = Duration::from_millis(500);
+/// With more locks, a leader does not report its progress.
+const LOCKS_MAX: usize = 1024;
+
+impl Router {
+    /// Records writes to the partition keys with these hashes, if this node answers the client.
+    pub(crate) fn record_writes(&self, group: GroupId, hashes: &[u64], cx: &CallContext) {
+        if self.peers.is_some() && cx.target.is_none() && group != CATALOG_GROUP {
+            self.state.writes.record(group, hashes, self.clock.monotonic_ns());
+        }
+    }
+
+    /// The hash that was written last. A replica that has its write also has those of the others.
+    pub(crate) fn last_written(
+        &self,
+        group: GroupId,
+        hashes: impl Iterator<Item = u64>,
+    ) -> Option<u64> {
+        hashes.max_by_key(|hash| self.state.writes.written_ns(group, *hash))
+    }
+
+    /// Until when a read waits for a write that this node has answered. `None` if the local replica
+    /// is known to have them all. Without a hash, any write to the partition counts.
+    pub(crate) fn own_write_deadline(
+        &self,
+        group: GroupId,
+        hash: Option<u64>,
+        cx: &CallContext,
+    ) -> Option<u64> {
+        let written_ns = self.state.writes.unconfirmed(group, hash, self.applied_here(group))?;
+        Some((written_ns + PATIENCE_NS).min(cx.arrived_ns.midpoint(cx.deadline_ns)))
+    }
+
+    /// The time that a read's next attempt gives the leader. `None` if any replica should serve it.
+    /// A reachable leader gets the first attempt even after `deadline_ns`.
+    pub(super) fn time_for_leader(
+        &self,
+        group: GroupId,
+        deadline_ns: u64,
+        is_first: bool,
+    ) -> Option<Duration> {
+        let left = Duration::from_nanos(deadline_ns.saturating_sub(self.clock.monotonic_ns()));
+        let is_reachable = |node| node == self.own || !self.is_unreachable(node);
+        (!left.is_zero() || is_first && self.leader_of(group).is_some_and(is_reachable))
+            .then(|| left.max(TIMEOUT_MIN))
+    }
+
+    /// Records the progress that a leader has reported for a read which was sent at `sent_ns`.
+    pub(super) fn confirm_writes(&self, group: GroupId, sent_ns: u64, leader: &LeaderProgress) {
+        self.state.writes.confirm(group, sent_ns, leader, self.applied_here(group));
+    }
+
+    fn applied_here(&self, group: GroupId) -> u64 {
+        self.replicas.get(group).map_or(0, |replica| replica.view.applied())
+    }
+}
+
+/// What a replica has applied and locked, if it leads.
+pub(crate) fn leader_progress(replica: &Replica) -> Option<LeaderProgress> {
+    // In this order, the index includes the write of each lock that is missing from the list.
+    let locked_hashes = replica.locks.locked_hashes(LOCKS_MAX)?;
+    Some(LeaderProgress { applied_index: replica.view.applied(), locked_hashes })
+}

@@ -1,0 +1,41 @@
+//! Names everything undocumented in `fjall` and `lsm-tree` that this engine depends on.
+//!
+//! Any release of these crates may change it, so `Cargo.toml` pins both (R15). Check these lists
+//! before you raise their versions. No batch bypasses fjall's own commit, journal or flush.
+//!
+//! | hidden item | used for |
+//! |---|---|
+//! | `Keyspace::tree`, `AbstractTree`, `LsmError` | the sizes of memtables and levels, merges, dropping ranges |
+//! | `AbstractTree::current_version`, `Table::{metadata, scan}` | lists of files, the search for damage |
+//! | `AbstractTree::get_version_history_lock`, `Snapshot::seqno` | `versions.rs` |
+//! | `Keyspace::rotate_memtable` | memtables of the configured size |
+//! | `Database::{write_buffer_size, active_compactions}` | memory, and disk space for merges |
+//! | `Database::supervisor` | the functions below |
+//! | `lsm_tree::compaction`, `InternalValue` | `merge_pace.rs`, counting tombstones |
+//!
+//! A change of the following behaviour would still compile:
+//!
+//! | assumption | checked by |
+//! |---|---|
+//! | the format and the names of journals | `tests.rs` |
+//! | the directory and the names of sorted files | `sorted_files_are_in_the_expected_directory` |
+//! | the oldest snapshot is recomputed after 10,000 closed ones | `old_versions_are_not_written_to_the_disk` |
+//! | recovery skips the batches that sorted files contain: see [`ANCHOR`] | `v0_1_2_killed_in_a_gap_of_the_journal` |
+
+use fjall::{Database, SeqNo};
+
+/// A key that version 0.1.2 wrote before it let batches skip the journal. Scans hide it.
+///
+/// It must never be deleted. Its sequence number keeps fjall from replaying the older batches of
+/// such a journal, which would hide newer values.
+pub(super) const ANCHOR: &[u8] = b"\x01stator: gap in the journal";
+
+/// The sequence number below which a merge may drop replaced values.
+pub(super) fn oldest_snapshot(db: &Database) -> SeqNo {
+    db.supervisor.snapshot_tracker.get_seqno_safe_to_gc()
+}
+
+/// Uses up a sequence number, so that the next snapshot reads the latest version of the tree.
+pub(super) fn advance_seqno(db: &Database) {
+    db.supervisor.snapshot_tracker.publish(db.supervisor.seqno.next());
+}
