@@ -23,6 +23,12 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is not ready"
 
+      - alert: StatorNodeRestarts
+        expr: changes(process_start_time_seconds{job=~"stator.*"}[10m]) >= 3
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has restarted {{ $value }} times in ten minutes"
+
       - alert: StatorPartitionWithoutLeader
         expr: max by (job) (stator_raft_leaderless) > 0
         for: 1m
@@ -87,7 +93,7 @@ groups:
           summary: "{{ $value | humanizePercentage }} of the requests fail"
 
       - alert: StatorRequestsThrottled
-        expr: rate(stator_throttled_total[5m]) > 1
+        expr: rate(stator_throttled_total[5m]) > 1 or sum without (operation, result) (rate(stator_requests_total{result="throttled"}[5m])) > 1
         for: 5m
         labels: { severity: warning }
         annotations:

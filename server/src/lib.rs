@@ -9,7 +9,7 @@
 //! |---|---|
 //! | start and stop | [`node`] |
 //! | protocols | `listener`, `console`, `dynamodb`, [`admin`] |
-//! | the entry of requests | `entry`, `parts`, `signature`, `request_head` |
+//! | the entry of requests | `entry`, `health`, `parts`, `signature`, `request_head` |
 //! | background tasks | `recovery`, `controller`, `upkeep`, `feeds` |
 //! | access | `access`, `limits` |
 //! | tables and the cluster | `activity`, `transfers`, `backups`, `tables`, `regions`, `membership`, `verify`, `status` |
@@ -65,6 +65,7 @@ mod faults;
 mod faults;
 mod feeds;
 mod formats;
+mod health;
 #[cfg(feature = "server")]
 mod limits;
 #[cfg(feature = "server")]

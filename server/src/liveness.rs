@@ -16,7 +16,7 @@ use stator_proto::v1::Liveness;
 const DEAD_AFTER: Duration = Duration::from_secs(10);
 /// A node that was silent for this long cannot be reached: connected nodes send a message each
 /// second.
-const UNREACHABLE_AFTER: Duration = Duration::from_millis(2500);
+pub(crate) const UNREACHABLE_AFTER: Duration = Duration::from_millis(2500);
 
 /// When this node last heard the others. All times are from the node's monotonic clock, in
 /// nanoseconds.

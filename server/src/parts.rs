@@ -76,37 +76,4 @@ impl NodeParts {
     pub(crate) fn id(&self) -> NodeId {
         self.resources.own
     }
-
-    /// How many replicas on this node know no leader.
-    pub(crate) fn leaderless(&self) -> usize {
-        self.resources.replicas.matching(|it| it.view.leader().is_none() && it.is_voter()).len()
-    }
-
-    /// Why this node is not ready to serve; empty if it is.
-    pub(crate) fn unready(&self) -> Vec<String> {
-        let mut reasons = Vec::new();
-        if let Some(why) = self.state.failure() {
-            reasons.push(format!("the node has failed: {why}"));
-        }
-        if !self.state.has_joined() {
-            reasons.push("the node has not connected to the catalog yet".to_owned());
-            reasons.extend(self.membership.missing_founders());
-            reasons.extend(self.peers.iter().flat_map(|peers| peers.identity_errors()));
-        }
-        #[cfg(feature = "server")]
-        if self.state.has_joined() && self.access.lacks_keys() {
-            reasons.push("the node has not read the access keys yet".to_owned());
-        }
-        let leaderless = self.leaderless();
-        if leaderless > 0 {
-            reasons.push(format!("{leaderless} partitions here have no leader"));
-        }
-        if let Some(count) = self.lifecycle.replicas_without_data() {
-            reasons.push(format!("rebuilding the engine: {count} replicas are missing their data"));
-        }
-        for (group, why) in self.resources.replicas.failures() {
-            reasons.push(format!("the replica of group {} has stopped: {why}", group.0));
-        }
-        reasons
-    }
 }

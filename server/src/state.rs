@@ -14,6 +14,7 @@ pub(crate) struct NodeState {
     has_failed: AtomicBool,
     /// Whether the node has connected to the catalog.
     has_joined: AtomicBool,
+    is_replacing: AtomicBool,
     /// Whether the node hands over its leaderships before it stops.
     is_leaving: AtomicBool,
     stop: watch::Sender<bool>,
@@ -28,6 +29,7 @@ impl NodeState {
             failure: watch::channel(None).0,
             has_failed: AtomicBool::new(false),
             has_joined: AtomicBool::new(false),
+            is_replacing: AtomicBool::new(true),
             is_leaving: AtomicBool::new(false),
             stop: watch::channel(false).0,
             tasks: watch::channel(()).0,
@@ -77,6 +79,15 @@ impl NodeState {
     /// Whether the node has connected to the catalog since its start.
     pub(crate) fn has_joined(&self) -> bool {
         self.has_joined.load(Ordering::Acquire)
+    }
+
+    /// Whether the node may still have to take over replicas of removed nodes since its start.
+    pub(crate) fn is_replacing(&self) -> bool {
+        self.is_replacing.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn end_replacement(&self) {
+        self.is_replacing.store(false, Ordering::Release);
     }
 
     /// Marks the node as stopping, while its tasks and listeners continue.

@@ -9,7 +9,7 @@ use stator_proto::v1::{ReplicaSum, Verdict, VerifyPartitionResponse};
 
 use super::copies::ClusterSetting;
 use super::endpoints::{Connection, Endpoints};
-use super::output::{Failure, Format, Output, counted, print};
+use super::output::{Failure, Format, Output, counted, print, unless_closed};
 use super::throughput::Throughput;
 use super::verify_index::VerifyIndex;
 
@@ -63,7 +63,7 @@ pub(crate) async fn run(admin: Admin) -> Result<(), Failure> {
 
 impl Verify {
     async fn run(self) -> Result<(), Failure> {
-        let connection = self.endpoints.connect()?;
+        let connection = self.endpoints.connect_to_one_cluster().await?;
         let connection = match &self.table {
             Some(table) => connection.about(table),
             None => connection,
@@ -82,7 +82,8 @@ impl Verify {
                 Verdict::Unspecified | Verdict::Incomplete => incomplete += 1,
             }
             // Print each result immediately, because the comparison of a large table takes long.
-            if is_json { print(json(&partition))? } else { print(text(&partition))? }
+            let line = if is_json { json(&partition).to_string() } else { text(&partition) };
+            unless_closed(print(line))?;
         }
         if different + incomplete == 0 {
             return if is_json {

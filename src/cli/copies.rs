@@ -3,11 +3,11 @@
 mod setting;
 
 use serde_json::{Value, json};
-use stator_proto::v1::{ClusterCopies, TableCopies};
+use stator_proto::v1::{ClusterCopies, DescribeClusterResponse, TableCopies};
 pub(super) use stator_server::advice::{
     ADD_NODE, list_nodes, missing_copies as advice, solution_in, upgrade_advice,
 };
-use stator_server::advice::{counted, is_under_replicated};
+use stator_server::advice::{counted, is_under_replicated, unavailable_tables};
 
 pub(super) use self::setting::{ClusterSetting, TableSetting, count, table_setting};
 use super::endpoints::Connection;
@@ -88,10 +88,12 @@ pub(super) fn check(copies: Option<&ClusterCopies>) -> Result<(), Failure> {
 
 /// Prints the copies of the catalog and of the tables. Among many tables, it leaves out those that
 /// have their copies.
-pub(super) fn print_all(copies: Option<&ClusterCopies>, output: Output) -> Result<(), Failure> {
-    let Some(copies) = copies else { return print(OLD_NODE) };
+pub(super) fn print_all(cluster: &DescribeClusterResponse, output: Output) -> Result<(), Failure> {
+    let Some(copies) = &cluster.copies else { return print(OLD_NODE) };
+    let unavailable = unavailable_tables(cluster);
     let row = |name: &str, table: &TableCopies| {
         let mut state = match is_under_replicated(table) {
+            _ if unavailable.contains_key(&table.table_id) => "unavailable",
             true => "under-replicated",
             false if table.in_transition => "being created or deleted",
             false if table.too_many_replicas => "ok, being lowered",
@@ -106,8 +108,11 @@ pub(super) fn print_all(copies: Option<&ClusterCopies>, output: Output) -> Resul
     };
     let mut rows = vec![["TABLE", "COPIES", "LOSSES SURVIVED", "STATE"].map(str::to_owned)];
     rows.extend(copies.catalog.iter().map(|catalog| row("(catalog)", catalog)));
-    let is_healthy =
-        |table: &&TableCopies| table.copies >= table.copies_wanted && is_settled(table);
+    let is_healthy = |table: &&TableCopies| {
+        table.copies >= table.copies_wanted
+            && is_settled(table)
+            && !unavailable.contains_key(&table.table_id)
+    };
     let are_many = copies.tables.len() > TABLES_LISTED;
     let (hidden, listed): (Vec<_>, Vec<_>) =
         copies.tables.iter().partition(|it| are_many && is_healthy(it));
@@ -116,7 +121,7 @@ pub(super) fn print_all(copies: Option<&ClusterCopies>, output: Output) -> Resul
     if !hidden.is_empty() {
         print(format_args!("not listed: {} with all copies", counted(hidden.len(), "table")))?;
     }
-    if copies.tables_known { Ok(()) } else { print(NO_TABLES) }
+    Ok(())
 }
 
 #[cfg(test)]

@@ -21,7 +21,7 @@
 //! | 2 | the command or a setting is invalid |
 //! | 3 | no node can be reached, or none can serve |
 //! | 4 | a write may have been applied or not |
-//! | 5 | `status --check` found too few copies, or late backups |
+//! | 5 | `status --check` found a problem, or `node may-stop` refuses |
 //! | 130, 143 | a dump, a load or the wait for a drain was stopped by Ctrl-C or SIGTERM |
 
 mod admin;
@@ -79,8 +79,8 @@ Start with a cluster on this machine, and a table:
 
 Exit codes: 0 success, 1 refused by the database or this machine, 2 the command or a
 setting is invalid, 3 no node can be reached, or none can serve,
-4 a write may have been applied or not, 5 `status --check` found too few copies or
-late backups, 130 stopped by Ctrl-C.";
+4 a write may have been applied or not, 5 `status --check` found a problem or
+`node may-stop` refuses, 130 stopped by Ctrl-C.";
 
 /// The text of `--version`. It marks test builds, because they can inject faults.
 const VERSION: &str = if stator_server::MADE_FOR_TESTS {

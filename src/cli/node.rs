@@ -1,17 +1,20 @@
-//! `stator node`: lists, drains and removes the nodes of a cluster.
+//! `stator node`: lists, drains and removes the nodes of a cluster, and checks whether one may stop.
 
 mod lost;
+mod may_stop;
 mod progress;
 
 use serde_json::{Value, json};
 use stator_proto::v1::{DescribeClusterResponse, Liveness, NodeDescription, NodeState};
+pub(super) use stator_server::advice::address;
+use stator_server::advice::node_troubles;
 
 use self::progress::follow_drain;
 pub(super) use self::progress::follow_replacement;
 use super::endpoints::{Connection, Endpoints};
 use super::output::{Failure, Format, Output, note, print};
 
-/// List, drain or remove the nodes of the cluster
+/// List, drain or remove the nodes of the cluster, or check whether one may stop
 ///
 /// To add a node, start it with `stator serve --join`.
 #[derive(Debug, clap::Args)]
@@ -23,6 +26,7 @@ pub(crate) struct Node {
 #[derive(Debug, clap::Subcommand)]
 enum Command {
     List(List),
+    MayStop(may_stop::MayStop),
     Drain(Drain),
     Remove(Remove),
 }
@@ -86,6 +90,7 @@ struct Remove {
 pub(crate) async fn run(node: Node) -> Result<(), Failure> {
     match node.command {
         Command::List(list) => list.run().await,
+        Command::MayStop(check) => check.run().await,
         Command::Drain(drain) => drain.run().await,
         Command::Remove(remove) => remove.run().await,
     }
@@ -93,18 +98,21 @@ pub(crate) async fn run(node: Node) -> Result<(), Failure> {
 
 impl List {
     async fn run(self) -> Result<(), Failure> {
-        let cluster = self.endpoints.connect()?.describe_cluster().await?;
+        let cluster = self.endpoints.connect_to_one_cluster().await?.describe_cluster().await?;
         let mut nodes: Vec<_> = cluster.nodes.iter().chain(&cluster.removed_nodes).collect();
         nodes.sort_by_key(|node| node.node_id);
         if self.output.json(Format::Text) {
             return print(Value::from_iter(nodes.into_iter().map(to_json)));
         }
-        self.output.columns(&node_rows(nodes.into_iter()))
+        self.output.columns(&node_rows(&cluster, nodes.into_iter()))
     }
 }
 
 /// The nodes as `stator node list` and `stator status` show them. The first row has the headings.
-pub(super) fn node_rows<'a>(nodes: impl Iterator<Item = &'a NodeDescription>) -> Vec<[String; 8]> {
+pub(super) fn node_rows<'a>(
+    cluster: &DescribeClusterResponse,
+    nodes: impl Iterator<Item = &'a NodeDescription>,
+) -> Vec<[String; 8]> {
     let heads = ["NODE", "ENDPOINT", "ZONE", "VERSION", "STATE", "HEALTH", "REPLICAS", "LEADERS"];
     let or_dash = |text: &str| if text.is_empty() { "-" } else { text }.to_owned();
     let rows = nodes.map(|node| {
@@ -114,7 +122,7 @@ pub(super) fn node_rows<'a>(nodes: impl Iterator<Item = &'a NodeDescription>) ->
             or_dash(&node.zone),
             or_dash(&node.version),
             state(node.state()).to_owned(),
-            health(node),
+            health(cluster, node),
             replicas(node).map_or_else(|| "-".to_owned(), |count| count.to_string()),
             node.partitions_led.to_string(),
         ]
@@ -123,11 +131,10 @@ pub(super) fn node_rows<'a>(nodes: impl Iterator<Item = &'a NodeDescription>) ->
 }
 
 /// Describes a node's liveness, and what is unusual about it.
-fn health(node: &NodeDescription) -> String {
-    let slow_disk = if node.slow_disk { ", slow disk" } else { "" };
-    let disk_full = if node.disk_full { ", disk full" } else { "" };
-    let rebuilding = if node.is_rebuilding { ", rebuilding" } else { "" };
-    format!("{}{slow_disk}{disk_full}{rebuilding}", liveness(node.liveness()))
+fn health(cluster: &DescribeClusterResponse, node: &NodeDescription) -> String {
+    let alive = (node.liveness() == Liveness::Alive).then(|| "alive".to_owned());
+    let troubles = node_troubles(cluster, node).into_iter().map(|trouble| trouble.text);
+    Vec::from_iter(alive.into_iter().chain(troubles)).join(", ")
 }
 
 /// The endpoint of a node, with `https://` if it requires TLS.
@@ -174,10 +181,6 @@ pub(super) const fn liveness(liveness: Liveness) -> &'static str {
     }
 }
 
-pub(super) fn address(endpoint: &str) -> &str {
-    endpoint.trim_start_matches("http://").trim_start_matches("https://").trim_end_matches('/')
-}
-
 /// Finds the node with an address or endpoint. A member comes before a removed node that had the
 /// same address.
 pub(super) fn find_address(cluster: &DescribeClusterResponse, given: &str) -> Option<u64> {
@@ -201,7 +204,7 @@ async fn set_state(connection: &Connection, node: u64, state: NodeState) -> Resu
 
 impl Drain {
     async fn run(self) -> Result<(), Failure> {
-        let connection = self.endpoints.connect()?;
+        let connection = self.endpoints.connect_to_one_cluster().await?;
         let node = resolve(&connection.describe_cluster().await?, &self.node)?;
         if self.cancel {
             set_state(&connection, node, NodeState::Active).await?;
@@ -223,7 +226,7 @@ impl Remove {
         if self.nodes.len() > 1 && !self.lost {
             return Err(Failure::usage("remove one node at a time; only --lost takes several"));
         }
-        let connection = self.endpoints.connect()?;
+        let connection = self.endpoints.connect_to_one_cluster().await?;
         let cluster = connection.describe_cluster().await?;
         let nodes = self.nodes.iter().map(|given| resolve(&cluster, given));
         let nodes = nodes.collect::<Result<Vec<_>, _>>()?;

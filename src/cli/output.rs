@@ -203,6 +203,11 @@ pub(crate) fn print(text: impl fmt::Display) -> Result<(), Failure> {
     })
 }
 
+/// Ignores that the reader has closed the output, for a command whose exit code is a verdict.
+pub(crate) fn unless_closed(printed: Result<(), Failure>) -> Result<(), Failure> {
+    printed.or_else(|failure| if failure.code == 0 { Ok(()) } else { Err(failure) })
+}
+
 /// Gives a progress bar its template. It is drawn only on a terminal, and vanishes at its end.
 pub(crate) fn bar(bar: ProgressBar, template: &str) -> ProgressBar {
     let style = ProgressStyle::with_template(template).unwrap_or_else(|_| bar.style());

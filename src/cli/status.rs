@@ -5,29 +5,33 @@
 //! is printed.
 
 mod backups;
+pub(super) mod poll;
 mod security;
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
-use futures::future::join_all;
 use serde_json::json;
-use stator_proto::v1::{DescribeClusterResponse, Liveness, PartitionDescription};
-use stator_server::advice::{counted, findings, partition_name, region_lags};
+use stator_proto::v1::{DescribeClusterResponse, PartitionDescription};
+use stator_server::advice::{Level, counted, findings, founding, partition_name, region_lags};
 
 use super::copies;
-use super::endpoints::{Connection, Endpoints};
-use super::node::{address, liveness, node_rows, state, url};
-use super::output::{Failure, Format, Output, note, print, print_columns};
+use super::endpoints::Endpoints;
+use super::node::{liveness, node_rows, state, url};
+use super::output::{Failure, Format, Output, note, print, print_columns, unless_closed};
 
 /// The minimum lag, in log entries, for listing a replica as lagging. A small lag is normal,
 /// because followers learn of a commit only with the next message.
 const LAG_MIN: u64 = 100;
+/// How often `--check` asks again before an alarm counts, and the pause before each time.
+const CHECK_RETRIES: usize = 3;
+const CHECK_PAUSE: Duration = Duration::from_millis(400);
 
 /// Show the nodes of the cluster, the copies of each table, and partitions with problems
 #[derive(Debug, clap::Args)]
 pub(crate) struct Status {
     /// Exit with 5 if the catalog or a table has fewer copies than it should, or cannot be restored
-    /// as far as it should
+    /// as far as it should, or if there is an ALARM
     #[arg(long)]
     check: bool,
 
@@ -39,58 +43,25 @@ pub(crate) struct Status {
 
 const NO_CATALOG: &str = "the catalog of tables has no leader, so the cluster cannot serve requests: too few nodes may be running";
 
-/// The answer of one endpoint.
-struct EndpointAnswer {
-    endpoint: String,
-    answer: Result<DescribeClusterResponse, stator_client::Error>,
-}
-
-impl EndpointAnswer {
-    /// Describes the endpoint's state: its node id, unreachable, or running but unable to describe
-    /// the cluster.
-    fn state(&self) -> String {
-        match &self.answer {
-            Ok(answer) => format!("node {}", answer.answering_node_id),
-            Err(error) if error.message().contains("TLS handshake") => {
-                format!("cannot be reached: {}", error.message())
-            }
-            Err(error) if error.is_unreachable() => "cannot be reached".to_owned(),
-            Err(error) => format!("is running, but does not know the cluster: {}", error.message()),
-        }
-    }
-
-    fn json(&self) -> serde_json::Value {
-        let answer = self.answer.as_ref();
-        let reached = !answer.is_err_and(stator_client::Error::is_unreachable);
-        json!({
-            "endpoint": self.endpoint,
-            "reached": reached,
-            "error": self.answer.as_ref().err().map(ToString::to_string),
-        })
-    }
-}
-
 pub(crate) async fn run(status: Status) -> Result<(), Failure> {
     let connection = status.endpoints.connect()?;
     let is_json = status.output.json(Format::Text);
-    // Query each endpoint separately: if none of them knows the cluster, it still helps to know
-    // which are running.
-    let polled =
-        connection.endpoints.iter().map(|endpoint| poll_endpoint(&connection, endpoint.clone()));
-    let polled = join_all(polled).await;
-    let polled_json: Vec<_> = polled.iter().map(EndpointAnswer::json).collect();
-    let answers = || polled.iter().filter_map(|polled| polled.answer.as_ref().ok());
-    // With `--check`, prefer an answer that has replica counts. During an upgrade, older nodes do
-    // not report them.
-    let counted =
-        answers().find(|it| status.check && copies::require_complete(it.copies.as_ref()).is_ok());
-    let founded = answers().find(|it| !it.cluster_id.is_empty());
-    if let Some(cluster) = counted.or(founded).or_else(|| answers().next()) {
+    let mut polled = poll::poll(&connection).await?;
+    // A partition has no leader for a moment when it is new, or when its leadership moves.
+    for _ in 0..CHECK_RETRIES {
+        let has_only_alarms = |it: &DescribeClusterResponse| {
+            copies::check(it.copies.as_ref()).is_ok() && check_alarms(it).is_err()
+        };
+        if status.check && poll::best(&polled).is_some_and(has_only_alarms) {
+            tokio::time::sleep(CHECK_PAUSE).await;
+            polled = poll::poll(&connection).await?;
+        }
+    }
+    let polled_json: Vec<_> = polled.iter().map(poll::EndpointAnswer::json).collect();
+    if let Some(cluster) = poll::best(&polled) {
         if let Some(why) = founding(cluster) {
-            if is_json {
-                json(cluster, &polled_json)?;
-            }
-            return Err(Failure::unavailable(why));
+            let printed = if is_json { json(cluster, &polled_json) } else { Ok(()) };
+            return unless_closed(printed).and(Err(Failure::unavailable(why)));
         }
         for silent in polled.iter().filter(|polled| polled.answer.is_err()) {
             note(format_args!("{} {}", silent.endpoint, silent.state()));
@@ -98,28 +69,23 @@ pub(crate) async fn run(status: Status) -> Result<(), Failure> {
         let printed =
             if is_json { json(cluster, &polled_json) } else { text(cluster, status.output) };
         let health = match cluster.catalog_leader_node_id {
-            Some(_) if status.check => {
-                copies::check(cluster.copies.as_ref()).and(backups::check(cluster))
-            }
+            Some(_) if status.check => copies::check(cluster.copies.as_ref())
+                .and(backups::check(cluster))
+                .and(check_alarms(cluster)),
             Some(_) => Ok(()),
             None => Err(Failure::unavailable(NO_CATALOG)),
         };
-        // With `--check`, a health error takes priority over a print error, because a broken pipe
-        // would exit with 0.
-        return if status.check { health.and(printed) } else { printed.and(health) };
+        // A broken pipe would exit with 0, so the health comes first.
+        return health.and(printed);
     }
-    let reached =
-        |polled: &&EndpointAnswer| polled.answer.as_ref().is_err_and(|why| !why.is_unreachable());
-    let some = polled.iter().find(reached).or_else(|| polled.first());
-    let error = some.and_then(|polled| polled.answer.as_ref().err());
-    match error {
+    match poll::error(&polled) {
         Some(error) if error.is_unavailable() && !error.is_unreachable() => {
             if is_json {
-                print(json!({ "asked": polled_json }))?;
+                unless_closed(print(json!({ "asked": polled_json })))?;
             } else {
                 let heads = ["ENDPOINT", "STATE"].map(str::to_owned);
                 let rows = polled.iter().map(|polled| [polled.endpoint.clone(), polled.state()]);
-                print_columns(&std::iter::once(heads).chain(rows).collect::<Vec<_>>())?;
+                unless_closed(print_columns(&Vec::from_iter(std::iter::once(heads).chain(rows))))?;
             }
             Err(Failure::unavailable(NO_CATALOG))
         }
@@ -128,25 +94,10 @@ pub(crate) async fn run(status: Status) -> Result<(), Failure> {
     }
 }
 
-/// Says what the founders wait for, if they have not created the cluster yet.
-fn founding(cluster: &DescribeClusterResponse) -> Option<String> {
-    if !cluster.cluster_id.is_empty() || cluster.catalog_leader_node_id.is_some() {
-        return None;
-    }
-    let missing = cluster.nodes.iter().filter(|node| node.liveness() != Liveness::Alive);
-    let missing: Vec<_> = missing.map(|node| address(&node.endpoint)).collect();
-    Some(match missing.join(", ") {
-        none if none.is_empty() => "the founders are creating the cluster: try again".to_owned(),
-        missing => {
-            format!("the cluster starts when all founders are connected: waiting for {missing}")
-        }
-    })
-}
-
-/// Requests the cluster's description from one endpoint.
-async fn poll_endpoint(connection: &Connection, endpoint: String) -> EndpointAnswer {
-    let answer = connection.describe_cluster_at(&endpoint).await;
-    EndpointAnswer { endpoint, answer: answer.map_err(Into::into) }
+fn check_alarms(cluster: &DescribeClusterResponse) -> Result<(), Failure> {
+    let mut all = findings(cluster, stator_machine::wall_ms()).into_iter();
+    let alarm = all.find(|finding| finding.level == Level::Alarm);
+    alarm.map_or(Ok(()), |alarm| Err(Failure::under_replicated(alarm.text)))
 }
 
 fn json(cluster: &DescribeClusterResponse, polled: &[serde_json::Value]) -> Result<(), Failure> {
@@ -158,6 +109,8 @@ fn json(cluster: &DescribeClusterResponse, polled: &[serde_json::Value]) -> Resu
             "version": node.version,
             "state": state(node.state()),
             "liveness": liveness(node.liveness()),
+            "not_ready": node.health.as_ref().map(|it| &it.not_ready),
+            "recent_restarts": node.health.as_ref().map(|it| it.restarts),
             "silent_ms": node.silent_ms,
             "partitions_led": node.partitions_led,
             "replicas": node.replicas,
@@ -175,11 +128,14 @@ fn json(cluster: &DescribeClusterResponse, polled: &[serde_json::Value]) -> Resu
             "trace_problem": node.trace_problem,
         })
     });
+    let problems = findings(cluster, stator_machine::wall_ms()).into_iter();
+    let problems = problems.filter(|it| it.level < Level::Info).map(|it| it.to_string());
     let counted = cluster.copies.as_ref();
     let tables = copies::require_complete(counted).ok().map(|counted| &counted.tables);
     print(json!({
         "cluster_id": cluster.cluster_id,
         "asked": polled,
+        "problems": problems.collect::<Vec<_>>(),
         "answered_by": cluster.answering_node_id,
         "catalog_leader": cluster.catalog_leader_node_id,
         "format_version": cluster.format_version,
@@ -206,6 +162,7 @@ fn partition(partition: &PartitionDescription) -> serde_json::Value {
             "node": replica.node_id,
             "behind": replica.behind,
             "lacking": replica.lacking,
+            "catching_up": replica.is_catching_up,
             "suspect": replica.suspect,
         })
     });
@@ -237,12 +194,13 @@ fn regions(cluster: &DescribeClusterResponse) -> Vec<[String; 3]> {
 fn problem_of(partition: &PartitionDescription) -> Option<[String; 3]> {
     let behind = partition.replicas.iter().filter_map(|replica| match replica.behind {
         Some(_) if replica.lacking => Some(format!("node {} has no data yet", replica.node_id)),
-        Some(entries) if entries >= LAG_MIN => {
+        Some(entries) if entries >= LAG_MIN || replica.is_catching_up => {
             Some(format!("node {} by {entries}", replica.node_id))
         }
         _ => None,
     });
-    let behind: Vec<String> = behind.collect();
+    let copied = partition.learners.iter().map(|it| format!("node {} gets a copy", it.node_id));
+    let behind: Vec<String> = behind.chain(copied).collect();
     let is_whole = partition.leader_node_id.is_some() && behind.is_empty();
     (!is_whole).then(|| {
         let leader = partition.leader_node_id;
@@ -270,14 +228,16 @@ fn text(cluster: &DescribeClusterResponse, output: Output) -> Result<(), Failure
     // A server for tests has no id.
     let name = format!("cluster {}", cluster.cluster_id);
     print(format_args!("{}, catalog led by {leader}", name.trim_end()))?;
-    output.columns(&node_rows(cluster.nodes.iter()))?;
-    copies::print_all(cluster.copies.as_ref(), output)?;
+    output.columns(&node_rows(cluster, cluster.nodes.iter()))?;
+    copies::print_all(cluster, output)?;
     findings(cluster, stator_machine::wall_ms()).into_iter().try_for_each(print)?;
-    // Skip the partition summary: without a catalog leader, the answer lists no tables.
-    if cluster.catalog_leader_node_id.is_none() {
+    // Skip the partition summary: without the catalog, the answer lists no tables.
+    let lacks_tables = cluster.copies.as_ref().is_some_and(|copies| !copies.tables_known);
+    if cluster.catalog_leader_node_id.is_none() || lacks_tables {
         return Ok(());
     }
     let mut silent = silent(&cluster.partitions);
+    let are_all_known = silent.is_empty();
     silent.retain(|node, _| cluster.removed_nodes.iter().all(|removed| removed.node_id != *node));
     for (node, replicas) in &silent {
         print(format_args!(
@@ -294,7 +254,7 @@ fn text(cluster: &DescribeClusterResponse, output: Output) -> Result<(), Failure
     let rest: Vec<_> = cluster.partitions.iter().filter_map(problem_of).collect();
     let partitions = counted(cluster.partition_count, "partition");
     if rest.is_empty() {
-        let behind = if silent.is_empty() { "no replica lags" } else { "no other replica lags" };
+        let behind = if are_all_known { "no replica lags" } else { "but replicas are missing" };
         return print(format_args!("{partitions}, all with a leader, {behind}"));
     }
     print(format_args!(

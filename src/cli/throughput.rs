@@ -31,7 +31,7 @@ enum Setting {
 
 impl Throughput {
     pub(super) async fn run(self) -> Result<(), Failure> {
-        let connection = self.endpoints.connect()?;
+        let connection = self.endpoints.connect_to_one_cluster().await?;
         let (is_enforced, late) = match self.setting.map(|it| it == Setting::Enforce) {
             Some(wanted) => {
                 let set = connection.transport.set_throughput_enforcement(wanted).await;

@@ -15,7 +15,7 @@ use stator_model::key::Key;
 use stator_model::schema::KeySchema;
 
 use super::endpoints::{Connection, Endpoints};
-use super::output::{Failure, Format, Output, print};
+use super::output::{Failure, Format, Output, print, unless_closed};
 
 /// The maximum number of full comparisons before a mismatch is reported.
 const ATTEMPTS: u32 = 5;
@@ -64,7 +64,7 @@ impl Comparison {
 
 impl VerifyIndex {
     pub(super) async fn run(self) -> Result<(), Failure> {
-        let connection = self.endpoints.connect()?.about(&self.table);
+        let connection = self.endpoints.connect_to_one_cluster().await?.about(&self.table);
         let table = super::table::describe(&connection, &self.table).await?;
         let index = table.global_indexes.iter().find(|known| known.index.name == self.index);
         let index = index.ok_or_else(|| {
@@ -88,13 +88,14 @@ impl VerifyIndex {
             found = compare().await?;
         }
         let Comparison { items, entries, wrong } = found;
-        if self.output.json(Format::Text) {
-            print(json!({ "items": items, "entries": entries, "wrong": wrong }))?;
+        let printed = if self.output.json(Format::Text) {
+            print(json!({ "items": items, "entries": entries, "wrong": wrong }))
         } else {
             print(format_args!(
                 "{items} items with the keys of the index, {entries} entries, {wrong} of them wrong"
-            ))?;
-        }
+            ))
+        };
+        unless_closed(printed)?;
         if found.matches() {
             return Ok(());
         }

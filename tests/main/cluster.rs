@@ -381,9 +381,9 @@ fn no_restart_leaves_killed_nodes_down() {
     assert_eq!(cluster.record()["pids"], json!([pids[0], pids[1], null]));
     let output = cluster.database.run(&["status"]);
     assert!(output.err.contains("cannot be reached"), "{output:?}");
-    // The node is suspect or dead, depending on how long it has been silent.
+    // The node is suspect or lost, depending on how long it has been silent.
     let output = output.ok();
-    assert!(output.contains("suspect") || output.contains("dead"), "{output}");
+    assert!(output.contains("suspect") || output.contains("  lost "), "{output}");
     assert!(output.contains("2 of 3") && output.contains("start node 3"), "{output}");
     assert!(eventually(|| cluster.database.run(&["status", "--check"]).code == Some(5)));
 
@@ -408,9 +408,9 @@ fn no_restart_leaves_killed_nodes_down() {
     let reported_dead = eventually(|| {
         let ended = cluster.database.run(&["status"]);
         output = ended.out;
-        lines_with(&output, " dead ") == 2 && ended.code == Some(3)
+        lines_with(&output, "  lost ") == 2 && ended.code == Some(3)
     });
-    assert!(reported_dead && lines_with(&output, " alive ") == 1, "{output}");
+    assert!(reported_dead && lines_with(&output, "  alive") == 1, "{output}");
     assert!(output.contains("catalog led by no node"), "{output}");
     let ended = cluster.database.run(&["status", "--check", "--output", "json"]);
     assert_eq!(ended.code, Some(3), "{ended:?}");

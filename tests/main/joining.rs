@@ -131,7 +131,7 @@ fn nodes_that_all_have_new_addresses_find_each_other_through_join() {
 }
 
 /// An address on which nothing listens.
-fn free_address() -> String {
+pub(crate) fn free_address() -> String {
     let socket = TcpListener::bind("127.0.0.1:0").expect("a port");
     socket.local_addr().expect("an address").to_string()
 }
@@ -152,24 +152,4 @@ fn an_advertised_address_that_cannot_be_reached_is_reported() {
     let warning = log.find(|line| line.contains("cannot reach this one"));
     second.kill().and_then(|()| second.wait()).expect("it ends");
     assert!(warning.as_ref().is_some_and(|line| line.contains(&wrong)), "{warning:?}");
-}
-
-#[test]
-fn the_status_of_a_founder_names_only_the_missing_founders() {
-    let temporary = directory();
-    let founders = [(); 3].map(|()| free_address());
-    let mut command = program(temporary.path());
-    command.args(["serve", "--listen", &founders[0], "--initial-nodes", &founders.join(",")]);
-    command.args(["--admin-listen", "off", "--json", "--parent-pipe"]).stdin(Stdio::piped());
-    let mut founder =
-        command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().expect("it starts");
-    let expected =
-        format!("all founders are connected: waiting for {}, {}", founders[1], founders[2]);
-    let database = Database::at(&founders[0]);
-    let is_reported = eventually(|| {
-        let status = database.run(&["status"]);
-        status.code == Some(3) && status.out.is_empty() && status.err.contains(&expected)
-    });
-    founder.kill().and_then(|()| founder.wait()).expect("it ends");
-    assert!(is_reported);
 }

@@ -31,6 +31,8 @@ mod first_command;
 #[cfg(feature = "cli")]
 mod fuzz;
 #[cfg(feature = "cli")]
+mod health;
+#[cfg(feature = "cli")]
 mod joining;
 #[cfg(feature = "cli")]
 mod kills;

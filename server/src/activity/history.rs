@@ -1,11 +1,16 @@
-//! The latencies of the last five minutes, as one histogram for each interval.
+//! The requests of the last five minutes: a histogram of latencies, and the errors, for each
+//! interval.
 
-use std::collections::VecDeque;
-use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
-use std::sync::{Mutex, PoisonError};
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use stator_proto::peer::v1::RequestInterval;
+use stator_proto::v1::RecentRequests;
+
+use crate::metrics::Outcome;
+use crate::sync::lock;
 
 pub(crate) const INTERVAL: Duration = Duration::from_secs(2);
 pub(crate) const INTERVALS_MAX: usize = 150;
@@ -15,17 +20,42 @@ const FIRST_BOUND: f32 = 50e-6;
 const STEPS: f32 = 4.0;
 /// The last bucket has everything from about a minute.
 const BUCKETS: usize = 82;
+/// The first bucket whose requests all took more than 240 ms.
+const FIRST_SLOW_BUCKET: usize = 50;
+const INTERVALS_PER_MINUTE: usize = 30;
 
-pub(super) struct History {
+/// Numbers of requests, by exception.
+#[derive(Default)]
+struct Errors {
+    failed: BTreeMap<&'static str, u64>,
+    throttled: BTreeMap<&'static str, u64>,
+}
+
+struct EndedInterval {
+    requests: RequestInterval,
+    errors: Errors,
+    /// The node's overloads since its start.
+    overloads: u64,
+}
+
+pub(crate) struct History {
     current: [AtomicU32; BUCKETS],
+    others: AtomicU64,
+    errors: Mutex<Errors>,
     /// The newest comes first.
-    ended: Mutex<VecDeque<RequestInterval>>,
+    ended: Mutex<VecDeque<EndedInterval>>,
 }
 
 impl Default for History {
     fn default() -> Self {
-        Self { current: [const { AtomicU32::new(0) }; BUCKETS], ended: Mutex::default() }
+        let (others, errors, ended) = Default::default();
+        Self { current: [const { AtomicU32::new(0) }; BUCKETS], others, errors, ended }
     }
+}
+
+/// The number of all requests in an interval.
+pub(crate) fn request_count(interval: &RequestInterval) -> u64 {
+    interval.latencies.iter().copied().map(u64::from).fold(interval.others, u64::saturating_add)
 }
 
 impl History {
@@ -36,19 +66,66 @@ impl History {
         u64::from(self.current[bucket].fetch_add(1, Relaxed)) * BUCKETS as u64 + bucket as u64
     }
 
-    /// Begins the next interval. Returns the number of requests in the last one.
-    pub(super) fn end_interval(&self) -> u64 {
+    /// Counts a request that is not for items. Some of those wait by design, so they have no latency.
+    pub(crate) fn count_other(&self) {
+        self.others.fetch_add(1, Relaxed);
+    }
+
+    /// Records the error of a counted request, unless its client has caused it.
+    #[cold]
+    pub(crate) fn count_error(&self, outcome: Outcome, exception: &'static str) {
+        match outcome {
+            Outcome::Ok | Outcome::ConditionFailed | Outcome::Refused | Outcome::Cancelled => {}
+            Outcome::Throttled => *lock(&self.errors).throttled.entry(exception).or_default() += 1,
+            _ => *lock(&self.errors).failed.entry(exception).or_default() += 1,
+        }
+    }
+
+    /// Begins the next interval. Returns the number of requests for items in the last one.
+    pub(super) fn end_interval(&self, overloads: u64) -> u64 {
         let mut latencies: Vec<_> = self.current.iter().map(|it| it.swap(0, Relaxed)).collect();
         latencies.truncate(latencies.iter().rposition(|count| *count > 0).map_or(0, |at| at + 1));
         let count = latencies.iter().copied().map(u64::from).sum();
-        let mut ended = self.ended.lock().unwrap_or_else(PoisonError::into_inner);
+        let errors = std::mem::take(&mut *lock(&self.errors));
+        let requests = RequestInterval {
+            latencies,
+            others: self.others.swap(0, Relaxed),
+            failed: errors.failed.values().sum(),
+            throttled: errors.throttled.values().sum(),
+        };
+        let mut ended = lock(&self.ended);
         ended.truncate(INTERVALS_MAX - 1);
-        ended.push_front(RequestInterval { latencies });
+        ended.push_front(EndedInterval { requests, errors, overloads });
         count
     }
 
     pub(super) fn intervals(&self) -> Vec<RequestInterval> {
-        self.ended.lock().unwrap_or_else(PoisonError::into_inner).iter().cloned().collect()
+        lock(&self.ended).iter().map(|interval| interval.requests.clone()).collect()
+    }
+
+    pub(crate) fn last_minute(&self) -> RecentRequests {
+        let ended = lock(&self.ended);
+        let overloads = |age| ended.get(age).map_or(0, |it: &EndedInterval| it.overloads);
+        let overloads = overloads(0).saturating_sub(overloads(INTERVALS_PER_MINUTE));
+        let mut sum = RecentRequests { overloads, ..RecentRequests::default() };
+        for EndedInterval { requests, errors, .. } in ended.iter().take(INTERVALS_PER_MINUTE) {
+            sum.count += request_count(requests);
+            sum.slow += requests
+                .latencies
+                .iter()
+                .skip(FIRST_SLOW_BUCKET)
+                .copied()
+                .map(u64::from)
+                .sum::<u64>();
+            for (sum, counts) in
+                [(&mut sum.failed, &errors.failed), (&mut sum.throttled, &errors.throttled)]
+            {
+                for (exception, count) in counts {
+                    *sum.entry((*exception).to_owned()).or_default() += count;
+                }
+            }
+        }
+        sum
     }
 }
 
@@ -91,7 +168,7 @@ mod tests {
         let nodes = [(98, 1), (2, 200)].map(|(count, ms)| {
             let history = History::default();
             (0..count).for_each(|_| _ = history.count(Duration::from_millis(ms)));
-            assert_eq!(history.end_interval(), count);
+            assert_eq!(history.end_interval(0), count);
             history.intervals().remove(0)
         });
         let sum = Latencies::sum(&nodes);
@@ -103,11 +180,31 @@ mod tests {
     }
 
     #[test]
+    fn errors_of_the_server_and_slow_requests_count_for_a_minute() {
+        let history = History::default();
+        for (ms, outcome) in
+            [(230, Outcome::Refused), (260, Outcome::Fault), (1, Outcome::Throttled)]
+        {
+            history.count(Duration::from_millis(ms));
+            history.count_error(outcome, outcome.name());
+        }
+        history.count_other();
+        (0..INTERVALS_PER_MINUTE).for_each(|_| _ = history.end_interval(7));
+        let [failed, throttled] = ["fault", "throttled"].map(|it| [(it.to_owned(), 1)].into());
+        assert_eq!(
+            history.last_minute(),
+            RecentRequests { count: 4, slow: 1, failed, throttled, overloads: 7 }
+        );
+        history.end_interval(7);
+        assert_eq!(history.last_minute(), RecentRequests::default());
+    }
+
+    #[test]
     fn any_latency_counts_and_old_intervals_are_dropped() {
         let history = History::default();
         [Duration::ZERO, Duration::MAX].into_iter().for_each(|took| _ = history.count(took));
-        assert_eq!(history.end_interval(), 2);
-        (0..INTERVALS_MAX).for_each(|_| _ = history.end_interval());
+        assert_eq!(history.end_interval(0), 2);
+        (0..INTERVALS_MAX).for_each(|_| _ = history.end_interval(0));
         assert_eq!(history.intervals(), vec![RequestInterval::default(); INTERVALS_MAX]);
     }
 }

@@ -43,7 +43,7 @@ const KEY_CHARS_MAX: usize = 100;
 
 /// The recent requests of one node.
 pub(crate) struct Activity {
-    history: History,
+    pub(crate) history: History,
     keys: KeySample,
     watched_until_ns: AtomicU64,
     catalog: Arc<Catalog>,
@@ -63,7 +63,7 @@ impl Activity {
         ticks.tick().await;
         loop {
             ticks.tick().await;
-            self.keys.end_interval(self.history.end_interval());
+            self.keys.end_interval(self.history.end_interval(self.status.metrics.overloads()));
         }
     }
 
@@ -116,15 +116,21 @@ impl Activity {
         self.status.resources.runtime.clock.monotonic_ns()
     }
 
-    /// Reports this node's activity to a console.
-    pub(crate) async fn report_here(&self) -> wire::NodeActivity {
-        self.watched_until_ns.store(self.now_ns() + WATCHED_NS, Relaxed);
+    /// The lag of the global indexes behind the partitions that this node leads.
+    pub(crate) fn index_lags(&self) -> Vec<wire::IndexLag> {
         let resources = &self.status.resources;
         let lags = self.status.feeds.lags(&resources.replicas, resources.runtime.clock.wall_ms());
         let index_lags = lags.into_iter().filter_map(|((table_name, to), lag_ms)| match to {
             Receiver::Index(index_name) => Some(wire::IndexLag { table_name, index_name, lag_ms }),
             Receiver::Region(_) => None,
         });
+        index_lags.collect()
+    }
+
+    /// Reports this node's activity to a console.
+    pub(crate) async fn report_here(&self) -> wire::NodeActivity {
+        self.watched_until_ns.store(self.now_ns() + WATCHED_NS, Relaxed);
+        let resources = &self.status.resources;
         let sizes = run_on_storage(resources, |resources| {
             let data_bytes = resources.engine.size().disk_bytes + resources.log.stats().file_bytes;
             (resident_bytes().unwrap_or(0), data_bytes, resources.disk_space.beside_reserve())
@@ -135,7 +141,7 @@ impl Activity {
             intervals: self.history.intervals(),
             partition_rates,
             hot_keys,
-            index_lags: index_lags.collect(),
+            index_lags: self.index_lags(),
             memory_bytes,
             data_bytes,
             free_bytes,

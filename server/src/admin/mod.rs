@@ -4,6 +4,7 @@
 //! GET /livez    200 while the process responds
 //! GET /readyz   200 [] if the node can serve clients, else 503 and the reasons as a JSON list of strings
 //! GET /health   the same, as is /healthz
+//! GET /may-stop 200 [] if the cluster can do without this node now, else 503 and the reasons
 //! GET /metrics  all metrics, as OpenMetrics text
 //! GET /         the console, see `console`
 //! ```
@@ -112,7 +113,12 @@ fn router(admin: Arc<Admin>) -> Router {
 }
 
 async fn readyz(State(admin): State<Arc<Admin>>) -> Response {
-    let (status, reasons) = match admin.source.ready() {
+    check_response(admin.source.ready())
+}
+
+/// Answers a check with 200, or with 503 and the reasons.
+pub(crate) fn check_response(result: Result<(), Vec<String>>) -> Response {
+    let (status, reasons) = match result {
         Ok(()) => (StatusCode::OK, Vec::new()),
         Err(reasons) => (StatusCode::SERVICE_UNAVAILABLE, reasons),
     };

@@ -95,16 +95,20 @@ impl Admission {
     }
 }
 
-fn describe(BlockedQuorum { full, unreachable }: &BlockedQuorum) -> String {
+fn describe(BlockedQuorum { full_disks, full_logs, unreachable }: &BlockedQuorum) -> String {
     if unreachable.is_empty() {
         return REPLICAS_FULL.to_owned();
     }
     let list = |nodes: &[NodeId]| {
         nodes.iter().map(|node| format!("node {node}")).collect::<Vec<_>>().join(" and ")
     };
+    let causes =
+        [("the disk is nearly full", full_disks), ("the log is full (--log-budget)", full_logs)];
+    let causes = causes.iter().filter(|(_, nodes)| !nodes.is_empty());
+    let causes: Vec<_> = causes.map(|(what, nodes)| format!("{what} on {}", list(nodes))).collect();
     format!(
-        "A majority of the partition's replicas cannot take writes: the disk is nearly full on {}, and {} cannot be reached. Reads continue.",
-        list(full),
+        "A majority of the partition's replicas cannot take writes: {}, and {} cannot be reached. Reads continue.",
+        causes.join(", "),
         list(unreachable)
     )
 }
@@ -115,6 +119,16 @@ mod tests {
     use crate::config::NodeConfig;
     use crate::node::Node;
     use crate::testing::new_table;
+
+    #[test]
+    fn a_full_log_is_not_called_a_full_disk() {
+        let (full_logs, unreachable) = (vec![NodeId(2)], vec![NodeId(3)]);
+        let mut blocked = BlockedQuorum { full_disks: Vec::new(), full_logs, unreachable };
+        let rest = "the log is full (--log-budget) on node 2, and node 3 cannot be reached";
+        assert!(describe(&blocked).contains(&format!("writes: {rest}")));
+        blocked.full_disks.push(NodeId(4));
+        assert!(describe(&blocked).contains(&format!("the disk is nearly full on node 4, {rest}")));
+    }
 
     #[tokio::test]
     async fn a_stalled_log_names_its_cause_and_how_long_to_wait() {

@@ -113,6 +113,10 @@ pub fn missing_copies<'a>(tables: impl IntoIterator<Item = &'a TableCopies>) -> 
             "node {node} has replicas that lack data: wait until they have caught up. If its disk is full, free space"
         )));
     }
+    let is_growing = |it: &&TableCopies| it.too_few_replicas && it.obstacles.is_empty();
+    if tables.iter().any(|table| table.table_id == 0 && is_growing(table)) {
+        lines.push(Level::Note.of("the cluster is adding copies of the catalog"));
+    }
     let differ =
         tables.iter().any(|table| table.replicas_differ).then_some(Obstacle::ReplicasDiffer);
     let obstacles: BTreeSet<_> =

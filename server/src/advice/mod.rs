@@ -1,9 +1,17 @@
 //! Finds the problems in the description of a cluster, each with its solution. `stator status` and
-//! the console show them.
+//! the console show them, and each alert rule has one. [`StopCheck`] decides whether a node may stop.
 
+#[cfg(test)]
+mod alerts;
 mod backups;
 mod copies;
+mod nodes;
+mod requests;
 mod security;
+mod stop;
+mod tables;
+#[cfg(test)]
+mod testing;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -15,12 +23,15 @@ pub use self::backups::{backup_warnings, gap, settings_warning};
 pub use self::copies::{
     ADD_NODE, is_under_replicated, missing_copies, solution_in, upgrade_advice,
 };
+pub use self::nodes::{address, founding, node_troubles};
+pub use self::stop::{StopCheck, StopVerdict};
+pub use self::tables::unavailable_tables;
 
 /// How urgent a finding is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub enum Level {
-    /// Data is at risk, or wrong.
+    /// Data is at risk, wrong or unavailable. This fails `stator status --check`.
     Alarm,
     /// An operator should act.
     Warning,
@@ -61,17 +72,17 @@ impl fmt::Display for Finding {
 /// Returns all findings about a cluster.
 #[must_use]
 pub fn findings(cluster: &DescribeClusterResponse, now_ms: u64) -> Vec<Finding> {
+    // All other findings would only be consequences, with harmful advice.
+    if let Some(why) = founding(cluster) {
+        return vec![Level::Warning.of(why)];
+    }
     let counted = cluster.copies.iter().flat_map(|it| it.catalog.iter().chain(&it.tables));
-    let mut all = missing_copies(counted);
+    let mut all = tables::findings(cluster);
+    all.extend(missing_copies(counted));
     all.extend(upgrade_advice(cluster).map(|text| Level::Note.of(text)));
     all.extend(copies::full_disk_warning(cluster));
-    all.extend(
-        cluster
-            .nodes
-            .iter()
-            .filter(|it| it.slow_disk)
-            .map(|it| slow_disk(it.node_id, it.log_sync_us)),
-    );
+    all.extend(nodes::findings(cluster));
+    all.extend(requests::findings(cluster));
     all.extend(drains(cluster));
     all.extend(clocks(cluster));
     all.extend(security::findings(cluster, now_ms));
@@ -123,14 +134,6 @@ pub fn region_lags(cluster: &DescribeClusterResponse) -> BTreeMap<(&str, &str), 
         }
     }
     lags
-}
-
-pub(crate) fn slow_disk(node: u64, log_sync_us: u64) -> Finding {
-    Level::Warning.of(format!(
-        "the disk of node {node} is slow: a sync of its log takes {} ms. Check the disk, or move \
-         its replicas away with `stator node drain {node}`",
-        log_sync_us / 1000
-    ))
 }
 
 /// The regions and the collector of traces that nodes cannot reach.

@@ -16,7 +16,7 @@ pub(super) struct Line {
     pub(super) values: Vec<Option<f64>>,
 }
 
-/// Draws up to two lines. The caption has their newest values.
+/// Draws up to three lines. The caption has their newest values.
 pub(super) fn chart(title: &str, unit: &str, lines: &[Line]) -> Markup {
     let top = round_up(
         lines.iter().flat_map(|line| line.values.iter().flatten()).fold(0.0, |a, b| b.max(a)),
@@ -38,7 +38,7 @@ pub(super) fn chart(title: &str, unit: &str, lines: &[Line]) -> Markup {
                 svg viewBox={ "0 0 " (INTERVALS_MAX - 1) " " (HEIGHT) } preserveAspectRatio="none"
                     role="img" aria-label={ (title) " in the last five minutes" } {
                     path .grid d={ "M0 0H" (INTERVALS_MAX) "M0 50H" (INTERVALS_MAX) "M0 100H" (INTERVALS_MAX) } {}
-                    @for (at, line) in lines.iter().enumerate() {
+                    @for (at, line) in lines.iter().enumerate().rev() {
                         path class={ "line series-" (at) } d=(path(&line.values, top)) {}
                     }
                 }

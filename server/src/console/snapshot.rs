@@ -3,7 +3,7 @@
 //! Reading it asks every node for all its replicas. So it is kept for a time that grows with its
 //! cost, and any number of open consoles cost as much as one.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
@@ -16,6 +16,7 @@ use tokio::sync::Mutex;
 use tokio::time::Instant;
 
 use crate::activity::hottest_first;
+use crate::advice::unavailable_tables;
 use crate::context::CallContext;
 use crate::events::Event;
 use crate::membership::description::describe_state;
@@ -30,6 +31,8 @@ const KEPT_PER_REPLICA: Duration = Duration::from_millis(2);
 pub(super) struct Snapshot {
     pub(super) state: ClusterState,
     pub(super) cluster: DescribeClusterResponse,
+    /// The ids of the tables with a partition that has no leader.
+    pub(super) unavailable: BTreeSet<u32>,
     pub(super) activity: BTreeMap<NodeId, NodeActivity>,
     /// The sum of all nodes' samples, the hottest key first.
     pub(super) hot_keys: Vec<HotKey>,
@@ -44,7 +47,8 @@ impl Snapshot {
         let cluster = describe_state(&node.membership, &state, cx).await;
         let hot_keys = hottest_first(activity.values().flat_map(|it| it.hot_keys.iter().cloned()));
         let (events, now_ms) = (node.status.events.recent(), node.clock.wall_ms());
-        Self { state, cluster, activity, hot_keys, events, now_ms }
+        let unavailable = unavailable_tables(&cluster).into_keys().collect();
+        Self { state, cluster, unavailable, activity, hot_keys, events, now_ms }
     }
 
     /// The requests per second for a partition.

@@ -107,7 +107,9 @@ impl<'a> Visit<'a> {
 
     fn context(&self) -> CallContext {
         let caller = Caller::Remote(self.identity.clone(), self.address);
-        self.entry().context(caller, self.entry().request_ids().make(), None)
+        let mut cx = self.entry().context(caller, self.entry().request_ids().make(), None);
+        cx.is_from_console = true;
+        cx
     }
 
     /// Sends a typed request.

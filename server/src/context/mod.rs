@@ -47,6 +47,8 @@ pub(crate) struct CallContext {
     /// Whether the caller retries by itself. If so, routing gives up after a few attempts instead
     /// of retrying until the deadline, and the caller delays the refusals of a limit.
     pub(crate) caller_retries: bool,
+    /// Whether the console has sent the request for a visitor.
+    pub(crate) is_from_console: bool,
     /// The span of the request, if it is traced.
     pub(crate) trace: Option<Arc<Trace>>,
     /// The node that served the request, if it was forwarded; otherwise 0.
@@ -89,6 +91,7 @@ impl CallContext {
             target: None,
             of_catalog: false,
             caller_retries: false,
+            is_from_console: false,
             trace: None,
             forwarded: Arc::default(),
             page_room: None,

@@ -122,10 +122,11 @@ impl Entry {
             if let Some(counted) = counted {
                 counted.end(outcome, took);
             }
+            let ended = (outcome, result.as_ref().err().map(E::name));
             #[cfg(feature = "server")]
-            self.count_activity(&action, cx, outcome, took);
+            self.count_activity(&action, cx, ended, took);
             if node.slow_log.is_slow(took) || cx.trace.is_some() || logs_requests() {
-                self.log(&action, cx, (outcome, result.as_ref().err().map(E::name)), took);
+                self.log(&action, cx, ended, took);
             }
             result
         }
@@ -155,18 +156,27 @@ impl Entry {
         Box::pin(self.node.tables.await_answered_changes(names, cx))
     }
 
-    /// Counts a client's request for items, for the console.
+    /// Counts a client's request, for the console and the status.
     #[cfg(feature = "server")]
     fn count_activity(
         &self,
         action: &Action<'_>,
         cx: &CallContext,
-        outcome: Outcome,
+        (outcome, exception): (Outcome, Option<&'static str>),
         took: Duration,
     ) {
-        if matches!(cx.caller, Caller::Remote(..))
-            && action.uses_items()
-            && let Some(weight) = self.node.activity.count(took)
+        use stator_model::api::OperationKind::{MergeItems, ShareTable};
+        let is_from_region = matches!(action.kind, MergeItems | ShareTable);
+        let is_page_load = cx.is_from_console && !action.uses_items();
+        if !matches!(cx.caller, Caller::Remote(..)) || is_from_region || is_page_load {
+            return;
+        }
+        if let Some(exception) = exception {
+            self.node.activity.history.count_error(outcome, exception);
+        }
+        if !action.uses_items() {
+            self.node.activity.history.count_other();
+        } else if let Some(weight) = self.node.activity.count(took)
             && outcome != Outcome::Refused
         {
             self.node.activity.sample(&action.needs(), action.access.writes(), weight);
@@ -254,6 +264,11 @@ impl Entry {
     /// The address at which clients reach another node.
     pub(crate) fn endpoint_of(&self, node: NodeId) -> Option<String> {
         self.node.membership.endpoint_of(node)
+    }
+
+    /// Why a load balancer should avoid this node, if it should.
+    pub(crate) fn unavailable(&self) -> Option<&'static str> {
+        self.node.unavailable()
     }
 
     pub(crate) fn config(&self) -> &NodeConfig {

@@ -57,7 +57,7 @@ impl<'a, 'r> Passage<'a, 'r> {
     /// Checks the permissions and the limits, and reserves capacity.
     pub(super) async fn admit(&mut self) -> Result<Permit> {
         let Self { node, action, .. } = *self;
-        let decided = match authorize(node, self.identity, action) {
+        let decided = match authorize(node, self.identity, action, self.cx) {
             Ok(None) if !self.is_charged() => {
                 return node.admission.admit(action.memory, action.bytes);
             }

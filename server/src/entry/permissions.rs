@@ -32,12 +32,16 @@ pub(super) fn authorize(
     node: &NodeParts,
     identity: &Identity,
     action: &Action<'_>,
+    cx: &CallContext,
 ) -> Result<Option<Pending>> {
+    // An operator must be able to see that requests are throttled. But the console must not be a
+    // way around the rate of a key.
+    let is_status = action.kind == OperationKind::DescribeCluster;
     match identity {
         Identity::Key(name) => {
             // The key may have been disabled since its lane or its stream began (S9).
             let key = node.access.valid_key(&name.id).ok_or_else(invalid_key)?;
-            if key.rate > 0 {
+            if key.rate > 0 && !(cx.is_from_console && is_status) {
                 node.limits.admit_request(&name.name, key.rate)?;
             }
             let mut has_conditions = false;
@@ -56,7 +60,12 @@ pub(super) fn authorize(
         }
         // Only DynamoDB's API accepts the keys of a file.
         Identity::Administrator(_) | Identity::Node(_) | Identity::FileKey(_) => Ok(None),
-        Identity::Anonymous => authorize_anonymous(node, action.kind).map(|()| None),
+        Identity::Anonymous => {
+            if node.config.anonymous_rate > 0 && !cx.is_from_console && !is_status {
+                node.limits.admit_request("", node.config.anonymous_rate)?;
+            }
+            authorize_anonymous(node, action.kind).map(|()| None)
+        }
     }
 }
 
@@ -74,9 +83,6 @@ pub(super) fn allows(node: &NodeParts, identity: &Identity, need: &Need<'_>) -> 
 
 fn authorize_anonymous(node: &NodeParts, kind: OperationKind) -> Result<()> {
     use OperationKind::{ChangeKey, CreateKey, ListKeys, RequireTls, RevokeCertificate};
-    if node.config.anonymous_rate > 0 {
-        node.limits.admit_request("", node.config.anonymous_rate)?;
-    }
     let Some(security) = &node.access.security else { return Ok(()) };
     // A key that a stranger creates during the switch would outlast it.
     let is_for_administrators =

@@ -3,6 +3,7 @@
 //!
 //! Every node reports the changes that it notices in the catalog, whichever node has made them.
 
+mod regions;
 mod tables;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -42,11 +43,13 @@ pub(crate) struct Events {
     recent: Mutex<VecDeque<Event>>,
     nodes: Mutex<BTreeMap<NodeId, NodeRecord>>,
     outages: Mutex<BTreeMap<String, Outage>>,
+    pub(crate) regions: regions::RegionProblems,
 }
 
 impl Events {
     pub(crate) fn new(clock: Arc<dyn Clock>) -> Self {
-        Self { clock, recent: Mutex::default(), nodes: Mutex::default(), outages: Mutex::default() }
+        let (recent, nodes, outages, regions) = Default::default();
+        Self { clock, recent, nodes, outages, regions }
     }
 
     pub(crate) fn info(&self, text: String) {

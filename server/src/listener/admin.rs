@@ -60,7 +60,8 @@ impl AdminSource for Source {
 
 /// Serves the admin port until the node stops.
 pub(crate) async fn serve_admin(node: Arc<NodeParts>, entry: Arc<Entry>, listener: TcpListener) {
-    let parts = Some((node.access.clone(), crate::console::router(entry)));
+    let routes = crate::console::router(entry).merge(super::may_stop::router(node.clone()));
+    let parts = Some((node.access.clone(), routes));
     let (stopping, metrics) = (node.clone(), node.metrics.clone());
     let shutdown = async move { stopping.state.stopping().await };
     let source = Arc::new(Source { node, scraped: Notify::new() });

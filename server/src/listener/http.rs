@@ -141,7 +141,7 @@ async fn answer(
     let is_root = head.path == "/";
     match parts.method {
         Method::GET | Method::HEAD if is_root || options.answers_as_dynamodb_local => {
-            return Ok(health::answer(entry.state(), options, head.host()));
+            return Ok(health::answer(entry, options, head.host()));
         }
         _ if !is_root => return Ok(not_found()),
         Method::POST => {}

@@ -58,8 +58,10 @@ impl MessageReceiver {
         {
             return false;
         }
-        if let Some(run) = batch.run {
-            peers.runs.record(*from, self.incarnation, run.into());
+        if batch.run.is_some_and(|run| peers.runs.record(*from, self.incarnation, run.into()))
+            && node.state.has_joined()
+        {
+            node.status.events.info(format!("node {from} has restarted"));
         }
         let now_ns = node.clock.monotonic_ns();
         let is_due = u128::from(now_ns - self.pinged_ns) >= node.config.timing.tick.as_nanos();

@@ -14,6 +14,7 @@ mod health;
 mod http;
 mod incoming;
 mod lane;
+mod may_stop;
 mod messages;
 mod peer;
 mod region;

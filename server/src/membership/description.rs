@@ -13,6 +13,7 @@ use stator_proto::v1;
 use super::Membership;
 use crate::context::CallContext;
 use crate::formats::{FIRST, NEWEST};
+use crate::liveness::UNREACHABLE_AFTER;
 use crate::status::copies::count_copies;
 use crate::status::moves::evacuations;
 use crate::status::partitions::describe_partitions;
@@ -107,7 +108,10 @@ pub(crate) async fn describe_state(
             ..describe_node(membership, cluster, record)
         });
     }
-    let catalog_leader = membership.router.leader_of(CATALOG_GROUP);
+    // A node that does not vote in the catalog remembers a leader that may be gone.
+    let has_catalog = cluster.records.is_ok()
+        || membership.status.hears_quorum(&membership.service.catalog_configuration());
+    let catalog_leader = membership.router.leader_of(CATALOG_GROUP).filter(|_| has_catalog);
     let cluster_id = membership.peers.as_ref().and_then(|peers| peers.cluster_id());
     let (partitions, partition_count) = describe_partitions(cluster);
     let written = membership.catalog.written_format();
@@ -162,6 +166,9 @@ fn describe_node(
         NodeState::Active => (v1::NodeState::Active, liveness),
         NodeState::Draining => (v1::NodeState::Draining, liveness),
     };
+    let unheard = report.iter().flat_map(|report| &report.silent_ms).filter(|(node, ms)| {
+        cluster.answers(NodeId(**node)) && u128::from(**ms) >= UNREACHABLE_AFTER.as_millis()
+    });
     v1::NodeDescription {
         node_id: record.id.0,
         endpoint: format!("http://{}", record.address),
@@ -172,6 +179,9 @@ fn describe_node(
         silent_ms,
         partitions_led: u32::try_from(leaders.count()).unwrap_or(u32::MAX),
         replicas: u32::try_from(replicas.len()).unwrap_or(u32::MAX),
+        health: report.and_then(|report| report.health.clone()),
+        unheard_node_ids: unheard.map(|(node, _)| *node).collect(),
+        free_bytes: report.and_then(|report| report.free_bytes),
         slow_disk: replicas.iter().any(|status| status.slow_disk),
         disk_full: cluster.has_full_disk(record.id),
         is_rebuilding: report.is_some_and(|report| report.is_rebuilding),

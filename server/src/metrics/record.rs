@@ -28,6 +28,11 @@ impl Metrics {
         self.requests.in_flight()
     }
 
+    /// How often [`Self::throttled`] was called.
+    pub(crate) fn overloads(&self) -> u64 {
+        self.throttled.get()
+    }
+
     /// Counts a throttled request.
     pub fn throttled(&self) {
         self.throttled.inc();

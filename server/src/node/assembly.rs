@@ -205,6 +205,8 @@ pub(super) fn assemble_node(
         disk_pace,
         lifecycle: lifecycle.clone(),
         resources: resources.clone(),
+        followers: Default::default(),
+        health: Default::default(),
         newest_format: config.newest_format,
     });
     let membership = Arc::new(Membership {
@@ -332,6 +334,8 @@ pub(super) fn assemble_node(
         resources,
         dir,
     });
+    #[cfg(feature = "server")]
+    inner.add_health_to_reports();
     Node {
         entry: Entry::new(inner.clone()),
         inner,

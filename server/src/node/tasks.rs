@@ -28,6 +28,7 @@ use crate::recovery::rebuild;
 use crate::runtime::fatal_on_panic;
 use crate::snapshots::send::SnapshotSender;
 use crate::upkeep::balance::Balancer;
+use crate::upkeep::catch_up;
 use crate::upkeep::disk_pace::DiskWatch;
 use crate::upkeep::events::EventWatch;
 use crate::upkeep::reclaim::Reclaimer;
@@ -180,6 +181,7 @@ impl Node {
                 service: service.clone(),
             };
             tasks.push(("the log of events", events.run().boxed()));
+            tasks.push(("the check of lag", catch_up::run(node.membership.clone()).boxed()));
             let moves = MoveTask::new(replicas(), node.verify.clone());
             tasks.push(("the moves of replicas", control!(moves)));
             tasks.push(("the balance of leaders", node.balancer().run().boxed()));

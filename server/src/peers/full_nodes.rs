@@ -26,7 +26,8 @@ const REPORT_LIFETIME: Duration = Duration::from_secs(3);
 /// The voters that keep a partition from committing writes.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct BlockedQuorum {
-    pub(crate) full: Vec<NodeId>,
+    pub(crate) full_disks: Vec<NodeId>,
+    pub(crate) full_logs: Vec<NodeId>,
     /// Empty if the full voters alone block it.
     pub(crate) unreachable: Vec<NodeId>,
 }
@@ -85,13 +86,17 @@ impl FullNodes {
         let configuration = configuration();
         let voters = || configuration.voters().map(|voter| voter.node);
         full.retain(|node| voters().any(|voter| voter == *node));
+        let blocked = |unreachable| {
+            let (full_disks, full_logs) = full.iter().partition(|node| self.has_full_disk(**node));
+            BlockedQuorum { full_disks, full_logs, unreachable }
+        };
         if !configuration.has_quorum(|it| !full.contains(&it.node)) {
-            return Some(BlockedQuorum { full, unreachable: Vec::new() });
+            return Some(blocked(Vec::new()));
         }
         let accepts = |node| reachable(node) && !full.contains(&node);
         let is_blocked = !full.is_empty() && !configuration.has_quorum(|it| accepts(it.node));
         let unreachable = voters().filter(|node| !reachable(*node));
-        is_blocked.then(|| BlockedQuorum { full, unreachable: unreachable.collect() })
+        is_blocked.then(|| blocked(unreachable.collect()))
     }
 }
 
@@ -123,8 +128,16 @@ mod tests {
         assert_eq!(blocked(2), None, "no disk is the cause");
         full_nodes.update(NodeId(4), None);
         full_nodes.update(NodeId(3), Some(Disk));
-        let expected = BlockedQuorum { full: vec![NodeId(3)], unreachable: vec![NodeId(2)] };
+        let expected = BlockedQuorum {
+            full_disks: vec![NodeId(3)],
+            full_logs: Vec::new(),
+            unreachable: vec![NodeId(2)],
+        };
         assert_eq!([blocked(3), blocked(5)], [Some(expected), None]);
+        full_nodes.update(NodeId(3), Some(Log));
+        assert!(
+            blocked(3).is_some_and(|it| it.full_disks.is_empty() && it.full_logs == [NodeId(3)])
+        );
     }
 
     #[tokio::test(start_paused = true)]

@@ -168,6 +168,14 @@ impl Runs {
         runs
     }
 
+    /// How often this node has restarted in the last `period_ms`. The number of each run but the
+    /// first is one more than the time of its start.
+    pub(crate) fn restarts_within(&self, period_ms: u64) -> u32 {
+        let now = stator_machine::wall_ms().saturating_add(1);
+        let period = now.saturating_sub(period_ms)..=now;
+        lock(&self.history).runs.iter().map(|run| u32::from(period.contains(&run.number))).sum()
+    }
+
     /// The last known run of another node.
     pub(crate) fn of(&self, node: NodeId) -> Option<PeerRun> {
         lock(&self.others).get(&node).copied()
@@ -192,8 +200,8 @@ impl Runs {
     }
 
     /// Remembers the run of an admitted node, unless a later one is known: an old connection can
-    /// deliver batches late.
-    pub(crate) fn record(&self, node: NodeId, incarnation: u64, run: Run) {
+    /// deliver batches late. Returns whether the node has restarted.
+    pub(crate) fn record(&self, node: NodeId, incarnation: u64, run: Run) -> bool {
         let new = PeerRun { node_id: node.0, incarnation, run };
         let mut others = lock(&self.others);
         let known = others.entry(node).or_insert(new);
@@ -201,9 +209,11 @@ impl Runs {
             true => run.synced > known.run.synced,
             false => run.number > known.run.number,
         };
+        let has_restarted = is_later && known.run.id != run.id;
         if is_later || known.incarnation != incarnation {
             *known = new;
         }
+        has_restarted
     }
 
     /// Forgets a node that was removed from the cluster.

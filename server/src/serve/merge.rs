@@ -52,7 +52,16 @@ impl Service {
                     if merged.source.is_some() && !replica.spec.is_index() {
                         let (table, region) = (&request.table_name, &request.region_name);
                         self.metrics.conflicts(table, region, merged.conflicts);
-                        self.remote_clocks.check(self.clock.as_ref(), &self.metrics, request);
+                        if merged.conflicts > 0 {
+                            let now_ns = self.clock.monotonic_ns();
+                            self.events.regions.conflicts.set(table, Some(region.clone()), now_ns);
+                        }
+                        self.remote_clocks.check(
+                            &*self.clock,
+                            &self.metrics,
+                            &self.events,
+                            request,
+                        );
                     }
                     // The second delivery completes the backfill from an empty partition.
                     if replica.spec.is_index() && request.source.deliveries == 2 {

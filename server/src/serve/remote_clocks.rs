@@ -6,6 +6,7 @@ use std::sync::{Mutex, PoisonError};
 use stator_model::api::MergeItems;
 
 use crate::clock::Clock;
+use crate::events::Events;
 use crate::metrics::Metrics;
 
 /// If another region's clock is ahead by more than this, a warning is logged: its writes win over
@@ -23,7 +24,13 @@ pub(super) struct RemoteClocks {
 impl RemoteClocks {
     /// Records how far another region's clock is ahead, and warns if it is too far. It uses the
     /// sender's wall clock, because item stamps can carry times adopted from other regions.
-    pub(super) fn check(&self, clock: &dyn Clock, metrics: &Metrics, request: &MergeItems) {
+    pub(super) fn check(
+        &self,
+        clock: &dyn Clock,
+        metrics: &Metrics,
+        events: &Events,
+        request: &MergeItems,
+    ) {
         if request.wall_ms == 0 {
             return;
         }
@@ -31,7 +38,9 @@ impl RemoteClocks {
         let ahead_ms = request.wall_ms.saturating_sub(now_ms);
         let region = &request.region_name;
         metrics.clock_ahead(region, ahead_ms);
-        if ahead_ms <= CLOCK_AHEAD_MAX_MS {
+        let too_far_ms = (ahead_ms > CLOCK_AHEAD_MAX_MS).then_some(ahead_ms);
+        events.regions.clocks_ahead_ms.set(region, too_far_ms, clock.monotonic_ns());
+        if too_far_ms.is_none() {
             return;
         }
         let mut clocks = self.warned_ms.lock().unwrap_or_else(PoisonError::into_inner);

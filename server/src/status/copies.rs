@@ -128,7 +128,9 @@ fn cause_of_loss<'a>(
     table: &'a mut v1::TableCopies,
 ) -> Option<&'a mut Vec<u64>> {
     let (cluster, status) = (partition.cluster, partition.status_of(member));
-    let is_stuck = replica.behind >= Some(LAG_MAX) || status.is_some_and(|it| it.cannot_apply);
+    let is_stuck = replica.is_catching_up
+        || replica.behind >= Some(LAG_MAX)
+        || status.is_some_and(|it| it.cannot_apply);
     Some(match status.map(wire::GroupStatus::role) {
         _ if cluster.state_of(member.node) == NodeState::Removed => &mut table.removed_node_ids,
         _ if !cluster.answers(member.node) => &mut table.silent_node_ids,

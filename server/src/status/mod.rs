@@ -3,9 +3,11 @@
 //! Each node reports its own replicas ([`StatusReader::statuses_here`]). [`state`] asks all nodes,
 //! and [`partitions`] combines their answers. [`copies`] counts the copies of each table, and
 //! [`moves`] finds out why replicas cannot move. [`backups`] combines the uploads of a table.
+//! [`lag`] knows which followers on this node are catching up.
 
 pub(crate) mod backups;
 pub(crate) mod copies;
+pub(crate) mod lag;
 pub(crate) mod moves;
 pub(crate) mod partitions;
 pub(crate) mod state;
@@ -13,14 +15,14 @@ pub(crate) mod state;
 pub(crate) mod testing;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures::future::join_all;
 use stator_catalog::records::{CATALOG_GROUP, TableRecord};
-use stator_consensus::{GroupId, NodeId};
+use stator_consensus::{Configuration, GroupId, NodeId};
 use stator_proto::peer::v1 as wire;
-use stator_proto::v1::RegionLag;
+use stator_proto::v1::{NodeHealth, RegionLag};
 use stator_replicas::archive::Archives;
 use stator_replicas::feeds::{FeedProgress, Receiver, is_seeded};
 use stator_replicas::lifecycle::Lifecycle;
@@ -49,6 +51,9 @@ const FEW_GROUPS: usize = 16;
 /// The states of the replicas on the nodes that answered.
 pub(crate) type Statuses = BTreeMap<NodeId, Vec<wire::GroupStatus>>;
 
+/// Reports this node's health. That needs all parts of the node, which are created later.
+type HealthSource = Box<dyn Fn() -> Option<NodeHealth> + Send + Sync>;
+
 /// Reads the states of replicas, on this node and on others.
 pub(crate) struct StatusReader {
     pub(crate) peers: Option<Arc<Peers>>,
@@ -63,6 +68,8 @@ pub(crate) struct StatusReader {
     pub(crate) lifecycle: Arc<Lifecycle>,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) resources: Arc<Resources>,
+    pub(crate) followers: lag::FollowerLags,
+    pub(crate) health: OnceLock<HealthSource>,
     /// The newest format that this node supports.
     pub(crate) newest_format: u32,
 }
@@ -114,6 +121,7 @@ impl StatusReader {
             silent_ms: others.map(|node| (node.0, self.liveness.of(node, now_ns).1)).collect(),
             free_bytes: self.resources.disk_space.beside_reserve(),
             refuses_entries: self.resources.disk_space.full().is_some(),
+            health: self.health.get().filter(|_| wanted.is_empty()).and_then(|report| report()),
             is_rebuilding: self.lifecycle.is_rebuilding(),
             transactions: Some(self.metrics.transactions.counts()),
             security: self.security.as_ref().map(|security| security.report(&self.metrics)),
@@ -180,6 +188,7 @@ impl StatusReader {
             last_index,
             last_term: self.resources.log.term(spec.group, last_index).unwrap_or(0),
             needs_leader: self.resources.needs_leader(replica),
+            is_catching_up: self.is_catching_up(replica),
             generation: spec.generation,
             item_count: counters.item_count,
             size_bytes: counters.size_bytes,
@@ -206,6 +215,19 @@ impl StatusReader {
                 false => bytes::Bytes::new(),
             },
         }
+    }
+
+    /// Whether a voter on this node follows a leader that it has not caught up with.
+    pub(crate) fn is_catching_up(&self, replica: &Replica) -> bool {
+        replica.view.leader().is_some_and(|leader| leader != self.resources.own)
+            && replica.is_voter()
+            && self.followers.lags(replica.spec.group)
+    }
+
+    /// Whether this node hears a quorum of a group's voters.
+    pub(crate) fn hears_quorum(&self, members: &Configuration) -> bool {
+        let is_removed = |node| self.peers.as_ref().is_some_and(|peers| peers.is_removed(node));
+        members.has_quorum(|voter| !self.is_silent(voter.node) && !is_removed(voter.node))
     }
 
     /// Whether the initial sync of a partition that this node leads is complete.

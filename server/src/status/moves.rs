@@ -86,6 +86,27 @@ pub(crate) fn evacuations(cluster: &ClusterState) -> BTreeMap<NodeId, v1::Evacua
     evacuations
 }
 
+/// Counts the partitions with a voter on a removed node that keep a starting node from being ready.
+/// `None` if the state does not show that.
+///
+/// A new node waits for all of them, so that a rolling replacement does too. A node with replicas
+/// waits only if no other node could take them.
+pub(crate) fn awaited_replacements(
+    cluster: &ClusterState,
+    own: NodeId,
+    is_new: bool,
+) -> Option<usize> {
+    let active = cluster.active_nodes().count();
+    let awaited = cluster.partitions().filter(|partition| {
+        let voters = || partition.members.voters().map(|voter| voter.node);
+        let wanted = partition.copies_wanted();
+        voters().any(|node| cluster.state_of(node) == NodeState::Removed)
+            && (is_new || active <= wanted && voters().all(|node| node != own))
+            && partition.obstacle(wanted) != Some(Obstacle::NoTarget)
+    });
+    (cluster.records.is_ok() && cluster.answers(own)).then(|| awaited.count())
+}
+
 fn add_blocked(all: &mut Vec<v1::BlockedReplicas>, obstacle: Obstacle, table_name: &str) {
     let at = all.iter().position(|it| it.obstacle() == obstacle).unwrap_or_else(|| {
         all.push(v1::BlockedReplicas { obstacle: obstacle.into(), ..Default::default() });

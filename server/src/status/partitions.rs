@@ -8,6 +8,7 @@ use stator_proto::peer::v1 as wire;
 use stator_proto::v1;
 use stator_storage::configuration::Role;
 
+use super::lag::needs_snapshot;
 use super::state::ClusterState;
 
 #[cfg(test)]
@@ -149,7 +150,13 @@ impl PartitionState<'_> {
             leader.map_or_else(|| running().map(known).max().unwrap_or(0), |(_, own)| known(own));
         // The latest comparison of replicas that any node knows.
         let compared = running().max_by_key(|own| own.compared_at);
+        let first_index = leader.map_or(0, |(_, own)| own.first_index);
+        let is_catching_up = |own: &wire::GroupStatus| {
+            own.is_catching_up && own.applied_index < committed
+                || needs_snapshot(own.last_index.max(own.applied_index), first_index)
+        };
         let describe = |(rank, member)| v1::ReplicaDescription {
+            is_catching_up: self.running(member).is_some_and(is_catching_up),
             suspect: compared.is_some_and(|compared| is_suspect(compared, rank, member)),
             node_id: member.node.0,
             behind: self.running(member).map(|own| committed.saturating_sub(own.applied_index)),
@@ -161,6 +168,7 @@ impl PartitionState<'_> {
             table_name: self.table.name.clone(),
             leader_node_id: leader.map(|(node, _)| node.0),
             replicas: (0..).zip(self.members.voters()).map(describe).collect(),
+            commit_index: committed,
             learners: learners.collect(),
             differs_at: compared.filter(|own| own.differs).map_or(0, |own| own.compared_at),
             region_lags: leader.map(|(_, own)| own.region_lags.clone()).unwrap_or_default(),

@@ -149,7 +149,7 @@ async fn read_catalog(
 /// Resolves when no quorum of the catalog's nodes is heard, but not before `CATALOG_TIMEOUT`.
 async fn catalog_unreachable(service: &Service, status: &StatusReader) {
     tokio::time::sleep(CATALOG_TIMEOUT).await;
-    while service.catalog_configuration().has_quorum(|voter| !status.is_silent(voter.node)) {
+    while status.hears_quorum(&service.catalog_configuration()) {
         tokio::time::sleep(QUORUM_INTERVAL).await;
     }
 }

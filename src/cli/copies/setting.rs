@@ -26,7 +26,7 @@ pub(in crate::cli) struct ClusterSetting {
 
 impl ClusterSetting {
     pub(in crate::cli) async fn run(self) -> Result<(), Failure> {
-        let connection = self.endpoints.connect()?;
+        let connection = self.endpoints.connect_to_one_cluster().await?;
         let copies = match self.copies {
             Some(copies) => {
                 let set = connection.transport.set_cluster_copies(copies).await;

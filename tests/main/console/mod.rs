@@ -103,7 +103,7 @@ impl Port {
 
     /// Waits until a page has all these texts.
     #[track_caller]
-    fn wait_for(&self, path: &str, parts: &[&str]) -> Answer {
+    pub(crate) fn wait_for(&self, path: &str, parts: &[&str]) -> Answer {
         let mut page = self.get(path);
         let has_all = eventually(|| {
             page = self.get(path);

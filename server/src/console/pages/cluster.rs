@@ -5,11 +5,12 @@ use std::collections::BTreeMap;
 use maud::{Markup, html};
 use stator_consensus::NodeId;
 use stator_model::Result;
-use stator_proto::v1::{Liveness, NodeDescription, NodeState};
+use stator_proto::peer::v1::RequestInterval;
+use stator_proto::v1::{NodeDescription, NodeState};
 
 use super::{hot_keys, problems};
-use crate::activity::history::Latencies;
-use crate::advice::{self, counted};
+use crate::activity::history::{INTERVAL, Latencies, request_count};
+use crate::advice::{self, Level, counted};
 use crate::console::charts::{Line, chart};
 use crate::console::format::{bytes, duration, figure, moment};
 use crate::console::layout::{Page, Section, badge, grid};
@@ -65,8 +66,20 @@ fn charts(snapshot: &Snapshot) -> Markup {
         name,
         values: sums.iter().map(of).collect(),
     };
+    let rate = |name, of: fn(&RequestInterval) -> u64| {
+        let counts = |age| nodes().filter_map(move |node| node.intervals.get(age)).map(of);
+        let rate = |age| counts(age).fold(0, u64::saturating_add) as f64 / INTERVAL.as_secs_f64();
+        Line { name, values: (0..count).map(rate).map(Some).collect() }
+    };
+    let rates = [
+        rate("served", |it| {
+            request_count(it).saturating_sub(it.throttled).saturating_sub(it.failed)
+        }),
+        rate("throttled", |it| it.throttled),
+        rate("failed", |it| it.failed),
+    ];
     html! {
-        (chart("Requests", "per second", &[line("requests", |it| Some(it.per_second()))]))
+        (chart("Requests", "/s", &rates))
         (chart("Latency", "ms", &[line("p50", |it| it.quantile_ms(0.5)), line("p99", |it| it.quantile_ms(0.99))]))
     }
 }
@@ -113,12 +126,10 @@ fn nodes(snapshot: &Snapshot) -> Markup {
 }
 
 fn health(snapshot: &Snapshot, node: &NodeDescription) -> Markup {
-    match node.liveness() {
-        Liveness::Dead => badge("alarm", "lost"),
-        Liveness::Suspect | Liveness::Unspecified => badge("warning", "no answer"),
-        _ if node.disk_full => badge("alarm", "disk full"),
-        _ if problems::has_slow_disk(&snapshot.cluster, node) => badge("warning", "slow disk"),
-        _ if node.is_rebuilding => badge("warning", "rebuilding"),
+    match advice::node_troubles(&snapshot.cluster, node).first() {
+        _ if advice::founding(&snapshot.cluster).is_some() => badge("plain", "founding"),
+        Some(worst) if worst.level == Level::Alarm => badge("alarm", &worst.text),
+        Some(worst) => badge("warning", &worst.text),
         _ if node.state() == NodeState::Draining => badge("plain", "draining"),
         _ => badge("good", "healthy"),
     }

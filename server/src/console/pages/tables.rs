@@ -89,7 +89,8 @@ fn row(name: &str, snapshot: Option<&Snapshot>) -> Markup {
             @if let Some((snapshot, record, copies)) = known {
                 @let (items, size) = snapshot.state.size_of(record);
                 td {
-                    @if is_under_replicated(copies) { (badge("warning", "lacks copies")) }
+                    @if snapshot.unavailable.contains(&copies.table_id) { (badge("alarm", "unavailable")) }
+                    @else if is_under_replicated(copies) { (badge("warning", "lacks copies")) }
                     @else { (super::table::status(record.describe().status.name())) }
                 }
                 td .number { a href={ "/tables/" (name) "/items" } { (count(items)) } }

@@ -1,14 +1,11 @@
 //! `GET /` and `HEAD /`, which load balancers and scripts poll. They need no access key.
-//!
-//! Unlike `/readyz`, the answer does not depend on single partitions. One without a leader affects
-//! all of its nodes, and a load balancer would then stop the requests for all other tables too.
 
 use tonic::codegen::http::StatusCode;
 
 use super::TEXT;
 use super::call::{Answer, JSON};
+use crate::entry::Entry;
 use crate::listener::HttpOptions;
-use crate::state::NodeState;
 
 /// DynamoDB Local's answer to a request without a signature.
 const UNSIGNED: &str = concat!(
@@ -17,8 +14,8 @@ const UNSIGNED: &str = concat!(
 );
 
 /// Answers a health check. `host` is the address that the client used.
-pub(super) fn answer(state: &NodeState, options: HttpOptions, host: &str) -> Answer {
-    match why_unavailable(state) {
+pub(super) fn answer(entry: &Entry, options: HttpOptions, host: &str) -> Answer {
+    match entry.unavailable() {
         Some(why) => Answer {
             status: StatusCode::SERVICE_UNAVAILABLE,
             ..Answer::ok(TEXT, format!("unavailable: {why}\n"))
@@ -28,17 +25,6 @@ pub(super) fn answer(state: &NodeState, options: HttpOptions, host: &str) -> Ans
         }
         // DynamoDB's answer also ends with a space.
         None => Answer::ok(TEXT, format!("healthy: {host} ")),
-    }
-}
-
-/// Why the node cannot serve. The text has no details, because the caller may have no key.
-fn why_unavailable(state: &NodeState) -> Option<&'static str> {
-    if state.has_failed() {
-        Some("the node has failed")
-    } else if state.is_stopping() {
-        Some("the node is stopping")
-    } else {
-        (!state.has_joined()).then_some("the node has not joined its cluster yet")
     }
 }
 
@@ -80,15 +66,17 @@ mod tests {
         for (request, body) in [("GET /", UNSIGNED), ("GET /shell/", UNSIGNED), ("HEAD /", "")] {
             assert_eq!(ask(request).await, ("400".to_owned(), body.to_owned()), "{request}");
         }
-        let state = node.inner.state.clone();
-        let usual = || answer(&state, HttpOptions::default(), "node");
+        let (state, entry) = (node.inner.state.clone(), node.entry.clone());
+        let usual = || answer(&entry, HttpOptions::default(), "node");
         assert_eq!(usual().status, 200);
 
+        state.leave();
+        assert_eq!(node.unready(), ["the node is stopping"]);
         node.shutdown().await;
         served.await.expect("no panic");
         assert_eq!(usual().body, "unavailable: the node is stopping\n");
         state.fail("a test");
         assert_eq!(usual().body, "unavailable: the node has failed\n");
-        assert_eq!(answer(&state, options, "node").status, 503);
+        assert_eq!(answer(&entry, options, "node").status, 503);
     }
 }

@@ -158,3 +158,16 @@ fn a_grown_partition_survives_a_loss_once_a_second_voter_knows_of_the_growth() {
         assert_eq!(numbers(&first(&cluster)), [3, 3, survived]);
     }
 }
+
+#[test]
+fn a_replica_that_needs_a_snapshot_or_catches_up_is_no_copy() {
+    for (first_index, is_catching_up, copies) in [(11, false, 3), (12, false, 2), (1, true, 2)] {
+        let mut cluster = cluster(3, &[table("music", 1, 3)]);
+        for (node, applied) in [(1, 118), (2, 118), (3, 10)] {
+            cluster.replica(node, 1).applied_index = applied;
+        }
+        cluster.replica(1, 1).first_index = first_index;
+        cluster.replica(3, 1).is_catching_up = is_catching_up;
+        assert_eq!(numbers(&first(&cluster)), [copies, 3, copies - 2]);
+    }
+}

@@ -75,3 +75,19 @@ fn a_drain_that_would_leave_only_a_full_disk_is_blocked() {
     });
     assert_eq!(blocked, [(Obstacle::DiskFull, "catalog music".to_owned())]);
 }
+
+#[test]
+fn a_starting_node_waits_for_the_replacements_that_depend_on_it() {
+    for (nodes, own, is_new, awaited) in
+        [(4, 4, true, 2), (4, 4, false, 2), (4, 1, false, 0), (5, 4, false, 0), (3, 1, true, 0)]
+    {
+        let mut cluster = cluster(nodes, &[table("music", 1, 3)]);
+        assert_eq!(awaited_replacements(&cluster, NodeId(own), is_new), Some(0));
+        cluster.set_state(3, NodeState::Removed);
+        assert_eq!(
+            awaited_replacements(&cluster, NodeId(own), is_new),
+            Some(awaited),
+            "{nodes} {own}"
+        );
+    }
+}

@@ -1,0 +1,131 @@
+//! The findings about single nodes.
+
+use stator_proto::v1::{DescribeClusterResponse, Liveness, NodeDescription};
+
+use super::{ADD_NODE, Finding, Level, is_under_replicated, list_nodes};
+
+/// A disk is slow if its syncs take this long, and this many times as long as another node's. Nodes
+/// decide that themselves only while two others answer.
+const SLOW_SYNC_US: u64 = 25_000;
+const TIMES_SLOWER: u64 = 4;
+/// So many restarts in ten minutes are a problem. An upgrade or a new setting needs fewer.
+const RESTARTS_MIN: u32 = 3;
+const LITTLE_SPACE_BYTES: u64 = 4_000_000_000;
+
+/// The `HOST:PORT` of an endpoint.
+#[must_use]
+pub fn address(endpoint: &str) -> &str {
+    endpoint.trim_start_matches("http://").trim_start_matches("https://").trim_end_matches('/')
+}
+
+/// Says what the founders wait for, if they have not created the cluster yet.
+#[must_use]
+pub fn founding(cluster: &DescribeClusterResponse) -> Option<String> {
+    if !cluster.cluster_id.is_empty()
+        || cluster.catalog_leader_node_id.is_some()
+        || cluster.nodes.is_empty()
+    {
+        return None;
+    }
+    let missing = cluster.nodes.iter().filter(|node| node.liveness() != Liveness::Alive);
+    let missing: Vec<_> = missing.map(|node| address(&node.endpoint)).collect();
+    Some(match missing.join(", ") {
+        none if none.is_empty() => "the founders are creating the cluster: try again".to_owned(),
+        missing => {
+            format!("the cluster starts when all founders are connected: waiting for {missing}")
+        }
+    })
+}
+
+/// Names what is wrong with a node in a word or two each, the worst first.
+#[must_use]
+pub fn node_troubles(cluster: &DescribeClusterResponse, node: &NodeDescription) -> Vec<Finding> {
+    let health = node.health.as_ref();
+    let troubles = [
+        (node.liveness() == Liveness::Dead, Level::Alarm, "lost"),
+        (node.liveness() == Liveness::Suspect, Level::Warning, "suspect"),
+        (node.liveness() == Liveness::Unspecified, Level::Warning, "unknown"),
+        (health.is_some_and(|it| it.has_damaged_engine), Level::Alarm, "damaged"),
+        (node.disk_full, Level::Alarm, "disk full"),
+        (has_slow_disk(cluster, node), Level::Warning, "slow disk"),
+        (node.is_rebuilding, Level::Warning, "rebuilding"),
+        (is_unready(node), Level::Warning, "not ready"),
+        (health.is_some_and(|it| it.restarts >= RESTARTS_MIN), Level::Warning, "restarts often"),
+    ];
+    troubles.into_iter().filter(|it| it.0).map(|(_, level, text)| level.of(text)).collect()
+}
+
+pub(super) fn is_unready(node: &NodeDescription) -> bool {
+    node.health.as_ref().is_some_and(|health| !health.not_ready.is_empty())
+}
+
+fn has_slow_disk(cluster: &DescribeClusterResponse, node: &NodeDescription) -> bool {
+    let fastest = cluster.nodes.iter().map(|it| it.log_sync_us).filter(|us| *us > 0).min();
+    let bound = fastest.unwrap_or(0).saturating_mul(TIMES_SLOWER).max(SLOW_SYNC_US);
+    node.slow_disk || node.log_sync_us >= bound
+}
+
+pub(super) fn findings(cluster: &DescribeClusterResponse) -> impl Iterator<Item = Finding> {
+    cluster
+        .nodes
+        .iter()
+        .flat_map(|node| of_machine(cluster, node).into_iter().chain(of_health(node)))
+}
+
+/// The findings about a node's network and disk.
+fn of_machine(cluster: &DescribeClusterResponse, node: &NodeDescription) -> Vec<Finding> {
+    let (id, mut all) = (node.node_id, Vec::new());
+    let mut tables = cluster.copies.iter().flat_map(|it| it.catalog.iter().chain(&it.tables));
+    // The finding about its copies has the same advice.
+    let is_named = tables.any(|it| is_under_replicated(it) && it.silent_node_ids.contains(&id));
+    if matches!(node.liveness(), Liveness::Suspect | Liveness::Dead) && !is_named {
+        all.push(Level::Warning.of(format!(
+            "node {id} does not answer: start it. If it is lost for good, run `stator node remove {id}`"
+        )));
+    }
+    if !node.unheard_node_ids.is_empty() {
+        let others = list_nodes(&node.unheard_node_ids);
+        all.push(
+            Level::Warning
+                .of(format!("node {id} does not hear {others}: check the network between them")),
+        );
+    }
+    if has_slow_disk(cluster, node) {
+        all.push(Level::Warning.of(format!(
+            "the disk of node {id} is slow: a sync of its log takes {} ms. Check the disk, or move \
+             its replicas away with `stator node drain {id}`",
+            node.log_sync_us / 1000
+        )));
+    }
+    if let Some(free @ 1..LITTLE_SPACE_BYTES) = node.free_bytes {
+        all.push(Level::Note.of(format!(
+            "node {id} can store only {} MiB more: free space, or {ADD_NODE}",
+            free >> 20
+        )));
+    }
+    all
+}
+
+fn of_health(node: &NodeDescription) -> Vec<Finding> {
+    let (id, mut all) = (node.node_id, Vec::new());
+    let Some(health) = &node.health else { return all };
+    if health.has_damaged_engine {
+        all.push(Level::Alarm.of(format!(
+            "node {id} refuses writes, because its data is damaged: see \"A node's data is \
+             damaged\" in docs/operations/recovery.md"
+        )));
+    }
+    if is_unready(node) {
+        all.push(
+            Level::Warning.of(format!("node {id} is not ready: {}", health.not_ready.join("; "))),
+        );
+    }
+    if health.restarts >= RESTARTS_MIN {
+        all.push(Level::Warning.of(format!(
+            "node {id} has restarted {} times in ten minutes: read its log, and check whether its \
+             machine lacks memory",
+            health.restarts
+        )));
+    }
+    all
+}

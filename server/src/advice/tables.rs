@@ -1,0 +1,133 @@
+//! The findings about tables that cannot serve, and about their indexes and regions.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use stator_proto::v1::{
+    DescribeClusterResponse, PartitionDescription, ReplicaDescription, TableCopies,
+};
+
+use super::{ADD_NODE, Finding, Level, region_lags};
+
+/// An index or a region that lags by this much is a problem.
+const LAG_MS: u64 = 10_000;
+/// A finding names at most so many tables.
+const NAMES_MAX: usize = 10;
+
+/// The copies of a partition's table. A global index counts with its table.
+pub(super) fn table_of<'a>(
+    cluster: &'a DescribeClusterResponse,
+    partition: &PartitionDescription,
+) -> Option<&'a TableCopies> {
+    let copies = cluster.copies.as_ref()?;
+    if partition.group == 0 {
+        return copies.catalog.as_ref();
+    }
+    let name = partition.table_name.split(':').next()?;
+    copies.tables.get(copies.tables.binary_search_by(|it| it.table_name.as_str().cmp(name)).ok()?)
+}
+
+pub(super) fn has_majority(
+    partition: &PartitionDescription,
+    counts: impl Fn(&ReplicaDescription) -> bool,
+) -> bool {
+    2 * partition.replicas.iter().filter(|it| counts(it)).count() > partition.replicas.len()
+}
+
+/// The names of the tables with such a partition, by id. Tables that are being created are omitted.
+fn tables_with(
+    cluster: &DescribeClusterResponse,
+    is: impl Fn(&PartitionDescription) -> bool,
+) -> BTreeMap<u32, &str> {
+    let tables =
+        cluster.partitions.iter().filter(|it| is(it)).filter_map(|it| table_of(cluster, it));
+    tables.filter(|it| !it.in_transition).map(|it| (it.table_id, &*it.table_name)).collect()
+}
+
+/// The names of the tables, by id, with a partition that has no leader.
+#[must_use]
+pub fn unavailable_tables(cluster: &DescribeClusterResponse) -> BTreeMap<u32, &str> {
+    tables_with(cluster, |partition| partition.leader_node_id.is_none())
+}
+
+fn list(tables: &BTreeMap<u32, &str>) -> Option<String> {
+    let names = tables.iter().take(NAMES_MAX).map(|(id, name)| match id {
+        0 => "the catalog".to_owned(),
+        _ => format!("table {name}"),
+    });
+    let more = (tables.len() > NAMES_MAX).then(|| format!("and {} more", tables.len() - NAMES_MAX));
+    (!tables.is_empty()).then(|| Vec::from_iter(names.chain(more)).join(", "))
+}
+
+pub(super) fn findings(cluster: &DescribeClusterResponse) -> Vec<Finding> {
+    let mut all = Vec::new();
+    if let Some(names) = list(&unavailable_tables(cluster)) {
+        all.push(
+            Level::Alarm.of(format!("unavailable, because a partition has no leader: {names}")),
+        );
+    } else if cluster.copies.as_ref().is_some_and(|copies| !copies.tables_known) {
+        all.push(
+            Level::Warning
+                .of("the state of the tables is unknown: the catalog did not answer in time"),
+        );
+    }
+    let full = cluster.nodes.iter().filter(|node| node.disk_full);
+    let full: BTreeSet<u64> = full.map(|node| node.node_id).collect();
+    let takes_writes = |it: &ReplicaDescription| {
+        it.behind.is_some() && !it.is_catching_up && !full.contains(&it.node_id)
+    };
+    // The catalog may use the reserved space of a disk. During a move, the list of voters has both
+    // the old and the new ones.
+    let blocked = tables_with(cluster, |it| {
+        let is_moving = it.replicas.len() > 2 && it.replicas.len().is_multiple_of(2);
+        it.group != 0
+            && it.leader_node_id.is_some()
+            && !is_moving
+            && !has_majority(it, takes_writes)
+    });
+    all.extend(list(&blocked).map(|names| {
+        Level::Alarm.of(format!(
+            "writes fail, because too many replicas are down, lag or have full disks: {names}"
+        ))
+    }));
+    all.extend(of_feeds(cluster).map(|text| Level::Warning.of(text)));
+    all
+}
+
+/// The problems of global indexes and other regions.
+fn of_feeds(cluster: &DescribeClusterResponse) -> impl Iterator<Item = String> {
+    let nodes = || cluster.nodes.iter().filter_map(|node| node.health.as_ref());
+    let indexes = highest(nodes().flat_map(|it| &it.index_lags_ms)).filter(|(_, ms)| *ms >= LAG_MS);
+    let indexes = indexes.map(|(name, ms)| {
+        let ((table, index), seconds) = (name.split_once(':').unwrap_or_default(), ms / 1000);
+        format!(
+            "the index {index} of {table} lags by {seconds} s: reduce the writes, or {ADD_NODE}"
+        )
+    });
+    let regions = region_lags(cluster).into_iter().filter(|(_, ms)| *ms >= LAG_MS);
+    let regions = regions.map(|((table, region), ms)| {
+        format!("region {region} lags behind {table} by {} s: run `stator status` there", ms / 1000)
+    });
+    let clocks = highest(nodes().flat_map(|it| &it.region_clocks_ahead_ms)).map(|(region, ms)| {
+        format!(
+            "the clock of region {region} is {} s ahead, so its writes win conflicts: set it",
+            ms / 1000
+        )
+    });
+    let conflicts: BTreeSet<_> = nodes().flat_map(|it| &it.conflicting_regions).collect();
+    let conflicts = conflicts.into_iter().map(|(table, region)| {
+        format!("writes to {table} have conflicted with region {region} in the last hour: write each item in one region")
+    });
+    indexes.chain(regions).chain(clocks).chain(conflicts)
+}
+
+/// The highest value for each name.
+fn highest<'a>(
+    values: impl Iterator<Item = (&'a String, &'a u64)>,
+) -> impl Iterator<Item = (&'a String, u64)> {
+    let mut highest = BTreeMap::new();
+    for (name, value) in values {
+        let known = highest.entry(name).or_insert(0);
+        *known = (*value).max(*known);
+    }
+    highest.into_iter()
+}
