@@ -96,7 +96,7 @@ pub fn findings(cluster: &DescribeClusterResponse, now_ms: u64) -> Vec<Finding> 
 /// Formats a number with its noun, as in `1 item` and `2 copies`.
 #[must_use]
 pub fn counted(count: impl fmt::Display, noun: &str) -> String {
-    match (count.to_string(), noun.strip_suffix('y').filter(|stem| !stem.ends_with('e'))) {
+    match (count.to_string(), noun.strip_suffix('y').filter(|stem| !stem.ends_with(['a', 'e']))) {
         (count, _) if count == "1" => format!("1 {noun}"),
         (count, Some(stem)) => format!("{count} {stem}ies"),
         (count, None) => format!("{count} {noun}s"),

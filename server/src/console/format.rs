@@ -44,6 +44,21 @@ pub(super) fn moment(ms: u64) -> Markup {
     html! { time datetime=(text) { (text.replace('T', " ").replace('Z', " UTC")) } }
 }
 
+/// Whether a name looks like another one, as `id ` looks like `id`.
+pub(super) fn has_invisible_end(name: &str) -> bool {
+    let is_invisible = |letter: char| {
+        letter.is_whitespace()
+            || letter.is_control()
+            || matches!(letter, '\u{ad}' | '\u{200b}'..='\u{200f}' | '\u{2060}' | '\u{feff}')
+    };
+    name.starts_with(is_invisible) || name.ends_with(is_invisible)
+}
+
+/// The name of an attribute, in quotes if one of its ends is invisible.
+pub(super) fn attribute_name(name: &str) -> String {
+    if has_invisible_end(name) { format!("{name:?}") } else { name.to_owned() }
+}
+
 /// A text whose commands are between backticks.
 pub(super) fn with_commands(text: &str) -> Markup {
     html! {

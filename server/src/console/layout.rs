@@ -3,6 +3,7 @@
 use axum::http::StatusCode;
 use axum::response::{Html, IntoResponse as _, Response};
 use maud::{DOCTYPE, Markup, html};
+use stator_model::error::Applied;
 use stator_model::{Error, ErrorKind};
 
 use super::format::with_commands;
@@ -25,6 +26,14 @@ const SECTIONS: [(Section, &str, &str); 4] = [
     (Section::Backups, "/backups", "Backups"),
 ];
 
+const TABLE_TABS: [(&str, &str); 5] = [
+    ("", "Overview"),
+    ("/items", "Items"),
+    ("/changes", "Changes"),
+    ("/backups", "Backups"),
+    ("/settings", "Settings"),
+];
+
 pub(super) struct Page {
     pub(super) status: StatusCode,
     pub(super) title: String,
@@ -42,7 +51,7 @@ impl Page {
         let body = html! {
             h1 { a .soft href="/tables" { "Tables" } span .soft { " / " } (name) }
             nav .tabs aria-label="Table" {
-                @for (path, label) in [("", "Overview"), ("/items", "Items"), ("/changes", "Changes")] {
+                @for (path, label) in TABLE_TABS {
                     a href={ "/tables/" (name) (path) } aria-current=[(path == tab).then_some("page")] { (label) }
                 }
             }
@@ -52,8 +61,15 @@ impl Page {
     }
 
     pub(super) fn of_error(error: &Error) -> Self {
-        let body = html! { h1 { "That did not work" } (error_box(Some(error))) };
+        let body = html! { h1 { "This page cannot be shown" } (error_box(Some(error))) };
         Self::new("Error", Section::None, body).with_error(Some(error))
+    }
+
+    /// Shows a message of success above the page.
+    pub(super) fn with_notice(self, notice: Option<Markup>) -> Self {
+        let Some(notice) = notice else { return self };
+        let body = html! { p .finding.good.notice role="status" { (notice) } (self.body) };
+        Self { body, ..self }
     }
 
     /// Sets the status for an error that the page shows.
@@ -117,6 +133,9 @@ pub(super) fn error_box(error: Option<&Error>) -> Markup {
         @if let Some(error) = error {
             div .finding.alarm role="alert" {
                 strong { (error.kind().name()) ": " } (with_commands(error.message()))
+                @if error.applied() == Applied::Unknown {
+                    p { "The request may have been applied. Check that before you repeat it." }
+                }
             }
         }
     }

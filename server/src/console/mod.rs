@@ -6,13 +6,19 @@
 //!
 //! - `guard` keeps other web pages out, `session` signs visitors in, and `visit` calls the node.
 //! - `snapshot` reads the state of the cluster once for all visitors.
-//! - `pages` has one file for each page. They share `layout`, `charts` and `format`.
+//! - `pages` has one file for each page. They share `layout`, `forms`, `charts` and `format`.
+//! - `search` and `pager` find items, and `notices` reports what a form has changed.
 
 mod charts;
 mod format;
+mod forms;
 mod guard;
 mod layout;
+mod notices;
+mod pager;
 mod pages;
+mod return_path;
+mod search;
 mod session;
 mod snapshot;
 mod visit;
@@ -28,7 +34,8 @@ use axum::routing::get;
 use stator_model::{Error, ErrorKind, Result};
 
 use self::layout::Page;
-use self::pages::{backups, changes, cluster, item, items, sql, table, tables};
+use self::notices::Notices;
+use self::pages::{backups, changes, cluster, item, items, recovery, settings, sql, table, tables};
 use self::session::Sessions;
 use self::snapshot::Snapshots;
 use self::visit::Visit;
@@ -39,6 +46,7 @@ struct Console {
     entry: Arc<Entry>,
     sessions: Sessions,
     snapshots: Snapshots,
+    notices: Notices,
 }
 
 /// The answer to a visit.
@@ -58,7 +66,12 @@ impl From<Page> for Reply {
 pub(crate) fn router(entry: Arc<Entry>) -> Router {
     let asset =
         |kind, text: &'static str| get(async move || ([(header::CONTENT_TYPE, kind)], text));
-    let console = Console { entry, sessions: Sessions::default(), snapshots: Snapshots::default() };
+    let console = Console {
+        entry,
+        sessions: Sessions::default(),
+        snapshots: Snapshots::default(),
+        notices: Notices::default(),
+    };
     Router::new()
         .route("/console.css", asset("text/css", include_str!("assets/console.css")))
         .route("/console.js", asset("text/javascript", include_str!("assets/console.js")))
@@ -94,7 +107,7 @@ impl Console {
             _ => {}
         }
         let Some(identity) = session::identify(self, remote, &head) else {
-            return session::form(None).respond(None);
+            return session::form(None, return_path::of_request(&head)).respond(None);
         };
         let mut visit = Visit::new(self, identity, remote.0);
         let _permit = match visit.read_form(&head, body).await {
@@ -102,14 +115,18 @@ impl Console {
             Err(error) => return Page::of_error(&error).respond(visit.key_name()),
         };
         match route(&visit, &head).await {
-            Ok(Reply::Page(page)) => page.respond(visit.key_name()),
+            Ok(Reply::Page(page)) => {
+                page.with_notice(visit.take_notice()).respond(visit.key_name())
+            }
             Ok(Reply::Redirect(path)) => {
                 if head.method == Method::POST {
                     self.snapshots.invalidate();
                 }
                 Redirect::to(&path).into_response()
             }
-            Err(error) => Page::of_error(&error).respond(visit.key_name()),
+            Err(error) => {
+                Page::of_error(&error).with_notice(visit.take_notice()).respond(visit.key_name())
+            }
         }
     }
 }
@@ -129,10 +146,17 @@ async fn route(visit: &Visit<'_>, head: &Parts) -> Result<Reply> {
     match (method, &path[..]) {
         (GET, []) => page!(cluster::show(visit)),
         (GET, ["open"]) => page!(tables::open(visit)),
-        (GET, ["tables"]) => page!(tables::list(visit, None)),
+        (GET, ["tables"]) => page!(tables::list(visit)),
         (POST, ["tables"]) => page!(tables::create(visit)),
         (GET, ["tables", name]) => page!(table::show(visit, name)),
-        (POST, ["tables", name, "delete"]) => page!(tables::delete(visit, name)),
+        (POST, ["tables", name, "delete"]) => page!(settings::delete_table(visit, name)),
+        (GET, ["tables", name, "settings"]) => page!(settings::show(visit, name)),
+        (POST, ["tables", name, "index"]) => page!(settings::create_index(visit, name)),
+        (POST, ["tables", name, "index", "delete"]) => page!(settings::delete_index(visit, name)),
+        (POST, ["tables", name, "expiry"]) => page!(settings::set_expiry(visit, name)),
+        (GET, ["tables", name, "backups"]) => page!(recovery::show(visit, name)),
+        (POST, ["tables", name, "recovery"]) => page!(recovery::set_period(visit, name)),
+        (POST, ["tables", name, "recovery", "disable"]) => page!(recovery::disable(visit, name)),
         (POST, ["tables", name, "insights"]) => page!(table::switch_insights(visit, name)),
         (GET, ["tables", name, "items"]) => page!(items::list(visit, name)),
         (GET, ["tables", name, "item"]) => page!(item::show(visit, name)),
@@ -145,6 +169,9 @@ async fn route(visit: &Visit<'_>, head: &Parts) -> Result<Reply> {
         (GET, ["backups"]) => page!(backups::list(visit)),
         (POST, ["backups"]) => page!(backups::create(visit)),
         (POST, ["backups", "restore"]) => page!(backups::restore(visit)),
+        (POST, ["backups", "restore-to-time"]) => page!(recovery::restore(visit)),
+        (GET, ["backups", "delete"]) => page!(backups::confirm_deletion(visit, None)),
+        (POST, ["backups", "delete"]) => page!(backups::delete(visit)),
         _ => Err(Error::new(ErrorKind::ResourceNotFound, "The console has no such page")),
     }
 }
@@ -165,8 +192,8 @@ mod tests {
             let node = crate::Node::embedded(config, true).await.expect("a node in memory");
             node.wait_ready(std::time::Duration::from_secs(60)).await.expect("ready");
             node.call(&new_table("songs").into(), "test".into(), None).await.expect("created");
-            let (sessions, snapshots) = Default::default();
-            let console = Console { entry: node.entry.clone(), sessions, snapshots };
+            let (sessions, snapshots, notices) = Default::default();
+            let console = Console { entry: node.entry.clone(), sessions, snapshots, notices };
             let requests = [
                 ("GET", "/tables/songs", ""),
                 ("GET", "/tables/songs/items", ""),

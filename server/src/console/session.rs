@@ -17,7 +17,7 @@ use stator_tls::{ClusterSecret, are_equal};
 
 use super::layout::{Page, Section, error_box};
 use super::visit::Form;
-use super::{Console, guard};
+use super::{Console, guard, return_path};
 use crate::access::invalid_key;
 use crate::admin::Remote;
 use crate::context::Identity;
@@ -27,7 +27,8 @@ const SESSIONS_MAX: usize = 256;
 /// One key cannot push out the sessions of others.
 const SESSIONS_PER_KEY: usize = 16;
 const LIFE_NS: u64 = 12 * 3600 * 1_000_000_000;
-const SIGN_IN_BYTES_MAX: usize = 4096;
+/// The form's encoding can triple the path.
+const SIGN_IN_BYTES_MAX: usize = 4 * return_path::BYTES_MAX;
 const ATTRIBUTES: &str = "Path=/; Secure; HttpOnly; SameSite=Strict";
 
 struct Session {
@@ -101,9 +102,10 @@ pub(super) async fn sign_in(
     match begin(console, remote, &given) {
         Ok(token) => {
             let cookie = format!("{}={token}; {ATTRIBUTES}", cookie_name(head));
-            ([(header::SET_COOKIE, cookie)], Redirect::to("/")).into_response()
+            ([(header::SET_COOKIE, cookie)], Redirect::to(return_path::local(given.get("next"))))
+                .into_response()
         }
-        Err(error) => form(Some(&error)).respond(None),
+        Err(error) => form(Some(&error), given.get("next")).respond(None),
     }
 }
 
@@ -128,8 +130,8 @@ pub(super) fn sign_out(console: &Console, head: &Parts) -> Response {
     ([(header::SET_COOKIE, cookie)], Redirect::to("/")).into_response()
 }
 
-/// The page that asks for a key.
-pub(super) fn form(error: Option<&Error>) -> Page {
+/// The page that asks for a key, and then leads to the page `next`.
+pub(super) fn form(error: Option<&Error>, next: &str) -> Page {
     let body = html! {
         form .card.narrow.stack method="post" action="/sign-in" {
             h1 { "Sign in" }
@@ -137,6 +139,7 @@ pub(super) fn form(error: Option<&Error>) -> Page {
                 "Use an access key. " code { "stator key create NAME --role admin" } " creates one."
             }
             (error_box(error))
+            input type="hidden" name="next" value=(return_path::local(next));
             label { "Access key id" input name="id" required autofocus autocomplete="username"; }
             label {
                 "Secret access key"

@@ -7,19 +7,22 @@ use std::sync::Arc;
 use axum::body::{Body, to_bytes};
 use axum::http::Method;
 use axum::http::request::Parts;
-use stator_model::api::{DescribeTable, Operation, OperationKind};
+use maud::Markup;
+use stator_model::api::{Access, DescribeTable, Operation, OperationKind};
+use stator_model::error::ErrorCode;
 use stator_model::schema::TableDescription;
 use stator_model::{Error, ErrorKind, Request, Result};
 
-use super::Console;
+use super::notices::Notice;
 use super::snapshot::Snapshot;
+use super::{Console, Reply};
 use crate::admission::Permit;
 use crate::context::{CallContext, Caller, Identity};
 use crate::entry::{Action, Entry, Scope, Subject};
 use crate::routing::answer_of;
 
 /// No form of the console has more fields.
-const FIELDS_MAX: usize = 32;
+const FIELDS_MAX: usize = 64;
 
 /// The longest form, except for an item.
 const FORM_BYTES_MAX: usize = 128 << 10;
@@ -27,6 +30,7 @@ const FORM_BYTES_MAX: usize = 128 << 10;
 const ITEM_FORM_BYTES_MAX: usize = 4 << 20;
 
 /// The fields of a form, or of a query string.
+#[derive(Default)]
 pub(super) struct Form(BTreeMap<String, String>);
 
 impl Form {
@@ -42,6 +46,11 @@ impl Form {
     /// `None` if the field is missing or empty.
     pub(super) fn given(&self, name: &str) -> Option<&str> {
         Some(self.get(name)).filter(|value| !value.is_empty())
+    }
+
+    pub(super) fn all_except(&self, names: &[&str]) -> Vec<(&str, &str)> {
+        let fields = self.0.iter().map(|(name, value)| (name.as_str(), value.as_str()));
+        fields.filter(|(name, _)| !names.contains(name)).collect()
     }
 }
 
@@ -118,11 +127,27 @@ impl<'a> Visit<'a> {
     /// Those of the operation, and of [`Self::data_context`] unless it only describes tables.
     pub(super) async fn call<O: Operation>(&self, request: O) -> Result<O::Answer> {
         let request: Request = request.into();
-        let only_describes = request.kind().access() == stator_model::api::Access::ReadTables;
+        let only_describes = request.kind().access() == Access::ReadTables;
         let cx = if only_describes { self.context() } else { self.data_context()? };
-        answer_of::<O>(
-            Box::pin(self.entry().answer(&request, request.estimated_bytes(), &cx)).await?,
-        )
+        let uses_items = matches!(request.kind().access(), Access::ReadItems | Access::WriteItems);
+        match Box::pin(self.entry().answer(&request, request.estimated_bytes(), &cx)).await {
+            Err(error) if uses_items => Err(name_missing_table(error, request.table_name())),
+            answer => answer_of::<O>(answer?),
+        }
+    }
+
+    /// Ends a change that has succeeded: the browser loads `path`, which shows `text` once.
+    pub(super) fn done(&self, path: &str, text: Markup) -> Reply {
+        let id = self.entry().request_ids().make();
+        let path = format!("{path}{}done={id}", if path.contains('?') { '&' } else { '?' });
+        self.console.notices.add(Notice { id, visitor: self.identity.clone(), text });
+        Reply::Redirect(path)
+    }
+
+    /// The text of the change that has led to this page.
+    pub(super) fn take_notice(&self) -> Option<Markup> {
+        let id = self.form.given("done").filter(|_| self.may_use_data())?;
+        self.console.notices.take(id, &self.identity)
     }
 
     pub(super) async fn table(&self, name: &str) -> Result<TableDescription> {
@@ -152,4 +177,14 @@ impl<'a> Visit<'a> {
         let read = async |node| Ok(Some(self.console.snapshots.get(node, &cx).await));
         self.entry().enter(action, &cx, read).await
     }
+}
+
+/// In a request for items, DynamoDB's error for a missing table does not name it.
+pub(super) fn name_missing_table(error: Error, table: &str) -> Error {
+    if error.code() != Some(ErrorCode::TableNotFound) {
+        return error;
+    }
+    error.with_message(format!(
+        "Requested resource not found: the table {table:?} does not exist, or is not active"
+    ))
 }

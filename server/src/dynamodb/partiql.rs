@@ -144,6 +144,7 @@ impl Execution {
             let _page = is_page.then(|| node.admission.admit(Memory::Page, 0)).transpose()?;
             let part_cx = cx.for_a_part().with_answered(size);
             let answer = super::serve(&plan.request, node, &part_cx).await;
+            cx.count_read(&answer);
             let answer = plan.answer(answer)?;
             cx.include(&part_cx);
             let part_size: usize = answer.items.iter().map(|item| item.as_bytes().len()).sum();

@@ -47,6 +47,10 @@ fn names_and_values_stay_text() {
         console.get(&format!("/tables/odd/items?{}", form(&[("key", TEXT)]))),
         console.wait_for("/", &["<img src=x> odd"]),
         console.get("/tables/odd"),
+        console.post("/tables/odd/expiry", &[("attribute", TEXT)]),
+        console.post("/tables/odd/index", &[("name", TEXT), ("key", TEXT)]),
+        console.post("/backups/delete", &[("backup", TEXT)]),
+        console.post("/backups/restore-to-time", &[("time", TEXT)]),
     ];
     for Answer { body, .. } in pages {
         assert!(body.contains("&lt;img src=x&gt;") && !body.contains("<img src=x"), "{body}");

@@ -1,8 +1,10 @@
 //! The console, as a browser without JavaScript uses it. `scripts/console.sh` tries a real one.
 
 mod causes;
+mod forms;
 mod guard;
 mod pages;
+mod search;
 
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
@@ -49,7 +51,7 @@ impl Answer {
 
     /// The value of a form's field.
     #[track_caller]
-    fn field(&self, name: &str) -> String {
+    pub(crate) fn field(&self, name: &str) -> String {
         let rest = self.body.split_once(&format!(r#"name="{name}" value=""#)).expect(name).1;
         unescaped(rest.split('"').next().expect("a value"))
     }
@@ -94,10 +96,14 @@ impl Port {
         self.send(&format!("GET {path}"), &format!("host: {}\r\n", self.0), "")
     }
 
+    fn submit(&self, path: &str, fields: &[(&str, &str)]) -> Answer {
+        let headers = format!("host: {0}\r\norigin: http://{0}\r\n", self.0);
+        self.send(&format!("POST {path}"), &headers, &form(fields))
+    }
+
     /// Submits a form, and follows a redirection.
     fn post(&self, path: &str, fields: &[(&str, &str)]) -> Answer {
-        let headers = format!("host: {0}\r\norigin: http://{0}\r\n", self.0);
-        let answer = self.send(&format!("POST {path}"), &headers, &form(fields));
+        let answer = self.submit(path, fields);
         answer.header("location").map(|path| self.get(path)).unwrap_or(answer)
     }
 

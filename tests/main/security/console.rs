@@ -7,7 +7,7 @@ use super::{Secure, addresses, until};
 use crate::console::{Answer, form, request};
 
 impl Secure {
-    async fn visit(&self, line: &str, cookie: &str, fields: &[(&str, &str)]) -> Answer {
+    pub(super) async fn visit(&self, line: &str, cookie: &str, fields: &[(&str, &str)]) -> Answer {
         let admin = &addresses(&self.running.ready["admin"])[0];
         let headers = format!("host: {admin}\r\norigin: https://{admin}\r\ncookie: {cookie}\r\n");
         let request = request(line, &headers, &form(fields));
@@ -15,7 +15,7 @@ impl Secure {
     }
 
     /// Returns the cookie.
-    async fn sign_in(&self, key: &AccessKey) -> String {
+    pub(super) async fn sign_in(&self, key: &AccessKey) -> String {
         let answer =
             self.visit("POST /sign-in", "", &[("id", key.id()), ("secret", key.secret())]).await;
         let cookie = answer.header("set-cookie").unwrap_or_else(|| panic!("{answer:?}"));
@@ -37,7 +37,8 @@ async fn a_visitor_sees_and_changes_only_what_its_key_allows() {
     assert!(cluster.page("/tables", None, None).await.contains("requires TLS"));
     for path in ["GET /", "GET /tables/songs/items", "POST /tables/songs/delete"] {
         let page = cluster.visit(path, "", &[]).await;
-        assert!(!page.shows(401, "Sign in").body.contains("songs"));
+        let requested = format!(r#"value="{}""#, page.field("next"));
+        assert!(!page.shows(401, "Sign in").body.replace(&requested, "").contains("songs"));
     }
     let wrong = [("id", reader.id()), ("secret", monitor.secret())];
     assert_eq!(

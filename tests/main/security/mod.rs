@@ -3,6 +3,7 @@
 mod callers;
 mod certificates;
 mod console;
+mod console_forms;
 mod keys;
 mod limits;
 mod permissions;

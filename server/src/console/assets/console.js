@@ -32,6 +32,8 @@ async function repeat(pauseMs, update) {
 async function load(url, options) {
   const signal = AbortSignal.timeout(10_000);
   const response = await fetch(url, { ...options, signal });
+  // The table is deleted, or its restore has failed. The new page says which.
+  if (response.status === 404 && !options) location.reload();
   if (!response.ok) throw new Error(response.statusText);
   return new DOMParser().parseFromString(await response.text(), "text/html");
 }
@@ -88,6 +90,11 @@ async function follow() {
     row.remove();
   }
 }
+
+// A message of success is out of date once the visitor edits something.
+document.addEventListener("input", () => {
+  document.querySelector(".notice.good")?.classList.add("outdated");
+});
 
 document.addEventListener("keydown", (event) => {
   const { target, key, ctrlKey, metaKey } = event;

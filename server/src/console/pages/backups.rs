@@ -1,41 +1,47 @@
-//! Lists, creates and restores backups.
+//! Lists, creates, restores and deletes backups.
 
 use maud::{Markup, html};
-use stator_model::Result;
-use stator_model::api::{BackupDescription, CreateBackup, ListBackups, RestoreTableFromBackup};
+use stator_model::api::{
+    BackupDescription, CreateBackup, DeleteBackup, DescribeBackup, ListBackups, OperationKind,
+    RestoreDescription, RestoreTableFromBackup, split_backup_arn,
+};
+use stator_model::{Error, Result};
 
+use super::recovery;
 use crate::console::Reply;
 use crate::console::format::{bytes, count, link, moment};
+use crate::console::forms::{Panel, required};
 use crate::console::layout::{Page, Section, badge, grid};
-use crate::console::visit::Visit;
+use crate::console::visit::{Form, Visit};
 
 pub(in crate::console) async fn list(visit: &Visit<'_>) -> Result<Page> {
     let mut request = ListBackups::default();
-    request.table_name = visit.form.given("table").map(str::to_owned);
+    let table = visit.form.given("table");
+    request.table_name = table.map(str::to_owned);
     request.exclusive_start_backup_arn = visit.form.given("after").map(str::to_owned);
     let page = visit.call(request).await?;
     let rows = html! { @for backup in &page.backups { (row(backup)) } };
     let body = html! {
-        h1 { "Backups" }
+        div .title {
+            h1 { "Backups" }
+            @if let Some(table) = table { p .soft.wrap { "of the table " (table) " · " a href="/backups" { "Show all" } } }
+        }
         section #backups .card data-live {
-            @if page.backups.is_empty() { p .soft { "There are no backups yet." } } @else {
-                (grid(&["Backup", "Table", "State", "Moment", ">Items", ">Size", "Restore as a new table"], &rows))
+            @if page.backups.is_empty() {
+                p .soft {
+                    @if table.is_some() { "This table has no " } @else { "There are no " }
+                    @if visit.form.given("after").is_some() { "more " } "backups."
+                }
+            } @else {
+                (grid(&["Backup", "Table", "State", "Moment", ">Items", ">Size", "Restore as a new table", ""], &rows))
             }
-            @if page.backups.iter().any(|backup| backup.shares_disk) {
-                p .soft { "The backups are on the same disk as the data. " code { "--backup-store" } " keeps them elsewhere." }
-            }
+            @if page.backups.iter().any(|backup| backup.shares_disk) { (shared_disk_note()) }
             @if let Some(after) = &page.last_evaluated_backup_arn {
                 p { a href=(link("/backups", &[("table", visit.form.get("table")), ("after", after)])) { "Next page" } }
             }
         }
-        section .card {
-            h2 { "Create a backup" }
-            form .row method="post" action="/backups" {
-                label { "Table" input name="table" required; }
-                label { "Name of the backup" input name="name" required minlength="3"; }
-                button .primary { "Create the backup" }
-            }
-        }
+        (creation_form(&visit.form, None).card(None))
+        (recovery::restore_form(&visit.form, None).card(None))
     };
     Ok(Page::new("Backups", Section::Backups, body))
 }
@@ -53,25 +59,110 @@ fn row(backup: &BackupDescription) -> Markup {
             td { (moment(backup.created_ms)) }
             td .number { (count(backup.item_count)) }
             td .number { (bytes(backup.size_bytes)) }
-            td { @if backup.is_available {
-                form .inline.tight method="post" action="/backups/restore" {
-                    input type="hidden" name="backup" value=(backup.backup_arn);
-                    input name="name" aria-label="Name of the new table" placeholder="name" required minlength="3";
-                    button { "Restore" }
-                }
+            td { @if backup.is_available { (restore_form(&backup.backup_arn, "")) } }
+            // The last backup of a deleted table cannot be deleted.
+            td { @if let Some(expires_ms) = backup.expires_ms.filter(|_| backup.failure.is_none()) {
+                span .soft { "kept until " (moment(expires_ms)) }
+            } @else {
+                a href=(link("/backups/delete", &[("backup", &backup.backup_arn)])) { "Delete" }
             } }
         }
     }
 }
 
+pub(super) fn shared_disk_note() -> Markup {
+    html! { p .soft { "The backups are on the same disk as the data. " code { "--backup-store" } " keeps them elsewhere." } }
+}
+
+/// Asks for a table, unless the form is on the page of one.
+pub(super) fn table_field(form: &Form, table: Option<&str>, label: &str) -> Markup {
+    match table {
+        Some(table) => html! { input type="hidden" name="table" value=(table); },
+        None => required(form, "table", label),
+    }
+}
+
+pub(super) fn creation_form(form: &Form, table: Option<&str>) -> Panel {
+    let body = html! {
+        form .row method="post" action="/backups" {
+            (table_field(form, table, "Table"))
+            (required(form, "name", "Name of the backup"))
+            button .primary { "Create the backup" }
+        }
+    };
+    Panel { title: "Create a backup", body }
+}
+
 pub(in crate::console) async fn create(visit: &Visit<'_>) -> Result<Reply> {
     let [table, name] = ["table", "name"].map(|field| visit.form.get(field).trim());
-    visit.call(CreateBackup::new(table, name)).await?;
-    Ok(Reply::Redirect(link("/backups", &[("table", table)])))
+    Ok(match visit.call(CreateBackup::new(table, name)).await {
+        Ok(_) => visit.done(
+            &link("/backups", &[("table", table)]),
+            html! { "The backup " (name) " has begun. The list shows its state." },
+        ),
+        Err(error) => creation_form(&visit.form, None).page(Section::Backups, Some(&error)).into(),
+    })
+}
+
+/// Names a backup for people. A visitor who may not describe it sees its ARN.
+async fn caption(visit: &Visit<'_>, arn: &str) -> Markup {
+    let may = visit.may(OperationKind::DescribeBackup, split_backup_arn(arn).map(|it| it.0));
+    let backup = if may { visit.call(DescribeBackup::new(arn)).await.ok() } else { None };
+    html! {
+        p .wrap { @if let Some(backup) = backup {
+            "The backup " strong { (backup.backup_name) } " of the table " (backup.table_name) ", from " (moment(backup.created_ms)) "."
+        } @else { code { (arn) } } }
+    }
+}
+
+fn restore_form(arn: &str, name: &str) -> Markup {
+    html! {
+        form .inline.tight method="post" action="/backups/restore" {
+            input type="hidden" name="backup" value=(arn);
+            input name="name" value=(name) aria-label="Name of the new table" placeholder="name" required;
+            button { "Restore" }
+        }
+    }
 }
 
 pub(in crate::console) async fn restore(visit: &Visit<'_>) -> Result<Reply> {
-    let name = visit.form.get("name").trim();
-    visit.call(RestoreTableFromBackup::new(visit.form.get("backup"), name)).await?;
-    Ok(Reply::Redirect(format!("/tables/{name}")))
+    let (arn, name) = (visit.form.get("backup"), visit.form.get("name").trim());
+    let error = match visit.call(RestoreTableFromBackup::new(arn, name)).await {
+        Ok(restore) => return Ok(restore_begun(visit, &restore)),
+        Err(error) => error,
+    };
+    let caption = caption(visit, arn).await;
+    let body = html! { (caption) (restore_form(arn, name)) };
+    Ok(Panel { title: "Restore as a new table", body }.page(Section::Backups, Some(&error)).into())
+}
+
+/// Leads to the page of the new table, which shows how the restore ends.
+pub(super) fn restore_begun(visit: &Visit<'_>, restore: &RestoreDescription) -> Reply {
+    let text = html! { "The restore " @if let Some(ms) = restore.moment_ms { "to " (moment(ms)) " " } "has begun." };
+    visit.done(&format!("/tables/{}", restore.table_name), text)
+}
+
+pub(in crate::console) async fn confirm_deletion(
+    visit: &Visit<'_>,
+    error: Option<&Error>,
+) -> Result<Page> {
+    let arn = visit.form.get("backup");
+    let caption = caption(visit, arn).await;
+    let body = html! {
+        form .stack method="post" action="/backups/delete" {
+            (caption)
+            p .soft { "You cannot undo this." }
+            div .inline { button .danger name="backup" value=(arn) { "Delete the backup" } a href="/backups" { "Cancel" } }
+        }
+    };
+    Ok(Panel { title: "Delete a backup", body }.page(Section::Backups, error))
+}
+
+pub(in crate::console) async fn delete(visit: &Visit<'_>) -> Result<Reply> {
+    match visit.call(DeleteBackup::new(visit.form.get("backup"))).await {
+        Ok(backup) => {
+            Ok(visit.done("/backups", html! { "The backup " (backup.backup_name) " is deleted." }))
+        }
+        Err(error) => confirm_deletion(visit, Some(&error)).await.map(Reply::from),
+    }
 }

@@ -3,20 +3,23 @@
 
 use maud::{Markup, html};
 use stator_files::grid::line;
-use stator_model::api::{Record, StreamSwitch, UpdateTable, Watch, WatchFrom};
+use stator_model::api::{EventName, Record, StreamSwitch, UpdateTable, Watch, WatchFrom};
 use stator_model::schema::StreamView;
-use stator_model::{EncodedItem, Result};
-use stator_proto::json::item_to_plain_json;
+use stator_model::{EncodedItem, Item, Result};
+use stator_proto::json::{item_to_plain_json, value_to_plain_json};
 
 use crate::advice::counted;
 use crate::console::Reply;
-use crate::console::format::moment;
+use crate::console::format::{attribute_name, moment};
 use crate::console::layout::{Page, badge, grid};
 use crate::console::visit::Visit;
 
 /// One answer shows at most so many changes. Nobody could read more.
 const SHOWN_MAX: usize = 50;
-const IMAGE_CHARS_MAX: usize = 300;
+/// The short form of an image has so many attributes, and so many characters of each.
+const ATTRIBUTES_MAX: usize = 8;
+const VALUE_CHARS_MAX: usize = 60;
+const IMAGE_CHARS_MAX: usize = 20_000;
 
 pub(in crate::console) async fn show(visit: &Visit<'_>, name: &str) -> Result<Page> {
     let place = visit.form.given("place").map(str::to_owned);
@@ -39,8 +42,8 @@ pub(in crate::console) async fn show(visit: &Visit<'_>, name: &str) -> Result<Pa
     }
     answer.records.sort_by_key(|record| record.created_ms);
     let rows = html! {
-        @for record in answer.records.iter().rev().take(SHOWN_MAX) { (row(record)) }
-        @if skipped > 0 { tr { td .soft colspan="4" { "Not shown: at least " (counted(skipped, "change")) } } }
+        @for record in answer.records.iter().rev().take(SHOWN_MAX) { (row(record)?) }
+        @if skipped > 0 { tr { td .soft colspan="5" { "Not shown: at least " (counted(skipped, "change")) } } }
     };
     let body = html! {
         section #changes .card {
@@ -51,28 +54,52 @@ pub(in crate::console) async fn show(visit: &Visit<'_>, name: &str) -> Result<Pa
                     noscript { button { "Load new changes" } }
                 } @else { span .soft { "The stream has ended." } }
             }
-            (grid(&["Time", "Change", "Key", "Item"], &rows))
+            (grid(&["Time", "Change", "Key", "Before", "After"], &rows))
         }
     };
     Ok(Page::of_table(name, "/changes", &body))
 }
 
-fn row(record: &Record) -> Markup {
-    let json = |item: &EncodedItem| {
-        let text = item.decode().map(|item| item_to_plain_json(&item).to_string());
-        line(&text.unwrap_or_default(), IMAGE_CHARS_MAX)
+fn row(record: &Record) -> Result<Markup> {
+    let decode = |image: Option<&EncodedItem>| image.map(EncodedItem::decode).transpose();
+    let (old, new) = (decode(record.old_image.as_ref())?, decode(record.new_image.as_ref())?);
+    let key = record.keys.decode()?;
+    let kind = match &record.lost_region {
+        Some(region) => format!("conflict, lost by {region}"),
+        None if record.by_expiry => "expired".to_owned(),
+        None => record.event_name.name().to_lowercase(),
     };
-    let kind = if record.by_expiry {
-        "expired".to_owned()
-    } else {
-        record.event_name.name().to_lowercase()
-    };
-    html! {
+    Ok(html! {
         tr {
             td { (moment(record.created_ms)) }
             td { (badge("plain", &kind)) }
-            td .wrap { code { (json(&record.keys)) } }
-            td .wrap { @if let Some(item) = record.new_image.as_ref().or(record.old_image.as_ref()) { code { (json(item)) } } }
+            td .wrap { code { (item_to_plain_json(&key).to_string()) } }
+            @for (item, other, absent_in) in [(&old, &new, EventName::Insert), (&new, &old, EventName::Remove)] {
+                td .wrap {
+                    @if let Some(item) = item { (image(item, other.as_ref(), &key)) }
+                    @else if record.event_name == absent_in { span .soft { "no item" } }
+                    @else { span .soft { "not in this stream" } }
+                }
+            }
+        }
+    })
+}
+
+/// An item without its key. The attributes that differ in `other` come first, and are marked.
+fn image(item: &Item, other: Option<&Item>, key: &Item) -> Markup {
+    let attributes = item.iter().filter(|(name, _)| !key.contains_key(*name));
+    let mut attributes = Vec::from_iter(attributes.map(|(name, value)| {
+        let text = format!("{}: {}", attribute_name(name), value_to_plain_json(value));
+        (other.is_none_or(|other| other.get(name) == Some(value)), line(&text, VALUE_CHARS_MAX))
+    }));
+    attributes.sort_by_key(|(is_same, _)| *is_same);
+    html! {
+        @for (is_same, text) in attributes.iter().take(ATTRIBUTES_MAX) {
+            div { code { @if *is_same { (text) } @else { mark { (text) } } } }
+        }
+        @if attributes.is_empty() { span .soft { "only the key" } }
+        @if attributes.len() > ATTRIBUTES_MAX || attributes.iter().any(|(_, text)| text.ends_with('…')) {
+            details { summary .soft { "More" } code { (line(&item_to_plain_json(item).to_string(), IMAGE_CHARS_MAX)) } }
         }
     }
 }
@@ -82,5 +109,5 @@ pub(in crate::console) async fn enable(visit: &Visit<'_>, name: &str) -> Result<
     visit
         .call(UpdateTable { table_name: name.to_owned(), stream, ..UpdateTable::default() })
         .await?;
-    Ok(Reply::Redirect(format!("/tables/{name}/changes")))
+    Ok(visit.done(&format!("/tables/{name}/changes"), html! { "The stream is enabled." }))
 }

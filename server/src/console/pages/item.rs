@@ -14,6 +14,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::console::Reply;
 use crate::console::format::link;
+use crate::console::forms::Panel;
 use crate::console::layout::{Page, error_box};
 use crate::console::visit::Visit;
 
@@ -24,9 +25,21 @@ const INDENTED_BYTES_MAX: usize = 1 << 20;
 /// A condition has room to compare so many attributes.
 const COMPARED_MAX: usize = 100;
 
-/// The primary key of an item. `None` if the item lacks a part of it.
-pub(super) fn key_of(item: &Item, schema: &KeySchema) -> Option<Item> {
-    schema.own_keys().map(|key| Some((key.name.clone(), item.get(&key.name)?.clone()))).collect()
+/// The primary key of an item.
+///
+/// # Errors
+/// The item lacks a part of it.
+pub(super) fn key_of(item: &Item, schema: &KeySchema) -> Result<Item> {
+    let parts = schema.own_keys().map(|key| match item.get(&key.name) {
+        Some(value) => Ok((key.name.clone(), value.clone())),
+        None => Err(Error::validation(format!("The item lacks the key attribute {:?}", key.name))),
+    });
+    parts.collect()
+}
+
+/// The page of an item.
+pub(super) fn path_of(table: &str, key: &Item) -> String {
+    link(&format!("/tables/{table}/item"), &[("key", &write_key(key))])
 }
 
 /// A key as the value of a field.
@@ -51,24 +64,47 @@ struct Draft<'a> {
     is_typed: bool,
 }
 
+impl Draft<'_> {
+    fn item(&self) -> Result<Item> {
+        if !may_fit(self.text, 1) {
+            return Err(Error::validation(too_large()));
+        }
+        let json = parse(self.text.as_bytes())?;
+        let item = if self.is_typed { from_dynamodb_json(&json) } else { from_plain_json(&json) };
+        item.map_err(Error::validation)
+    }
+
+    /// The text in the other kind of JSON.
+    fn converted(&self) -> Result<String> {
+        let item = self.item()?;
+        match item.iter().find(|(_, value)| !is_plain(value)) {
+            Some((name, _)) => Err(Error::validation(format!(
+                "Plain JSON cannot express the set or binary in {name:?}"
+            ))),
+            None => Ok(text_of(&item, !self.is_typed)),
+        }
+    }
+}
+
+fn text_of(item: &Item, is_typed: bool) -> String {
+    let json = if is_typed { item_to_dynamodb_json(item) } else { item_to_plain_json(item) };
+    let indented = Some(format!("{json:#}")).filter(|text| text.len() <= INDENTED_BYTES_MAX);
+    indented.unwrap_or_else(|| json.to_string())
+}
+
+fn no_item() -> Error {
+    Error::new(ErrorKind::ResourceNotFound, "The table has no item with this key")
+}
+
 pub(in crate::console) async fn show(visit: &Visit<'_>, name: &str) -> Result<Page> {
     let key = visit.form.given("key");
     let item = match key {
-        Some(key) => get(visit, name, read_key(key)?).await?.ok_or_else(|| {
-            Error::new(ErrorKind::ResourceNotFound, "The table has no item with this key")
-        })?,
+        Some(key) => get(visit, name, read_key(key)?).await?.ok_or_else(no_item)?,
         None => blank(&visit.table(name).await?.key_schema),
     };
     let is_typed = !item.values().all(is_plain) || visit.form.get("format") == "typed";
-    let json = if is_typed { item_to_dynamodb_json(&item) } else { item_to_plain_json(&item) };
-    let text = Some(format!("{json:#}")).filter(|text| text.len() <= INDENTED_BYTES_MAX);
-    let draft = Draft {
-        key,
-        version: &version(&item),
-        text: &text.unwrap_or_else(|| json.to_string()),
-        is_typed,
-    };
-    Ok(editor(visit, name, &draft, None))
+    let draft = Draft { key, version: &version(&item), text: &text_of(&item, is_typed), is_typed };
+    Ok(editor(name, &draft, None))
 }
 
 async fn get(visit: &Visit<'_>, name: &str, key: Item) -> Result<Option<Item>> {
@@ -91,12 +127,11 @@ fn blank(schema: &KeySchema) -> Item {
     schema.own_keys().map(|key| (key.name.clone(), value(key.key_type))).collect()
 }
 
-fn editor(visit: &Visit<'_>, name: &str, draft: &Draft<'_>, error: Option<&Error>) -> Page {
+fn editor(name: &str, draft: &Draft<'_>, error: Option<&Error>) -> Page {
     let (path, key) = (format!("/tables/{name}/item"), draft.key.unwrap_or_default());
     let body = html! {
         form .card.stack method="post" action=(path) {
             h2 { @if draft.key.is_some() { "Item" } @else { "New item" } }
-            @if visit.form.given("saved").is_some() { p .finding.good role="status" { "The item is saved." } }
             (error_box(error))
             input type="hidden" name="key" value=(key);
             input type="hidden" name="version" value=(draft.version);
@@ -107,19 +142,16 @@ fn editor(visit: &Visit<'_>, name: &str, draft: &Draft<'_>, error: Option<&Error
             }
             div .inline {
                 button .primary { "Save" }
-                @if !draft.is_typed {
-                    a href=(link(&path, &[("key", key), ("format", "typed")])) { "Edit with types, for sets and binaries" }
+                button name="convert" value="yes" { @if draft.is_typed { "Edit as plain JSON" } @else { "Edit with types" } }
+                span .soft {
+                    @if !draft.is_typed { "Sets and binaries need types. " }
+                    @if draft.key.is_some() { "Saving with another key makes a copy." }
                 }
             }
         }
         @if draft.key.is_some() {
-            details .card {
-                summary { "Delete the item" }
-                form method="post" action={ (path) "/delete" } {
-                    input type="hidden" name="key" value=(key);
-                    button .danger { "Delete the item" }
-                }
-            }
+            @let deletion = deletion_form(name, key);
+            details .card { summary { (deletion.title) } (deletion.body) }
         }
     };
     Page::of_table(name, "/items", &body).with_error(error)
@@ -134,32 +166,26 @@ pub(in crate::console) async fn save(visit: &Visit<'_>, name: &str) -> Result<Re
         text: form.get("item"),
         is_typed,
     };
-    Ok(match put(visit, name, &draft).await {
-        Ok(key) => {
-            let fields = [("key", &*write_key(&key)), ("saved", "yes")];
-            Reply::Redirect(link(&format!("/tables/{name}/item"), &fields))
-        }
-        Err(error) => editor(visit, name, &draft, Some(&error)).into(),
-    })
+    let reply = match form.given("convert") {
+        Some(_) => draft.converted().map(|text| {
+            editor(name, &Draft { text: &text, is_typed: !is_typed, ..draft }, None).into()
+        }),
+        None => put(visit, name, &draft).await,
+    };
+    Ok(reply.unwrap_or_else(|error| editor(name, &draft, Some(&error)).into()))
 }
 
-/// Writes the item, and returns its key. It replaces only the item that was opened, and only if
-/// that is unchanged. No condition notices an attribute that is added between the read and the put.
-async fn put(visit: &Visit<'_>, name: &str, draft: &Draft<'_>) -> Result<Item> {
-    if !may_fit(draft.text, 1) {
-        return Err(Error::validation(too_large()));
-    }
-    let json = parse(draft.text.as_bytes())?;
-    let item = if draft.is_typed { from_dynamodb_json(&json) } else { from_plain_json(&json) };
-    let (item, schema) = (item.map_err(Error::validation)?, visit.table(name).await?.key_schema);
-    let key = key_of(&item, &schema)
-        .ok_or_else(|| Error::validation("The item lacks an attribute of its key"))?;
+/// Writes the item. It replaces only the item that was opened, and only if that is unchanged. No
+/// condition notices an attribute that is added between the read and the put.
+async fn put(visit: &Visit<'_>, name: &str, draft: &Draft<'_>) -> Result<Reply> {
+    let (item, schema) = (draft.item()?, visit.table(name).await?.key_schema);
+    let (key, opened) = (key_of(&item, &schema)?, draft.key.map(read_key).transpose()?);
     let mut put = PutItem {
         table_name: name.to_owned(),
         item: EncodedItem::encode(&item),
         ..PutItem::default()
     };
-    let is_new = draft.key.map(read_key).transpose()?.as_ref() != Some(&key);
+    let is_new = opened.as_ref() != Some(&key);
     let conflict = match is_new {
         true => "Another item has this key",
         false => {
@@ -182,14 +208,47 @@ async fn put(visit: &Visit<'_>, name: &str, draft: &Draft<'_>) -> Result<Item> {
         }
     }
     put.condition_expression = Some(conditions.join(" AND "));
-    visit.call(put).await.map(|_| key).map_err(|error| match error.kind() {
+    visit.call(put).await.map_err(|error| match error.kind() {
         ErrorKind::ConditionalCheckFailed => conflict(),
         _ => error,
-    })
+    })?;
+    let text = html! {
+        @if let Some(original) = opened.filter(|_| is_new) {
+            "The item is copied, because you changed its key. This has not changed or deleted "
+            a href=(path_of(name, &original)) { "the original" } "."
+        } @else { "The item is saved." }
+    };
+    Ok(visit.done(&path_of(name, &key), text))
 }
 
 pub(in crate::console) async fn delete(visit: &Visit<'_>, name: &str) -> Result<Reply> {
     let key = read_key(visit.form.get("key"))?;
-    visit.call(DeleteItem { table_name: name.to_owned(), key, ..DeleteItem::default() }).await?;
-    Ok(Reply::Redirect(format!("/tables/{name}/items")))
+    let attribute = key.keys().next().cloned().ok_or_else(no_item)?;
+    // Without a condition, deleting a missing item would succeed.
+    let request = DeleteItem {
+        table_name: name.to_owned(),
+        key,
+        condition_expression: Some("attribute_exists(#k)".to_owned()),
+        expression_attribute_names: [("#k".to_owned(), attribute)].into(),
+        ..DeleteItem::default()
+    };
+    let error = match visit.call(request).await {
+        Ok(_) => {
+            return Ok(
+                visit.done(&format!("/tables/{name}/items"), html! { "The item is deleted." })
+            );
+        }
+        Err(error) if error.kind() == ErrorKind::ConditionalCheckFailed => no_item(),
+        Err(error) => error,
+    };
+    Ok(deletion_form(name, visit.form.get("key")).refused(name, "/items", &error))
+}
+
+fn deletion_form(table: &str, key: &str) -> Panel {
+    let body = html! {
+        form method="post" action={ "/tables/" (table) "/item/delete" } {
+            button .danger name="key" value=(key) { "Delete the item" }
+        }
+    };
+    Panel { title: "Delete the item", body }
 }

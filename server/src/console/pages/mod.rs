@@ -1,13 +1,16 @@
-//! The pages of the console. `problems`, `hot_keys` and `partitions` are parts of several.
+//! The pages of the console. The private modules are parts of several.
 
 pub(super) mod backups;
 pub(super) mod changes;
 pub(super) mod cluster;
 mod hot_keys;
 pub(super) mod item;
+mod item_grid;
 pub(super) mod items;
 mod partitions;
 mod problems;
+pub(super) mod recovery;
+pub(super) mod settings;
 pub(super) mod sql;
 pub(super) mod table;
 pub(super) mod tables;

@@ -3,15 +3,15 @@
 use maud::{Markup, html};
 use serde_json::json;
 use stator_catalog::records::TableRecord;
-use stator_model::Result;
-use stator_model::api::OperationKind;
-use stator_model::schema::{KeyAttribute, TableDescription};
+use stator_model::api::{DescribeRestore, OperationKind};
+use stator_model::schema::{KeyAttribute, TableDescription, TableStatus};
+use stator_model::{Error, ErrorKind, Result};
 
 use super::{hot_keys, partitions};
 use crate::activity::insights::switches;
 use crate::advice::counted;
 use crate::console::Reply;
-use crate::console::format::{bytes, count, figure, moment};
+use crate::console::format::{attribute_name, bytes, count, figure, moment};
 use crate::console::layout::{Page, badge, grid, tile};
 use crate::console::visit::Visit;
 use crate::dynamodb::inside;
@@ -19,16 +19,27 @@ use crate::dynamodb::inside;
 const KEYS_SHOWN: usize = 10;
 
 pub(in crate::console) async fn show(visit: &Visit<'_>, name: &str) -> Result<Page> {
-    let table = visit.table(name).await?;
+    let table = match visit.table(name).await {
+        Err(error) if error.kind() == ErrorKind::ResourceNotFound => {
+            return Err(failed_restore(visit, name).await.unwrap_or(error));
+        }
+        table => table?,
+    };
     let snapshot = visit.snapshot().await?;
     let known = snapshot.as_deref().and_then(|snapshot| Some((snapshot, snapshot.record(name)?)));
     let body = html! {
+        div #state data-live {
+            @if table.status == TableStatus::Creating {
+                p .finding.warning.notice { "The table is not ready: it is still being created or filled." }
+            }
+        }
         dl #tiles .tiles data-live {
             (tile("Items", &count(table.item_count)))
             (tile("Size", &bytes(table.size_bytes)))
             (tile("Partitions", &table.partitions.to_string()))
             @if let Some((snapshot, _)) = known { (tile("Requests/s", &figure(snapshot.table_rate(name)))) }
         }
+        div #indexes data-live { (indexes(&table)) }
         div #partitions data-live {
             @if let Some((snapshot, record)) = known {
                 section .card { h2 { "Partitions and replicas" } (partitions::map(snapshot, record)) }
@@ -47,24 +58,17 @@ pub(in crate::console) async fn show(visit: &Visit<'_>, name: &str) -> Result<Pa
                 }
             }
         }
-        div #indexes data-live { (indexes(&table)) }
-        details .card {
-            summary { "Create a backup" }
-            form .row method="post" action="/backups" {
-                input type="hidden" name="table" value=(name);
-                label { "Name of the backup" input name="name" required minlength="3"; }
-                button .primary { "Create the backup" }
-            }
-        }
-        details .card {
-            summary { "Delete the table" }
-            form .row method="post" action={ "/tables/" (name) "/delete" } {
-                label { "Type its name to delete it and all its items" input name="name" required autocomplete="off"; }
-                button .danger { "Delete the table" }
-            }
-        }
     };
     Ok(Page::of_table(name, "", &body))
+}
+
+/// A restore that fails deletes its table. Returns the cause, if a missing table has ended so.
+async fn failed_restore(visit: &Visit<'_>, name: &str) -> Option<Error> {
+    let failure = visit.call(DescribeRestore::new(name)).await.ok()?.failure?;
+    Some(Error::new(
+        ErrorKind::ResourceNotFound,
+        format!("The table {name} does not exist: {failure}"),
+    ))
 }
 
 /// The status of a table or an index, from DynamoDB's name for it.
@@ -75,7 +79,7 @@ pub(super) fn status(name: &str) -> Markup {
 fn keys<'a>(keys: impl IntoIterator<Item = &'a KeyAttribute>) -> Markup {
     let keys: Vec<_> = keys.into_iter().collect();
     html! {
-        @for key in &keys { code { (key.name) } " " span .soft { (key.key_type.attribute_type().name()) } " " }
+        @for key in &keys { code { (attribute_name(&key.name)) } " " span .soft { (key.key_type.attribute_type().name()) } " " }
         @if keys.is_empty() { "none" }
     }
 }
@@ -91,9 +95,9 @@ fn settings(table: &TableDescription, record: Option<&TableRecord>) -> Markup {
             dt { "Stream" } dd { (stream.map_or("off", |stream| stream.view.name())) }
             @if let Some(record) = record {
                 dt { "Expiry" }
-                dd { @if let Some(name) = &record.settings.expires_by { "by " code { (name) } } @else { "off" } }
+                dd { @if let Some(name) = &record.settings.expires_by { "by " code { (attribute_name(name)) } } @else { "off" } }
                 @let recovery = record.settings.archive.as_ref().and_then(|it| it.recovery.as_ref());
-                dt { "Recovery" } dd { (recovery.map_or_else(|| "off".to_owned(), |it| counted(it.days, "day"))) }
+                dt { "Point-in-time recovery" } dd { (recovery.map_or_else(|| "off".to_owned(), |it| counted(it.days, "day"))) }
                 dt { "Copies" } dd { (record.copies.map_or_else(|| "as the cluster".to_owned(), |it| it.to_string())) }
             }
             dt { "Other regions" } dd { @if regions.is_empty() { "none" } @else { (regions.join(", ")) } }
@@ -118,7 +122,7 @@ fn indexes(table: &TableDescription) -> Markup {
             tr {
                 th scope="row" { (index.name) } td { "local" }
                 td { (keys([&table.key_schema.partition])) } td { (keys([&index.sort])) }
-                td { (index.projection.name()) } td { (status("ACTIVE")) } td {}
+                td { (index.projection.name()) } td { (status(table.status.name())) } td {}
             }
         }
     };

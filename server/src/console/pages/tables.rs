@@ -1,33 +1,23 @@
-//! Lists, creates and deletes tables.
+//! Lists and creates tables.
 
 use maud::{Markup, html};
-use stator_model::api::{CreateTable, DeleteTable, ListTables, OperationKind};
-use stator_model::schema::{KeyAttribute, KeySchema, KeyType, StreamView};
-use stator_model::{Error, Result};
+use stator_model::Result;
+use stator_model::api::{CreateTable, ListTables, OperationKind};
+use stator_model::schema::{KeySchema, StreamView};
 
 use crate::advice::{counted, is_under_replicated};
 use crate::console::Reply;
 use crate::console::format::{bytes, count, figure, link};
-use crate::console::layout::{Page, Section, badge, error_box, grid};
+use crate::console::forms::{Panel, checkbox, key_fields, required};
+use crate::console::layout::{Page, Section, badge, grid};
 use crate::console::snapshot::Snapshot;
 use crate::console::visit::{Form, Visit};
 
 const PAGE: usize = 100;
-const KEY_TYPES: [(&str, KeyType); 3] =
-    [("string", KeyType::S), ("number", KeyType::N), ("binary", KeyType::B)];
 
-/// `error` is that of a table that could not be created.
-pub(in crate::console) async fn list(visit: &Visit<'_>, error: Option<&Error>) -> Result<Page> {
+pub(in crate::console) async fn list(visit: &Visit<'_>) -> Result<Page> {
     if !visit.may(OperationKind::ListTables, None) {
-        let body = html! {
-            h1 { "Tables" }
-            (error_box(error))
-            form .card.row action="/open" {
-                label { "Your key may not list tables. Name one" input name="name" required autofocus; }
-                button .primary { "Open" }
-            }
-        };
-        return Ok(Page::new("Tables", Section::Tables, body).with_error(error));
+        return Ok(opening_form(&visit.form).page(Section::Tables, None));
     }
     let (filter, after) = (visit.form.get("filter"), visit.form.get("after"));
     let mut names = names(visit).await?;
@@ -41,6 +31,8 @@ pub(in crate::console) async fn list(visit: &Visit<'_>, error: Option<&Error>) -
     let rows = html! { @for name in names.iter().take(PAGE) { (row(name, snapshot.as_deref())) } };
     let body = html! {
         div .title { h1 { "Tables" } p .soft { (counted(total, "table")) } }
+        @let creation = creation_form(&visit.form);
+        details .card open[total == 0] { summary { (creation.title) } (creation.body) }
         section .card {
             @if total == 0 { p .soft { "There are no tables yet." } } @else {
                 form .row action="/tables" role="search" {
@@ -51,18 +43,25 @@ pub(in crate::console) async fn list(visit: &Visit<'_>, error: Option<&Error>) -
                 @if let Some(next) = next { p { a href=(next) { "Next page" } } }
             }
         }
-        details .card open[total == 0 || error.is_some()] {
-            summary { "Create a table" }
-            (error_box(error))
-            (creation_form(&visit.form))
+    };
+    Ok(Page::new("Tables", Section::Tables, body))
+}
+
+fn opening_form(form: &Form) -> Panel {
+    let body = html! {
+        form .row action="/open" {
+            (required(form, "name", "Your key may not list tables. Name one"))
+            button .primary { "Open" }
         }
     };
-    Ok(Page::new("Tables", Section::Tables, body).with_error(error))
+    Panel { title: "Tables", body }
 }
 
 pub(in crate::console) async fn open(visit: &Visit<'_>) -> Result<Reply> {
-    let table = visit.table(visit.form.get("name").trim()).await?;
-    Ok(Reply::Redirect(format!("/tables/{}", table.table_name)))
+    Ok(match visit.table(visit.form.get("name").trim()).await {
+        Ok(table) => Reply::Redirect(format!("/tables/{}", table.table_name)),
+        Err(error) => opening_form(&visit.form).page(Section::Tables, Some(&error)).into(),
+    })
 }
 
 async fn names(visit: &Visit<'_>) -> Result<Vec<String>> {
@@ -103,62 +102,35 @@ fn row(name: &str, snapshot: Option<&Snapshot>) -> Markup {
     }
 }
 
-fn creation_form(form: &Form) -> Markup {
-    let key = |field: &str, label: &str, is_required: bool| {
-        let type_field = format!("{field}_type");
-        html! {
-            div .row {
-                label { (label) input name=(field) value=(form.get(field)) required[is_required]; }
-                label {
-                    "Type"
-                    select name=(type_field) {
-                        @for (name, _) in KEY_TYPES { option selected[form.get(&type_field) == name] { (name) } }
-                    }
-                }
-            }
-        }
-    };
-    html! {
+fn creation_form(form: &Form) -> Panel {
+    let body = html! {
         form .stack method="post" action="/tables" {
-            label { "Name" input name="name" value=(form.get("name")) required minlength="3" maxlength="255"; }
-            (key("key", "Partition key", true))
-            (key("sort", "Sort key (optional)", false))
-            label .check {
-                input type="checkbox" name="stream" checked[form.given("stream").is_some()];
-                "Record changes in a stream"
-            }
+            (required(form, "name", "Name"))
+            (key_fields(form, "key", "Partition key"))
+            (key_fields(form, "sort", "Sort key (optional)"))
+            (checkbox(form, "stream", "Record changes in a stream"))
             button .primary { "Create the table" }
         }
-    }
+    };
+    Panel { title: "Create a table", body }
 }
 
 pub(in crate::console) async fn create(visit: &Visit<'_>) -> Result<Reply> {
-    let form = &visit.form;
-    let key = |field: &str| {
-        let named = KEY_TYPES.iter().find(|(name, _)| *name == form.get(&format!("{field}_type")));
-        KeyAttribute {
-            name: form.get(field).to_owned(),
-            key_type: named.map_or(KeyType::S, |it| it.1),
-        }
+    let (form, name) = (&visit.form, visit.form.get("name").trim());
+    let create = async {
+        let sort = form.given("sort").map(|_| form.key_attribute("sort")).transpose()?;
+        let request = CreateTable {
+            table_name: name.to_owned(),
+            key_schema: KeySchema::new(form.key_attribute("key")?, sort),
+            partitions: None,
+            deletion_protection: false,
+            stream: form.given("stream").map(|_| StreamView::NewAndOldImages),
+            global_indexes: Vec::new(),
+        };
+        visit.call(request).await
     };
-    let request = CreateTable {
-        table_name: form.get("name").trim().to_owned(),
-        key_schema: KeySchema::new(key("key"), form.given("sort").map(|_| key("sort"))),
-        partitions: None,
-        deletion_protection: false,
-        stream: form.given("stream").map(|_| StreamView::NewAndOldImages),
-        global_indexes: Vec::new(),
-    };
-    match visit.call(request).await {
-        Ok(created) => Ok(Reply::Redirect(format!("/tables/{}", created.table.table_name))),
-        Err(error) => list(visit, Some(&error)).await.map(Reply::from).or(Err(error)),
-    }
-}
-
-pub(in crate::console) async fn delete(visit: &Visit<'_>, name: &str) -> Result<Reply> {
-    if visit.form.get("name") != name {
-        return Err(Error::validation("Type the name of the table to delete it"));
-    }
-    visit.call(DeleteTable { table_name: name.to_owned() }).await?;
-    Ok(Reply::Redirect("/tables".to_owned()))
+    Ok(match create.await {
+        Ok(_) => visit.done(&format!("/tables/{name}"), html! { "The table " (name) " is added." }),
+        Err(error) => creation_form(form).page(Section::Tables, Some(&error)).into(),
+    })
 }

@@ -1,0 +1,38 @@
+//! Carries a message of success from a form to the next page.
+//!
+//! The node keeps the message, and the address has only its id. So a link, a bookmark or a reload
+//! cannot report a change that has not just happened.
+
+use std::collections::VecDeque;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use maud::Markup;
+
+use crate::context::Identity;
+
+/// A browser fetches its notice at once, so few are waiting.
+const WAITING_MAX: usize = 64;
+
+pub(super) struct Notice {
+    pub(super) id: Arc<str>,
+    /// Only this visitor sees the notice.
+    pub(super) visitor: Identity,
+    pub(super) text: Markup,
+}
+
+#[derive(Default)]
+pub(super) struct Notices(Mutex<VecDeque<Notice>>);
+
+impl Notices {
+    pub(super) fn add(&self, notice: Notice) {
+        let mut waiting = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        waiting.truncate(WAITING_MAX - 1);
+        waiting.push_front(notice);
+    }
+
+    pub(super) fn take(&self, id: &str, visitor: &Identity) -> Option<Markup> {
+        let mut waiting = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let at = waiting.iter().position(|it| *it.id == *id && it.visitor == *visitor)?;
+        Some(waiting.remove(at)?.text)
+    }
+}
