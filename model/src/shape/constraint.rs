@@ -55,7 +55,8 @@ impl Shape {
     /// Returns the constraints that a value violates, in DynamoDB's order. Nested values are not
     /// checked.
     pub(super) fn violated_by(&self, value: &Document<'_>) -> Vec<Constraint> {
-        let mut violated = Vec::new();
+        let (mut violated, mut bounds) = (Vec::new(), self);
+        let in_name = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '.' | '-');
         let length = |count: usize| ("length", i64::try_from(count).unwrap_or(i64::MAX));
         let (what, size) = match (&self.kind, value) {
             (Kind::Enum(values), Document::Text(text)) => {
@@ -65,10 +66,14 @@ impl Shape {
                 return violated;
             }
             (Kind::TableName, Document::Text(text)) if !text.is_empty() => {
-                return TABLE_NAME.violated_by(value);
+                if !text.chars().all(in_name) {
+                    violated.push(Constraint::Pattern);
+                }
+                bounds = &TABLE_NAME;
+                // DynamoDB measures only the names of tables in UTF-16 units.
+                length(text.encode_utf16().count())
             }
             (Kind::Name, Document::Text(text)) => {
-                let in_name = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '.' | '-');
                 if text.is_empty() || !text.chars().all(in_name) {
                     violated.push(Constraint::Pattern);
                 }
@@ -80,11 +85,11 @@ impl Shape {
             (_, Document::Number(number)) => ("value", *number),
             _ => return violated,
         };
-        if size < self.min {
-            violated.push(Constraint::AtLeast(what, self.min));
+        if size < bounds.min {
+            violated.push(Constraint::AtLeast(what, bounds.min));
         }
-        if size > self.max {
-            violated.push(Constraint::AtMost(what, self.max));
+        if size > bounds.max {
+            violated.push(Constraint::AtMost(what, bounds.max));
         }
         violated
     }

@@ -97,3 +97,16 @@ fn long_names_are_cut() {
     assert!(error.message().starts_with("10 validation errors detected: "));
     assert!(error.message().len() < 20_000, "{} bytes", error.message().len());
 }
+
+#[test]
+fn names_of_tables_are_measured_in_utf16_and_those_of_indexes_in_characters() {
+    let names_length = |table: &str, index: &str| {
+        let request = [Document::text("TableName", table), Document::text("IndexName", index)];
+        let error = check("Scan", &request).unwrap_err();
+        assert!(error.message().contains("pattern"), "{error}");
+        error.message().contains(LENGTH)
+    };
+    let names = [1, 2, 127, 128].map(|count| "😀".repeat(count));
+    assert_eq!(names.each_ref().map(|it| names_length(it, "abc")), [true, false, false, true]);
+    assert_eq!(names.each_ref().map(|it| names_length("abc", it)), [true, true, false, false]);
+}

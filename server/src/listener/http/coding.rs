@@ -44,7 +44,6 @@ impl Coding {
     }
 
     fn from_name(name: &str) -> Option<Self> {
-        let name = if name.eq_ignore_ascii_case("x-gzip") { "gzip" } else { name };
         Self::ALL.into_iter().find(|coding| name.eq_ignore_ascii_case(coding.name()))
     }
 
@@ -105,6 +104,7 @@ pub(super) async fn decompress(head: &RequestHead<'_>, body: Bytes) -> Result<By
         |name: &str| ["", "identity", "aws-chunked"].iter().any(|it| name.eq_ignore_ascii_case(it));
     let coding = {
         let names = head.elements("content-encoding").filter(|name| !is_plain(name));
+        let names = names.map(|it| if it.eq_ignore_ascii_case("x-gzip") { "gzip" } else { it });
         let mut codings = names.map(Coding::from_name);
         match (codings.next(), codings.next()) {
             (None, _) => return Ok(body),
@@ -122,7 +122,7 @@ pub(super) async fn decompress(head: &RequestHead<'_>, body: Bytes) -> Result<By
 }
 
 /// Chooses the coding of an answer by `Accept-Encoding`: the first one with the highest weight.
-/// `None` if the answer must not be compressed.
+/// As in DynamoDB, a named coding wins over `*`, and `identity` is ignored.
 fn accepted(head: &RequestHead<'_>) -> Option<Coding> {
     let weighted = || {
         head.elements("accept-encoding").map(|element| {
@@ -131,22 +131,18 @@ fn accepted(head: &RequestHead<'_>) -> Option<Coding> {
             (name.trim(), weight.and_then(|weight| weight.parse::<f32>().ok()).unwrap_or(0.0))
         })
     };
-    // `*` stands for the codings that the header does not name.
-    let is_named = |coding| weighted().any(|(name, _)| Coding::from_name(name) == Some(coding));
-    let mut unnamed = None;
     let mut best = (None, 0.0);
     for (name, weight) in weighted() {
-        let coding = match name {
-            "*" => {
-                *unnamed.get_or_insert_with(|| Coding::ALL.into_iter().find(|it| !is_named(*it)))
-            }
-            name => Coding::from_name(name),
-        };
-        if weight > best.1 && (coding.is_some() || name.eq_ignore_ascii_case("identity")) {
-            best = (coding, weight);
+        if let Some(coding) = Coding::from_name(name).filter(|_| weight > best.1) {
+            best = (Some(coding), weight);
         }
     }
-    best.0
+    // `*` stands for the codings that the header does not name.
+    let is_named = |coding| weighted().any(|(name, _)| Coding::from_name(name) == Some(coding));
+    best.0.or_else(|| {
+        weighted().find(|(name, weight)| *name == "*" && *weight > 0.0)?;
+        Coding::ALL.into_iter().find(|coding| !is_named(*coding))
+    })
 }
 
 #[cfg(test)]
@@ -209,9 +205,20 @@ mod tests {
 
     #[test]
     fn the_first_coding_with_the_highest_weight_is_chosen() {
-        let gzip = ["gzip", "br, GZIP;q=0.5", "gzip, deflate", "deflate;q=0.9,gzip ; Q=1", "*"];
-        let deflate = ["deflate", "deflate,gzip ; q=1", "*, gzip;q=0", "gzip;q=0.1, *;q=0.2"];
-        let none = ["identity", "gzip;q=0", "", "br", "*;q=0", "gzip;q=0.5, identity", "gzip;q=x"];
+        let gzip = [
+            "gzip",
+            "br, GZIP;q=0.5",
+            "gzip, deflate",
+            "deflate;q=0.9,gzip ; Q=1",
+            "*",
+            "gzip;q=0.5,identity;q=0.8",
+            "identity, *;q=0.1",
+            "x-gzip;q=0, *",
+            "gzip;q=0.1, *;q=0.2",
+        ];
+        let deflate =
+            ["deflate", "deflate,gzip ; q=1", "*, gzip;q=0", "*, deflate", "x-gzip, deflate"];
+        let none = ["identity", "gzip;q=0", "", "br", "*;q=0", "x-gzip", "gzip;q=x"];
         for (values, expected) in [
             (&gzip[..], Some(Coding::Gzip)),
             (&deflate[..], Some(Coding::Deflate)),

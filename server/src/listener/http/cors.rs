@@ -14,6 +14,7 @@ const MAX_AGE: &str = "172800";
 
 /// The CORS headers of a request from a web page whose origin is allowed.
 pub(super) struct Page {
+    /// The page's origin, or `*` if all are allowed.
     origin: HeaderValue,
     /// The headers that the page wants to send, in a request with `OPTIONS`.
     asked: Option<HeaderValue>,
@@ -24,14 +25,16 @@ impl Page {
     /// request that still has the header.
     pub(super) fn take(headers: &mut HeaderMap, accepted: &[String]) -> Option<Self> {
         let origin = headers.get(header::ORIGIN)?;
-        if !accepted
-            .iter()
-            .any(|accepted| accepted == "*" || accepted.as_bytes() == origin.as_bytes())
-        {
+        let origin = if accepted.iter().any(|it| it == "*") {
+            HeaderValue::from_static("*")
+        } else if accepted.iter().any(|it| it.as_bytes() == origin.as_bytes()) {
+            origin.clone()
+        } else {
             return None;
-        }
+        };
         let asked = headers.get(header::ACCESS_CONTROL_REQUEST_HEADERS).cloned();
-        headers.remove(header::ORIGIN).map(|origin| Self { origin, asked })
+        headers.remove(header::ORIGIN);
+        Some(Self { origin, asked })
     }
 
     /// Tells the browser that the page may read the answer.

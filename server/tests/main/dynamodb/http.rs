@@ -238,7 +238,7 @@ async fn requests_that_sdks_do_not_send_are_answered() {
     let from_page = format!("{LIST}\r\norigin: https://any.example");
     let answer = Client::to(&node).await.send(&from_page, b"{}").await;
     let allowed = answer.header("access-control-allow-origin");
-    assert_eq!((answer.status, allowed), (200, Some("https://any.example")));
+    assert_eq!((answer.status, allowed), (200, Some("*")));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
