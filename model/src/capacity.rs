@@ -95,6 +95,21 @@ impl Usage {
         Self { table: at_rate(read_units(size.unwrap_or(0)), consistent_read), ..Self::default() }
     }
 
+    /// For the usage of one write, returns the read units of its larger item. They are at most 100.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn read_units_of_write(&self) -> u8 {
+        let bytes = (self.table / HALF_UNITS_PER_UNIT).saturating_mul(WRITE_UNIT_BYTES);
+        u8::try_from(read_units(bytes)).unwrap_or(u8::MAX)
+    }
+
+    /// Returns the usage of a strongly consistent read of so many units.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn of_read_units(units: u8) -> Self {
+        Self { table: at_rate(units.into(), true), ..Self::default() }
+    }
+
     /// Returns the usage of reading part of a Query or Scan page. It is not rounded up until
     /// `complete_page` is called.
     #[must_use]

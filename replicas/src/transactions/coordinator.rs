@@ -83,7 +83,7 @@ impl Transactions {
 
     pub(super) fn record(&self, verdict: &Verdict) {
         self.service.record(match verdict {
-            Verdict::Replayed => TransactionEvent::Replayed,
+            Verdict::Replayed(_) => TransactionEvent::Replayed,
             Verdict::Evaluated(all) if errors(all).next().is_none() => TransactionEvent::Committed,
             Verdict::Evaluated(all) if errors(all).all(is_conflict) => TransactionEvent::Conflict,
             Verdict::Evaluated(_) => TransactionEvent::Cancelled,
@@ -280,12 +280,12 @@ impl Attempt<'_> {
             return self.abort(Ok(results)).await;
         }
 
-        let mut committed = self.commit(own, true).await;
+        let mut committed = self.commit(own, Some(&results)).await;
         if committed == Ok(StepOutcome::TooLarge) {
             self.prepared.push(home);
             match node.prepare(replica, Some(self.owner.clone()), &home.work, deadline_ns).await {
                 Ok(own) if own.has_failed() => committed = Ok(StepOutcome::Evaluated(own)),
-                Ok(own) => committed = self.commit(own, true).await,
+                Ok(own) => committed = self.commit(own, Some(&results)).await,
                 Err(failure) => return self.abort(Err(failure)).await,
             }
         }
@@ -304,17 +304,22 @@ impl Attempt<'_> {
         }
     }
 
-    /// Submits the commit with the home's actions. Unless `is_prepared`, it only looks the token up.
-    async fn commit(&self, part: Part, is_prepared: bool) -> Result<StepOutcome, Failure> {
+    /// Submits the commit with the home's actions. Without the results of the other shares, it
+    /// only looks the token up.
+    async fn commit(&self, part: Part, others: Option<&[Results]>) -> Result<StepOutcome, Failure> {
+        let is_prepared = others.is_some();
         let Self { node, replica, transaction, deadline_ns, .. } = *self;
         let writing = self.prepared.iter().filter(|share| is_prepared && share.work.writes());
         let time = if planted(Mutation::OwnCommitTime) { 0 } else { part.time.max(self.time) };
+        let metered = others.filter(|_| part.is_metered && node.service.keeps_read_units());
+        let effects = metered.map(|shares| shares.iter().flatten().flatten());
         let commit = Commit {
             attempt: self.owner.attempt,
             token: transaction.token.clone(),
             tokens_from_ms: node.service.older_than(TOKEN_LIFE).unwrap_or_default(),
             is_prepared,
             places: writing.flat_map(|share| share.places()).collect(),
+            read_units: effects.map(|all| all.map(|it| it.usage.read_units_of_write()).collect()),
             part: Part { time, ..part },
         };
         let waiter = match self.prepared.is_empty() {
@@ -328,7 +333,7 @@ impl Attempt<'_> {
     /// effect of an earlier request with the same token.
     async fn abort(&self, why: Result<Vec<Results>, Failure>) -> End {
         if self.transaction.token.is_some() && !planted(Mutation::CancelledWithoutToken) {
-            match self.commit(Part::default(), false).await {
+            match self.commit(Part::default(), None).await {
                 Ok(StepOutcome::NotCommitted) => {}
                 other => return self.refusal(other),
             }
@@ -344,7 +349,7 @@ impl Attempt<'_> {
     /// The end of an attempt whose commit has written nothing.
     fn refusal(&self, outcome: Result<StepOutcome, Failure>) -> End {
         End::Aborted(match outcome {
-            Ok(StepOutcome::Replayed) => Ok(Verdict::Replayed),
+            Ok(StepOutcome::Replayed(units)) => Ok(Verdict::Replayed(units)),
             Ok(StepOutcome::TokenReused) => Err(Error::token_mismatch().into()),
             Ok(StepOutcome::Moved) => Err(Failure::Gone),
             Ok(StepOutcome::NotCommitted) => Err(Failure::NotHere(self.replica.view.leader())),

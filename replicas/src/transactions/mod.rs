@@ -64,6 +64,9 @@ pub trait TransactionService: Send + Sync + 'static {
     /// Returns a wall time that is at least `age` ago. `None` while the nodes' clocks disagree.
     fn older_than(&self, age: Duration) -> Option<u64>;
 
+    /// Whether all nodes can read the record of a token that has read units.
+    fn keeps_read_units(&self) -> bool;
+
     /// Reports an event, for metrics and tests.
     fn record(&self, event: TransactionEvent);
 }

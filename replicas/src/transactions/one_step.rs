@@ -38,6 +38,7 @@ impl Transactions {
             tokens_from_ms: self.service.older_than(TOKEN_LIFE).unwrap_or_default(),
             is_prepared: true,
             places: Vec::new(),
+            read_units: (part.is_metered && self.service.keeps_read_units()).then(Vec::new),
             part: Part { agreed_ms: self.service.agreed_ms(), ..part },
         };
         let request = PartitionRequest::Transaction(Box::new(Step::Commit(commit)));
@@ -48,7 +49,7 @@ impl Transactions {
         };
         let verdict = match outcome {
             StepOutcome::Evaluated(part) => Verdict::Evaluated(vec![part.results]),
-            StepOutcome::Replayed => Verdict::Replayed,
+            StepOutcome::Replayed(units) => Verdict::Replayed(units),
             StepOutcome::TooLarge => return Ok(None),
             StepOutcome::TokenReused => return Err(Error::token_mismatch().into()),
             StepOutcome::Moved => return Err(Failure::Gone),

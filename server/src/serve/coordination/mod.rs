@@ -27,7 +27,7 @@ use crate::admission::RETRY_AFTER;
 use crate::catalog::table::Table;
 use crate::clock::Clock as _;
 use crate::context::{CallContext, Caller, Freshness};
-use crate::formats::WITH_TRANSACTIONS;
+use crate::formats::{WITH_CHECKED_BACKUPS, WITH_TRANSACTIONS};
 use crate::routing::{Attempt, Forwarded, Located, PartitionCall, not_here};
 use crate::serve::Service;
 
@@ -54,7 +54,14 @@ impl Service {
     pub(crate) async fn await_format(&self, features: &str, cx: &CallContext) -> Result<()> {
         let wait = cx.for_at_most(FORMAT_TIMEOUT, cx.arrived_ns);
         let mut pause = Duration::from_millis(1);
-        while self.catalog.written_format() < WITH_TRANSACTIONS {
+        // A new cluster passes through each format. Only the last keeps the capacity of a replay.
+        let wants_next = cx.is_metered() && self.catalog.written_format() < WITH_TRANSACTIONS;
+        let wanted =
+            || match wants_next && wait.left(self.clock.monotonic_ns()) > FORMAT_TIMEOUT / 2 {
+                true => WITH_CHECKED_BACKUPS,
+                false => WITH_TRANSACTIONS,
+            };
+        while self.catalog.written_format() < wanted() {
             if wait.left(self.clock.monotonic_ns()) <= pause {
                 self.catalog.check_format(1)?;
                 return Err(Error::validation(format!(
@@ -260,6 +267,10 @@ impl TransactionService for Service {
 
     fn older_than(&self, age: Duration) -> Option<u64> {
         self.time.older_than(u64::try_from(age.as_millis()).unwrap_or(u64::MAX))
+    }
+
+    fn keeps_read_units(&self) -> bool {
+        self.catalog.written_format() >= WITH_CHECKED_BACKUPS
     }
 
     fn record(&self, event: TransactionEvent) {

@@ -131,10 +131,14 @@ fn work_from_wire(work: wire::TransactionWork) -> Option<Work> {
 /// # Errors
 /// The items that were read are too large for a message.
 pub(super) fn encode_reply(reply: Option<Reply>) -> Result<Bytes> {
+    let mut read_units = Bytes::new();
     let (kind, results, time) = match reply {
         None => (Kind::Gone, Vec::new(), 0),
         Some(Reply::Verdict(Verdict::Evaluated(results))) => (Kind::Evaluated, results, 0),
-        Some(Reply::Verdict(Verdict::Replayed)) => (Kind::Replayed, Vec::new(), 0),
+        Some(Reply::Verdict(Verdict::Replayed(units))) => {
+            read_units = units;
+            (Kind::Replayed, Vec::new(), 0)
+        }
         Some(Reply::Prepared(results, time)) => (Kind::Prepared, vec![results], time),
         Some(Reply::Closed(true)) => (Kind::Closed, Vec::new(), 0),
         Some(Reply::Closed(false)) => (Kind::Closing, Vec::new(), 0),
@@ -162,7 +166,9 @@ pub(super) fn encode_reply(reply: Option<Reply>) -> Result<Bytes> {
         Ok(wire::ActionResults { results })
     };
     let results = results.into_iter().map(of_share).collect::<Result<_>>()?;
-    Ok(wire::TransactionReply { kind: kind.into(), results, time }.encode_to_vec().into())
+    Ok(wire::TransactionReply { kind: kind.into(), results, time, read_units }
+        .encode_to_vec()
+        .into())
 }
 
 pub(super) fn decode_reply(bytes: Bytes) -> Result<Option<Reply>> {
@@ -178,7 +184,7 @@ pub(super) fn decode_reply(bytes: Bytes) -> Result<Option<Reply>> {
         Kind::Unspecified => return Err(invalid()),
         Kind::Gone => return Ok(None),
         Kind::Evaluated => Reply::Verdict(Verdict::Evaluated(results)),
-        Kind::Replayed => Reply::Verdict(Verdict::Replayed),
+        Kind::Replayed => Reply::Verdict(Verdict::Replayed(reply.read_units)),
         Kind::Prepared => Reply::Prepared(results.pop().ok_or_else(invalid)?, time),
         Kind::Finished => Reply::Finished,
         Kind::Closed | Kind::Closing => Reply::Closed(kind == Kind::Closed),

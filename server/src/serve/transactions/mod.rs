@@ -99,8 +99,8 @@ impl Service {
                 effects_of(results)?
             }
             Outcome::Outdated => return Ok(None),
-            Outcome::Replayed => {
-                self.meter_replay(&items, cx).await;
+            Outcome::Replayed(units) => {
+                self.meter_replay(&items, units, cx).await;
                 return Ok(Some(TransactWriteItemsAnswer::of_replay()));
             }
         };
@@ -118,9 +118,20 @@ impl Service {
         Ok(Some(TransactWriteItemsAnswer::new(collections)))
     }
 
-    /// Charges a replay for reading its items, as DynamoDB does. The transaction has committed, so
-    /// an item that cannot be read counts as missing.
-    async fn meter_replay<P>(&self, items: &[Planned<P>], cx: &CallContext) {
+    /// Charges a replay for reading its items, as DynamoDB does, with the `units` of the first call.
+    /// Without those it reads the items, and one that cannot be read counts as missing.
+    async fn meter_replay<P>(
+        &self,
+        items: &[Planned<P>],
+        units: Option<Vec<u8>>,
+        cx: &CallContext,
+    ) {
+        if let Some(units) = units {
+            for (item, units) in items.iter().zip(units) {
+                cx.add_usage(item.table_name(), || in_transaction(Usage::of_read_units(units)));
+            }
+            return;
+        }
         for item in items.iter().filter(|_| cx.is_metered()) {
             let get = GetItem {
                 table_name: item.table_name().to_owned(),
@@ -164,7 +175,7 @@ impl Service {
         let results = match outcome {
             Outcome::Evaluated(results) => results,
             Outcome::Outdated => return Ok(None),
-            Outcome::Replayed => return Err(other_answer()),
+            Outcome::Replayed(_) => return Err(other_answer()),
         };
         let mut errors = results.iter().filter_map(|result| result.as_ref().err());
         if let Some(refusal) = errors.find(|error| error.kind() == ErrorKind::Validation) {

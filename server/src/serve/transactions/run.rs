@@ -21,8 +21,9 @@ use crate::serve::Service;
 pub(super) enum Outcome {
     /// The result of each item, in the order of the request.
     Evaluated(Results),
-    /// The transaction with this token had committed before.
-    Replayed,
+    /// The transaction with this token had committed before. Its record may have the read units of
+    /// each item, in the order of the request.
+    Replayed(Option<Vec<u8>>),
     /// A table has changed, and nothing was written.
     Outdated,
 }
@@ -50,7 +51,7 @@ impl Service {
             Ok(Some(Verdict::Evaluated(mut results))) => {
                 results.pop().map(|it| Some(Outcome::Evaluated(it))).ok_or_else(other_answer)
             }
-            Ok(Some(Verdict::Replayed)) => Ok(Some(Outcome::Replayed)),
+            Ok(Some(Verdict::Replayed(units))) => Ok(Some(replayed(&by_partition(items), &units))),
             Ok(None) | Err(Failure::NotHere(_) | Failure::Gone) => Ok(None),
             Err(Failure::Error(error)) => Err(error),
         }
@@ -86,7 +87,7 @@ impl Service {
             Some(Reply::Verdict(Verdict::Evaluated(results))) => {
                 in_order(&partitions, results).map(Outcome::Evaluated).ok_or_else(other_answer)
             }
-            Some(Reply::Verdict(Verdict::Replayed)) => Ok(Outcome::Replayed),
+            Some(Reply::Verdict(Verdict::Replayed(units))) => Ok(replayed(&partitions, &units)),
             Some(_) => Err(other_answer()),
             None => {
                 items.iter().for_each(|item| self.catalog.tables.remove(item.table_name()));
@@ -107,6 +108,16 @@ fn by_partition<P>(items: &[Planned<P>]) -> Vec<Vec<usize>> {
         }
     }
     partitions.into_iter().map(|(_, positions)| positions).collect()
+}
+
+/// The outcome of a replay, whose read units are in the order of the partitions.
+fn replayed(partitions: &[Vec<usize>], units: &[u8]) -> Outcome {
+    let positions = partitions.concat();
+    Outcome::Replayed((positions.len() == units.len()).then(|| {
+        let mut sorted = units.to_vec();
+        positions.iter().zip(units).for_each(|(at, units)| sorted[*at] = *units);
+        sorted
+    }))
 }
 
 /// Sorts the results of the partitions by their positions. `None` unless each item has one.

@@ -4,7 +4,7 @@
 //! lock     format 1 · home: place · term 8 · serial 8 · begun 8 · commit time of the prepare 8
 //!          · intent 1 (1 check, 2 put, 3 delete) · [item] · crc32
 //! commit   format 1 · commit time 8 · places to the end · crc32
-//! token    format 1 · fingerprint 16 · wall clock 8 · crc32
+//! token    format 1 · fingerprint 16 · wall clock 8 · [read units 1 for each action] · crc32
 //! summary  format 1 · commit time 8 · closed 1 · [token bound 8, unless it is unknown] · crc32
 //! place    table id 4 · hash 8 · length 2 · table name
 //! ```
@@ -100,12 +100,15 @@ pub struct CommitRecord {
 }
 
 /// The home's record that the transaction with a token has committed (R53).
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TokenRecord {
     /// The hash of the request.
     pub fingerprint: u128,
     /// When the transaction committed, in milliseconds since the Unix epoch.
     pub wall_ms: u64,
+    /// The read units of each action's item, by partition, with the home's first. A replay reports
+    /// them. Empty unless the transaction was metered, and the cluster writes format 7.
+    pub read_units: Bytes,
 }
 
 /// What a partition stores about all its transactions together.
@@ -289,12 +292,14 @@ impl Record for TokenRecord {
     fn put(&self, out: &mut Vec<u8>) {
         out.put_u128(self.fingerprint);
         out.put_u64(self.wall_ms);
+        out.put_slice(&self.read_units);
     }
 
     fn parse(bytes: Bytes) -> Option<Self> {
-        let (fingerprint, wall_ms) = bytes.split_first_chunk()?;
-        let wall_ms = u64::from_be_bytes(wall_ms.try_into().ok()?);
-        Some(Self { fingerprint: u128::from_be_bytes(*fingerprint), wall_ms })
+        let (fingerprint, rest) = bytes.split_first_chunk()?;
+        let (wall_ms, rest) = rest.split_first_chunk()?;
+        let (wall_ms, read_units) = (u64::from_be_bytes(*wall_ms), Bytes::copy_from_slice(rest));
+        Some(Self { fingerprint: u128::from_be_bytes(*fingerprint), wall_ms, read_units })
     }
 }
 

@@ -20,7 +20,10 @@ const STOCK_ARN: &str = "arn:aws:dynamodb:eu-west-1:123456789012:table/stock";
 
 /// Starts a cluster whose table `stock` has three partitions and a stream.
 async fn start(nodes: usize) -> (Cluster, Client) {
-    let cluster = Cluster::start(nodes, |_| {}).await;
+    with_stock(Cluster::start(nodes, |_| {}).await).await
+}
+
+async fn with_stock(cluster: Cluster) -> (Cluster, Client) {
     let mut client = Client::to(&cluster.node(0)).await;
     let table = json!({
         "TableName": "stock", "BillingMode": "PAY_PER_REQUEST", "Partitions": 3,

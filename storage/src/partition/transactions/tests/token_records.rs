@@ -3,6 +3,8 @@
 use super::*;
 use crate::key::EngineKey;
 
+const REPLAYED: StepOutcome = StepOutcome::Replayed(Bytes::new());
+
 /// Adds 1 to an item, with a token.
 fn with_token(text: &'static str, tokens_from_ms: u64, agreed_ms: Option<u64>) -> Step {
     let token = Some(Token { text: text.into(), fingerprint: 1 });
@@ -22,7 +24,7 @@ fn a_token_is_known_until_it_expires() {
         Step::Commit(Commit { token, tokens_from_ms, ..commit(running.attempt(), part) })
     };
     leader.evaluated(write(1, 0, 500));
-    assert_eq!(leader.step(write(1, 500, 900)), StepOutcome::Replayed);
+    assert_eq!(leader.step(write(1, 500, 900)), REPLAYED);
     assert_eq!(leader.step(write(2, 500, 900)), StepOutcome::TokenReused);
     let expired = |leader: &Leader, before_ms| {
         tokens::expired(leader.engine.as_ref(), spec().ranges().tokens, before_ms, 10).unwrap().0
@@ -32,7 +34,7 @@ fn a_token_is_known_until_it_expires() {
 
     leader.evaluated(write(2, 501, 900));
     leader.step(Step::Forget(old.clone(), 501));
-    assert_eq!(leader.step(write(2, 501, 900)), StepOutcome::Replayed, "its new use stays");
+    assert_eq!(leader.step(write(2, 501, 900)), REPLAYED, "its new use stays");
     assert_eq!(leader.value(1), Some(2));
     leader.step(Step::Forget(old, 901));
     assert!(expired(&leader, u64::MAX).is_empty());
@@ -49,7 +51,7 @@ fn a_leader_with_another_filter_knows_all_earlier_tokens() {
         leader.evaluator = evaluator(leader.engine.clone(), &spec());
         leader.lead_next_term();
         let retry = with_token(text, agreed_ms.unwrap_or(90_000), agreed_ms);
-        assert_eq!(leader.step(retry), StepOutcome::Replayed, "{text}");
+        assert_eq!(leader.step(retry), REPLAYED, "{text}");
     }
     assert_eq!(leader.value(1), Some(4));
 }
@@ -64,7 +66,7 @@ fn the_bound_of_a_refused_entry_is_stored_by_the_next_token() {
     leader.evaluated(with_token("b", 0, Some(600)));
     leader.evaluator = evaluator(leader.engine.clone(), &spec());
     leader.lead_next_term();
-    assert_eq!(leader.step(with_token("b", 600, Some(700))), StepOutcome::Replayed);
+    assert_eq!(leader.step(with_token("b", 600, Some(700))), REPLAYED);
 }
 
 #[test]
@@ -104,4 +106,14 @@ fn locks_and_running_tokens_are_in_the_way_of_a_commit_without_an_attempt() {
     assert!(matches!(leader.serve(step), PartitionOutcome::Locked { .. }));
     leader.evaluator.stop_leading();
     assert!(!is_free(2, "u"));
+}
+
+#[test]
+fn a_token_without_read_units_has_the_form_of_format_6() {
+    let stored = [&7_u128.to_be_bytes()[..], &9_u64.to_be_bytes()].concat();
+    let record = TokenRecord { fingerprint: 7, wall_ms: 9, read_units: Bytes::new() };
+    let mut written = Vec::new();
+    record.put(&mut written);
+    assert_eq!(written, stored);
+    assert_eq!(TokenRecord::parse(stored.into()), Some(record));
 }

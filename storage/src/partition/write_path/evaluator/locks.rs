@@ -135,7 +135,7 @@ impl PartitionEvaluator {
 
     pub(super) fn token(&self, key: &Bytes) -> Result<Option<TokenRecord>> {
         match self.ledger.tokens.get(key) {
-            Some((_, record)) => Ok(*record),
+            Some((_, record)) => Ok(record.clone()),
             None => TokenRecord::read(self.engine.as_ref(), key),
         }
     }

@@ -45,7 +45,8 @@ impl PartitionEvaluator {
         let own = match step {
             Step::Commit(commit) => {
                 let places = commit.places.iter().map(|place| 16 + place.table_name.len());
-                (2 + FORGOTTEN_BY_COMMIT) * RECORD_BYTES + places.sum::<usize>()
+                let records = 2 + FORGOTTEN_BY_COMMIT + usize::from(commit.read_units.is_some());
+                records * RECORD_BYTES + places.sum::<usize>()
             }
             Step::Forget(tokens, _) => {
                 let keys = tokens.iter().map(|key| entry::WRITE_BYTES + key.len());
@@ -132,7 +133,8 @@ impl PartitionEvaluator {
     }
 
     fn commit(&mut self, commit: Commit, draft: &mut Draft) -> Result<StepOutcome> {
-        let Commit { attempt, token, tokens_from_ms, is_prepared, places, mut part } = commit;
+        let Commit { attempt, token, tokens_from_ms, is_prepared, places, read_units, mut part } =
+            commit;
         let AttemptId { table_id, hash, .. } = attempt;
         let token = token.map(|it| {
             (EngineKey::Token { table_id, hash, text: it.text }.encode(), it.fingerprint)
@@ -141,7 +143,11 @@ impl PartitionEvaluator {
             && let Some(known) = self.live_token(key, tokens_from_ms)?
         {
             let is_same = known.fingerprint == *fingerprint;
-            return Ok(if is_same { StepOutcome::Replayed } else { StepOutcome::TokenReused });
+            return Ok(if is_same {
+                StepOutcome::Replayed(known.read_units)
+            } else {
+                StepOutcome::TokenReused
+            });
         }
         if self.state.transactions.is_closed {
             return Ok(StepOutcome::Moved);
@@ -184,7 +190,10 @@ impl PartitionEvaluator {
         if let Some((key, fingerprint)) = token.filter(|_| !planted(Mutation::TokenNotStored)) {
             let wall_ms = part.agreed_ms.unwrap_or(draft.wall_ms.max(part.time >> WALL_SHIFT));
             self.known.tokens.add(&key, wall_ms, tokens_from_ms);
-            self.set_token(key, Some(TokenRecord { fingerprint, wall_ms }), draft);
+            let own = part.results.iter().flatten().map(|it| it.usage.read_units_of_write());
+            let read_units =
+                read_units.map(|others| own.chain(others).collect()).unwrap_or_default();
+            self.set_token(key, Some(TokenRecord { fingerprint, wall_ms, read_units }), draft);
             self.advance_token_bound(wall_ms, draft);
         }
         self.forget_commits(FORGOTTEN_BY_COMMIT, draft);
