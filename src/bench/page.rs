@@ -6,6 +6,7 @@ use clap::ValueEnum as _;
 
 use super::plot::{Axis, Bar, Bars, Chart, Line, STYLE, Scale, escaped, figure};
 use super::report::Report;
+use crate::cli::output::counted;
 
 #[cfg(test)]
 mod tests;
@@ -44,10 +45,10 @@ pub(super) fn html(report: &Report<'_>) -> String {
     };
     let _ = writeln!(
         out,
-        "<p class=\"soft\">{} clients: {pace}; {} records of {} bytes; measured for {} s after {} s of warm-up</p>",
-        settings.clients,
-        figure(settings.records as f64),
-        settings.value_bytes,
+        "<p class=\"soft\">{}: {pace}; {} of {}; measured for {} s after {} s of warm-up</p>",
+        counted(settings.clients, "client"),
+        counted(figure(settings.records as f64), "record"),
+        counted(settings.value_bytes, "byte"),
         settings.seconds,
         settings.warmup
     );

@@ -11,6 +11,7 @@ use super::options::Settings;
 use super::run::Run;
 use super::timeline::Slice;
 use super::workload::Kind;
+use crate::cli::output::counted;
 
 #[cfg(test)]
 pub(super) mod tests;
@@ -151,12 +152,12 @@ impl Report<'_> {
         // Writing to a string cannot fail.
         let _ = writeln!(
             out,
-            "workload {} ({}), {} clients, {} records of {} bytes, {} s",
+            "workload {} ({}), {}, {} of {}, {} s",
             settings.workload.name(),
             settings.distribution.name(),
-            settings.clients,
-            settings.records,
-            settings.value_bytes,
+            counted(settings.clients, "client"),
+            counted(settings.records, "record"),
+            counted(settings.value_bytes, "byte"),
             settings.seconds,
         );
         if let Some(loaded) = loaded {
@@ -189,10 +190,14 @@ impl Report<'_> {
             let _ = writeln!(out, "{written}");
         }
         if tally.backlog > 0 {
-            let _ = writeln!(out, "{} operations were due and never started", tally.backlog);
+            let _ = writeln!(
+                out,
+                "{} became due and never started",
+                counted(tally.backlog, "operation")
+            );
         }
         if tally.missing > 0 {
-            let _ = writeln!(out, "{} reads found no record", tally.missing);
+            let _ = writeln!(out, "{} found no record", counted(tally.missing, "read"));
         }
         let _ = write!(out, "errors: {}", tally.errors);
         for (kind, (count, text)) in &tally.error_kinds {

@@ -93,7 +93,9 @@ impl Verify {
             };
         }
         Err(Failure::refused(format!(
-            "{different} of {count} partitions have replicas that differ, and {incomplete} could not be compared"
+            "{different} of {} {} replicas that differ, and {incomplete} could not be compared",
+            counted(count, "partition"),
+            if different == 1 { "has" } else { "have" }
         )))
     }
 
@@ -224,8 +226,8 @@ fn text(partition: &VerifyPartitionResponse) -> String {
             Some(sum) => {
                 let remark = if replica.suspect { ", unlike the majority" } else { "" };
                 format!(
-                    "; node {node} has {} items, checksum {}{remark}",
-                    replica.item_count,
+                    "; node {node} has {}, checksum {}{remark}",
+                    counted(replica.item_count, "item"),
                     hex(sum)
                 )
             }

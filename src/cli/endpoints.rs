@@ -1,5 +1,6 @@
 //! Which nodes the commands connect to.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
@@ -186,6 +187,24 @@ impl Connection {
         self.failure_with_advice(error.into(), advice)
     }
 
+    /// Converts the error of a request for these tables. It names the first one that is missing.
+    pub(crate) async fn failure_in<'a>(
+        &self,
+        error: impl Into<stator_client::Error>,
+        tables: impl IntoIterator<Item = &'a str>,
+    ) -> Failure {
+        let (error, tables) = (error.into(), BTreeSet::from_iter(tables));
+        for table in tables.iter().filter(|_| error.is_resource_not_found()) {
+            let describe = self.client.describe_table().table_name(*table);
+            if tables.len() == 1
+                || describe.send().await.is_err_and(|it| it.is_resource_not_found())
+            {
+                return missing_table(&error, Some(table));
+            }
+        }
+        self.failure(error)
+    }
+
     /// Converts the error of a backup or a restore to a [`Failure`], with advice.
     pub(crate) fn backup_failure(&self, error: stator_client::Error) -> Failure {
         let advice = "It may have begun: check with `stator backup list` and `stator status`.";
@@ -231,7 +250,7 @@ impl Connection {
         if error.is_unreachable() {
             return Failure::unavailable(format!(
                 "{error}\nTried {}. Is the database running? Start a node with `stator serve`, or several with `stator cluster`; or give \
-                 the address of one with --endpoints.",
+                 the address of one with --endpoints. For `stator local`, that is --endpoints http://127.0.0.1:8000.",
                 tried_endpoints()
             ));
         }
@@ -242,11 +261,7 @@ impl Connection {
             ));
         }
         if error.is_resource_not_found() {
-            let advice = "`stator table list` shows the tables, `stator table create` creates one.";
-            return Failure::refused(match &self.table {
-                Some(table) => format!("{error}\nThere is no table {table}. {advice}"),
-                None => format!("{error}\n{advice}"),
-            });
+            return missing_table(&error, self.table.as_deref());
         }
         if let Some(advice) = self.expression_advice(&error) {
             return Failure::refused(format!("{error}\n{advice}"));
@@ -302,6 +317,13 @@ impl Connection {
             _ => return None,
         })
     }
+}
+
+fn missing_table(error: &stator_client::Error, table: Option<&str>) -> Failure {
+    let named = table.map(|table| format!("There is no table {table}. ")).unwrap_or_default();
+    Failure::refused(format!(
+        "{error}\n{named}`stator table list` shows the tables, `stator table create` creates one."
+    ))
 }
 
 #[cfg(test)]

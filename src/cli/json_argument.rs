@@ -6,7 +6,6 @@ use std::path::Path;
 
 use serde_json::Value;
 use stator_files::item;
-use stator_model::limits::{ITEM_BYTES_MAX, SUBSTITUTIONS_BYTES_MAX};
 use stator_proto::json;
 use stator_server::text;
 
@@ -24,42 +23,48 @@ const ITEM: &str = "--item";
 /// # Errors
 /// If the input is unreadable, too long or not JSON. The message starts with `flag`.
 pub(super) fn read(flag: &str, argument: &str) -> Result<Value, Failure> {
+    parse(flag, argument, &read_text(flag, argument)?)
+}
+
+/// Reads the text of an argument.
+pub(super) fn read_text(flag: &str, argument: &str) -> Result<String, Failure> {
     let bytes = match argument.strip_prefix('@') {
-        None if argument == "-" => {
-            read_all(io::stdin().lock()).map_err(|why| refused(flag, "standard input", why))?
-        }
-        None => argument.as_bytes().to_vec(),
-        Some(path) => File::open(path).and_then(read_all).map_err(|why| {
-            Failure::usage(format!("{flag} @{path}: cannot read the file: {why}"))
-        })?,
+        None if argument == "-" => read_all(io::stdin().lock()),
+        None => Ok(argument.as_bytes().to_vec()),
+        Some(path) => File::open(path).and_then(read_all),
     };
-    let location = if argument == "-" { "standard input" } else { argument };
-    let is_text = !argument.starts_with('@') && argument != "-";
-    if bytes.len() as u64 > BYTES_MAX {
-        return Err(too_large(flag, &format!("it is longer than {BYTES_MAX} bytes")));
-    }
-    let text = text::decode(bytes).map_err(|why| refused(flag, location, why))?;
-    let items = if flag == ITEM { 1 } else { SUBSTITUTIONS_BYTES_MAX.div_ceil(ITEM_BYTES_MAX) };
-    if !item::may_fit(&text, items) {
+    let bytes = bytes.map_err(|why| match why.kind() {
+        io::ErrorKind::FileTooLarge => too_large(flag, &why.to_string()),
+        _ => refused(flag, argument, format_args!("cannot read the file: {why}")),
+    })?;
+    text::decode(bytes).map_err(|why| refused(flag, argument, why))
+}
+
+/// Parses the text of an argument, or a part of it. Parsed JSON is very large, so the text may have
+/// only as many values as one item.
+pub(super) fn parse(flag: &str, argument: &str, text: &str) -> Result<Value, Failure> {
+    if !item::may_fit(text, 1) {
         return Err(too_large(flag, "it has too many values"));
     }
+    let is_text = !argument.starts_with('@') && argument != "-";
     json::parse(text.as_bytes()).map_err(|error| {
-        let cause = cause(&text, is_text.then_some(flag));
+        let cause = cause(text, is_text.then_some(flag));
         let why = cause.unwrap_or_else(|| error.message().to_owned());
         if is_text {
             Failure::usage(format!("{flag}: {why}"))
         } else {
-            refused(flag, location, why)
+            refused(flag, argument, why)
         }
     })
 }
 
-fn refused(flag: &str, location: &str, why: impl std::fmt::Display) -> Failure {
+fn refused(flag: &str, argument: &str, why: impl std::fmt::Display) -> Failure {
+    let location = if argument == "-" { "standard input" } else { argument };
     Failure::usage(format!("{flag} {location}: {why}"))
 }
 
 /// The failure for JSON that cannot fit into a request. It has the exit code of a node's refusal.
-fn too_large(flag: &str, why: &str) -> Failure {
+pub(super) fn too_large(flag: &str, why: &str) -> Failure {
     let limit = if flag == ITEM {
         item::too_large()
     } else {
@@ -68,10 +73,14 @@ fn too_large(flag: &str, why: &str) -> Failure {
     Failure::refused(format!("{flag}: {limit}: {why}"))
 }
 
-/// Reads up to one byte more than `BYTES_MAX`.
+/// Reads a whole input, and fails if it is longer than `BYTES_MAX`.
 pub(super) fn read_all(from: impl Read) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     from.take(BYTES_MAX + 1).read_to_end(&mut bytes)?;
+    if bytes.len() as u64 > BYTES_MAX {
+        let why = format!("it is longer than {BYTES_MAX} bytes");
+        return Err(io::Error::new(io::ErrorKind::FileTooLarge, why));
+    }
     Ok(bytes)
 }
 

@@ -149,6 +149,7 @@ pub(crate) async fn run(local: Local) -> Result<(), Failure> {
         if let Some(admin) = admin {
             print_status(format_args!("console and admin port: {admin}"));
         }
+        print_status(format_args!("To list tables, run: stator table list --endpoints {endpoint}"));
         let command = aws::list_tables(endpoint, false, None);
         print_status(format_args!("To list tables with the AWS CLI, run: {command}\nready"));
     }

@@ -4,6 +4,7 @@ use std::fmt;
 use std::io::{self, BufRead, IsTerminal as _, Write};
 use std::process::ExitCode;
 
+use comfy_table::{ContentArrangement, Table};
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 use serde_json::Value;
 use stator_client::Item;
@@ -15,6 +16,8 @@ use super::stop::StopSource;
 /// A table of items shows at most so many attributes, and so many characters of each value.
 const ATTRIBUTES_SHOWN: usize = 50;
 const CELL_CHARS_MAX: usize = 80;
+/// An item that is printed on its own shows so many characters of each value.
+const RECORD_CHARS_MAX: usize = 400;
 
 /// Why a command failed, and its exit code.
 #[derive(Debug)]
@@ -65,6 +68,10 @@ impl Failure {
     /// error.
     fn closed() -> Self {
         Self { code: 0, text: String::new() }
+    }
+
+    pub(crate) const fn is_closed_output(&self) -> bool {
+        self.code == 0
     }
 
     /// Adds advice on a line of its own.
@@ -125,7 +132,7 @@ impl Output {
     /// Prints a list for people. The first row has the headings.
     pub(crate) fn columns<const N: usize>(self, rows: &[[String; N]]) -> Result<(), Failure> {
         match self.format(Format::Text) {
-            Format::Table => print_table(rows.iter().map(|row| row.to_vec())),
+            Format::Table => print_table(table(rows.iter().map(|row| row.to_vec()))),
             _ => print_columns(rows),
         }
     }
@@ -243,17 +250,43 @@ pub(crate) fn print_columns<const N: usize>(rows: &[[String; N]]) -> Result<(), 
     Ok(())
 }
 
-/// Prints a table with borders. The first row has the headings.
-fn print_table(mut rows: impl Iterator<Item = Vec<String>>) -> Result<(), Failure> {
-    let mut table = comfy_table::Table::new();
+/// Builds a table with borders. The first row has the headings.
+fn table(mut rows: impl Iterator<Item = Vec<String>>) -> Table {
+    let mut table = Table::new();
     table.load_style(comfy_table::presets::UTF8_FULL_CONDENSED);
     table.set_header(rows.next().unwrap_or_default()).add_rows(rows);
+    table
+}
+
+/// The width of the terminal, if the table is wider.
+fn exceeded_width(table: &Table) -> Option<u16> {
+    let (terminal_size::Width(width), _) = terminal_size::terminal_size_of(io::stdout())?;
+    // Each column has two spaces and a border.
+    let columns = table.column_max_content_widths().into_iter().map(|it| usize::from(it) + 3);
+    (columns.sum::<usize>() >= usize::from(width)).then_some(width)
+}
+
+/// Prints a table. Its cells wrap if it is wider than the terminal.
+fn print_table(mut table: Table) -> Result<(), Failure> {
+    if let Some(width) = exceeded_width(&table) {
+        table.set_content_arrangement(ContentArrangement::Dynamic).set_width(width);
+    }
     print(table)
 }
 
-/// Prints items as a table, with the attributes in `keys` first.
+/// Prints an item with one attribute on each line.
+fn print_record(item: &Item, keys: &[&str]) -> Result<(), Failure> {
+    let names = grid::columns(std::slice::from_ref(item), keys).into_iter();
+    let row =
+        |name| vec![grid::line(name, CELL_CHARS_MAX), grid::cell(&item[name], RECORD_CHARS_MAX)];
+    print_table(table(names.map(row)))
+}
+
+/// Prints items as a table, or one by one if that is wider than the terminal. The attributes in
+/// `keys` come first.
 pub(crate) fn print_items(items: &[Item], keys: &[String]) -> Result<(), Failure> {
-    let mut names = grid::columns(items, &Vec::from_iter(keys.iter().map(String::as_str)));
+    let keys = Vec::from_iter(keys.iter().map(String::as_str));
+    let mut names = grid::columns(items, &keys);
     let hidden = names.len().saturating_sub(ATTRIBUTES_SHOWN);
     names.truncate(ATTRIBUTES_SHOWN);
     let cell = |item: &Item, name: &str| item.get(name).map(|it| grid::cell(it, CELL_CHARS_MAX));
@@ -261,8 +294,12 @@ pub(crate) fn print_items(items: &[Item], keys: &[String]) -> Result<(), Failure
     let rows = items
         .iter()
         .map(|it| names.iter().map(|name| cell(it, name).unwrap_or_default()).collect());
+    let table = table(std::iter::once(heads).chain(rows));
+    if exceeded_width(&table).is_some() {
+        return items.iter().try_for_each(|item| print_record(item, &keys));
+    }
     if !names.is_empty() {
-        print_table(std::iter::once(heads).chain(rows))?;
+        print(table)?;
     }
     if hidden > 0 {
         note(format_args!("not shown: {}. --output json shows all", counted(hidden, "attribute")));

@@ -1,12 +1,13 @@
 //! `stator sql`: runs statements of PartiQL from an argument, from standard input, or in a shell.
 //!
 //! `script` splits a text into statements, `session` runs them, and `shell` reads them from a
-//! terminal, with the help of `completion`.
+//! terminal, with the help of `completion`. `transaction` keeps them between `BEGIN` and `COMMIT`.
 
 mod completion;
 mod script;
 mod session;
 mod shell;
+mod transaction;
 
 use std::io::{self, IsTerminal as _};
 
@@ -55,8 +56,5 @@ pub(crate) async fn run(sql: Sql) -> Result<(), Failure> {
     };
     let mut session = Session::new(&connection, &sql, false);
     session.run_all(&text).await?;
-    match session.is_in_transaction() {
-        true => Err(Failure::usage("BEGIN has no COMMIT, so its statements did not run")),
-        false => Ok(()),
-    }
+    session.finish()
 }

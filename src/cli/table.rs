@@ -8,8 +8,8 @@ use stator_client::{GlobalIndex, KeyType, StreamView, TableDescription, TableSta
 use stator_model::limits::TABLE_PARTITIONS_MAX;
 use stator_model::schema::{ReplicaDescription, ReplicaStatus};
 
-pub(crate) use self::arguments::key;
-use self::arguments::{LocalIndex, PrimaryKey, global_index, index, primary_key, view};
+pub(crate) use self::arguments::primary_key;
+use self::arguments::{LocalIndex, PrimaryKey, global_index, index, key, view};
 use self::delete::{Delete, is_deleting};
 use self::show::{show, show_in_full};
 use self::ttl::Ttl;
@@ -202,7 +202,8 @@ impl Create {
         }
         let created = created.map_err(|error| connection.table_failure(error, &self.table))?.table;
         if !self.wait {
-            return show(&created, self.output);
+            // The answer has DynamoDB's status, although the table is usually ready by now.
+            return show(&describe(&connection, &self.table).await.unwrap_or(created), self.output);
         }
         let active = client.wait_until_active(&self.table).await;
         active.map_err(|error| connection.failure(error))?;
@@ -271,7 +272,10 @@ pub(crate) async fn describe(
     table: &str,
 ) -> Result<TableDescription, Failure> {
     let described = connection.client.describe_table().table_name(table).send().await;
-    Ok(described.map_err(|error| connection.failure(error))?.table)
+    match described {
+        Ok(answer) => Ok(answer.table),
+        Err(error) => Err(connection.failure_in(error, [table]).await),
+    }
 }
 
 /// Prints the regions that a pending table deletion or region change is waiting for.

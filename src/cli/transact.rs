@@ -9,11 +9,7 @@ use stator_proto::json::item_to_dynamodb_json;
 
 use self::input::{Input, Work};
 use super::endpoints::{Connection, Endpoints};
-use super::json_argument;
 use super::output::{Failure, Format, Output, print, print_fields};
-
-/// The name of the argument in error messages.
-const ARGUMENT: &str = "transact";
 
 /// Write or read up to 100 items in one transaction
 ///
@@ -41,8 +37,7 @@ pub(crate) struct Transact {
 pub(crate) async fn run(transact: Transact) -> Result<(), Failure> {
     // The AWS CLI names files in this way.
     let file = transact.transaction.strip_prefix("file://").map(|path| format!("@{path}"));
-    let json = json_argument::read(ARGUMENT, &file.unwrap_or(transact.transaction))?;
-    let input = Input::parse(json).map_err(|why| Failure::usage(format!("{ARGUMENT}: {why}")))?;
+    let input = Input::read(&file.unwrap_or(transact.transaction))?;
     let connection = transact.endpoints.connect()?;
     match (input.work, transact.token.or(input.token)) {
         (Work::Write(actions), token) => write(&connection, actions, token).await,
@@ -68,7 +63,7 @@ async fn write(
             "The transaction may have been applied, or may be applied yet. Within ten minutes, \
              repeat it safely with --token {token}"
         ))),
-        Err(error) => Err(failure(connection, error, &titles)),
+        Err(error) => Err(failure(connection, error, &titles).await),
     }
 }
 
@@ -78,17 +73,23 @@ pub(crate) fn random_token() -> String {
 }
 
 async fn read(connection: &Connection, gets: Vec<GetItem>, output: Output) -> Result<(), Failure> {
-    let titles: Vec<_> = gets.iter().map(|get| format!("Get in {}", get.table_name)).collect();
+    let titles: Vec<_> = gets.iter().map(|get| ("Get", get.table_name.clone())).collect();
     let answer = connection.client.execute(TransactGetItems::new(gets)).await;
-    let items = answer.map_err(|error| failure(connection, error, &titles))?.items;
-    for (number, (item, title)) in (1..).zip(items.iter().zip(&titles)) {
+    let items = match answer {
+        Ok(answer) => answer.items,
+        Err(error) => return Err(failure(connection, error, &titles).await),
+    };
+    for (number, (item, (kind, table))) in (1..).zip(items.iter().zip(&titles)) {
         let item = item.as_ref().map(to_json).transpose().map_err(Failure::refused)?;
         match item {
             item if output.json(Format::Json) => print(item.unwrap_or(Value::Null))?,
             Some(item) => {
-                print(format_args!("{number}. {title}:")).and_then(|()| print_fields(&item))?;
+                print(format_args!("{number}. {kind} in {table}:"))
+                    .and_then(|()| print_fields(&item))?;
             }
-            None => print(format_args!("{number}. {title}: there is no item with this key"))?,
+            None => {
+                print(format_args!("{number}. {kind} in {table}: there is no item with this key"))?
+            }
         }
     }
     Ok(())
@@ -98,19 +99,21 @@ fn to_json(item: &EncodedItem) -> stator_model::Result<Value> {
     Ok(item_to_dynamodb_json(&item.decode()?))
 }
 
-/// Names an action as its JSON does, with its table.
-fn title(action: &TransactAction) -> String {
+/// The name of an action in its JSON, and its table.
+type Title = (&'static str, String);
+
+fn title(action: &TransactAction) -> Title {
     let kind = match action {
         TransactAction::Put(_) => "Put",
         TransactAction::Update(_) => "Update",
         TransactAction::Delete(_) => "Delete",
         _ => "ConditionCheck",
     };
-    format!("{kind} in {}", action.table_name())
+    (kind, action.table_name().to_owned())
 }
 
 /// Converts the error of a transaction that was certainly not applied.
-fn failure(connection: &Connection, error: Error, titles: &[String]) -> Failure {
+async fn failure(connection: &Connection, error: Error, titles: &[Title]) -> Failure {
     match error.kind() {
         ErrorKind::TransactionCanceled => cancellation(&error, titles),
         ErrorKind::IdempotentParameterMismatch => {
@@ -118,20 +121,22 @@ fn failure(connection: &Connection, error: Error, titles: &[String]) -> Failure 
         }
         // The usual advice about expressions names flags that this command does not have.
         ErrorKind::Validation => Failure::refused(error),
-        _ => connection.failure(error),
+        _ => connection.failure_in(error, titles.iter().map(|(_, table)| table.as_str())).await,
     }
 }
 
 /// Lists the actions that have cancelled a transaction, each with its reason.
-fn cancellation(error: &Error, titles: &[String]) -> Failure {
+fn cancellation(error: &Error, titles: &[Title]) -> Failure {
     let mut failure = Failure::refused(format_args!(
         "{}: the transaction was cancelled, and has changed nothing",
         error.kind().name()
     ));
     let reasons = (1..).zip(error.cancellation_reasons().iter().zip(titles));
-    for (number, (reason, title)) in reasons.filter(|it| it.1.0.code != CancellationCode::None) {
+    for (number, (reason, (kind, table))) in
+        reasons.filter(|it| it.1.0.code != CancellationCode::None)
+    {
         let (code, message) = (reason.code, &reason.message);
-        failure = failure.and(&format!("  action {number}, {title}: {code}: {message}"));
+        failure = failure.and(&format!("  action {number}, {kind} in {table}: {code}: {message}"));
         if let Some(Ok(item)) = reason.item.as_ref().map(to_json) {
             failure = failure.and(&format!("    The existing item: {item}"));
         }

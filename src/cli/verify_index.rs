@@ -15,7 +15,7 @@ use stator_model::key::Key;
 use stator_model::schema::KeySchema;
 
 use super::endpoints::{Connection, Endpoints};
-use super::output::{Failure, Format, Output, print, unless_closed};
+use super::output::{Failure, Format, Output, counted, print, unless_closed};
 
 /// The maximum number of full comparisons before a mismatch is reported.
 const ATTEMPTS: u32 = 5;
@@ -92,7 +92,9 @@ impl VerifyIndex {
             print(json!({ "items": items, "entries": entries, "wrong": wrong }))
         } else {
             print(format_args!(
-                "{items} items with the keys of the index, {entries} entries, {wrong} of them wrong"
+                "{} with the keys of the index, {}, {wrong} of them wrong",
+                counted(items, "item"),
+                counted(entries, "entry")
             ))
         };
         unless_closed(printed)?;

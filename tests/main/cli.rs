@@ -12,6 +12,8 @@ mod imports;
 pub(crate) mod messages;
 mod node;
 mod protection;
+#[cfg(target_os = "linux")]
+mod shell;
 mod sql;
 mod transact;
 

@@ -2,10 +2,12 @@
 
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
-use std::process::Command;
+use std::process::{Command, Stdio};
 
 use stator::{Client, GlobalIndex, KeyType};
-use stator_test_support::process::{Database, Running, directory, finish, http_get, program};
+use stator_test_support::process::{
+    Database, PATIENCE, Running, directory, finish, http_get, lines, program,
+};
 
 fn local(dir: &Path, arguments: &[&str]) -> Command {
     let mut command = program(dir);
@@ -130,4 +132,21 @@ fn a_server_sets_the_variables_of_its_allocator_unless_the_user_has() {
     for wanted in ["MIMALLOC_ALLOW_THP=1", "MIMALLOC_PAGE_RECLAIM_ON_FREE=-1"] {
         assert!(variables.split(|byte| *byte == 0).any(|it| it == wanted.as_bytes()), "{wanted}");
     }
+}
+
+#[test]
+fn its_banner_has_a_command_that_finds_it() {
+    let dir = directory();
+    let mut command = program(dir.path());
+    command.args(["local", "--port", "0"]).stdout(Stdio::piped());
+    let mut server = command.spawn().expect("it starts");
+    let banner = lines(server.stdout.take().expect("a pipe"));
+    let listed = std::iter::from_fn(|| banner.recv_timeout(PATIENCE).ok()).find_map(|line| {
+        let mut list = program(dir.path());
+        list.args(line.split_once("run: stator ")?.1.split(' '));
+        Some(finish(list, ""))
+    });
+    server.kill().expect("killed");
+    server.wait().expect("ended");
+    listed.expect("a command").ok();
 }

@@ -66,15 +66,16 @@ fn pages() -> Vec<Page> {
     pages
 }
 
-/// Splits a shell line into words, which may have single quotes. A comment ends the line.
+/// Splits a shell line into words, which may have quotes. A comment ends the line.
 fn words(line: &str) -> Vec<String> {
     let mut words = Vec::new();
-    let (mut word, mut in_word, mut quoted) = (String::new(), false, false);
+    let (mut word, mut in_word, mut quote) = (String::new(), false, None);
     for letter in line.chars() {
         match letter {
-            '\'' => (quoted, in_word) = (!quoted, true),
-            '#' if !quoted && !in_word => break,
-            ' ' if !quoted => {
+            '\'' | '"' if quote.is_none() => (quote, in_word) = (Some(letter), true),
+            _ if quote == Some(letter) => quote = None,
+            '#' if quote.is_none() && !in_word => break,
+            ' ' if quote.is_none() => {
                 if std::mem::take(&mut in_word) {
                     words.push(std::mem::take(&mut word));
                 }
@@ -85,7 +86,7 @@ fn words(line: &str) -> Vec<String> {
             }
         }
     }
-    assert!(!quoted, "{line}");
+    assert!(quote.is_none(), "{line}");
     if in_word {
         words.push(word);
     }
@@ -169,13 +170,16 @@ fn the_first_steps_work() {
 }
 
 #[test]
-fn the_guide_to_tables_works() {
+fn the_guides_work_after_the_readme() {
     let node = Node::start();
     let songs = "artist,song,year\nNo One You Know,Call Me Today,1971\n";
     fs::write(node.database.dir().join("songs.csv"), songs).expect("written");
-    let guides = ["docs/guide/tables.md", "docs/guide/files.md"].map(Page::at);
+    let readme = Page::at("README.md");
+    let first = readme.blocks("").into_iter().find(|block| block.starts_with("stator "));
+    let guides = ["tables", "sql", "files"].map(|it| Page::at(&format!("docs/guide/{it}.md")));
+    let blocks = first.into_iter().chain(guides.iter().flat_map(|guide| guide.blocks("")));
     let mut count = 0;
-    for command in guides.iter().flat_map(|guide| guide.blocks("")).flat_map(commands) {
+    for command in blocks.flat_map(commands) {
         let output = node.database.run(&strs(&command)).ok();
         if command[0] == "query" {
             assert!(output.contains("Home"), "{command:?} found {output}");
@@ -183,6 +187,7 @@ fn the_guide_to_tables_works() {
         count += 1;
     }
     assert!(count >= 10, "{count} commands");
+    node.database.run_with(&["sql"], guides[1].blocks("sql")[0]).ok();
 }
 
 #[test]

@@ -11,6 +11,7 @@ use stator_proto::v1;
 
 use super::JOIN_AGAIN;
 use super::Membership;
+use crate::advice::counted;
 use crate::context::CallContext;
 use crate::dir::members::StoredMembers;
 use crate::status::state::ClusterState;
@@ -86,8 +87,8 @@ fn check_removal(cluster: &ClusterState, node: NodeId) -> Result<()> {
     let held: Vec<_> = cluster.partitions().filter(|it| it.members.on(node).is_some()).collect();
     if cluster.answers(node) && !held.is_empty() {
         return Err(in_use(format!(
-            "node {node} answers and still has {} replicas: move them first with `stator node drain {node}`",
-            held.len()
+            "node {node} answers and still has {}: first run `stator node drain {node}`",
+            counted(held.len(), "replica")
         )));
     }
     let lost: Vec<_> = held.iter().filter(|partition| partition.needs(node)).collect();
@@ -100,7 +101,7 @@ fn check_removal(cluster: &ClusterState, node: NodeId) -> Result<()> {
     });
     let mut names = names.collect::<Vec<_>>().join(", ");
     if lost.len() > NAMED_PARTITIONS_MAX {
-        names += &format!(" and {} more partitions", lost.len() - NAMED_PARTITIONS_MAX);
+        names += &format!(" and {}", counted(lost.len() - NAMED_PARTITIONS_MAX, "more partition"));
     }
     let voters = lost.iter().flat_map(|it| it.members.voters()).map(|voter| voter.node);
     let is_silent =

@@ -16,7 +16,7 @@ use crate::bench::options::{Expires, MEMORY_ENGINE, Settings};
 use crate::bench::records::{Layout, RecordKey};
 use crate::bench::rng::mix64;
 use crate::bench::workload::Operation;
-use crate::cli::output::Failure;
+use crate::cli::output::{Failure, counted};
 
 /// The name of the partition key attribute.
 pub(super) const PARTITION_KEY: &str = "pk";
@@ -146,8 +146,9 @@ impl Stator {
         if settings.workload.has_transactions() && settings.partitions != Some(table.partitions) {
             let count = table.partitions;
             return Err(Failure::refused(format!(
-                "the table {table_name} has {count} partitions; give --partitions {count}, or \
-                 another name with --table"
+                "the table {table_name} has {}; give --partitions {count}, or \
+                 another name with --table",
+                counted(count, "partition")
             )));
         }
         let version = format!("{version}, partitions: {}", table.partitions);

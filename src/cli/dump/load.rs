@@ -16,7 +16,7 @@ use super::sources::{Files, Opened, is_stdin};
 use super::target::{Plan, add_indexes, columns, table_for};
 use crate::cli::endpoints::Endpoints;
 use crate::cli::output::{Failure, counted, note};
-use crate::cli::table::key;
+use crate::cli::table;
 
 /// The number of items to load between two saves of the progress file.
 const SAVE_EVERY: u64 = 1000;
@@ -84,15 +84,9 @@ pub(crate) struct Load {
 
 /// Parses a primary key.
 fn primary_key(text: &str) -> Result<KeySchema, String> {
-    let attribute = |text: &str| {
-        let (name, key_type) = key(text)?;
-        Ok::<_, String>(KeyAttribute { name, key_type })
-    };
-    let (partition, sort) = match text.split_once(',') {
-        Some((partition, sort)) => (partition, Some(attribute(sort)?)),
-        None => (text, None),
-    };
-    Ok(KeySchema::new(attribute(partition)?, sort))
+    let attribute = |(name, key_type)| KeyAttribute { name, key_type };
+    let (partition, sort) = table::primary_key(text)?;
+    Ok(KeySchema::new(attribute(partition), sort.map(attribute)))
 }
 
 /// Parses names with their types. A comma before the first colon of a name is part of that name.

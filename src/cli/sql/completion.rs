@@ -1,4 +1,4 @@
-//! Completes keywords, tables and attributes, and decides whether a statement needs another line.
+//! Completes keywords, tables and attributes.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -6,12 +6,10 @@ use std::time::Duration;
 use rustyline::completion::Completer;
 use rustyline::highlight::Highlighter;
 use rustyline::hint::Hinter;
-use rustyline::validate::{ValidationContext, ValidationResult, Validator};
+use rustyline::validate::Validator;
 use rustyline::{Context, Helper};
 use tokio::runtime::Handle;
 
-use super::script::Script;
-use super::shell::command;
 use crate::cli::endpoints::Connection;
 use crate::cli::{keys, table};
 
@@ -26,21 +24,26 @@ const SAMPLED_ITEMS: u32 = 25;
 /// The terminal waits at most this long for names.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
-pub(super) struct Completion<'a>(pub(super) &'a Connection);
+pub(super) struct Completion<'a> {
+    pub(super) connection: &'a Connection,
+    /// The lines of the statement before the one that is being edited.
+    pub(super) earlier_lines: String,
+}
 
 impl Completion<'_> {
     /// The names that may follow `before` in `line`.
     async fn names(&self, line: &str, before: &str) -> BTreeSet<String> {
         if before.split_whitespace().next_back().is_some_and(is_before_table) {
-            return table::names(self.0).await.unwrap_or_default().into_iter().collect();
+            return table::names(self.connection).await.unwrap_or_default().into_iter().collect();
         }
         let Some(table) = table_in(line) else { return BTreeSet::new() };
-        let page = self.0.client.scan().table_name(table).limit(SAMPLED_ITEMS).send().await;
+        let page =
+            self.connection.client.scan().table_name(table).limit(SAMPLED_ITEMS).send().await;
         let items = page.map(|page| page.items).unwrap_or_default();
         items
             .into_iter()
             .flat_map(|item| item.into_keys())
-            .chain(keys::names(self.0, table).await)
+            .chain(keys::names(self.connection, table).await)
             .collect()
     }
 }
@@ -82,6 +85,8 @@ impl Completer for Completion<'_> {
         let before =
             line[..at].trim_end_matches(|it: char| it.is_alphanumeric() || "_-\"".contains(it));
         let word = &line[before.len()..at];
+        let start = before.len();
+        let [line, before] = &[line, before].map(|it| format!("{}{it}", self.earlier_lines));
         let names = async { tokio::time::timeout(TIMEOUT, self.names(line, before)).await };
         let names = Handle::current().block_on(names).unwrap_or_default();
         // A terminal would obey the control characters in a name.
@@ -97,16 +102,11 @@ impl Completer for Completion<'_> {
                 keywords.chain(FUNCTIONS.into_iter().filter(|it| it.starts_with(word))).collect();
             found.extend(words.into_iter().map(str::to_owned));
         }
-        Ok((before.len(), found))
+        Ok((start, found))
     }
 }
 
-impl Validator for Completion<'_> {
-    fn validate(&self, cx: &mut ValidationContext<'_>) -> rustyline::Result<ValidationResult> {
-        let is_open = command(cx.input()).is_none() && Script::split(cx.input()).is_open;
-        Ok(if is_open { ValidationResult::Incomplete } else { ValidationResult::Valid(None) })
-    }
-}
+impl Validator for Completion<'_> {}
 
 impl Hinter for Completion<'_> {
     type Hint = String;

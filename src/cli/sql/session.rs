@@ -1,19 +1,17 @@
 //! Runs statements one after another, and prints their items.
-//!
-//! DynamoDB's transactions are single requests. So the statements after `BEGIN` wait here, and
-//! `COMMIT` sends them together.
 
 use std::io::{self, IsTerminal as _};
 use std::time::{Duration, Instant};
 
-use stator_client::{Item, ModelError};
+use stator_client::{CancellationCode, Item, ModelError};
 use stator_model::EncodedItem;
-use stator_model::partiql::{Statement, TransactStatement};
+use stator_model::partiql::{Diagnosis, Statement, TransactStatement};
 use stator_model::policy::Resource;
 use stator_proto::v1::{ExecuteStatementRequest, ExecuteTransactionRequest, StatementResponse};
 
 use super::Sql;
-use super::script::Script;
+use super::script::{Script, ScriptStatement};
+use super::transaction::{Control, PendingStatement, Transaction};
 use crate::cli::endpoints::Connection;
 use crate::cli::item::show;
 use crate::cli::output::{Failure, Format, counted, note, print, print_items};
@@ -26,58 +24,113 @@ pub(super) struct Session<'a> {
     connection: &'a Connection,
     options: &'a Sql,
     is_shell: bool,
-    /// The statements since `BEGIN`.
-    transaction: Option<Vec<String>>,
+    pub(super) transaction: Transaction,
+    /// How many statements the database has run.
+    completed: usize,
     /// The rest of a read that the shell has stopped.
     unfinished: Option<ExecuteStatementRequest>,
 }
 
 impl<'a> Session<'a> {
     pub(super) const fn new(connection: &'a Connection, options: &'a Sql, is_shell: bool) -> Self {
-        Self { connection, options, is_shell, transaction: None, unfinished: None }
-    }
-
-    pub(super) const fn is_in_transaction(&self) -> bool {
-        self.transaction.is_some()
+        Self {
+            connection,
+            options,
+            is_shell,
+            transaction: Transaction::None,
+            completed: 0,
+            unfinished: None,
+        }
     }
 
     /// Runs the statements of a text, up to the first one that fails.
     pub(super) async fn run_all(&mut self, text: &str) -> Result<(), Failure> {
-        for statement in Script::split(text).statements {
-            self.run(statement).await?;
+        let (mut script, before) = (Script::new(text), self.completed);
+        while let Some(statement) = script.next() {
+            let result = match self.is_shell {
+                true => interruptible(self.run(&statement)).await,
+                false => self.run(&statement).await,
+            };
+            let Err(mut failure) = result else { continue };
+            if failure.is_closed_output() {
+                let is_read = |text: &str| Statement::parse(text, &[]).is_ok_and(|it| it.is_read());
+                if script.clone().all(|it| is_read(&it.text)) {
+                    return Err(failure);
+                }
+                failure = Failure::refused("the output was closed before the end of the script");
+            }
+            if Script::new(text).nth(1).is_some() {
+                failure = failure.and(&stopped_at(statement.line, self.completed - before));
+            }
+            self.transaction.skip(&statement.text);
+            if !self.transaction.is_none() {
+                failure =
+                    failure.and("The transaction has failed: none of its statements is applied.");
+            }
+            if self.is_shell {
+                script.for_each(|it| self.transaction.skip(&it.text));
+            }
+            return Err(failure);
         }
         Ok(())
     }
 
-    async fn run(&mut self, statement: String) -> Result<(), Failure> {
-        let words: Vec<_> = statement.split_whitespace().take(3).map(str::to_uppercase).collect();
-        match (words.join(" ").trim_end_matches(" TRANSACTION"), &mut self.transaction) {
-            ("BEGIN" | "START", open) => match open {
-                Some(_) => {
-                    return Err(Failure::usage(
-                        "a transaction is open: end it with COMMIT or ROLLBACK",
-                    ));
-                }
-                None => *open = Some(Vec::new()),
-            },
-            ("COMMIT" | "ROLLBACK", None) => {
+    /// Fails if the input has ended inside a transaction.
+    pub(super) fn finish(&self) -> Result<(), Failure> {
+        let failure = Failure::usage("BEGIN has no COMMIT, so its statements did not run");
+        match self.transaction {
+            Transaction::None => Ok(()),
+            Transaction::Open { line, .. } if !self.is_shell => {
+                Err(failure.and(&stopped_at(line, self.completed)))
+            }
+            _ => Err(failure),
+        }
+    }
+
+    async fn run(&mut self, statement: &ScriptStatement<'_>) -> Result<(), Failure> {
+        let (text, line) = (statement.text.clone(), statement.line);
+        let invalid = |error| syntax_failure(error, statement);
+        match (Control::of(&text), &mut self.transaction) {
+            (Some(Control::Begin { is_read_only }), Transaction::None) => {
+                self.transaction = Transaction::Open { line, is_read_only, statements: Vec::new() };
+            }
+            (Some(Control::Begin { .. }), _) => {
+                return Err(Failure::usage("a transaction is open already"));
+            }
+            (Some(Control::Commit | Control::Rollback), Transaction::None) => {
                 return Err(Failure::usage("no transaction is open: start one with BEGIN"));
             }
-            ("ROLLBACK", open) => *open = None,
-            ("COMMIT", open) => {
-                let statements = open.take().unwrap_or_default();
-                return self.commit(statements).await;
+            (Some(Control::Rollback), _) => {
+                self.transaction = Transaction::None;
+                if self.is_shell {
+                    note("rolled back");
+                }
             }
-            (_, Some(statements)) => {
-                TransactStatement::parse(&statement, &[])
-                    .map_err(|it| self.connection.failure(it))?;
-                statements.push(statement);
+            (Some(Control::Commit), transaction) => {
+                let Transaction::Open { statements, .. } = std::mem::take(transaction) else {
+                    return Err(Failure::refused(
+                        "the transaction had an error and is rolled back: nothing was applied",
+                    ));
+                };
+                return self.commit(&statements).await;
+            }
+            (_, Transaction::Failed) => {
+                return Err(Failure::refused(
+                    "no statement runs until ROLLBACK ends the transaction",
+                ));
+            }
+            (_, Transaction::Open { is_read_only, statements, .. }) => {
+                let parsed = TransactStatement::parse(&text, &[]).map_err(invalid)?;
+                if *is_read_only && !parsed.is_read() {
+                    return Err(Failure::refused("a READ ONLY transaction accepts only SELECT"));
+                }
+                statements.push(PendingStatement { text, table: parsed.table_name().into(), line });
                 if self.is_shell {
                     note(format_args!("statement {} runs at COMMIT", statements.len()));
                 }
             }
-            (_, None) => {
-                let parsed = Statement::parse(&statement, &[]).map_err(|it| self.failure(it))?;
+            (_, Transaction::None) => {
+                let parsed = Statement::parse(&text, &[]).map_err(invalid)?;
                 let is_read = parsed.is_read();
                 let request = ExecuteStatementRequest {
                     consistent_read: is_read
@@ -85,7 +138,7 @@ impl<'a> Session<'a> {
                         && !self.reads_global_index(&parsed).await,
                     limit: (is_read && self.is_shell).then_some(SHELL_ITEMS as u32),
                     next_token: None,
-                    statement,
+                    statement: text,
                 };
                 return self.execute(request).await;
             }
@@ -106,7 +159,8 @@ impl<'a> Session<'a> {
     }
 
     async fn execute(&mut self, mut request: ExecuteStatementRequest) -> Result<(), Failure> {
-        let parsed = Statement::parse(&request.statement, &[]).map_err(|it| self.failure(it))?;
+        let parsed =
+            Statement::parse(&request.statement, &[]).map_err(|it| self.connection.failure(it))?;
         let (mut count, mut took, mut held) = (0, Duration::ZERO, Vec::new());
         self.unfinished = None;
         loop {
@@ -115,7 +169,13 @@ impl<'a> Session<'a> {
                 .connection
                 .transport
                 .execute_statement(request.clone(), self.connection.timeout);
-            let page = page.await.map_err(|error| self.failure(error))?;
+            let page = match page.await {
+                Ok(page) => page,
+                Err(error) => {
+                    return Err(self.connection.failure_in(error, [parsed.table_name()]).await);
+                }
+            };
+            self.completed += usize::from(page.next_token.is_none());
             took += begun.elapsed();
             request.next_token.clone_from(&page.next_token);
             count += page.items.len();
@@ -137,15 +197,18 @@ impl<'a> Session<'a> {
         Ok(())
     }
 
-    async fn commit(&self, statements: Vec<String>) -> Result<(), Failure> {
-        let (begun, count) = (Instant::now(), statements.len());
-        if let Some(first) = statements.first() {
-            let table = Statement::parse(first, &[]).map(|it| it.table_name().to_owned());
+    async fn commit(&mut self, pending: &[PendingStatement]) -> Result<(), Failure> {
+        let (begun, count) = (Instant::now(), pending.len());
+        if let Some(first) = pending.first() {
+            let statements = pending.iter().map(|it| it.text.clone()).collect();
             let request = ExecuteTransactionRequest { statements, client_request_token: None };
-            let answer =
-                self.connection.transport.execute_transaction(request, self.connection.timeout);
-            let items = self.items_of(answer.await.map_err(|error| self.failure(error))?)?;
-            self.print(&items, &table.unwrap_or_default()).await?;
+            let Connection { transport, timeout, .. } = self.connection;
+            let answer = match transport.execute_transaction(request, *timeout).await {
+                Ok(answer) => answer,
+                Err(error) => return Err(self.commit_failure(error, pending).await),
+            };
+            self.completed += count;
+            self.print(&self.items_of(answer)?, &first.table).await?;
         }
         self.report(format!("committed {}", counted(count, "statement")), begun.elapsed());
         Ok(())
@@ -153,7 +216,7 @@ impl<'a> Session<'a> {
 
     fn items_of(&self, answer: StatementResponse) -> Result<Vec<Item>, Failure> {
         let items = answer.items.into_iter().map(|item| EncodedItem::from_bytes(item).decode());
-        items.collect::<Result<_, _>>().map_err(|error| self.failure(error))
+        items.collect::<Result<_, _>>().map_err(|error| self.connection.failure(error))
     }
 
     async fn print(&self, items: &[Item], table: &str) -> Result<(), Failure> {
@@ -176,11 +239,44 @@ impl<'a> Session<'a> {
     }
 
     /// The failure of a cancelled transaction names each statement that is to blame.
-    fn failure(&self, error: ModelError) -> Failure {
-        let reasons = (1..).zip(error.cancellation_reasons());
-        let reasons = reasons.filter(|(_, reason)| !reason.message.is_empty());
-        let reasons: Vec<_> =
-            reasons.map(|(at, it)| format!("statement {at}: {}", it.message)).collect();
-        reasons.iter().fold(self.connection.failure(error), |failure, reason| failure.and(reason))
+    async fn commit_failure(&self, error: ModelError, pending: &[PendingStatement]) -> Failure {
+        let tables = pending.iter().map(|it| it.table.as_str());
+        let mut failure = self.connection.failure_in(error.clone(), tables).await;
+        for ((number, reason), statement) in (1..).zip(error.cancellation_reasons()).zip(pending) {
+            let line =
+                if self.is_shell { String::new() } else { format!(" (line {})", statement.line) };
+            if !reason.message.is_empty() {
+                failure = failure.and(&format!("statement {number}: {}{line}", reason.message));
+            }
+            if reason.code == CancellationCode::ResourceNotFound {
+                failure = failure.and(&format!("There is no table {}.", statement.table));
+            }
+        }
+        failure
     }
+}
+
+/// Stops waiting for some work at Ctrl-C.
+pub(super) async fn interruptible(
+    work: impl Future<Output = Result<(), Failure>>,
+) -> Result<(), Failure> {
+    tokio::select! {
+        result = work => result,
+        _ = tokio::signal::ctrl_c() => Err(Failure::uncertain("interrupted: a write may have been applied")),
+    }
+}
+
+fn stopped_at(line: usize, completed: usize) -> String {
+    format!("Stopped at line {line}, after {} had run.", counted(completed, "statement"))
+}
+
+/// Adds the position in the script and the remedy to DynamoDB's text.
+fn syntax_failure(error: ModelError, statement: &ScriptStatement<'_>) -> Failure {
+    let failure = Failure::refused(stator_client::Error::from(error));
+    let Some(mut diagnosis) = Diagnosis::of(statement.source) else { return failure };
+    if diagnosis.line == 1 {
+        diagnosis.column += statement.column - 1;
+    }
+    diagnosis.line += statement.line - 1;
+    failure.and(&diagnosis.to_string())
 }

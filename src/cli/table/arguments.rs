@@ -3,15 +3,32 @@
 use stator_client::api::StreamSwitch;
 use stator_client::{GlobalIndex, IndexProjection, KeyType, StreamView};
 
+const TYPES: [&str; 3] = [":S", ":N", ":B"];
+
+/// Splits at the first separator that follows a type. Other separators belong to a name.
+fn split_after_type(text: &str, separator: char) -> (&str, Option<&str>) {
+    let mut splits = text.match_indices(separator).map(|(at, _)| (&text[..at], text.get(at + 1..)));
+    splits.find(|(first, _)| TYPES.iter().any(|kind| first.ends_with(kind))).unwrap_or((text, None))
+}
+
+/// Splits a list of attributes with their types.
+fn list(mut text: Option<&str>, separator: char) -> impl Iterator<Item = &str> {
+    std::iter::from_fn(move || {
+        let first;
+        (first, text) = split_after_type(text?, separator);
+        Some(first)
+    })
+}
+
 /// Parses a key attribute with its type.
-pub(crate) fn key(text: &str) -> Result<(String, KeyType), String> {
+pub(super) fn key(text: &str) -> Result<(String, KeyType), String> {
     let allowed = || "expected a name and a type, S, N or B, as in artist:S".to_owned();
     let (name, kind) = text.rsplit_once(':').ok_or_else(allowed)?;
-    // Reject separators in the name: the user probably listed several attributes where only one is
-    // allowed.
-    if name.contains([':', '+', ',']) || name.trim() != name {
+    // After a colon, a separator means that the user has listed several attributes.
+    let is_list = name.split_once(':').is_some_and(|(_, rest)| rest.contains([',', '+', ' ', ';']));
+    if is_list || name.trim() != name || TYPES.iter().any(|kind| name.ends_with(kind)) {
         return Err(format!(
-            "expected one attribute's name, not {name:?}; names with ':', '+', ',' or spaces at an end can only be given in a program"
+            "expected one attribute's name, not {name:?}; such a name can only be given in a program"
         ));
     }
     let kind = match kind {
@@ -24,11 +41,11 @@ pub(crate) fn key(text: &str) -> Result<(String, KeyType), String> {
 }
 
 /// A partition key, and perhaps a sort key.
-pub(super) type PrimaryKey = ((String, KeyType), Option<(String, KeyType)>);
+pub(crate) type PrimaryKey = ((String, KeyType), Option<(String, KeyType)>);
 
 /// Parses `artist:S` or `artist:S,song:S`.
-pub(super) fn primary_key(text: &str) -> Result<PrimaryKey, String> {
-    let (partition, sort) = text.split_once(',').map_or((text, None), |(a, b)| (a, Some(b)));
+pub(crate) fn primary_key(text: &str) -> Result<PrimaryKey, String> {
+    let (partition, sort) = split_after_type(text, ',');
     Ok((key(partition)?, sort.map(key).transpose()?))
 }
 
@@ -68,21 +85,15 @@ pub(super) fn global_index(text: &str) -> Result<GlobalIndex, String> {
         "expected the name of the index and its key, as in by-label=label:S".to_owned()
     })?;
     let (keys, projection) = projection(keys)?;
-    let (partition, sorts) = match keys.split_once(',') {
-        Some((partition, sorts)) => (partition, Some(sorts)),
-        None => (keys, None),
-    };
-    let (first, others) = match partition.split_once('+') {
-        Some((first, others)) => (first, Some(others)),
-        None => (partition, None),
-    };
+    let (partition, sorts) = split_after_type(keys, ',');
+    let (first, others) = split_after_type(partition, '+');
     let (attribute, key_type) = key(first)?;
     let mut index = GlobalIndex::new(name, attribute, key_type);
-    for other in others.into_iter().flat_map(|others| others.split('+')) {
+    for other in list(others, '+') {
         let (attribute, key_type) = key(other)?;
         index = index.and_by(attribute, key_type);
     }
-    for sort in sorts.into_iter().flat_map(|sorts| sorts.split(',')) {
+    for sort in list(sorts, ',') {
         let (attribute, key_type) = key(sort)?;
         index = index.sorted_by(attribute, key_type);
     }
@@ -110,6 +121,19 @@ pub(super) fn switch(text: &str) -> Result<StreamSwitch, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_separator_after_a_type_ends_a_name() {
+        let names = |text| primary_key(text).map(|(key, sort)| (key.0, sort.map(|it| it.0)));
+        assert_eq!(names("a,b:S"), Ok(("a,b".into(), None)));
+        assert_eq!(names("a,b:S,dc:title:N"), Ok(("a,b".into(), Some("dc:title".into()))));
+        for wrong in ["a:S,b", "a:s,b:S", "a:S+b:S", "a:S b:S", "a:S,b:S,c:S", "a:S:N", "a:S,"] {
+            assert!(names(wrong).is_err(), "{wrong}");
+        }
+        let index = global_index("i=a,b:S+c+d:N,e,f:S,g:B/ALL").expect("valid");
+        assert_eq!(Vec::from_iter(index.partition_keys().map(|it| &it.name)), ["a,b", "c+d"]);
+        assert_eq!(Vec::from_iter(index.sort_keys().map(|it| &it.name)), ["e,f", "g"]);
+    }
 
     #[test]
     fn the_projection_follows_the_keys_of_an_index() {

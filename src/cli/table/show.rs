@@ -127,7 +127,6 @@ fn print_fields(fields: &Value, output: Output) -> Result<(), Failure> {
         "recovery_days",
         "deletion_protection",
         "created",
-        "created_ms",
         "id",
     ];
     // One index per line, because they are long.

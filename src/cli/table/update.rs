@@ -159,7 +159,9 @@ impl Update {
             (None, None) => request,
         };
         match (request.send().await, &self.remove_index) {
-            (Ok(changed), _) => Ok(changed.table),
+            (Ok(changed), _) => {
+                Ok(describe(connection, &self.table).await.unwrap_or(changed.table))
+            }
             (Err(error), Some(index)) if error.is_resource_not_found() => {
                 describe(connection, &self.table).await?;
                 Err(Failure::refused(format!(

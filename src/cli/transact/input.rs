@@ -1,15 +1,20 @@
 //! Converts the JSON of a transaction to typed actions. Errors name the action, counted from 1.
 
 use serde::de::DeserializeOwned;
+use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 use stator_client::api::{
     ConditionCheck, DeleteItem, GetItem, PutItem, TransactAction, UpdateItem,
 };
 use stator_client::{EncodedItem, Item};
-use stator_files::item::from_dynamodb_json;
+use stator_files::item::{from_dynamodb_json, may_fit};
+use stator_model::limits::{ITEM_BYTES_MAX, TRANSACTION_ACTIONS_MAX, TRANSACTION_BYTES_MAX};
 
-use crate::cli::output::note;
+use crate::cli::json_argument::{self, too_large};
+use crate::cli::output::{Failure, note};
 
+/// The name of the argument in error messages.
+const ARGUMENT: &str = "transact";
 const KINDS: &str = "Put, Update, Delete, ConditionCheck or Get";
 
 /// A transaction, as the user has written it.
@@ -32,9 +37,33 @@ enum Element {
 
 impl Input {
     /// Reads a list of actions, or a whole request with such a list.
-    pub(super) fn parse(json: Value) -> Result<Self, String> {
-        let (elements, token) = match json {
-            Value::Array(elements) => (elements, None),
+    pub(super) fn read(argument: &str) -> Result<Self, Failure> {
+        let text = json_argument::read_text(ARGUMENT, argument)?;
+        if !may_fit(&text, TRANSACTION_BYTES_MAX.div_ceil(ITEM_BYTES_MAX)) {
+            return Err(too_large(ARGUMENT, "it has too many values"));
+        }
+        let invalid = |why| Failure::usage(format!("{ARGUMENT}: {why}"));
+        // A text that cannot be split is invalid, and parsing all of it shows why.
+        let (actions, rest) = split(&text).unwrap_or_else(|| (Vec::new(), text.clone()));
+        let token =
+            Self::token(json_argument::parse(ARGUMENT, argument, &rest)?).map_err(invalid)?;
+        if actions.len() > TRANSACTION_ACTIONS_MAX {
+            let why = format!("it has more than {TRANSACTION_ACTIONS_MAX} actions");
+            return Err(too_large(ARGUMENT, &why));
+        }
+        let elements = (1..).zip(actions).map(|(number, action)| {
+            let name = format!("{ARGUMENT}: action {number}");
+            let json = json_argument::parse(&name, "", action.get())?;
+            Element::parse(json).map_err(|why| Failure::usage(format!("{name}: {why}")))
+        });
+        let work = Work::new(elements.collect::<Result<_, _>>()?).map_err(invalid)?;
+        Ok(Self { work, token })
+    }
+
+    /// Checks the JSON around the actions, and returns its token.
+    fn token(json: Value) -> Result<Option<String>, String> {
+        match json {
+            Value::Array(_) => Ok(None),
             Value::Object(request) if request.contains_key("TransactItems") => {
                 let mut request = Members(request);
                 for name in ["ReturnConsumedCapacity", "ReturnItemCollectionMetrics"] {
@@ -43,34 +72,53 @@ impl Input {
                     }
                 }
                 let token = request.optional("ClientRequestToken")?;
-                let elements = request.required("TransactItems")?;
+                request.required::<Vec<Value>>("TransactItems")?;
                 request.finish()?;
-                (elements, token)
+                Ok(token)
             }
             _ => {
-                return Err("expected a list of actions, as in [{\"Put\": {...}}], or an object \
-                            with such a list as TransactItems"
-                    .to_owned());
+                Err("expected a list of actions, as in [{\"Put\": {...}}], or an object with such \
+                      a list as TransactItems"
+                    .to_owned())
             }
-        };
+        }
+    }
+}
+
+/// Returns the text of each action, and the text without them. Parsing them one at a time bounds
+/// the memory.
+fn split(text: &str) -> Option<(Vec<&RawValue>, String)> {
+    #[derive(serde::Deserialize)]
+    struct Request<'a> {
+        #[serde(borrow, rename = "TransactItems")]
+        list: &'a RawValue,
+    }
+    let list = match text.trim_start().starts_with('{') {
+        true => serde_json::from_str::<Request<'_>>(text).ok()?.list.get(),
+        false => text,
+    };
+    let start = list.as_ptr().addr() - text.as_ptr().addr();
+    let rest = format!("{}[]{}", text.get(..start)?, text.get(start + list.len()..)?);
+    Some((serde_json::from_str(list).ok()?, rest))
+}
+
+impl Work {
+    fn new(elements: Vec<Element>) -> Result<Self, String> {
         let (mut actions, mut gets) = (Vec::new(), Vec::new());
-        for (number, element) in (1..).zip(elements) {
-            match Element::parse(element).map_err(|why| format!("action {number}: {why}"))? {
+        for element in elements {
+            match element {
                 Element::Action(action) => actions.push(action),
                 Element::Get(get) => gets.push(get),
             }
         }
-        let work = match (actions.is_empty(), gets.is_empty()) {
-            (false, true) => Work::Write(actions),
-            (true, false) => Work::Read(gets),
-            (true, true) => return Err("the list of actions is empty".to_owned()),
-            (false, false) => {
-                return Err("a transaction cannot mix Get with other actions; use a \
-                            ConditionCheck to depend on an item"
-                    .to_owned());
-            }
-        };
-        Ok(Self { work, token })
+        match (actions.is_empty(), gets.is_empty()) {
+            (false, true) => Ok(Self::Write(actions)),
+            (true, false) => Ok(Self::Read(gets)),
+            (true, true) => Err("the list of actions is empty".to_owned()),
+            (false, false) => Err("a transaction cannot mix Get with other actions; use a \
+                                   ConditionCheck to depend on an item"
+                .to_owned()),
+        }
     }
 }
 

@@ -13,6 +13,7 @@ fn exit_codes_show_what_failed() {
         refused.contains("http://127.0.0.1:1") && refused.contains("stator serve"),
         "{refused}"
     );
+    assert!(refused.contains("`stator local`, that is --endpoints http://127.0.0.1:8000"));
     unreachable.run(&["item", "put", "music", "--item", "{}"]).refused(3);
     unreachable.run(&["status"]).refused(3);
     assert_eq!(unreachable.run(&["query"]).code, Some(2));

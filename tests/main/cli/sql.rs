@@ -84,3 +84,48 @@ fn each_command_has_a_manual_page() {
     let page = std::fs::read_to_string(database.dir().join("pages/stator-table-create.1"));
     assert!(page.expect("a page").contains("Create a table"));
 }
+
+#[test]
+fn a_script_that_stops_names_the_line_and_never_exits_with_0() {
+    let node = music();
+    let database = &node.database;
+    let insert = |song| format!("INSERT INTO music VALUE {{'artist': 'a', 'song': '{song}'}};\n");
+    let [a, b, c] = ["a", "b", "c"].map(insert);
+    let missing = c.replace("music", "other");
+    for (script, code, part) in [
+        (format!("{a}/* \n */{b}{a}{c}"), 1, "Stopped at line 4, after 2 statements had run."),
+        (format!("BEGIN;\n{c}{a}COMMIT"), 1, "exists in table (line 3)"),
+        (format!("SELECT * FROM music;\nBEGIN;\n{c}"), 2, "line 2, after 1 statement had"),
+        (format!("BEGIN;\n{c}  SELECT /* a */ * FROM a-b; END"), 1, "At line 3, column 25:"),
+        ("SHOW TABLES".to_owned(), 1, "stator table list"),
+        (format!("BEGIN;{c}{missing}COMMIT"), 1, "There is no table other."),
+        (missing, 1, "There is no table other."),
+        (format!("--{}\n{c}", " ".repeat(32 << 20)), 2, "is longer than"),
+    ] {
+        let error = database.run_with(&["sql"], &script).refused(code);
+        assert!(error.contains(part), "{part}: {error}");
+    }
+    for (last, code) in [(c.as_str(), 1), ("SELECT * FROM music", 0)] {
+        let (_, closed) = std::io::pipe().expect("a pipe");
+        let mut command = stator_test_support::process::program(database.dir());
+        let script = format!("SELECT * FROM music; {last}");
+        command.args(["sql", &script, "--endpoints", database.endpoints()]).stdout(closed);
+        assert_eq!(command.output().expect("it runs").status.code(), Some(code), "{last}");
+    }
+    assert_eq!(database.run(&["scan", "music", "--count"]).json()["count"], 2);
+}
+
+#[test]
+fn a_new_table_is_shown_as_ready_and_its_key_may_have_a_comma() {
+    let node = super::Node::start();
+    let run = |line: &str| node.database.run(&line.split(' ').collect::<Vec<_>>());
+    let shown = run("table create pairs --key a,b:S --global-index by-c=c:N").ok();
+    assert!(shown.contains(" ACTIVE\n") && !shown.contains("created_ms"), "{shown}");
+    std::fs::write(node.database.dir().join("one.json"), r#"{"a,b": "x", "c": 1}"#)
+        .expect("written");
+    run("load pairs one.json --key a,b:S").ok();
+    let described = run("table describe pairs -o json").json();
+    assert!(described["key"] == "a,b:S" && described["created_ms"].is_u64(), "{described}");
+    let verified = run("admin verify-index pairs by-c").ok();
+    assert!(verified.starts_with("1 item with the keys of the index, 1 entry,"), "{verified}");
+}

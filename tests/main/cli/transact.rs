@@ -85,3 +85,28 @@ fn invalid_transactions_are_refused_with_their_cause() {
         assert!(error.contains(cause), "{transaction}: {error}");
     }
 }
+
+#[test]
+fn a_missing_table_is_named_and_too_many_values_are_refused_before_parsing() {
+    let node = music();
+    let database = &node.database;
+    for kind in ["Get", "Delete"] {
+        let actions =
+            ["music", "other"].map(|it| json!({kind: {"TableName": it, "Key": key("a")}}));
+        let error = database.run(&["transact", &json!(actions).to_string()]).refused(1);
+        assert!(error.contains("There is no table other."), "{error}");
+    }
+    let long = format!(r#"{{"v": {{"L": [{}0]}}}}"#, "0,".repeat(420_000));
+    let list = format!(r#"[{}, {{"Put": {{"TableName": "music", "Item": {long}}}}}]"#, play("a"));
+    for (command, input, part) in [
+        ("transact -", &list, "action 2"),
+        ("transact -", &format!(r#"{{"TransactItems": {list}}}"#), "action 2"),
+        ("transact -", &long, "transact"),
+        ("item get music --key -", &long, "--key"),
+        ("scan music --filter a=b --values -", &long, "--values"),
+        ("scan music --filter a=b --names -", &long, "--names"),
+    ] {
+        let error = database.run_with(&Vec::from_iter(command.split(' ')), input).refused(1);
+        assert!(error.contains(part) && error.contains("too many values"), "{command}: {error}");
+    }
+}

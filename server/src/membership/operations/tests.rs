@@ -12,7 +12,7 @@ fn refusal(cluster: &ClusterState, node: u64, state: NodeState) -> String {
 #[test]
 fn a_node_that_answers_is_removed_only_without_replicas() {
     let mut cluster = cluster(4, &[table("music", 1, 3)]);
-    assert!(refusal(&cluster, 3, Removed).contains("2 replicas: move them first"));
+    assert!(refusal(&cluster, 3, Removed).contains("2 replicas: first run"));
     assert_eq!(refusal(&cluster, 4, Removed), "");
     cluster.change(1, SetLearners, &[4]);
     assert!(refusal(&cluster, 4, Removed).contains("stator node drain 4"), "the record lags");

@@ -101,9 +101,13 @@ async fn a_select_continues_after_its_token() {
     body["Parameters"] = json!([{"S": "Moon"}]);
     let refused = client.refused("ExecuteStatement", body).await;
     assert_eq!(refused, "NextToken does not match request");
+    let albums: Vec<_> = (1..100).map(|album| format!("'{album}'")).collect();
+    let many_keys = format!("track = 1 AND album IN ['Tides', {}]", albums.join(","));
     // Several keys are read one after the other, and pages may end between them.
     for (condition, limit, counts) in [
         ("album IN ['Moon', 'Tides'] AND track IN [2, 4]", 3, &[1, 1][..]),
+        (&many_keys, 1000, &[1]),
+        (&many_keys, 60, &[0, 1]),
         ("album = 'Tides' AND track = 1 OR album = 'Moon' AND track = 1", 1, &[0, 1]),
     ] {
         let text = format!("SELECT track FROM tracks WHERE {condition}");
