@@ -46,6 +46,11 @@ impl<'a, 's> Converter<'a, 's> {
     /// Converts an object. It can be an item in plain or DynamoDB JSON, a record of an export, or a
     /// request of a batch.
     fn change(&mut self, object: &Value) -> Result<Change, String> {
+        if self.sink.is_import {
+            let item = member(object, "Item", &[])
+                .ok_or("expected {\"Item\": …} with DynamoDB's JSON, and no other member")?;
+            return item::from_dynamodb_json(item).map(Change::Put);
+        }
         if let Some(item) = member(object, "Item", &["ConsumedCapacity"]) {
             return self.item(item).map(Change::Put);
         }
@@ -58,6 +63,7 @@ impl<'a, 's> Converter<'a, 's> {
             return self.item(key.ok_or("DeleteRequest has no Key")?).map(Change::Delete);
         }
         if let Some(key) = member(object, "Keys", &["Metadata", "NewImage", "OldImage"]) {
+            self.sink.summary.has_increments |= object.get("Metadata").is_some();
             return match object.get("NewImage") {
                 Some(item) if item.is_object() => self.item(item).map(Change::Put),
                 Some(_) => Err("NewImage is not an object".to_owned()),

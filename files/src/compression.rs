@@ -6,6 +6,8 @@ use flate2::bufread::GzDecoder;
 use ruzstd::decoding::errors::{FrameDecoderError, ReadFrameHeaderError};
 use ruzstd::decoding::{BlockDecodingStrategy, FrameDecoder};
 
+use crate::Compression;
+
 /// The content of a file, unpacked if it was compressed.
 pub(crate) type Bytes = Box<dyn Read + Send>;
 
@@ -18,13 +20,21 @@ const ZSTD_SKIPPED: &[u8] = b"\x2a\x4d\x18";
 /// Unpacks a file.
 ///
 /// # Errors
-/// The file cannot be read.
-pub(crate) fn unpack(mut from: Bytes) -> io::Result<Bytes> {
+/// The file cannot be read, or lacks the `expected` compression of an import.
+pub(crate) fn unpack(mut from: Bytes, expected: Option<Compression>) -> io::Result<Bytes> {
     let mut start = Vec::new();
     from.by_ref().take(4).read_to_end(&mut start)?;
     let is_gzip = start.starts_with(GZIP);
     let is_zstd = start.starts_with(ZSTD)
         || start.first().is_some_and(|byte| byte >> 4 == 5) && start.ends_with(ZSTD_SKIPPED);
+    let (found, name) = match (is_gzip, is_zstd) {
+        (true, _) => (Compression::Gzip, "GZIP"),
+        (_, true) => (Compression::Zstd, "ZSTD"),
+        _ => (Compression::None, "NONE"),
+    };
+    if !start.is_empty() && expected.is_some_and(|expected| expected != found) {
+        return Err(io::Error::other(format!("it needs the InputCompressionType {name}")));
+    }
     let from = Cursor::new(start).chain(from);
     Ok(if is_gzip {
         Box::new(Unpacked(Gzip(Some(GzDecoder::new(BufReader::new(from))))))

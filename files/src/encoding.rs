@@ -25,6 +25,8 @@ pub(crate) struct Utf8 {
     decoder: Decoder,
     /// The encoding to use if the text is not UTF-8.
     code_page: Option<&'static Encoding>,
+    /// Whether the user has a way to name a code page.
+    offers_code_page: bool,
     /// Whether the code page may still apply, because the text so far is ASCII.
     is_ascii: bool,
     /// Bytes that are not decoded yet.
@@ -67,12 +69,16 @@ impl Utf8 {
             };
             (encoding, 0)
         });
+        if options.import.is_some() && encoding != UTF_8 {
+            return Err(io::Error::other("it is in UTF-16. Save the file as UTF-8"));
+        }
         let start = start.split_off(mark);
         Ok(Self {
             from: Box::new(Cursor::new(start).chain(from)),
             encoding,
             decoder: encoding.new_decoder_without_bom_handling(),
             code_page: code_page.filter(|_| encoding == UTF_8 && mark == 0),
+            offers_code_page: options.import.is_none(),
             is_ascii: true,
             input: Vec::new(),
             is_end: false,
@@ -136,7 +142,7 @@ impl Utf8 {
             Some(byte) if self.encoding == UTF_8 && self.code_page.is_some() => format!(
                 "line {line} is not UTF-8 (byte 0x{byte:02X}), but the text before it is. Save the whole file as UTF-8"
             ),
-            Some(byte) if self.encoding == UTF_8 => format!(
+            Some(byte) if self.encoding == UTF_8 && self.offers_code_page => format!(
                 "line {line} is not UTF-8 (byte 0x{byte:02X}). Save the file as UTF-8, or name its code page, as in --encoding windows-1252"
             ),
             _ => format!("line {line} is not valid {name}. Save the file as UTF-8"),

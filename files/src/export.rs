@@ -29,6 +29,42 @@ pub struct DataFile {
     pub items: u64,
 }
 
+/// The members of `manifest-summary.json` that identify an export. Times are in ISO 8601.
+#[derive(Clone, Debug, Default, PartialEq, Deserialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct Summary {
+    /// The id of the exported table.
+    pub table_id: Option<String>,
+    /// The ARN of the exported table.
+    pub table_arn: Option<String>,
+    /// The moment of a full export.
+    pub export_time: Option<String>,
+    /// The start of an incremental export.
+    pub export_from_time: Option<String>,
+    /// The end of an incremental export, which it does not include.
+    pub export_to_time: Option<String>,
+    item_count: Option<u64>,
+}
+
+impl Summary {
+    /// Reads the summary in an export's folder. It is empty if the folder has none.
+    pub(crate) fn read(folder: &Path) -> Result<Self, String> {
+        let path = folder.join(SUMMARY);
+        if path.exists() {
+            return crate::folder::parse(&path, LINE_BYTES_MAX, |json| {
+                serde_json::from_slice(json).map_err(|why| format!("{why}. Copy the export again"))
+            });
+        }
+        match folder.join("_started").exists() {
+            true => Err(format!(
+                "the export has _started and no {SUMMARY}: it has not completed, or the copy is incomplete"
+            )),
+            false => Ok(Self::default()),
+        }
+    }
+}
+
 /// A line of the manifest.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -59,7 +95,7 @@ pub(crate) fn is_export(folder: &Path) -> bool {
 /// The error for a folder that contains these two exports, and perhaps more.
 pub(crate) fn several(one: &Path, other: &Path) -> String {
     format!(
-        "the folder has several exports, such as {} and {}. Give one after the other, the oldest first",
+        "the folder has several exports, such as {} and {}. Give the folder of each one that you want to load",
         one.display(),
         other.display()
     )
@@ -76,10 +112,10 @@ pub(crate) fn listed_files(manifest: &Path) -> Result<Vec<DataFile>, String> {
         let mut line = Vec::new();
         let read = lines.by_ref().take(LINE_BYTES_MAX).read_until(b'\n', &mut line);
         if read.map_err(|why| refused(&why))? == 0 {
-            // A manifest that was cut short must not pass for an export without items.
-            return match total_items(manifest).filter(|items| *items > 0 && files.is_empty()) {
+            let listed = files.iter().fold(0, |sum, it: &DataFile| it.items.saturating_add(sum));
+            return match Summary::read(manifest)?.item_count.filter(|items| *items != listed) {
                 Some(items) => Err(refused(&format_args!(
-                    "it is empty, but {SUMMARY} counts {items} items. Copy the export again"
+                    "{SUMMARY} counts {items} items, but the files in this list have {listed}. Copy the export again"
                 ))),
                 None => Ok(files),
             };
@@ -101,13 +137,6 @@ pub(crate) fn listed_files(manifest: &Path) -> Result<Vec<DataFile>, String> {
         )))?;
         files.push(DataFile { path, items: entry.item_count });
     }
-}
-
-/// The number of items in the export, if it has a valid summary.
-fn total_items(manifest: &Path) -> Option<u64> {
-    let file = File::open(manifest.join(SUMMARY)).ok()?.take(LINE_BYTES_MAX);
-    let summary: serde_json::Value = serde_json::from_reader(BufReader::new(file)).ok()?;
-    summary.get("itemCount")?.as_u64()
 }
 
 /// Finds the topmost folders, from `folder` down, for which `is` holds.

@@ -14,9 +14,9 @@ use std::path::{Path, PathBuf};
 
 use serde::Deserialize;
 
-use crate::Definition;
 use crate::export::{self, ENTRIES_MAX};
 use crate::message::shortened;
+use crate::{Definition, mark};
 
 const SCHEMA: &str = "schema.json";
 const MANIFEST: &str = "manifest";
@@ -35,6 +35,8 @@ pub struct Folder {
     pub definition: Option<Definition>,
     /// Notes for the user about data that the files lack.
     pub notes: Vec<String>,
+    /// The summary, if the folder is an export to S3.
+    pub export: Option<export::Summary>,
 }
 
 /// The manifest of Data Pipeline and EMR.
@@ -82,7 +84,8 @@ impl Folder {
         if export::is_export(folder) {
             let files = export::listed_files(folder)?.into_iter();
             let files = files.map(|file| (file.path, Some(file.items))).collect();
-            return Ok(Self { files, ..Self::default() });
+            let export = Some(export::Summary::read(folder)?);
+            return Ok(Self { files, export, ..Self::default() });
         }
         let (files, definition) = if is_backup(folder) {
             let schema = parse(&folder.join(SCHEMA), SCHEMA_BYTES_MAX, Definition::of_description)?;
@@ -102,7 +105,7 @@ impl Folder {
         };
         let notes = if definition.is_some() { page_note(&files) } else { partition_note(folder) };
         let files = files.into_iter().map(|path| (path, None)).collect();
-        Ok(Self { files, definition, notes: Vec::from_iter(notes) })
+        Ok(Self { files, definition, notes: Vec::from_iter(notes), export: None })
     }
 }
 
@@ -177,7 +180,8 @@ fn visible(folder: &Path) -> Result<Vec<PathBuf>, String> {
         }
         let path = entry.map_err(refused)?.path();
         let name = name_of(&path);
-        let is_mark = name.ends_with("_$folder$") || name.ends_with(".progress");
+        let is_mark =
+            name.ends_with("_$folder$") || name.ends_with(".progress") || mark::is_mark(&path);
         if !name.starts_with(['.', '_']) && !is_mark {
             paths.push(path);
         }
@@ -223,7 +227,7 @@ fn listed(folder: &Path, json: &[u8]) -> Result<Vec<PathBuf>, String> {
 }
 
 /// Parses a file of up to `bytes_max` bytes.
-fn parse<T>(
+pub(crate) fn parse<T>(
     path: &Path,
     bytes_max: u64,
     parse: impl FnOnce(&[u8]) -> Result<T, String>,

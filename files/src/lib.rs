@@ -11,7 +11,7 @@
 //! 5. `sink` applies the user's types, checks the size, and numbers the changes.
 //!
 //! [`folder`] finds the data files in the folders that other programs write, and [`export`] those
-//! of a DynamoDB export to S3. [`Packer`] compresses a dump.
+//! of a DynamoDB export to S3. [`Packer`] compresses a dump, and `mark` identifies one in CSV.
 //!
 //! # Invariants
 //! - A file is read once, from start to end, so that it can be a pipe.
@@ -32,6 +32,8 @@ pub mod grid;
 pub mod item;
 mod json;
 mod kinds;
+#[doc(hidden)]
+pub mod mark;
 mod message;
 mod packer;
 mod sample;
@@ -92,6 +94,10 @@ pub struct Options {
     pub separator: Option<u8>,
     /// The names of the columns, for a table with a `separator` and without a header.
     pub header: Vec<String>,
+    /// Reads the file as DynamoDB's import does, and recognizes nothing. The file has this
+    /// compression and is in UTF-8. With a `separator`, it is CSV whose first row is the header.
+    /// Otherwise it has objects of DynamoDB's JSON with the member `Item`.
+    pub import: Option<Compression>,
 }
 
 /// The findings about a file that was read to its end.
@@ -104,6 +110,8 @@ pub struct Summary {
     pub ends_scan: Option<bool>,
     /// The names in [`Columns::types`] that the file does not have.
     pub absent_names: BTreeSet<String>,
+    /// Whether the file has records of an incremental export.
+    pub has_increments: bool,
 }
 
 /// A put or delete, with its position in the file.

@@ -46,6 +46,8 @@ type Each<'a> = &'a mut dyn FnMut(Result<Record, Invalid>) -> Result<(), String>
 /// Passes the changes of a file to the caller.
 pub(crate) struct Sink<'a> {
     pub(crate) columns: &'a Columns,
+    /// See [`Options::import`].
+    pub(crate) is_import: bool,
     keeps_rows: bool,
     each: Each<'a>,
     /// The number of changes so far, including invalid ones.
@@ -61,6 +63,7 @@ impl<'a> Sink<'a> {
         let summary = Summary { absent_names, ..Summary::default() };
         Self {
             columns,
+            is_import: options.import.is_some(),
             keeps_rows: options.skip_invalid,
             each,
             count: 0,

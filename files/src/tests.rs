@@ -3,7 +3,9 @@
 
 mod cells;
 mod dialects;
+mod imports;
 mod invalid;
+mod marks;
 mod misreads;
 mod programs;
 

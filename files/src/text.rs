@@ -33,7 +33,8 @@ pub(crate) fn open(
             .from_writer(&mut header)
             .write_record(&options.header)?;
     }
-    let mut utf8 = Cursor::new(header).chain(Utf8::new(unpack(from)?, code_page, options)?);
+    let mut utf8 =
+        Cursor::new(header).chain(Utf8::new(unpack(from, options.import)?, code_page, options)?);
     let sample = Sample::take(&mut utf8)?;
     let text = continued(&sample, Box::new(utf8));
     Ok((sample, text))

@@ -58,6 +58,12 @@ pub(crate) fn recognize(sample: &Sample, options: &Options) -> Result<&'static K
     {
         return Ok(&table::KIND);
     }
+    if options.import.is_some() {
+        return match sample.is_array {
+            true => Err("it is an array. Write one {\"Item\": …} on each line".to_owned()),
+            false => Ok(&objects::KIND),
+        };
+    }
     if let Some(why) = unsupported::text(sample) {
         return Err(why.to_owned());
     }

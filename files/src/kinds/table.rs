@@ -52,11 +52,13 @@ fn read(input: Input<'_, '_>) -> Result<(), String> {
     let (mut row, mut repeated, mut joined, mut null) = (StringRecord::new(), None, None, None);
     while let Some(line) = next(&mut rows, &mut row)? {
         allowance.renew();
-        if !options.from_dump && repeats(&row, &names) {
+        // An import leaves out no row, because it has no way to note that.
+        if !options.from_dump && !sink.is_import && repeats(&row, &names) {
             repeated = repeated.or(Some(line));
             continue;
         }
-        if row.iter().all(|cell| if options.from_dump { cell } else { cell.trim() }.is_empty()) {
+        let is_empty = |cell: &str| if options.from_dump { cell } else { cell.trim() }.is_empty();
+        if !sink.is_import && row.iter().all(is_empty) {
             continue;
         }
         if may_join && row.iter().any(is_joined) {

@@ -228,7 +228,7 @@ proptest! {
         let compression = if is_gzip { Compression::Gzip } else { Compression::Zstd };
         let file = packed(&pieces.iter().map(String::as_bytes).collect::<Vec<_>>(), compression);
         prop_assert!(!file.is_empty());
-        let text = compression::unpack(Box::new(Cursor::new(file))).and_then(io::read_to_string);
+        let text = compression::unpack(Box::new(Cursor::new(file)), None).and_then(io::read_to_string);
         prop_assert_eq!(text.unwrap(), pieces.concat());
     }
 }

@@ -45,6 +45,10 @@ fn with_options(data: &[u8]) {
     let mut options = Options::default();
     options.skip_invalid = true;
     (options.no_quotes, options.from_dump) = (data.len() % 3 == 1, data.len() % 3 == 2);
+    if data.len() % 7 == 3 {
+        options.import = Some(stator_files::Compression::None);
+        options.separator = (!data.starts_with(b"{")).then_some(b',');
+    }
     let Ok(Some(source)) = Source::open_with(Cursor::new(data.to_vec()), None, options) else {
         return;
     };

@@ -39,6 +39,8 @@ enum Naming {
     Typed,
     /// As `Writer` writes them.
     Exact,
+    /// The cell is the name, as in DynamoDB's import.
+    Literal,
 }
 
 impl Naming {
@@ -52,6 +54,7 @@ impl Naming {
             Self::Plain => (cell.trim(), None),
             Self::Typed => typed().unwrap_or((cell.trim(), None)),
             Self::Exact => (formula::unescape(cell), None),
+            Self::Literal => (cell, None),
         }
     }
 
@@ -93,13 +96,15 @@ impl Header {
         columns: &Columns,
         options: &Options,
     ) -> Result<Self, String> {
+        let is_import = options.import.is_some();
         let (namings, searched): (&[_], _) = match options.from_dump {
+            _ if is_import => (&[Naming::Literal], 1),
             true => (&[Naming::Exact], 1),
             false => (&[Naming::Plain, Naming::Typed], HEADER_ROWS),
         };
-        let (is_spaced, has_quotes) = (!options.from_dump, !options.no_quotes);
+        let (is_spaced, has_quotes) = (!options.from_dump && !is_import, !options.no_quotes);
         let candidates = separators.iter().flat_map(|&separator| {
-            let dialect = Dialect { separator, is_spaced, has_quotes };
+            let dialect = Dialect { separator, is_spaced, has_quotes, has_flags: !is_import };
             let rows = rows(sample, dialect).take(searched).enumerate();
             rows.map(move |(above, row)| (dialect, above, row))
         });
@@ -115,7 +120,7 @@ impl Header {
             let rows = candidates.iter().rev().map(|(.., row)| row);
             let header = rows.max_by_key(|row| row.len()).cloned().unwrap_or_default();
             let known = unsupported::headless(sample).map(str::to_owned);
-            return Err(known.unwrap_or_else(|| no_keys(&header, columns, sample)));
+            return Err(known.unwrap_or_else(|| no_keys(&header, columns, sample, is_import)));
         };
         let is_whole = sample.is_whole || rows(sample, dialect).nth(above + 1).is_some();
         let names = is_whole.then(|| row.clone());
@@ -154,7 +159,9 @@ impl Header {
             let mut column = Column::new(name, given.type_of(name).or(kind.filter(|_| !has_nulls)));
             column.has_nulls = has_nulls;
             column.members.must_be_valid = self.has_types();
-            column.is_index = name.is_empty() && columns.last().is_none_or(|last| last.is_index);
+            column.is_index = self.naming != Naming::Literal
+                && name.is_empty()
+                && columns.last().is_none_or(|last| last.is_index);
             columns.push(column);
         }
         let names: BTreeSet<&str> = seen.into_iter().map(|(name, _)| name).collect();
@@ -202,20 +209,27 @@ fn dump_advice<'a>(mut names: impl Iterator<Item = &'a str>, missing: &str) -> &
 }
 
 /// Builds the error message for a file in which no row names all primary key columns.
-fn no_keys(header: &StringRecord, columns: &Columns, sample: &Sample) -> String {
+fn no_keys(header: &StringRecord, columns: &Columns, sample: &Sample, is_import: bool) -> String {
+    let naming = if is_import { Naming::Literal } else { Naming::Typed };
     let mut keys = columns.keys.iter().map(|key| key.name.as_str());
-    let key = keys.find(|name| !Naming::Typed.has(header, name)).unwrap_or_default();
+    let key = keys.find(|name| !naming.has(header, name)).unwrap_or_default();
     let mut text = format!("there is no column {key:?}, which is part of the primary key");
     if !sample.is_whole && !sample.text.contains(['\n', '\r']) {
         let _ = write!(text, ", in the first {} bytes of the header", sample.text.len());
     }
-    let mut names = header.iter().map(|cell| Naming::Typed.read(cell).0);
+    let mut names = header.iter().map(|cell| naming.read(cell).0);
     if let Some(same) = names.find(|name| name.eq_ignore_ascii_case(key)) {
         let _ =
             write!(text, ". The column {same:?} differs by upper and lower case, which matters");
     }
-    text.push_str(dump_advice(header.iter(), key));
-    let names: Vec<_> = header.iter().take(NAMES_SHOWN).map(|name| quoted(name.trim())).collect();
+    if !is_import {
+        text.push_str(dump_advice(header.iter(), key));
+    }
+    let names: Vec<_> = header
+        .iter()
+        .take(NAMES_SHOWN)
+        .map(|name| quoted(if is_import { name } else { name.trim() }))
+        .collect();
     let more = if header.len() > NAMES_SHOWN { ", …" } else { "" };
     let _ = write!(text, ". The first row has {}{more}", names.join(", "));
     text

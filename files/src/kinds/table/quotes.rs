@@ -21,6 +21,8 @@ pub(super) struct Dialect {
     pub(super) is_spaced: bool,
     /// Whether a cell can be enclosed in quotes.
     pub(super) has_quotes: bool,
+    /// Whether errors may name the flags of `stator load`.
+    pub(super) has_flags: bool,
 }
 
 impl Dialect {
@@ -160,10 +162,11 @@ impl<R> Quotes<R> {
             }
             _ => "",
         };
-        format!(
-            "line {}: a quote is not closed{advice}. If the file does not put quotes around cells, add --no-quotes",
-            self.start
-        )
+        let flag = match self.dialect.has_flags {
+            true => ". If the file does not put quotes around cells, add --no-quotes",
+            false => "",
+        };
+        format!("line {}: a quote is not closed{advice}{flag}", self.start)
     }
 }
 

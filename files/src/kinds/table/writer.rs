@@ -6,7 +6,7 @@ use serde_json::Value;
 use stator_model::{AttributeValue, Item};
 use stator_proto::json::value_to_plain_json;
 
-use super::formula::escape;
+use super::formula::{escape, unescape};
 
 /// The characters for which a cell gets quotes. A spreadsheet may split at commas, semicolons and
 /// tabs at once, and would evaluate the second half of `a;=1+1`.
@@ -19,6 +19,7 @@ pub struct Writer<W: Write> {
     to: BufWriter<W>,
     separator: char,
     columns: Vec<String>,
+    needs_mark: bool,
 }
 
 impl<W: Write> Writer<W> {
@@ -41,7 +42,12 @@ impl<W: Write> Writer<W> {
     fn start(to: W, columns: Vec<String>, separator: char) -> io::Result<Self> {
         let mut to = BufWriter::new(to);
         to.write_all(row(columns.iter().map(|name| escape(name)), separator).as_bytes())?;
-        Ok(Self { to, separator, columns })
+        let is_ordinary = |name: &String| {
+            name.starts_with(|it: char| it.is_alphanumeric() || it == '_')
+                && !name.ends_with(' ')
+                && name.chars().all(|it| it.is_alphanumeric() || " _-.:#".contains(it))
+        };
+        Ok(Self { to, separator, needs_mark: !columns.iter().all(is_ordinary), columns })
     }
 
     /// Writes an item.
@@ -50,7 +56,23 @@ impl<W: Write> Writer<W> {
     /// Writing to the output fails.
     pub fn write(&mut self, item: &Item) -> io::Result<()> {
         let cells = self.columns.iter().map(|name| item.get(name).map(cell).unwrap_or_default());
-        self.to.write_all(row(cells, self.separator).as_bytes())
+        let cells: Vec<_> = cells.collect();
+        self.needs_mark |= cells.iter().any(|cell| unescape(cell) != cell)
+            || cells.iter().all(|cell| cell.trim().is_empty())
+            || self.looks_like_header(&cells);
+        self.to.write_all(row(cells.into_iter(), self.separator).as_bytes())
+    }
+
+    /// Whether a row has the name of the first column, if it is split at any separator.
+    fn looks_like_header(&self, cells: &[String]) -> bool {
+        let is_separator = |it: char| it.is_control() || ",;|(\"\u{feff}".contains(it);
+        let mut parts = cells.iter().flat_map(|cell| cell.split(is_separator));
+        self.columns.first().is_some_and(|name| parts.any(|part| part.trim() == name))
+    }
+
+    /// Whether a load could misread the text so far, unless it knows that this is a dump.
+    pub fn needs_mark(&self) -> bool {
+        self.needs_mark
     }
 
     /// Writes buffered rows.
