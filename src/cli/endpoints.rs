@@ -254,6 +254,10 @@ impl Connection {
                 tried_endpoints()
             ));
         }
+        if error.is_unavailable() && error.code() == Some(ErrorCode::BackupStoreUnavailable) {
+            let advice = "Check the store, and the nodes' --backup-store and --backup-credentials.";
+            return Failure::unavailable(format!("{error}\n{advice}"));
+        }
         if error.is_unavailable() {
             return Failure::unavailable(format!(
                 "{error}\nA node answers, but the request could not be served in time. Too few nodes may be running: check with `stator \

@@ -109,4 +109,11 @@ impl GrpcTransport {
         let request = v1::SetTableCopiesRequest { table_name: table_name.to_owned(), copies };
         call!(self.set_table_copies(request), TIMEOUT).map(drop)
     }
+
+    /// Returns the position of a table in a chain of exports, after storing a new one if it is given.
+    #[doc(hidden)]
+    pub async fn track_exports(&self, table: &str, position: Option<String>) -> Result<String> {
+        let request = v1::TrackExportsRequest { table_name: table.to_owned(), position };
+        call!(self.track_exports(request), TIMEOUT).map(|answer| answer.position)
+    }
 }

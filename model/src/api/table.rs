@@ -483,6 +483,7 @@ macro_rules! with_operations {
                 ListKeys: ReadCluster,
                 RevokeCertificate: ChangeCluster,
                 RequireTls: ChangeCluster,
+                TrackExports: WriteItems,
             }
         }
     };

@@ -97,6 +97,7 @@ impl OperationKind {
             DeleteStoredBackups => cluster;
             @
             Self::CreateTableWithCopies => (action!(CreateTable), table),
+            Self::TrackExports => (action!(BatchWriteItem), table),
             Self::SetTableCopies => (action!(UpdateTable), table),
             Self::DescribeRoutes => (Action::DESCRIBE_ROUTES, table),
             Self::VerifyBackup => (action!(DescribeBackup), backup),

@@ -13,7 +13,7 @@
 //!   objects are.
 
 #[cfg(feature = "server")]
-mod bucket;
+pub(crate) mod bucket;
 mod on_demand;
 mod plan;
 pub(crate) mod records;

@@ -6,6 +6,11 @@
 //! - Each call has a timeout.
 //! - A folder that hangs, as on NFS, blocks no worker of the runtime, and only a few other threads.
 
+#[cfg(feature = "server")]
+mod files;
+#[cfg(feature = "server")]
+mod warnings;
+
 use std::collections::BTreeSet;
 use std::fs::DirBuilder;
 use std::ops::Range;
@@ -21,12 +26,13 @@ use object_store::local::LocalFileSystem;
 use object_store::memory::InMemory;
 use object_store::path::Path as Name;
 use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt as _};
-use stator_backup::{Error, Object, Result, Store, names};
+use stator_backup::{Error, Object, Result, Store};
 use tokio::sync::Semaphore;
 
 use crate::config::{ConfigError, NodeConfig};
 use crate::runtime::run_blocking;
 
+const SAME_USER: &str = "all nodes must run with the same numeric user id, which owns the folder";
 const CALL_TIMEOUT: Duration = Duration::from_secs(60);
 /// The most calls of a folder that run at a time, including those that have timed out.
 const FOLDER_CALLS_MAX: usize = 32;
@@ -141,49 +147,6 @@ impl BackupStore {
         Ok(folders.into_iter().collect())
     }
 
-    /// The store's own bucket and its prefix, if it is a bucket.
-    fn bucket(&self) -> Option<(&str, &str)> {
-        let path = self.url.strip_prefix("s3://")?;
-        Some(path.split_once('/').unwrap_or((path, "")))
-    }
-
-    /// The start of the names in this store that a request's bucket and prefix stand for. In a
-    /// folder, a bucket is a subfolder. No request reaches other places, or the backups (R61).
-    pub(crate) fn name_in(&self, bucket: &str, prefix: &str) -> Result<String, String> {
-        let name = match self.bucket() {
-            None => Some(format!("{bucket}/{prefix}")),
-            Some((own, _)) if own != bucket => None,
-            Some((_, "")) => Some(prefix.to_owned()),
-            Some((_, own)) => prefix.strip_prefix(&format!("{own}/")).map(str::to_owned),
-        };
-        let is_valid = |name: &String| {
-            !name.starts_with('/')
-                && name.split('/').all(|it| it.len() <= 255)
-                && Name::parse(name).is_ok()
-        };
-        name.filter(|name| is_valid(name) && !is_of_backups(name)).ok_or_else(|| {
-            format!(
-                "{bucket}/{prefix} is not a place for files in the nodes' --backup-store, {}",
-                self.url
-            )
-        })
-    }
-
-    /// Whether a bucket exists that [`Self::name_in`] has accepted.
-    pub(crate) async fn has_bucket(&self, bucket: &str) -> Result<bool> {
-        Ok(self.bucket().is_some() || self.folders("").await?.iter().any(|it| it == bucket))
-    }
-
-    /// Lists at most `limit` objects whose names begin with `prefix`, sorted, without the backups.
-    pub(crate) async fn files(&self, prefix: &str, limit: usize) -> Result<Vec<Object>> {
-        let folder = prefix.rsplit_once('/').map_or("", |(folder, _)| folder);
-        let prefix = prefix.to_owned();
-        let is_wanted = move |name: &str| name.starts_with(&prefix) && !is_of_backups(name);
-        let mut files = self.list_some(folder, is_wanted, limit).await?;
-        files.sort_unstable_by(|a, b| a.name.cmp(&b.name));
-        Ok(files)
-    }
-
     async fn list_some(
         &self,
         folder: &str,
@@ -224,7 +187,7 @@ impl BackupStore {
         match called.map_err(|_| self.failed("it does not answer"))?? {
             Ok(result) => Ok(result),
             Err(object_store::Error::NotFound { .. }) => Err(Error::Missing(name.to_owned())),
-            Err(error) => Err(self.failed(error)),
+            Err(error) => Err(self.failed(explained(&error))),
         }
     }
 
@@ -320,8 +283,23 @@ fn name_below(folder: &Path, path: &Path) -> Option<String> {
     Some(real(path).strip_prefix(real(folder)).ok()?.to_str()?.to_owned())
 }
 
-fn is_of_backups(name: &str) -> bool {
-    name.split_once('/').is_some_and(|(first, _)| first.eq_ignore_ascii_case(names::ROOT))
+/// An error and its sources.
+pub(super) fn causes(
+    error: &object_store::Error,
+) -> impl Iterator<Item = &(dyn std::error::Error + 'static)> {
+    std::iter::successors(Some(error as &dyn std::error::Error), |it| (*it).source())
+}
+
+/// The text of an error with its root cause, such as an unknown authority.
+pub(crate) fn explained(error: &object_store::Error) -> String {
+    let text = error.to_string();
+    let root = causes(error).last().unwrap_or(error);
+    let kind = root.downcast_ref::<std::io::Error>().map(std::io::Error::kind);
+    match root.to_string() {
+        root if !text.contains(&root) => format!("{text}: {root}"),
+        _ if kind == Some(std::io::ErrorKind::PermissionDenied) => format!("{text}: {SAME_USER}"),
+        _ => text,
+    }
 }
 
 fn without_parameters(url: &str) -> &str {
@@ -337,18 +315,6 @@ fn folder_in(url: &str) -> Option<&Path> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn files_are_only_below_the_prefix_of_the_own_bucket() {
-        let store = BackupStore::open(&NodeConfig::default(), true, true).expect("valid");
-        let store = BackupStore { url: "s3://own/a".into(), ..store.expect("a store") };
-        assert_eq!(store.name_in("own", "a/out").as_deref(), Ok("out"));
-        for (bucket, prefix) in
-            [("other", "a/out"), ("own", "ab/out"), ("own", "a/../b"), ("own", "a/stator/c")]
-        {
-            assert!(store.name_in(bucket, prefix).is_err(), "{bucket}/{prefix}");
-        }
-    }
 
     #[tokio::test]
     async fn a_folder_that_hangs_blocks_a_bounded_number_of_threads() {

@@ -50,6 +50,7 @@ settings! {
     restore_stores restore_credentials
     min_free snapshot_rate scrub_rate replace_after stream_retention change_log_budget reads insecure rebuild_engine log_format log_filter slow_request request_timeout max_connections
     max_in_flight_requests accept_data_loss require_signed_bodies certs_dir audit_log audit_items audit_budget
+    transfer_buckets
     table_partitions query_threads backup_store backup_credentials backup_interval backup_rate insecure_console log_requests otlp_endpoint
 }
 
@@ -156,6 +157,7 @@ impl PartialConfig {
             backup_store: self.backup_store,
             backup_credentials: self.backup_credentials,
             backup_interval: self.backup_interval.unwrap_or(defaults.backup_interval),
+            transfer_buckets: self.transfer_buckets.unwrap_or_default(),
             backup_rate: self.backup_rate.unwrap_or(defaults.backup_rate),
             restore_stores: self.restore_stores.unwrap_or_default(),
             restore_credentials: self.restore_credentials,

@@ -134,6 +134,8 @@ pub struct NodeConfig {
     pub backup_store: Option<String>,
     /// A file with the access key for a bucket, or `role`. By default, AWS's variables.
     pub backup_credentials: Option<PathBuf>,
+    /// The buckets that exports and imports may use besides the backup store.
+    pub transfer_buckets: Vec<String>,
     /// How often partitions with point-in-time recovery upload their changes.
     pub backup_interval: Duration,
     /// The rate limit for copying items to the backup store, per second.
@@ -218,6 +220,7 @@ impl Default for NodeConfig {
             change_log_budget: ByteSize::mib(8 * 1024),
             backup_store: None,
             backup_credentials: None,
+            transfer_buckets: Vec::new(),
             backup_interval: Duration::from_secs(60),
             backup_rate: ByteSize::mib(40),
             restore_stores: Vec::new(),

@@ -189,9 +189,16 @@ pub struct PartialConfig {
     /// Sign requests to the bucket with the key in this file, or with the machine's `role` [default:
     /// AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY]
     ///
-    /// The file has the format of ~/.aws/credentials, with one key.
+    /// The file has the format of ~/.aws/credentials, with one key. A change takes effect within a second.
     #[cfg_attr(feature = "cli", arg(long, value_name = "FILE|role", value_parser = parse::<PathBuf>))]
     pub backup_credentials: Option<PathBuf>,
+
+    /// Let exports and imports also use these buckets, as in s3://files,s3://team-*/PREFIX
+    ///
+    /// A * matches the rest of a bucket's name. A URL without parameters takes those of
+    /// --backup-store. All buckets use --backup-credentials. All nodes need the same list.
+    #[cfg_attr(feature = "cli", arg(long, value_name = "URL,...", value_delimiter = ','))]
+    pub transfer_buckets: Option<Vec<String>>,
 
     /// Upload the changes of tables with point-in-time recovery this often; from 1s to 5m [default:
     /// 1m]

@@ -49,6 +49,7 @@ fn a_file_sets_everything() {
         audit_budget = "1GiB"
         backup_store = "s3://backups"
         backup_credentials = "role"
+        transfer_buckets = ["s3://files"]
         backup_interval = "4s"
         backup_rate = "8MiB"
         restore_stores = ["/mnt/copy"]
@@ -122,6 +123,7 @@ fn a_file_sets_everything() {
         audit_budget: ByteSize::mib(1024),
         backup_store: Some("s3://backups".into()),
         backup_credentials: Some("role".into()),
+        transfer_buckets: vec!["s3://files".into()],
         backup_interval: Duration::from_secs(4),
         backup_rate: ByteSize::mib(8),
         restore_stores: vec!["/mnt/copy".into()],

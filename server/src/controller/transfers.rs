@@ -10,6 +10,7 @@ use tokio::task::{AbortHandle, JoinSet};
 
 use super::ReconcileTask;
 use crate::backups::Backups;
+use crate::config::NodeConfig;
 use crate::transfers::{self, TRANSFERS_MAX, Transfer};
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
@@ -20,13 +21,14 @@ const LIFE: Duration = Duration::from_secs(90 * 24 * 60 * 60);
 
 pub(crate) struct TransferTask {
     backups: Arc<Backups>,
+    config: Arc<NodeConfig>,
     tasks: JoinSet<()>,
     running: BTreeMap<String, AbortHandle>,
 }
 
 impl TransferTask {
-    pub(crate) fn new(backups: Arc<Backups>) -> Self {
-        Self { backups, tasks: JoinSet::new(), running: BTreeMap::new() }
+    pub(crate) fn new(backups: Arc<Backups>, config: Arc<NodeConfig>) -> Self {
+        Self { backups, config, tasks: JoinSet::new(), running: BTreeMap::new() }
     }
 }
 
@@ -61,7 +63,11 @@ impl ReconcileTask for TransferTask {
             // A cancelled job need not wait for its turn.
             let has_turn = self.running.len() < AT_ONCE || *state == transfers::State::Cancelling;
             if has_turn && !self.running.contains_key(id) {
-                let task = self.tasks.spawn(transfers::run(backups.clone(), id.clone()));
+                let task = self.tasks.spawn(transfers::run(
+                    backups.clone(),
+                    self.config.clone(),
+                    id.clone(),
+                ));
                 self.running.insert(id.clone(), task);
             }
         }

@@ -55,6 +55,8 @@ pub(super) async fn open_storage(
     identity: &NodeIdentity,
 ) -> Result<(OpenStorage, Inventory), StartError> {
     let faults = Faults::of(&config).map_err(refused)?;
+    #[cfg(feature = "server")]
+    crate::transfers::AllowedBuckets::check(&config).map_err(refused)?;
     let catalog = super::assembly::catalog_nodes(identity);
     let is_alone = catalog == [identity.own];
     let backup_store = BackupStore::open(&config, dir.is_none(), is_alone).map_err(refused)?;

@@ -127,12 +127,19 @@ impl Node {
         #[cfg(feature = "server")]
         tasks.push((
             "the control of exports and imports",
-            control!(controller::transfers::TransferTask::new(node.backups.clone())),
+            control!(controller::transfers::TransferTask::new(
+                node.backups.clone(),
+                config.clone()
+            )),
         ));
         #[cfg(feature = "server")]
         if peers.is_some() && dir.is_some() {
             let task = controller::settings::SettingsTask::new(node.backups.clone());
             tasks.push(("the backup of settings", control!(task)));
+        }
+        #[cfg(feature = "server")]
+        if let Some(store) = node.backups.store.clone().filter(|_| config.backup_store.is_some()) {
+            tasks.push(("the check of the backup store", store.warn_of_problems().boxed()));
         }
         let routes = FeedRoutes {
             clock: node.clock.clone(),

@@ -12,16 +12,19 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use md5::{Digest as _, Md5};
 use serde_json::{Value, json};
-use stator_backup::{Cut, Part, Store as _, Version};
+use stator_backup::{Cut, Part, Version};
 use stator_files::{Compression, Packer};
 use stator_model::{EncodedItem, Error, Result};
 use stator_proto::json::item_to_dynamodb_json;
 use stator_storage::item::WALL_SHIFT;
 use tokio::time::Instant;
 
+use super::files::JobFiles;
+use super::load::OBJECTS_MAX;
 use super::{Export, Job, POLL_INTERVAL, Stop, context};
 use crate::backups::records::table_uuid;
 use crate::backups::{Planned, show_time};
+use crate::formats::WITH_CHECKED_BACKUPS;
 use crate::runtime::run_blocking;
 
 /// The size of the encoded items in a file.
@@ -37,6 +40,18 @@ impl Export {
     /// The key of one of the manifests of the export with this id.
     pub(crate) fn key_of(&self, id: &str, file: &str) -> String {
         format!("{}{id}/{file}", self.to.output().prefix)
+    }
+
+    /// The start of the keys of its data files.
+    fn data_prefix(&self, id: &str) -> String {
+        match self.after_ms {
+            None => self.key_of(id, "data/"),
+            Some(_) => format!("{}data/{id}-", self.to.output().prefix),
+        }
+    }
+
+    fn data_key(&self, id: &str, number: u64) -> String {
+        format!("{}{number:08}.json.gz", self.data_prefix(id))
     }
 
     /// Whether an item has a line. One that was created and deleted within the period has none.
@@ -83,13 +98,17 @@ impl Export {
 impl Job<'_> {
     pub(super) async fn export(&mut self, export: &Export) -> Result<(), Stop> {
         let (store, id) = (self.backups.store()?, self.transfer.id.clone());
-        let folder = self.name_of(&export.to.output())?;
+        let files = &self.open(&export.to.output(), "").await?;
+        let folder = export.to.output().prefix;
         let manifest = format!("{folder}{id}/manifest-files.json");
-        store.put(&format!("{folder}{id}/_started"), Bytes::new()).await?;
+        let encryption = files.put(&format!("{folder}{id}/_started"), Bytes::new()).await?;
+        if self.backups.tables.catalog.written_format() >= WITH_CHECKED_BACKUPS {
+            self.transfer.progress.encryption = encryption.map(|it| it.0.to_owned());
+        }
         let mut lines = Vec::new();
         if self.transfer.progress.files > 0 {
             // The last line may be from a step that was not recorded.
-            let stored = store.get(&manifest, 0..u64::MAX >> 1).await?;
+            let (_, stored) = files.get(&manifest, 0..u64::MAX >> 1).await?;
             let recorded = stored.split_inclusive(|byte| *byte == b'\n');
             lines.extend(recorded.take(self.transfer.progress.files as usize).flatten());
         }
@@ -114,20 +133,41 @@ impl Job<'_> {
                 }
                 let last_key =
                     versions.last().filter(|_| !is_complete).map(|it| STANDARD.encode(&it.key));
-                let line = self.write_file(export, &folder, versions).await?;
+                let line = self.write_file(export, files, versions).await?;
                 lines.extend(format!("{line}\n").bytes());
-                store.put(&manifest, lines.clone().into()).await?;
+                files.put(&manifest, lines.clone().into()).await?;
                 self.transfer.progress.position = last_key.unwrap_or_default();
                 self.transfer.progress.partitions += u32::from(is_complete);
                 self.save().await?;
             }
         }
+        self.check_files(export, files, &lines).await?;
         let summary = self.summary(export).to_string().into_bytes();
         for (name, contents) in [("manifest-files", &lines), ("manifest-summary", &summary)] {
             let sum = STANDARD.encode(Md5::digest(contents));
-            store.put(&format!("{folder}{id}/{name}.md5"), sum.into()).await?;
+            files.put(&format!("{folder}{id}/{name}.md5"), sum.into()).await?;
         }
-        Ok(store.put(&format!("{folder}{id}/manifest-summary.json"), summary.into()).await?)
+        files.put(&format!("{folder}{id}/manifest-summary.json"), summary.into()).await.map(drop)
+    }
+
+    /// Checks that all data files exist, and are in the manifest. An earlier leader may have written
+    /// to a folder that this node does not see.
+    async fn check_files(
+        &self,
+        export: &Export,
+        files: &JobFiles<'_>,
+        manifest: &[u8],
+    ) -> Result<(), Stop> {
+        let (id, count) = (&self.transfer.id, self.transfer.progress.files as usize);
+        if manifest.iter().filter(|byte| **byte == b'\n').count() != count {
+            return Err(Stop::changed("manifest-files.json is incomplete"));
+        }
+        let found = files.list(&export.data_prefix(id), count + OBJECTS_MAX).await?;
+        let is_missing = |key: &String| found.binary_search_by(|it| it.name.cmp(key)).is_err();
+        match (0..count as u64).map(|number| export.data_key(id, number)).find(is_missing) {
+            Some(key) => Err(Stop::changed(format_args!("{key} is missing"))),
+            None => Ok(()),
+        }
     }
 
     /// Waits until the store has the moments, and chooses their objects.
@@ -152,14 +192,11 @@ impl Job<'_> {
     async fn write_file(
         &mut self,
         export: &Export,
-        folder: &str,
+        files: &JobFiles<'_>,
         versions: Vec<Version>,
     ) -> Result<Value, Stop> {
         let (id, progress) = (&self.transfer.id, &mut self.transfer.progress);
-        let name = match export.after_ms {
-            None => format!("{id}/data/{:08}.json.gz", progress.files),
-            Some(_) => format!("data/{id}-{:08}.json.gz", progress.files),
-        };
+        let key = export.data_key(id, progress.files);
         let count = versions.len() as u64;
         progress.item_bytes +=
             versions.iter().flat_map(|it| &it.item).map(|it| it.len() as u64).sum::<u64>();
@@ -169,12 +206,12 @@ impl Job<'_> {
         let file = file.map_err(|_| Stop::failed("InternalServerError", "cannot write a file"))?;
         let file = file.map_err(|error| Stop::failed("InternalServerError", error.message()))?;
         let sum = Md5::digest(&file);
-        self.backups.store()?.put(&format!("{folder}{name}"), file).await?;
+        files.put(&key, file).await?;
         Ok(json!({
             "itemCount": count,
             "md5Checksum": STANDARD.encode(sum),
             "etag": format!("{:032x}", u128::from_be_bytes(sum.into())),
-            "dataFileS3Key": format!("{}{name}", export.to.output().prefix),
+            "dataFileS3Key": key,
         }))
     }
 
@@ -189,12 +226,13 @@ impl Job<'_> {
             "tableId": table_uuid(transfer.table_id),
             "s3Bucket": export.to.bucket,
             "s3Prefix": transfer.parameters.get("S3Prefix"),
-            "s3SseAlgorithm": "AES256",
+            "s3SseAlgorithm": transfer.progress.encryption,
             "s3SseKmsKeyId": null,
             "manifestFilesS3Key": export.key_of(&transfer.id, "manifest-files.json"),
             "billedSizeBytes": transfer.progress.item_bytes,
             "itemCount": transfer.progress.items,
             "outputFormat": "DYNAMODB_JSON",
+            "exportType": "FULL_EXPORT",
         });
         let Some(after_ms) = export.after_ms else {
             summary["exportTime"] = time(export.moment_ms).into();

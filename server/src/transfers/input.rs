@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::io::{self, Read};
 
 use bytes::{Buf as _, Bytes};
-use stator_backup::{Object, Store};
+use stator_backup::Object;
 use stator_catalog::records::TableRecord;
 use stator_files::{Change, Columns, Invalid, Options, Record, Source};
 use stator_model::api::WriteRequest;
@@ -16,7 +16,8 @@ use stator_model::size::item_size;
 use stator_model::{EncodedItem, Error};
 use tokio::sync::mpsc;
 
-use super::Csv;
+use super::Stop;
+use super::files::JobFiles;
 
 const READ_BYTES: u64 = 1 << 20;
 /// A portion ends at about this many write units, which is the lowest limit of a bulk put.
@@ -39,26 +40,32 @@ pub(super) struct Portion {
 
 /// Returns the portions after the first `offset` items, and the download that must run meanwhile.
 pub(super) fn read<'a>(
-    store: &'a dyn Store,
+    files: &'a JobFiles<'a>,
     object: &'a Object,
-    (table, csv): (TableRecord, Option<Csv>),
+    (table, options): (TableRecord, Options),
     offset: u64,
-) -> (mpsc::Receiver<Portion>, impl Future<Output = stator_backup::Result<()>> + 'a) {
+) -> (mpsc::Receiver<Portion>, impl Future<Output = Result<(), Stop>> + 'a) {
     let ((downloaded, chunks), (parsed, portions)) = (mpsc::channel(1), mpsc::channel(1));
     let from = Download { chunks, chunk: Bytes::new(), left: object.bytes };
     let mut parser = Parser { table, offset, portion: Portion::default(), parsed };
     #[expect(clippy::disallowed_methods, reason = "it waits for tasks, so it needs a real thread")]
     tokio::task::spawn_blocking(move || {
-        if let Err(why) = parser.parse(from, csv) {
+        if let Err(why) = parser.parse(from, options) {
             let rest = format!("the rest of the object is skipped: {why}");
             parser.portion.errors.push((parser.offset + 1, rest));
         }
         drop(parser.parsed.blocking_send(Portion { offset: u64::MAX, ..parser.portion }));
     });
     let download = async move {
+        let mut first_version = None;
         for start in (0..object.bytes).step_by(READ_BYTES as usize) {
             let end = object.bytes.min(start + READ_BYTES);
-            if downloaded.send(store.get(&object.name, start..end).await?).await.is_err() {
+            let (found, chunk) = files.get(&object.name, start..end).await?;
+            let version = first_version.get_or_insert_with(|| found.e_tag.clone());
+            if found.size != object.bytes || found.e_tag != *version {
+                return Err(Stop::changed(format_args!("{} was replaced", object.name)));
+            }
+            if downloaded.send(chunk).await.is_err() {
                 break;
             }
         }
@@ -94,16 +101,8 @@ struct Parser {
 }
 
 impl Parser {
-    fn parse(&mut self, from: Download, csv: Option<Csv>) -> Result<(), String> {
-        let (mut options, is_csv) = (Options::default(), csv.is_some());
-        options.skip_invalid = true;
-        if let Some(Csv { separator, header }) = csv {
-            (options.separator, options.header) = (Some(separator), header);
-        }
+    fn parse(&mut self, from: Download, options: Options) -> Result<(), String> {
         let Some(source) = Source::open_with(from, None, options)? else { return Ok(()) };
-        if source.is_table() && !is_csv {
-            return Err("it is not JSON".to_owned());
-        }
         let schema = &self.table.key_schema;
         let global = self.table.settings.indexes.iter().flat_map(|it| it.index.keys());
         let columns = Columns {

@@ -7,18 +7,25 @@ use std::time::Duration;
 use futures::future::try_join;
 use futures::{StreamExt as _, TryStreamExt as _};
 use serde_json::json;
-use stator_backup::{Object, Store as _};
+use stator_backup::Object;
 use stator_catalog::records::TableRecord;
+use stator_files::{Compression, Options};
 use stator_model::ErrorKind;
 use stator_model::api::{BatchWriteItem, WriteRequest};
 use stator_model::schema::TableStatus;
 use tokio::time::Instant;
 
+use super::files::JobFiles;
 use super::input::{self, Portion};
-use super::{Job, Load, POLL_INTERVAL, Progress, State, Stop, Transfer, context};
+use super::{
+    Csv, INVALID_ITEMS, Job, Load, Location, POLL_INTERVAL, Progress, State, Stop, Transfer, Work,
+    context,
+};
 
 /// The most objects of a job, as in DynamoDB.
-const OBJECTS_MAX: usize = 50_000;
+pub(super) const OBJECTS_MAX: usize = 50_000;
+const MANIFEST_ADVICE: &str =
+    "it is a manifest of an export. Let S3KeyPrefix end with the export's folder data/";
 const BATCH_ITEMS: usize = 25;
 const BATCHES_AT_ONCE: usize = 16;
 const SAVE_EVERY: Duration = Duration::from_millis(500);
@@ -47,9 +54,13 @@ impl Job<'_> {
         let Progress { errors, first_error: Some(first), .. } = &self.transfer.progress else {
             return Ok(());
         };
-        let why =
-            format!("{errors} items were invalid and were not imported. The first one: {first}");
-        Err(Stop::failed("ItemValidationError", why))
+        let why = match errors {
+            1 => format!("1 item was invalid and was not imported: {first}"),
+            _ => {
+                format!("{errors} items were invalid and were not imported. The first one: {first}")
+            }
+        };
+        Err(Stop::failed(INVALID_ITEMS, why))
     }
 
     /// Waits until the partitions of the job's table have its settings.
@@ -68,36 +79,33 @@ impl Job<'_> {
     }
 
     pub(super) async fn load(&mut self, load: &Load) -> Result<(), Stop> {
-        let (store, table) = (self.backups.store()?, self.ready_table().await?);
-        let prefix = self.name_of(&load.from)?;
-        let errors_to = load.errors_to.as_ref().map(|it| self.name_of(&it.output())).transpose()?;
-        let objects = store.files(&prefix, OBJECTS_MAX + 1).await?;
-        if objects.is_empty() && !store.has_bucket(&load.from.bucket).await? {
-            let why =
-                format!("the backup store {} has no folder {}", store.url(), load.from.bucket);
-            return Err(Stop::failed("S3NoSuchBucket", why));
-        }
-        if objects.len() > OBJECTS_MAX {
-            let why = format!("the prefix has more than {OBJECTS_MAX} objects");
-            return Err(Stop::failed("LimitExceeded", why));
-        }
-        self.transfer.progress.input_bytes_total = Some(objects.iter().map(|it| it.bytes).sum());
+        let table = self.ready_table().await?;
+        let is_import = matches!(self.transfer.work, Work::Import(_));
+        let source = if is_import { "/S3BucketSource" } else { "/InputS3Configuration" };
+        let files = &self.open(&load.from, source).await?;
+        let errors_to = match load.errors_to.as_ref().map(Location::output) {
+            Some(to) => Some((self.open(&to, "/OutputS3Configuration").await?, to.prefix)),
+            None => None,
+        };
+        let objects = self.list_input(files, &load.from.prefix).await?;
+        let options = self.read_options(load, is_import);
         let mut saved = Instant::now();
-        for object in &objects {
+        for listed in &objects {
+            let object = &Object { name: files.stored_name(&listed.name), bytes: listed.bytes };
             let Progress { position, offset, .. } = &self.transfer.progress;
             let offset = if object.name == *position { *offset } else { 0 };
             if object.name < *position || offset == u64::MAX {
                 continue;
             }
             let (mut portions, download) =
-                input::read(store, object, (table.clone(), load.csv.clone()), offset);
+                input::read(files, listed, (table.clone(), options.clone()), offset);
             let write = async {
                 while let Some(portion) = portions.recv().await {
                     let units_max = load.units_max.unwrap_or(u64::MAX).max(1);
                     let pace = tokio::time::sleep(Duration::from_micros(
                         portion.units * 1_000_000 / units_max,
                     ));
-                    self.write_portion(object, portion, errors_to.as_deref()).await?;
+                    self.write_portion(object, portion, errors_to.as_ref()).await?;
                     if saved.elapsed() >= SAVE_EVERY {
                         self.save().await?;
                         saved = Instant::now();
@@ -107,7 +115,7 @@ impl Job<'_> {
                 Ok(())
             };
             // A failed download ends both at once, so it is never taken for the end of the object.
-            try_join(async { download.await.map_err(Stop::from) }, write).await?;
+            try_join(download, write).await?;
             if self.transfer.progress.offset != u64::MAX
                 || self.transfer.progress.position != object.name
             {
@@ -120,11 +128,49 @@ impl Job<'_> {
         self.save().await
     }
 
+    /// Lists the objects to read. A job that continues must find those that it has begun with.
+    async fn list_input(
+        &mut self,
+        files: &JobFiles<'_>,
+        prefix: &str,
+    ) -> Result<Vec<Object>, Stop> {
+        let mut objects = files.list(prefix, OBJECTS_MAX).await?;
+        // The job's own files of errors can have the same prefix.
+        objects.retain(|it| !it.name.contains(&self.transfer.id));
+        let bytes = objects.iter().map(|it| it.bytes).fold(0, u64::saturating_add);
+        match self.transfer.progress.input_bytes_total.replace(bytes) {
+            None => self.save().await?,
+            Some(before) if before == bytes => {}
+            Some(before) => {
+                return Err(Stop::changed(format_args!("they have {bytes} bytes, not {before}")));
+            }
+        }
+        Ok(objects)
+    }
+
+    /// The format that the request names.
+    fn read_options(&self, load: &Load, is_import: bool) -> Options {
+        let request = &self.transfer.parameters;
+        let input = if is_import { request } else { &request["InputS3Configuration"] };
+        let mut options = Options::default();
+        options.import = Some(match input["InputCompressionType"].as_str() {
+            Some("GZIP") => Compression::Gzip,
+            Some("ZSTD") => Compression::Zstd,
+            _ => Compression::None,
+        });
+        // A bulk put reads lines. In an import, a syntax error ends the object, as in DynamoDB.
+        options.skip_invalid = !is_import;
+        if let Some(Csv { separator, header }) = load.csv.clone() {
+            (options.separator, options.header) = (Some(separator), header);
+        }
+        options
+    }
+
     async fn write_portion(
         &mut self,
         object: &Object,
         portion: Portion,
-        errors_to: Option<&str>,
+        errors_to: Option<&(JobFiles<'_>, String)>,
     ) -> Result<(), Stop> {
         let Portion { puts, mut errors, offset, items, bytes, .. } = portion;
         // Neighbours by hash share a partition.
@@ -136,20 +182,22 @@ impl Job<'_> {
         let progress = &mut self.transfer.progress;
         progress.items += items - refused.len() as u64;
         errors.extend(refused);
-        if let Some(folder) = errors_to.filter(|_| !errors.is_empty()) {
+        if let Some((files, folder)) = errors_to.filter(|_| !errors.is_empty()) {
             let line = |(number, why): &(u64, String)| {
                 json!({"Object": object.name, "ItemNumber": number, "ErrorMessage": why})
                     .to_string()
                     + "\n"
             };
             let name = format!("{folder}{}/errors/{:08}.json", self.transfer.id, progress.files);
-            self.backups
-                .store()?
-                .put(&name, errors.iter().map(line).collect::<String>().into())
-                .await?;
+            files.put(&name, errors.iter().map(line).collect::<String>().into()).await?;
             progress.files += 1;
         }
         if let (None, Some((number, why))) = (&progress.first_error, errors.first()) {
+            let file = object.name.rsplit('/').next().unwrap_or_default();
+            let why = match file.split('.').next() {
+                Some("manifest-files" | "manifest-summary") => MANIFEST_ADVICE,
+                _ => why,
+            };
             progress.first_error = Some(format!("item {number} of {}: {why:.1000}", object.name));
         }
         progress.errors += errors.len() as u64;

@@ -145,4 +145,7 @@ pub(crate) struct Progress {
     /// The size of the objects that a load has completed, and of all its objects.
     pub(crate) input_bytes: u64,
     pub(crate) input_bytes_total: Option<u64>,
+    /// How the bucket encrypts the files of an export, if it has reported that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) encryption: Option<String>,
 }

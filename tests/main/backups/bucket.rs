@@ -2,10 +2,13 @@
 
 use std::sync::mpsc;
 
+use hyper::header::HeaderName;
 use hyper::service::{Service as _, service_fn};
 use stator_test_support::process::directory;
 use tempfile::TempDir;
 use tokio::sync::watch;
+
+const ENCRYPTION: &str = "x-amz-server-side-encryption";
 
 /// A server with the bucket `files`.
 pub(super) struct Bucket {
@@ -15,6 +18,8 @@ pub(super) struct Bucket {
     pub(super) root: TempDir,
     /// The paths of the objects that are read.
     pub(super) reads: mpsc::Receiver<String>,
+    /// The method, the URL and the headers of each request.
+    pub(super) heads: mpsc::Receiver<String>,
     /// Requests wait for as long as their path contains this text.
     pub(super) hold: watch::Sender<Option<&'static str>>,
     /// Has a message for each request that has waited.
@@ -32,8 +37,12 @@ impl Bucket {
         let s3 = s3.build().into_shared();
         let ((read, reads), (waits, held)) = (mpsc::channel(), mpsc::channel());
         let (hold, pattern) = watch::channel(None);
+        let (head, heads) = mpsc::channel();
         let service = service_fn(move |request: hyper::Request<_>| {
             let path = request.uri().path().to_owned();
+            let headers = request.headers();
+            drop(head.send(format!("{} {} {headers:?}", request.method(), request.uri())));
+            let encryption = headers.get(ENCRYPTION).cloned();
             if request.method() == "GET" {
                 drop(read.send(path.clone()));
             }
@@ -53,6 +62,10 @@ impl Bucket {
                         answer = hyper::Response::default();
                         answer.headers_mut().insert("etag", 0.into());
                     }
+                    answer.headers_mut().extend(
+                        encryption
+                            .map(|it| (ENCRYPTION.parse::<HeaderName>().expect("a name"), it)),
+                    );
                     answer
                 })
             }
@@ -68,6 +81,13 @@ impl Bucket {
                 );
             }
         });
-        Self { url: format!("s3://files/a/b?endpoint=http://{address}"), root, reads, hold, held }
+        Self {
+            url: format!("s3://files/a/b?endpoint=http://{address}"),
+            root,
+            reads,
+            heads,
+            hold,
+            held,
+        }
     }
 }

@@ -10,6 +10,7 @@ mod moments;
 mod other_clusters;
 mod periods;
 mod requests;
+mod stores;
 mod transfers;
 mod trouble;
 

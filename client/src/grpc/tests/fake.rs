@@ -232,6 +232,7 @@ methods! {
         set_node_state: SetNodeStateRequest => SetNodeStateResponse;
         remove_lost_nodes: RemoveLostNodesRequest => RemoveLostNodesResponse;
         set_cluster_copies: SetClusterCopiesRequest => SetClusterCopiesResponse;
+        track_exports: TrackExportsRequest => TrackExportsResponse;
         set_table_copies: SetTableCopiesRequest => SetTableCopiesResponse;
         create_table_with_copies: CreateTableWithCopiesRequest => CreateTableResponse;
         add_region: AddRegionRequest => AddRegionResponse;

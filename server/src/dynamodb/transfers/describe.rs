@@ -92,7 +92,7 @@ fn of_export(transfer: &Transfer, export: &Export) -> Value {
         "TableArn": transfer.table_arn,
         "TableId": table_uuid(transfer.table_id),
         "ExportFormat": "DYNAMODB_JSON",
-        "S3SseAlgorithm": "AES256",
+        "S3SseAlgorithm": transfer.progress.encryption,
         "ExportType": if changes.is_some() { "INCREMENTAL_EXPORT" } else { "FULL_EXPORT" },
         "ExportTime": changes.is_none().then(|| seconds(export.moment_ms)),
         "IncrementalExportSpecification": changes,

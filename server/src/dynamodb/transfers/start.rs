@@ -186,6 +186,10 @@ impl Start {
         };
         started.map_err(|error| match error.code() {
             _ if kind.name != EXPORT.name => error.into(),
+            Some(ErrorCode::TableNotFound) => {
+                let arn = self.parameters["TableArn"].as_str().unwrap_or(table_name);
+                backups::refusal(crate::backups::table_not_found(arn))
+            }
             Some(ErrorCode::InvalidRestoreTime) => {
                 Refusal::Named("InvalidExportTimeException", error.message().to_owned())
             }

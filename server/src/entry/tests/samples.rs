@@ -186,6 +186,9 @@ pub(super) fn message(operation: &str) -> Vec<u8> {
         (None, "SetTableCopies") => {
             v1::SetTableCopiesRequest { table_name, ..Default::default() }.encode_to_vec()
         }
+        (None, "TrackExports") => {
+            v1::TrackExportsRequest { table_name, position: None }.encode_to_vec()
+        }
         (None, "ShareTable") => {
             v1::ShareTableRequest { table_name, ..Default::default() }.encode_to_vec()
         }

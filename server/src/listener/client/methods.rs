@@ -185,6 +185,16 @@ macro_rules! methods {
                 .await
             }
 
+            async fn track_exports(
+                &self,
+                request: tonic::Request<v1::TrackExportsRequest>,
+            ) -> Result<Response<v1::TrackExportsResponse>, Status> {
+                self.answer_other(request, |node, message, cx| {
+                    Box::pin(node.backups.track_exports(message, cx))
+                })
+                .await
+            }
+
             async fn set_table_copies(
                 &self,
                 request: tonic::Request<v1::SetTableCopiesRequest>,

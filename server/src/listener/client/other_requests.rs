@@ -38,6 +38,7 @@ macro_rules! other_requests {
 
 other_requests! {
     DescribeRoutesRequest: DescribeRoutes, |it| { table: &it.table_name; }
+    TrackExportsRequest: TrackExports, |it| { table: &it.table_name; }
     SetTableCopiesRequest: SetTableCopies, |it| { table: &it.table_name; }
     ShareTableRequest: ShareTable, |it| { table: &it.table_name; sender: &it.region_name; }
     DescribeClusterRequest: DescribeCluster, |_| {}
