@@ -13,10 +13,11 @@
 //! # Map
 //! - `load`: the command. `target` finds or creates the table, `sources` reads the files on a
 //!   thread of its own, and `rounds` writes the items. `repeats` counts items with the same key,
-//!   and `skipped` records invalid ones.
+//!   and `skipped` records invalid ones. `chain` decides whether exports follow each other, and
+//!   `exports` keeps the result in the cluster.
 //! - `write`: the command `dump`. `extension` reads the name of its file. `csv` writes the format
 //!   that needs to know all columns first.
-//! - `progress`: what both save and report.
+//! - `progress`: what both save and report. `marks`: how a load recognizes a CSV dump.
 //!
 //! # Resuming
 //! A dump to `FILE` saves its progress in `FILE.dump.progress`, and a load into `TABLE` in
@@ -27,9 +28,12 @@
 //! A dump is not a snapshot of one moment: each item is read on its own, so a write during the dump
 //! may or may not be in it.
 
+mod chain;
 mod csv;
+mod exports;
 mod extension;
 mod load;
+mod marks;
 mod progress;
 mod repeats;
 mod rounds;

@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 
 use stator_test_support::process::{Database, Node, PATIENCE, eventually, lines};
 
+mod complete_loads;
 mod dump;
 mod formats;
 mod imports;

@@ -51,14 +51,17 @@ pub(super) async fn write_table(
         bytes += line.len() as u64;
         tracker.show(bytes, lines.items);
     }
+    dump.check_table(connection, table).await?;
     let mut file = file.into_inner().map_err(|error| temporary(error.into_error()))?;
     file.rewind().map_err(temporary)?;
     let others = survey.names().filter(|name| !keys.iter().any(|key| key == name));
     let columns = keys.iter().cloned().chain(others.map(str::to_owned)).collect();
     let start = if lines.format == DumpFormat::Tsv { Writer::with_tabs } else { Writer::new };
     let written = start(&mut lines.to, columns).and_then(|rows| write_rows(file, rows));
-    written.map_err(|error| lines.failed(&error))?;
+    let needs_mark = written.map_err(|error| lines.failed(&error))?;
+    lines.flush()?;
     let mut notes = survey.notes();
+    notes.extend(super::marks::write(dump.out.as_deref(), lines.to.length(), needs_mark)?);
     notes.push(format!(
         "{} has no types; the default format keeps all values. To load the file back, give `stator load` these options: {}",
         lines.format.description(),
@@ -67,11 +70,11 @@ pub(super) async fn write_table(
     Ok(notes)
 }
 
-/// Converts lines of DynamoDB's JSON to rows.
-fn write_rows(items: File, mut rows: Writer<impl Write>) -> io::Result<()> {
+/// Converts lines of DynamoDB's JSON to rows. Returns whether they need a mark.
+fn write_rows(items: File, mut rows: Writer<impl Write>) -> io::Result<bool> {
     for line in BufReader::new(items).lines() {
         let item = parse(line?.as_bytes()).and_then(|item| item_from_dynamodb_json(&item));
         rows.write(&item.map_err(|error| io::Error::other(error.message().to_owned()))?)?;
     }
-    rows.flush()
+    rows.flush().map(|()| rows.needs_mark())
 }

@@ -9,10 +9,11 @@ use stator_files::{Columns, Encoding, Options};
 use stator_model::schema::{KeyAttribute, KeySchema};
 use stator_model::value::AttributeType;
 
+use super::exports::{self, Tracking};
 use super::progress::{CurrentFile, LoadProgress, ProgressFile, Tracker};
 use super::rounds::{self, Rounds};
 use super::skipped::Skipped;
-use super::sources::{Files, Opened, is_stdin};
+use super::sources::{Files, Opened, inputs, is_stdin};
 use super::target::{Plan, add_indexes, columns, table_for};
 use crate::cli::endpoints::Endpoints;
 use crate::cli::output::{Failure, counted, note};
@@ -37,6 +38,8 @@ pub(crate) struct Load {
 
     /// Files to read, in this order: - is standard input, and a folder is an export to S3 or output
     /// of dynamodump, Data Pipeline or Spark
+    ///
+    /// Exports are loaded in the order of their times. They must be of one table, and leave no gap.
     #[arg(value_name = "FILE", default_value = "-")]
     files: Vec<PathBuf>,
 
@@ -62,8 +65,14 @@ pub(crate) struct Load {
 
     /// Read CSV as `stator dump` writes it: remove the apostrophes before formulas, and keep all
     /// spaces
+    ///
+    /// This is the default for a dump that has its FILE.stator-dump beside it.
     #[arg(long, conflicts_with = "no_quotes")]
     from_dump: bool,
+
+    /// Load exports in the given order, without checking their tables and times
+    #[arg(long)]
+    as_given: bool,
 
     /// Skip invalid items, and write them to this new file as JSON lines, with their position and
     /// the reason
@@ -131,7 +140,11 @@ pub(crate) async fn load(load: Load) -> Result<(), Failure> {
     options.table.clone_from(&load.table);
     (options.no_quotes, options.from_dump) = (load.no_quotes, load.from_dump);
     options.skip_invalid = load.skip_invalid.is_some();
-    let mut files = Files::list(&load.files, load.encoding, options)?;
+    let mut inputs = inputs(&load.files, &load.table)?;
+    let exports = if load.as_given { Vec::new() } else { exports::sort(&mut inputs)? };
+    let has_exports = inputs.iter().flat_map(|it| &it.1).any(|folder| folder.export.is_some());
+    let names = inputs.iter().map(|(path, _)| path.display().to_string()).collect();
+    let mut files = Files::list(inputs, load.encoding, options);
     let mut first = files.open()?;
     // An export may have no items, but a file without any is likelier a mistake.
     if first.is_none() && !load.files.iter().any(|file| file.is_dir()) {
@@ -159,7 +172,6 @@ pub(crate) async fn load(load: Load) -> Result<(), Failure> {
         [first, ..] if !has_stdin => Some(ProgressFile::of_load(first, &load.table)),
         _ => None,
     };
-    let names: Vec<_> = load.files.iter().map(|file| file.display().to_string()).collect();
     let mut progress = LoadProgress {
         table: load.table.clone(),
         table_id: table.table_id,
@@ -184,12 +196,18 @@ pub(crate) async fn load(load: Load) -> Result<(), Failure> {
     }
     let columns = columns(&load.table, &table.key_schema, &table.global_indexes, &types)?;
     let (is_new, size) = (progress.is_new, files.size);
+    let tracking = Tracking { connection: &connection, table: &load.table };
+    let position = tracking.begin(&exports, has_exports).await?;
     let tracker = Tracker::start(progress.clone(), file, size)?;
     let rounds = Rounds::new(&connection, &table, skipped);
     let written = write_all(rounds, (files, first, columns), progress, &tracker);
     let written = match written.await {
         Ok(()) if is_new => add_indexes(&connection, &load.table, plan.indexes).await,
         written => written,
+    };
+    let written = match (written, position) {
+        (Ok(()), Some(position)) => tracking.finish(&position).await,
+        (written, _) => written,
     };
     if let Err(failure) = written {
         return Err(tracker.failed(failure));
@@ -236,7 +254,7 @@ async fn write_all(
     let mut read = progress.current.items_before;
     let mut deleted = progress.current.deletions_before;
     let mut saved = progress.items;
-    let mut round = Vec::new();
+    let (mut round, mut has_increments) = (Vec::new(), false);
     while changes.recv_many(&mut round, rounds::CHANGES).await > 0 {
         for change in &round {
             let record = change.record.as_ref();
@@ -248,6 +266,7 @@ async fn write_all(
                 };
             }
             read += 1;
+            has_increments |= change.is_incremental;
             deleted += u64::from(record.is_ok_and(|it| rounds.is_deletion(&it.change)));
         }
         // When resuming, skip the leading changes that the earlier run has already written.
@@ -269,14 +288,16 @@ async fn write_all(
             "--resume: the files have {read} items, fewer than the load had written when it was interrupted. Load all of the data: leave out --resume"
         )));
     }
+    rounds.check_table().await?;
     tracker.clear_bar();
     notes.iter().for_each(note);
     let LoadProgress { table, skipped, is_new, .. } = &progress;
     let loaded = progress.items.saturating_sub(deleted + skipped);
-    rounds.note_repeats(loaded, *is_new && deleted == 0, is_resumed).await;
+    rounds.note_repeats(loaded, *is_new && deleted == 0 && !has_increments, is_resumed).await;
     if *skipped > 0 {
         let path = rounds.skipped().map(|file| format!(": see {}", file.path.display()));
-        let text = format!("{skipped} invalid items skipped{}", path.unwrap_or_default());
+        let text =
+            format!("{} skipped{}", counted(*skipped, "invalid item"), path.unwrap_or_default());
         if *skipped == progress.items {
             let mut failure = Failure::refused(format!("no item is valid. {text}"));
             if *is_new {

@@ -49,6 +49,7 @@ struct Pending {
     file: Arc<str>,
     record: Record,
     request: WriteRequest,
+    is_incremental: bool,
 }
 
 /// Why a change is invalid. It is displayed after the position of the change.
@@ -94,7 +95,7 @@ impl<'a> Rounds<'a> {
         changes: impl IntoIterator<Item = Change>,
     ) -> Result<u64, Failure> {
         let (mut round, mut skipped) = (HashMap::new(), 0);
-        for Change { file, record } in changes {
+        for Change { file, record, is_incremental } in changes {
             let record = match record {
                 Ok(record) => record,
                 Err(invalid) => {
@@ -118,7 +119,7 @@ impl<'a> Rounds<'a> {
                     continue;
                 }
             };
-            let pending = Pending { file, record, request };
+            let pending = Pending { file, record, request, is_incremental };
             if self.fits_indexes(&key, &pending.request) {
                 self.count(&key, &pending);
                 round.insert(key, pending);
@@ -132,6 +133,12 @@ impl<'a> Rounds<'a> {
             }
         }
         Ok(skipped + self.send_round(&mut round).await?)
+    }
+
+    /// Checks that all changes went to one table.
+    pub(super) async fn check_table(&self) -> Result<(), Failure> {
+        let current = describe(self.connection, &self.table.table_name).await?;
+        super::target::check_same(self.table, current.table_id)
     }
 
     /// Says how many of the `loaded` items have replaced others. `is_alone` means that the table
@@ -164,8 +171,8 @@ impl<'a> Rounds<'a> {
     }
 
     /// Remembers a key, and names the first item that repeats one.
-    fn count(&mut self, key: &Key, Pending { file, record, .. }: &Pending) {
-        if let Kind::Delete(_) = record.change {
+    fn count(&mut self, key: &Key, Pending { file, record, is_incremental, .. }: &Pending) {
+        if *is_incremental || matches!(record.change, Kind::Delete(_)) {
             self.repeats.delete(key);
         } else if self.repeats.put(key) && self.repeats.count == 1 {
             note(format_args!(

@@ -14,6 +14,8 @@ use stator_files::{
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
+use super::exports::Input;
+use super::marks::is_marked;
 use crate::cli::output::{Failure, note};
 
 /// How many changes the reader may be ahead of the writer.
@@ -39,6 +41,7 @@ struct Waiting {
     items: Option<u64>,
     /// Whether the file was found in a folder.
     is_part: bool,
+    is_incremental: bool,
 }
 
 /// A file that is open.
@@ -46,37 +49,54 @@ pub(super) struct Opened {
     pub(super) source: Source,
     pub(super) name: String,
     items: Option<u64>,
+    is_incremental: bool,
 }
 
 /// A put, a delete or an invalid item to skip, with the name of the input file that it came from.
 pub(super) struct Change {
     pub(super) file: Arc<str>,
     pub(super) record: Result<Record, Invalid>,
+    /// Whether it is from an incremental export, which is expected to replace items.
+    pub(super) is_incremental: bool,
+}
+
+/// Reads the folders among the paths. Leaves out the marks of dumps, which a pattern such as `*`
+/// includes.
+pub(super) fn inputs(paths: &[PathBuf], table: &str) -> Result<Vec<Input>, Failure> {
+    let input = |path: &PathBuf| {
+        let folder = path.is_dir().then(|| Folder::find(path, table)).transpose();
+        Ok((path.clone(), folder.map_err(|why| refused(&name_of(path), why))?))
+    };
+    paths.iter().filter(|path| !stator_files::mark::is_mark(path)).map(input).collect()
 }
 
 impl Files {
     /// Lists the files. A folder stands for the data files in it.
     pub(super) fn list(
-        paths: &[PathBuf],
+        inputs: Vec<Input>,
         code_page: Option<&'static Encoding>,
         options: Options,
-    ) -> Result<Self, Failure> {
+    ) -> Self {
         let (mut waiting, mut definition) = (VecDeque::new(), None);
-        for path in paths {
-            if path.is_dir() {
-                let name = name_of(path);
-                let folder =
-                    Folder::find(path, &options.table).map_err(|why| refused(&name, why))?;
-                folder.notes.iter().for_each(|text| note(format_args!("{name}: {text}")));
-                let files = folder.files.into_iter();
-                waiting.extend(files.map(|(path, items)| Waiting { path, items, is_part: true }));
-                definition = definition.or(folder.definition.map(|found| (name, found)));
-            } else {
-                waiting.push_back(Waiting { path: path.clone(), items: None, is_part: false });
-            }
+        for (path, folder) in inputs {
+            let Some(folder) = folder else {
+                waiting.push_back(Waiting {
+                    path,
+                    items: None,
+                    is_part: false,
+                    is_incremental: false,
+                });
+                continue;
+            };
+            let name = name_of(&path);
+            folder.notes.iter().for_each(|text| note(format_args!("{name}: {text}")));
+            let is_incremental = folder.export.is_some_and(|it| it.export_from_time.is_some());
+            let file = |(path, items)| Waiting { path, items, is_part: true, is_incremental };
+            waiting.extend(folder.files.into_iter().map(file));
+            definition = definition.or(folder.definition.map(|found| (name, found)));
         }
         let (count, size, bytes) = (waiting.len(), size(&waiting), Arc::default());
-        Ok(Self { waiting, count, code_page, options, definition, size, bytes })
+        Self { waiting, count, code_page, options, definition, size, bytes }
     }
 
     /// Skips files up to the one with this name, and opens that one. Returns `None` if there is no
@@ -93,7 +113,8 @@ impl Files {
 
     /// Opens the next file that is not empty.
     pub(super) fn open(&mut self) -> Result<Option<Opened>, Failure> {
-        while let Some(Waiting { path, items, is_part }) = self.waiting.pop_front() {
+        while let Some(Waiting { path, items, is_part, is_incremental }) = self.waiting.pop_front()
+        {
             let name = name_of(&path);
             let from: Box<dyn Read + Send> = if is_stdin(&path) {
                 Box::new(io::stdin())
@@ -104,9 +125,12 @@ impl Files {
             let from = CountingReader { from, bytes: Arc::clone(&self.bytes) };
             let mut options = self.options.clone();
             options.file_name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
+            if !options.from_dump && !options.no_quotes {
+                options.from_dump = is_marked(&path).map_err(|why| refused(&name, why))?;
+            }
             let source = Source::open_with(from, self.code_page, options);
             match source.map_err(|why| refused(&name, why))? {
-                Some(source) => return Ok(Some(Opened { source, name, items })),
+                Some(source) => return Ok(Some(Opened { source, name, items, is_incremental })),
                 // Skip an empty file unless a manifest expects items: exports have a file even for
                 // an empty partition.
                 None if is_part && items.is_none_or(|items| items == 0) => {}
@@ -130,8 +154,10 @@ impl Files {
         let reader = tokio::task::spawn_blocking(move || {
             let (mut next, mut notes) = (first, Notes::default());
             while let Some(opened) = next {
-                let name = opened.name.clone();
-                notes.add(name, &opened.read(&columns, self.options.skip_invalid, &changes)?);
+                let (name, has_times) = (opened.name.clone(), opened.is_incremental);
+                let summary = opened.read(&columns, self.options.skip_invalid, &changes)?;
+                notes.has_undated_changes |= summary.has_increments && !has_times;
+                notes.add(name, &summary);
                 next = self.open()?;
             }
             Ok(notes.finish())
@@ -160,7 +186,8 @@ impl Opened {
                 return Err(invalid.to_string());
             }
             count += 1;
-            let change = Change { file: Arc::clone(&file), record };
+            let change =
+                Change { file: Arc::clone(&file), record, is_incremental: self.is_incremental };
             changes.blocking_send(change).map_err(|_| "the load has ended".to_owned())
         });
         let summary = read.map_err(|why| refused(&file, why))?;
@@ -180,6 +207,8 @@ impl Opened {
 #[derive(Default)]
 struct Notes {
     texts: Vec<String>,
+    /// Whether a file of an incremental export came without its summary.
+    has_undated_changes: bool,
     /// The files with pages of a scan, and whether each one ends its scan.
     pages: Vec<(String, bool)>,
     /// The names in `--types` that no file has. `None` before the first file.
@@ -208,6 +237,9 @@ impl Notes {
         let absent =
             absent.map(|name| format!("no item has the attribute {name:?}, which --types names"));
         self.texts.extend(absent);
+        if self.has_undated_changes {
+            self.texts.push("The order of the incremental changes was not checked. For that, give the exports' folders, each with its manifest-summary.json".to_owned());
+        }
         self.texts
     }
 }

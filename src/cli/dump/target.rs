@@ -72,6 +72,17 @@ pub(super) async fn table_for(
     Ok((describe(connection, name).await?, true))
 }
 
+/// Fails if the name of a table has passed to a table with another id.
+pub(super) fn check_same(table: &TableDescription, id: u32) -> Result<(), Failure> {
+    match table.table_id == id {
+        true => Ok(()),
+        false => Err(Failure::refused(format!(
+            "the table {} was deleted and created again meanwhile, so items are missing",
+            table.table_name
+        ))),
+    }
+}
+
 /// The definition of the table to load into, from the files or from `--key`.
 pub(super) struct Plan {
     /// The primary key and the local indexes, if they are known.

@@ -4,6 +4,7 @@ use std::fs::{File, OpenOptions};
 use std::io::{self, Seek as _, SeekFrom, Write};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use futures::TryStreamExt as _;
 use serde::{Deserialize, Serialize};
@@ -50,6 +51,25 @@ pub(crate) struct Dump {
     endpoints: Endpoints,
 }
 
+impl Dump {
+    /// Checks that all pages of the scan were from one table.
+    pub(super) async fn check_table(
+        &self,
+        connection: &Connection,
+        table: &TableDescription,
+    ) -> Result<(), Failure> {
+        // Routes need no quorum.
+        let id = match self.eventual {
+            true => {
+                let routes = connection.transport.describe_routes(&self.table).await;
+                routes.map_err(|error| connection.failure(error))?.table_id
+            }
+            false => crate::cli::table::describe(connection, &self.table).await?.table_id,
+        };
+        super::target::check_same(table, id)
+    }
+}
+
 /// The format of a dump.
 #[derive(Clone, Copy, Debug, Default, Deserialize, Eq, PartialEq, Serialize, clap::ValueEnum)]
 #[serde(rename_all = "kebab-case")]
@@ -86,6 +106,8 @@ impl DumpFormat {
 pub(super) struct Lines {
     pub(super) to: Packer<Box<dyn Write + Send>>,
     name: String,
+    /// The file of `--out`, for syncs.
+    file: Option<Arc<File>>,
     pub(super) format: DumpFormat,
     compression: Compression,
     pub(super) items: u64,
@@ -184,6 +206,7 @@ async fn write_table(
             tracker.advance(progress, true)?;
         }
     }
+    dump.check_table(connection, table).await?;
     if has_schema {
         lines.write(&Footer { stator_dump_end: lines.items })?;
     }
@@ -199,12 +222,12 @@ impl Lines {
     ) -> Result<Self, Failure> {
         let (bytes, items) = before.map_or((0, 0), |before| (before.bytes, before.items));
         let compression = before.map_or(compression, |before| before.compression);
-        let lines = |to, name| {
+        let lines = |to, name, file| {
             let to = Packer::new(to, compression, bytes);
-            Self { to, name, format, compression, items, has_more_than_json: false }
+            Self { to, name, file, format, compression, items, has_more_than_json: false }
         };
         let Some(path) = out else {
-            return Ok(lines(Box::new(io::stdout()), "standard output".to_owned()));
+            return Ok(lines(Box::new(io::stdout()), "standard output".to_owned(), None));
         };
         let opened = match before {
             Some(before) => reopen(path, before.bytes),
@@ -217,7 +240,8 @@ impl Lines {
             )),
             _ => Failure::refused(format!("--out {}: {error}", path.display())),
         })?;
-        Ok(lines(Box::new(file), path.display().to_string()))
+        let file = Arc::new(file);
+        Ok(lines(Box::new(file.clone()), path.display().to_string(), Some(file)))
     }
 
     fn progress(&self, table_id: u32, start_key: Value) -> DumpProgress {
@@ -245,8 +269,10 @@ impl Lines {
         self.to.write_all(&text).map_err(|error| self.failed(&error))
     }
 
+    /// Also syncs a file: some file systems report a full disk only then.
     pub(super) fn flush(&mut self) -> Result<(), Failure> {
-        self.to.flush().map_err(|error| self.failed(&error))
+        let sync = |()| self.file.as_ref().map_or(Ok(()), |file| file.sync_data());
+        self.to.flush().and_then(sync).map_err(|error| self.failed(&error))
     }
 
     pub(super) fn failed(&self, error: &io::Error) -> Failure {

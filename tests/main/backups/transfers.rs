@@ -36,6 +36,11 @@ async fn an_export_can_be_imported_and_an_incremental_one_has_the_changes() {
     let full = node.finish("Export", "ExportTableToPointInTime", &request).await;
     assert_eq!(node.lines_of(&full).len(), 30, "{full}");
     assert_eq!(node.call("ExportTableToPointInTime", &request).await["ExportDescription"], full);
+    let summary = &node.read(&full["ExportManifest"])[0];
+    assert_eq!(summary["exportType"], "FULL_EXPORT");
+    assert!(summary["s3SseAlgorithm"].is_null() && full["S3SseAlgorithm"].is_null(), "{full}");
+    let whole = node.import("whole", "a/", json!({"InputCompressionType": "GZIP"})).await;
+    assert!(whole["FailureMessage"].to_string().contains("folder data/"), "{whole}");
     let data =
         full["ExportManifest"].as_str().expect("a key").replace("manifest-summary.json", "data/");
     let import = node.import("copy", &data, json!({"InputCompressionType": "GZIP"})).await;
@@ -47,7 +52,8 @@ async fn an_export_can_be_imported_and_an_incremental_one_has_the_changes() {
     let indexed = client.scan().table_name("copy").index_name("by-year").send().await;
     assert_eq!(indexed.expect("scanned").items.len(), 30);
 
-    let from = moment().await as f64 / 1000.0;
+    let from = &full["ExportTime"];
+    moment().await;
     for id in [1, 30, 31] {
         put(id, 2026).await.expect("written");
     }
@@ -62,6 +68,13 @@ async fn an_export_can_be_imported_and_an_incremental_one_has_the_changes() {
     );
     request["ClientToken"] = "u".into();
     let changes = node.finish("Export", "ExportTableToPointInTime", &request).await;
+    let folder = |it: &Value| {
+        let summary = node.bucket.join(it["ExportManifest"].as_str().expect("a key"));
+        summary.with_file_name("").display().to_string()
+    };
+    let database = Database::at(format!("http://{}", node.address));
+    database.run(&["load", "loaded", &folder(&changes), &folder(&full), "--key", "id:N"]).ok();
+    assert_eq!(items(client, "loaded").await, items(client, "music").await);
     let years = |it: &Value| {
         json!([it["Keys"]["id"]["N"], it["OldImage"]["year"]["N"], it["NewImage"]["year"]["N"]])
     };

@@ -7,19 +7,19 @@ use stator_test_support::process::{CommandResult, Database, Node};
 
 use super::formats::{export, items};
 
-fn write(database: &Database, name: &str, text: &str) {
+pub(super) fn write(database: &Database, name: &str, text: &str) {
     let path = database.dir().join(name);
     fs::create_dir_all(path.parent().expect("a folder")).expect("created");
     fs::write(path, text).expect("written");
 }
 
-fn run(database: &Database, command: &str) -> CommandResult {
+pub(super) fn run(database: &Database, command: &str) -> CommandResult {
     database.run(&command.split(' ').collect::<Vec<_>>())
 }
 
 /// Runs a command that must succeed, and returns its notes.
 #[track_caller]
-fn notes(database: &Database, command: &str) -> String {
+pub(super) fn notes(database: &Database, command: &str) -> String {
     let result = run(database, command);
     assert_eq!(result.code, Some(0), "{command}: {}", result.err);
     result.err
