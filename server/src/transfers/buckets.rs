@@ -13,6 +13,7 @@ pub(crate) struct AllowedBuckets {
     /// The backup store, if it is a bucket.
     own: Option<BucketUrl>,
     listed: Vec<BucketUrl>,
+    restore_stores: Vec<BucketUrl>,
 }
 
 /// Where the objects of a location are.
@@ -41,7 +42,9 @@ impl AllowedBuckets {
             }
             listed.push(url);
         }
-        Ok(Self { own, listed })
+        let others = config.restore_stores.iter().filter(|url| url.starts_with("s3://"));
+        let others = others.map(|url| BucketUrl::parse("restore_stores", url, false));
+        Ok(Self { own, listed, restore_stores: others.collect::<Result<_, _>>()? })
     }
 
     /// Returns `None` if the location is not allowed.
@@ -70,11 +73,13 @@ impl AllowedBuckets {
         own.and_then(|own| below(own, prefix)).map_or(0, |rest| prefix.len() - rest.len())
     }
 
-    /// Whether a key is among the backups in the store's bucket.
+    /// Whether a key is among the backups of this cluster, or of one that it can restore.
     pub(super) fn is_backup(&self, bucket: &str, key: &str) -> bool {
-        let own = self.own.as_ref().filter(|own| own.bucket.eq_ignore_ascii_case(bucket));
-        let folder = own.and_then(|own| below(own, key)?.split_once('/'));
-        folder.is_some_and(|(first, _)| first.eq_ignore_ascii_case(names::ROOT))
+        let stores = self.own.iter().chain(&self.restore_stores);
+        stores
+            .filter(|store| store.bucket.eq_ignore_ascii_case(bucket))
+            .filter_map(|store| below(store, key)?.split_once('/'))
+            .any(|(first, _)| first.eq_ignore_ascii_case(names::ROOT))
     }
 }
 
@@ -93,7 +98,12 @@ mod tests {
     fn target(store: &str, listed: &str, path: &str) -> Option<Target> {
         let transfer_buckets = listed.split_terminator(',').map(str::to_owned).collect();
         let backup_store = Some(store.to_owned());
-        let config = NodeConfig { backup_store, transfer_buckets, ..NodeConfig::default() };
+        let config = NodeConfig {
+            backup_store,
+            transfer_buckets,
+            restore_stores: vec!["s3://old".into()],
+            ..NodeConfig::default()
+        };
         let (bucket, prefix) = path.split_once('/').expect("a prefix");
         let location = Location { bucket: bucket.into(), prefix: prefix.into() };
         AllowedBuckets::of(&config).expect("valid").target(&location)
@@ -114,6 +124,7 @@ mod tests {
             assert_eq!(target(own, listed, path), None, "{path}");
         }
         assert_eq!(target(own, "s3://*", "own/a/stator/"), None);
+        assert_eq!(target(own, "s3://*", "old/stator/"), None);
         assert_eq!(target("folder", listed, "other/"), Some(Target::Folder));
         for path in ["stator/", "far/out/", "other/../stator/", "other//x"] {
             assert_eq!(target("folder", listed, path), None, "{path}");

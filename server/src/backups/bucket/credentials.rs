@@ -98,7 +98,7 @@ impl CredentialProvider for KeyFile {
             let had_failed = std::mem::replace(&mut last.has_failed, read.is_err());
             match read {
                 Ok(key) if key != *last.key => {
-                    tracing::info!("reloaded the key of --backup-credentials");
+                    tracing::info!(file = %self.path.display(), "reloaded the key of a bucket");
                     last.key = key.into();
                 }
                 Err(error) if !had_failed => tracing::warn!(%error, "the bucket keeps its old key"),
