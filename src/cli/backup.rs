@@ -186,6 +186,7 @@ pub(super) async fn create_unless_present(
     if !list(connection, Some(table)).await?.iter().any(is_own) {
         let backup = wait(connection, create(connection, table, None).await?).await?;
         note(format_args!("backed up {table} again, as {}", backup.backup_name));
+        note_shared_disk(backup.shares_disk);
     }
     Ok(())
 }

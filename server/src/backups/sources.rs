@@ -153,10 +153,6 @@ impl Backups {
         cx: &CallContext,
     ) -> Result<ListStoredClustersAnswer> {
         let mut folders = self.folders_at(&request.store_url, cx).await?;
-        // An answer with a cluster promises that no node ignores the newer fields of requests.
-        if !folders.is_empty() {
-            self.await_sources(cx).await?;
-        }
         let after = request.exclusive_start_cluster_id.as_deref();
         folders.retain(|folder| Some(names::cluster_id(&folder.name)) > after);
         let page = async {
@@ -173,7 +169,16 @@ impl Backups {
             }
             Ok(answer)
         };
-        self.in_time_at(&request.store_url, cx, page).await
+        let Some(first) = folders.first() else { return Ok(ListStoredClustersAnswer::default()) };
+        let answer = self.in_time_at(first.store().url(), cx, page).await?;
+        // An answer with a cluster promises that no node ignores the newer fields of requests.
+        match self.await_sources(cx).await {
+            // The caller must not go on as with an older node, which would lose the revocations.
+            Err(error) if answer.clusters.iter().any(|it| it.settings_ms.is_some()) => {
+                Err(Error::validation(error.message()))
+            }
+            waited => waited.map(|()| answer),
+        }
     }
 
     /// The store that contains a URL, and the URL's name in it.

@@ -88,7 +88,7 @@ impl StoredRestore<'_> {
         let result = for_each_table(self.bars, restores).await;
         let restored = std::mem::take(&mut *lock());
         let is_protected = self.protect_all(&restored).await;
-        note("The store has no other regions: add those again.");
+        note("If the cluster had other regions, add them again.");
         result.and(is_complete).and(is_protected)
     }
 
@@ -132,7 +132,7 @@ impl StoredRestore<'_> {
     async fn protect_all(&self, tables: &[&StoredTable]) -> Result<(), Failure> {
         let mut result = Ok(());
         if self.options.no_backups || self.has_older_nodes() {
-            note("WARNING: the restored tables have no backups in this cluster's folder.");
+            note("WARNING: restored tables without recovery have no backup in this cluster.");
             return result;
         }
         for table in tables {

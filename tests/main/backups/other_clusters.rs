@@ -7,6 +7,7 @@ use stator_test_support::process::{
     CommandResult, Database, Running, directory, eventually, serve,
 };
 
+use super::bucket::Bucket;
 use super::{files, object_in};
 
 /// A cluster of one node.
@@ -16,6 +17,7 @@ impl Cluster {
     fn start(dir: &Path, name: &str, flags: &str) -> Self {
         let mut command = serve(dir, name);
         command.args(flags.split(' ')).args(["--backup-interval=1s", "--request-timeout=60s"]);
+        command.env("AWS_EC2_METADATA_DISABLED", "true");
         let node = Running::start(command);
         Self(Database::at(node.ready["endpoint"].as_str().expect("an endpoint")), node)
     }
@@ -139,6 +141,25 @@ fn a_released_folder_is_deleted_by_backup_by_table_and_whole() {
     new.run_from("backup delete --all --yes", old).ok();
     assert!(files(old).is_empty() && !files(&store.join("files")).is_empty());
     new.run("backup verify own").ok();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_copy_on_another_server_may_have_the_same_bucket_and_another_key() {
+    let (dir, own, copy) = (directory(), Bucket::start().await, Bucket::start().await);
+    let prefix = copy.root.path().join("files/a/b");
+    fs::create_dir_all(&prefix).expect("created");
+    fs::rename(released_store(dir.path()), prefix).expect("moved");
+    for key in ["dummy", "unknown"] {
+        let text = format!("[default]\naws_access_key_id={key}\naws_secret_access_key={key}\n");
+        fs::write(dir.path().join(key), text).expect("written");
+    }
+    let keys = "--backup-credentials=unknown --restore-credentials=dummy";
+    let flags = format!("--backup-store={} --restore-stores={} {keys}", own.url, copy.url);
+    let new = Cluster::start(dir.path(), "new", &flags);
+    let run = |line| new.run(&format!("{line} --from {}", copy.url));
+    has(&run("restore --backup blobs-kept").ok(), &["20 items"]);
+    has(&run("restore sessions").ok(), &["25 items"]);
+    has(&run("backup delete blobs-kept --yes").refused(1), &["only read"]);
 }
 
 #[test]
