@@ -199,8 +199,8 @@ mod tests {
             Ok::<_, ConfigError>([endpoint, region].map(Option::unwrap_or_default))
         };
         let general = "AWS_ENDPOINT_URL=http://a AWS_DEFAULT_REGION=one";
-        let both = &format!("{general} AWS_ENDPOINT_URL_S3=http://b AWS_REGION=two");
-        let ignored = &format!("{both} AWS_IGNORE_CONFIGURED_ENDPOINT_URLS=true");
+        let both: &str = &format!("{general} AWS_ENDPOINT_URL_S3=http://b AWS_REGION=two");
+        let ignored: &str = &format!("{both} AWS_IGNORE_CONFIGURED_ENDPOINT_URLS=true");
         for (query, variables, expected) in [
             ("", "", ["", ""]),
             ("", general, ["http://a", "one"]),
