@@ -15,9 +15,9 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::StreamExt as _;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
+use futures::{FutureExt as _, StreamExt as _};
 use stator_catalog::records::PartitionRecord;
 use stator_consensus::{GroupId, Member, NodeId};
 use stator_model::error::Applied;
@@ -27,6 +27,7 @@ use stator_proto::peer::v1 as wire;
 use tokio::time::Instant;
 
 use super::attempts::Candidate;
+use super::leader_reads::forgive_leader;
 use crate::context::{CallContext, REQUEST_TIME_MAX};
 use crate::formats::WITH_LEADER_PROGRESS;
 use crate::peers::{CallFailure, Peers};
@@ -111,12 +112,10 @@ impl Router {
         leader_time: Option<Duration>,
         cx: &'a CallContext,
     ) -> BoxFuture<'a, Attempt<Q::Answer>> {
-        let needs_leader =
-            leader_time.is_some() && self.catalog.written_format() >= WITH_LEADER_PROGRESS;
-        let forwarded = Box::pin(self.forward_once(to, partition, request, needs_leader, cx));
-        let Some(timeout) = leader_time else { return forwarded };
-        let answer = tokio::time::timeout(timeout, forwarded);
-        Box::pin(async move { answer.await.unwrap_or(Attempt::NoAnswer(to.node)) })
+        let forwarded = self.forward_once(to, partition, request, leader_time, cx);
+        Box::pin(
+            forwarded.map(move |it| if leader_time.is_some() { forgive_leader(it) } else { it }),
+        )
     }
 
     async fn forward_once<Q: Forwarded>(
@@ -124,7 +123,7 @@ impl Router {
         to: Candidate,
         partition: &PartitionRecord,
         request: Q,
-        needs_leader: bool,
+        leader_time: Option<Duration>,
         cx: &CallContext,
     ) -> Attempt<Q::Answer> {
         let Some(peers) = &self.peers else { return Attempt::NotHere(None) };
@@ -142,7 +141,7 @@ impl Router {
         if effect == Effect::Read {
             // Use only part of the remaining time, so that the read can be retried on a new leader
             // if this target is paused.
-            left /= READ_PARTS;
+            left = (left / READ_PARTS).min(leader_time.unwrap_or(Duration::MAX));
         }
         let table_name = request.metered_table().filter(|_| cx.is_metered()).map(str::to_owned);
         let (operation, bytes) = match request.encode() {
@@ -171,7 +170,8 @@ impl Router {
             leader_node_id: 0,
             returns_usage: table_name.is_some(),
             trace_parent: span.as_ref().map(|span| span.as_parent()).unwrap_or_default(),
-            needs_leader,
+            needs_leader: leader_time.is_some()
+                && self.catalog.written_format() >= WITH_LEADER_PROGRESS,
         };
         self.metrics.forwarded();
         let sent = self.send_to_leader(peers, to, message, left);

@@ -5,15 +5,16 @@ use std::time::Duration;
 
 use stator_catalog::records::CATALOG_GROUP;
 use stator_consensus::GroupId;
+use stator_model::ErrorKind;
 use stator_proto::peer::v1::LeaderProgress;
 use stator_replicas::Replica;
 
-use super::Router;
 use super::own_writes::PATIENCE_NS;
+use super::{Attempt, Router};
 use crate::context::CallContext;
 
 /// A leader gets at least this time to answer a read that any replica can serve.
-const TIMEOUT_MIN: Duration = Duration::from_millis(500);
+const TIMEOUT_MIN_NS: u64 = 500_000_000;
 /// With more locks, a leader does not report its progress.
 const LOCKS_MAX: usize = 1024;
 
@@ -46,18 +47,26 @@ impl Router {
         Some((written_ns + PATIENCE_NS).min(cx.arrived_ns.midpoint(cx.deadline_ns)))
     }
 
-    /// The time that a read's next attempt gives the leader. `None` if any replica should serve it.
-    /// A reachable leader gets the first attempt even after `deadline_ns`.
-    pub(super) fn time_for_leader(
+    /// Extends a read's deadline for its leader, unless that leader is known to be missing.
+    pub(super) fn with_time_to_answer(
         &self,
         group: GroupId,
         deadline_ns: u64,
-        is_first: bool,
-    ) -> Option<Duration> {
-        let left = Duration::from_nanos(deadline_ns.saturating_sub(self.clock.monotonic_ns()));
+        cx: &CallContext,
+    ) -> u64 {
         let is_reachable = |node| node == self.own || !self.is_unreachable(node);
-        (!left.is_zero() || is_first && self.leader_of(group).is_some_and(is_reachable))
-            .then(|| left.max(TIMEOUT_MIN))
+        let replica = self.replicas.get(group);
+        if replica.is_some_and(|it| !it.view.leader().is_some_and(is_reachable)) {
+            return deadline_ns;
+        }
+        let now_ns = self.clock.monotonic_ns();
+        deadline_ns.max((now_ns + TIMEOUT_MIN_NS).min(now_ns.midpoint(cx.deadline_ns)))
+    }
+
+    /// The time that a read's next attempt gives the leader. `None` if any replica should serve it.
+    pub(super) fn time_for_leader(&self, deadline_ns: u64) -> Option<Duration> {
+        let left_ns = deadline_ns.saturating_sub(self.clock.monotonic_ns());
+        (left_ns > 0).then(|| Duration::from_nanos(left_ns.max(TIMEOUT_MIN_NS)))
     }
 
     /// Records the progress that a leader has reported for a read which was sent at `sent_ns`.
@@ -70,7 +79,21 @@ impl Router {
     }
 }
 
-/// What a replica has applied and locked, if it leads.
+/// Turns a leader's failure into a miss, because another replica may still serve the read.
+pub(super) fn forgive_leader<T>(attempt: Attempt<T>) -> Attempt<T> {
+    use ErrorKind::{
+        DeadlineExceeded, InternalServerError, Throttling, TransactionConflict, Unavailable,
+    };
+    let of_leader =
+        [DeadlineExceeded, InternalServerError, Throttling, TransactionConflict, Unavailable];
+    match attempt {
+        Attempt::Done(Err(error)) if of_leader.contains(&error.kind()) => Attempt::NotHere(None),
+        Attempt::NoAnswer(_) => Attempt::NotHere(None),
+        attempt => attempt,
+    }
+}
+
+/// What a replica has applied and locked. Call this after it has served a strong read.
 pub(crate) fn leader_progress(replica: &Replica) -> Option<LeaderProgress> {
     // In this order, the index includes the write of each lock that is missing from the list.
     let locked_hashes = replica.locks.locked_hashes(LOCKS_MAX)?;

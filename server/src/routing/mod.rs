@@ -274,13 +274,13 @@ impl Router {
             loop {
                 let Located { table, index, hash, prepared } = locate().await?;
                 let partition = &table.partitions()[index];
-                let is_first = std::mem::take(&mut may_prefer);
-                if is_first {
-                    let deadline = self.own_write_deadline(partition.group, hash, cx);
-                    leader_deadline = deadline.or(call.prefers_leader.then_some(0));
+                if std::mem::take(&mut may_prefer) {
+                    leader_deadline = self
+                        .own_write_deadline(partition.group, hash, cx)
+                        .or(call.prefers_leader.then_some(0))
+                        .map(|deadline| self.with_time_to_answer(partition.group, deadline, cx));
                 }
-                let leader_time = leader_deadline
-                    .and_then(|deadline| self.time_for_leader(partition.group, deadline, is_first));
+                let leader_time = leader_deadline.and_then(|it| self.time_for_leader(it));
                 if leader_time.is_none() && leader_deadline.take().is_some() {
                     self.metrics.read_without_leader();
                 }

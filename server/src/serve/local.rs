@@ -128,6 +128,7 @@ impl Service {
         cx: &'a CallContext,
         read: impl Fn() -> F + Send + Sync,
     ) -> impl Future<Output = Attempt<T>> {
+        let freshness = if cx.needs_leader() { Freshness::Strong } else { freshness };
         let request = LocalRead { service: self, items, cx };
         replica.read_checked(freshness, request, read).map(move |read| match read {
             Ok(result) => self.check_read(replica, result),
@@ -338,10 +339,6 @@ impl ReadRequest for LocalRead<'_> {
             self.service.transactions()?.before_read(replica, &ranges, freshness, deadline_ns).await
         };
         Some(Box::pin(async move {
-            if self.cx.needs_leader() {
-                // The sender decides when to read without the locked items.
-                return wait(Freshness::Strong).await.map_err(|_| Attempt::NotHere(None));
-            }
             if freshness == Freshness::Eventual
                 && let Some(time) = self.time_for_own_writes(replica)
             {

@@ -67,7 +67,7 @@ impl PeerService {
         let room = cx.page_room();
         let result = self.serve_here(&message, &cx).await;
         let scanned_bytes = room.saturating_sub(cx.page_room());
-        let asked = cx.target.filter(|_| needs_leader);
+        let asked = cx.target.filter(|_| needs_leader && matches!(result, Answered::Answer(_)));
         let replica = asked.and_then(|target| self.node.resources.replicas.get(target.group));
         let (progress, usage) = (replica.as_deref().and_then(leader_progress), cx.usage_to_wire());
         wire::ForwardResponse { scanned_bytes, usage, progress, ..response(result) }

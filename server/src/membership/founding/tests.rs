@@ -270,7 +270,11 @@ async fn a_node_refuses_a_catalog_of_a_newer_format() {
 
     let node = Node::embedded(config, false).await.expect("opened");
     let why = tokio::time::timeout(PATIENCE, node.failed()).await.expect("in time");
-    assert!(why.contains("format 7") && why.contains("up to 6"), "{why}");
+    assert!(
+        why.contains(&format!("format {}", formats::NEWEST + 1))
+            && why.contains(&format!("up to {}", formats::NEWEST)),
+        "{why}"
+    );
     assert_eq!(why.lines().count(), 1);
     assert!(!node.unready().is_empty());
     node.shutdown().await;
