@@ -21,7 +21,7 @@ from compare.builds import alternate
 from compare.processes import Failure, run, wait_until_idle
 
 CLEANUP_SECONDS = 300
-# Writes on busy processors make a backup at most this many times as long.
+# The load beside a backup lasts this many times as long as a backup without load.
 BUSY_SLOWDOWN = 8
 
 

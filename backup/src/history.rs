@@ -16,7 +16,8 @@ use crate::{Error, Mark, Object, Part, Result, Store};
 /// The objects of a partition.
 pub struct History {
     folder: String,
-    names: Vec<Name>,
+    /// With their sizes.
+    names: Vec<(Name, u64)>,
     /// The newest one first.
     bases: Vec<BaseName>,
     /// The runs of changes, by the mark that they lead to.
@@ -67,7 +68,7 @@ impl History {
     }
 
     fn add(&mut self, name: Name, bytes: u64) {
-        self.names.push(name);
+        self.names.push((name, bytes));
         let (at, closed_ms) = match name {
             Name::Base { from, through, valid_ms } => {
                 return self.bases.push(BaseName { name, from, through, valid_ms });
@@ -185,6 +186,40 @@ impl History {
         has_path && !self.children_of(archive.mark).any(is_passed)
     }
 
+    /// All objects, with their sizes.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn objects(&self) -> &[(Name, u64)] {
+        &self.names
+    }
+
+    /// Divides the moments from `first_ms` to `last_ms` among the bases, and leaves out the gaps.
+    /// `gap` is the last one. A period is whole if its last moment can be restored.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn periods(&self, first_ms: u64, last_ms: u64, gap: Option<(u64, u64)>) -> Vec<(u64, u64)> {
+        let (mut periods, mut end_ms) = (Vec::new(), last_ms);
+        for base in self.bases.iter().filter(|it| first_ms < it.valid_ms && it.valid_ms <= last_ms)
+        {
+            periods.push((base.valid_ms, end_ms));
+            end_ms = end_ms.min(match gap {
+                Some((from_ms, to_ms)) if to_ms == base.valid_ms => from_ms,
+                // The first mark of a history has its first moment instead of a checksum.
+                _ if base.from.sum == base.valid_ms => self
+                    .closed
+                    .values()
+                    .copied()
+                    .filter(|ms| *ms < base.valid_ms)
+                    .max()
+                    .unwrap_or(0),
+                _ => base.valid_ms - 1,
+            });
+        }
+        periods.push((first_ms, end_ms));
+        periods.retain(|(first_ms, last_ms)| first_ms <= last_ms);
+        periods
+    }
+
     /// The first moment of any base.
     #[must_use]
     pub fn first_ms(&self) -> Option<u64> {
@@ -228,7 +263,8 @@ impl History {
             Name::Items { index, .. } => copied_after.contains(index),
             _ => pinned.contains(&name.to_string()),
         };
-        let mut garbage: Vec<_> = self.names.iter().filter(|name| !is_needed(name)).collect();
+        let mut garbage: Vec<_> =
+            self.names.iter().map(|(name, _)| name).filter(|name| !is_needed(name)).collect();
         garbage.sort_by_key(|name| !matches!(name, Name::Base { .. }));
         garbage.into_iter().map(|name| name.below(&self.folder)).collect()
     }

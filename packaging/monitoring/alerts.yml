@@ -78,6 +78,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has not uploaded the changes of the last {{ $value | humanizeDuration }}"
 
+      - alert: StatorBackupDamaged
+        expr: stator_backup_damaged_archives > 0
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} has found backups that cannot be restored"
+
       - alert: StatorBackupGap
         expr: increase(stator_backup_gaps_total[1h]) > 0
         for: 5m

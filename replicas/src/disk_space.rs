@@ -10,7 +10,8 @@
 //! half). So compactions can always finish, and deletes are still accepted. Below the reserve, the
 //! node notifies the other nodes: a leader refuses writes if a majority of the partition's replicas
 //! are on such nodes. The catalog still accepts writes, so that tables can be deleted. When space
-//! is short, the node compacts deleted items early.
+//! is short, the node compacts deleted items early. Backups and logs stop above the reserve: see
+//! `extras`.
 //!
 //! Below half of `min-free`, a follower still accepts the entries that its leader cannot commit
 //! without it (R32): all of them down to a quarter of `min-free`, and then only a few small ones.
@@ -27,6 +28,8 @@
 //! committed entries, without which a leader cannot serve strong reads. If the engine fails and
 //! there is no spare file, the engine stays open and readable until there is enough space, or until
 //! it is reopened to merge files.
+
+mod extras;
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
@@ -103,6 +106,7 @@ pub struct DiskSpace {
     /// A description of a damaged engine file. Set only if no other node has the data; writes are
     /// then refused.
     engine_damage: OnceLock<String>,
+    extras: extras::Extras,
 }
 
 impl DiskSpace {
@@ -124,6 +128,7 @@ impl DiskSpace {
             is_waited_for: AtomicBool::new(false),
             log_full: AtomicUsize::new(0),
             engine_damage: OnceLock::new(),
+            extras: extras::Extras::default(),
         }
     }
 
@@ -160,8 +165,9 @@ impl DiskSpace {
         let reserve = self.reserve();
         (free < reserve).then(|| {
             let why = if reserve > self.min_free { ", and room to merge files" } else { "" };
+            let backups = Self::backup_advice(self.backup_bytes()).map(|it| format!(" {it}.")).unwrap_or_default();
             format!(
-                "The node's disk is nearly full: {} MiB are free, {} MiB must stay free (min_free{why}). Free space or delete data; reads continue.",
+                "The node's disk is nearly full: {} MiB are free, {} MiB must stay free (min_free{why}). Free space or delete data; reads continue.{backups}",
                 free >> 20,
                 reserve >> 20
             )
@@ -334,6 +340,7 @@ impl DiskSpace {
             let engine = self.engine.as_ref().filter(|_| self.is_tight());
             let merged_bytes = engine.map_or(0, |engine| engine.bytes_to_merge());
             self.merged_bytes.store(merged_bytes, Ordering::Relaxed);
+            self.limit_logs(free);
             if free >= self.min_free / 2 {
                 self.urgent_bytes.store(0, Ordering::Relaxed);
             }

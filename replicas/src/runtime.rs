@@ -21,8 +21,7 @@ pub trait Executor: Send + Sync + 'static {
     /// cancel work that has started. The work must not wait for a task, because it may run on the
     /// calling thread.
     fn run_blocking(&self, work: Box<dyn FnOnce() + Send>) -> BoxFuture<'static, ()>;
-    /// How long the calling thread has run, and how long it has waited for a processor. Both are
-    /// zero if the system does not report them.
+    /// Unused.
     fn thread_times(&self) -> [Duration; 2] {
         [Duration::ZERO; 2]
     }

@@ -81,18 +81,6 @@ impl Executor for TokioExecutor {
         };
         run_blocking(work).map(drop).boxed()
     }
-
-    fn thread_times(&self) -> [Duration; 2] {
-        stator_machine::simulated().map_or_else(read_thread_times, |_| [Duration::ZERO; 2])
-    }
-}
-
-fn read_thread_times() -> [Duration; 2] {
-    // Linux adds the current time slice to the file only when it ends, or when this clock is read.
-    let _ = rustix::time::clock_gettime(rustix::time::ClockId::ThreadCPUTime);
-    let text = std::fs::read_to_string("/proc/thread-self/schedstat").unwrap_or_default();
-    let mut times = text.split(' ').map_while(|ns| ns.parse().ok()).map(Duration::from_nanos);
-    std::array::from_fn(|_| times.next().unwrap_or_default())
 }
 
 /// Runs work on a thread that may block, and returns its result. Work that has started runs to
@@ -135,16 +123,5 @@ pub(crate) async fn fatal_on_panic(
 ) {
     if AssertUnwindSafe(task).catch_unwind().await.is_err() {
         fatal(format!("{name} panicked"));
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_running_time_of_a_thread_grows_if_the_system_reports_it() {
-        let ([before, _], [after, _]) = (read_thread_times(), read_thread_times());
-        assert_eq!(after > before, std::path::Path::new("/proc/thread-self/schedstat").exists());
     }
 }

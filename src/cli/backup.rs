@@ -344,6 +344,7 @@ fn state(backup: &BackupDescription) -> &'static str {
     match (backup.is_available, &backup.failure) {
         (true, _) => "available",
         (false, None) => "creating",
+        (false, Some(_)) if backup.is_damaged => "damaged",
         (false, Some(_)) => "failed",
     }
 }

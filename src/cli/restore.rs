@@ -195,6 +195,9 @@ async fn follow(
 ) -> Result<(), Failure> {
     let started = started.map_err(|error| connection.backup_failure(error))?;
     let name = &started.table_name;
+    if let Some(warning) = &started.warning {
+        bars.suspend(|| note(format_args!("WARNING: {name}: {warning}")));
+    }
     let bar = bars.add(match started.expected_item_count {
         0 => output::bar(ProgressBar::new_spinner(), "{spinner} {human_pos} items {msg} {elapsed}"),
         all => output::bar(ProgressBar::new(all), "{bar:30} {human_pos}/{human_len} {msg} {eta}"),

@@ -118,6 +118,7 @@ pub(crate) async fn run(serve: Serve) -> Result<(), Failure> {
     let node = started
         .inspect_err(|error| report_removal(error.was_removed()))
         .map_err(Failure::refused)?;
+    node.limit_log();
     let line = ready_line(&node, certs_dir.is_some());
     if !serve.json {
         if let Some(former) = node.former_engine() {

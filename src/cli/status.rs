@@ -148,6 +148,8 @@ fn json(cluster: &DescribeClusterResponse, polled: &[serde_json::Value]) -> Resu
         "catalog": counted.and_then(|counted| counted.catalog.as_ref()).map(copies::to_json),
         "tables": tables.map(|tables| tables.iter().map(copies::to_json).collect::<Vec<_>>()),
         "backups": cluster.backups.iter().map(backups::to_json).collect::<Vec<_>>(),
+        "backup_risks": cluster.backup_risks.iter().map(|it| json!({"text": it.text, "urgent": it.is_urgent})).collect::<Vec<_>>(),
+        "ignored_clock_jump_ms": cluster.ignored_clock_jump.map(|it| it.ahead_ms),
         "backup_failures": cluster.backup_failures,
         "settings_backup_problem": cluster.settings_backup_problem,
         "partition_count": cluster.partition_count,

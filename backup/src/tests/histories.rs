@@ -134,3 +134,15 @@ fn a_missing_run_before_the_last_moment_is_named() {
     let error = history(&store).check_end(u64::MAX).expect_err("a break").to_string();
     assert!(error.contains(&format!("{FOLDER}/changes/000000000001-")), "{error}");
 }
+
+#[test]
+fn the_periods_of_the_bases_cover_all_moments_outside_of_gaps() {
+    let (store, restart) = (three_bases(), Mark { index: 9, sum: 50 });
+    put_base(&store, [restart; 2], 50, &only("50"));
+    put_changes(&store, restart, Vec::new(), 60);
+    let history = history(&store);
+    assert_eq!(history.periods(5, 60, None), [(50, 60), (40, 45), (20, 39), (5, 19)]);
+    assert_eq!(history.periods(20, 60, Some((30, 50))), [(50, 60), (20, 30)]);
+    assert_eq!(history.periods(47, 55, None), [(50, 55)]);
+    assert_eq!(history.periods(5, 4, None), []);
+}

@@ -140,8 +140,10 @@ pub struct BackupDescription {
     pub table_name: String,
     /// Whether it is complete, and can be restored.
     pub is_available: bool,
-    /// Why it will never be complete.
+    /// Why it will never be complete, or why it is damaged.
     pub failure: Option<String>,
+    /// Whether it was complete, but one of its objects is missing or damaged.
+    pub is_damaged: bool,
     /// When it was requested, in milliseconds since the Unix epoch.
     pub created_ms: u64,
     /// When it is deleted. Only the last backup of a deleted table expires.
@@ -288,6 +290,8 @@ pub struct RestoreDescription {
     pub is_complete: bool,
     /// Why the restore has failed. Its table is deleted then.
     pub failure: Option<String>,
+    /// Why the table may show another moment. Only the answer that starts the restore has it.
+    pub warning: Option<String>,
     /// The moment that is restored. `None` once all items are loaded.
     pub moment_ms: Option<u64>,
     /// How many items are loaded.

@@ -69,7 +69,7 @@ convert_growing! {
     DeleteBackup <-> DeleteBackupRequest { backup_arn }
     BackupDescription <-> BackupDescription {
         backup_arn, backup_name, table_name, is_available, failure, created_ms, expires_ms,
-        item_count, size_bytes, shares_disk
+        item_count, size_bytes, shares_disk, is_damaged
     }
     ListBackups <-> ListBackupsRequest {
         table_name, limit, exclusive_start_backup_arn, from_ms, until_ms, is_system
@@ -88,7 +88,7 @@ convert_growing! {
     DescribeRestore <-> DescribeRestoreRequest { table_name }
     RestoreDescription <-> RestoreDescription {
         table_name, is_complete, failure, moment_ms, item_count, expected_item_count,
-        source, source_ms, loss
+        source, source_ms, loss, warning
     }
     ListStoredTables <-> ListStoredTablesRequest {
         store_url, exclusive_start_table_name,

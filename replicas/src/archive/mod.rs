@@ -2,7 +2,7 @@
 //! restored from it. `docs/decisions/022-backups.md` says why it is safe.
 //!
 //! - `upload`: closes times, and sends the changes and bases. `reading`: reads them from the engine.
-//!   `pace`: limits the rate of bases.
+//!   `pace`: spreads them over time.
 //! - `restore`: writes the items of a manifest through the log.
 //!
 //! A task keeps its progress in its partition's settings, so the next leader continues it. It may
@@ -64,7 +64,7 @@ pub enum ArchiveEvent {
     /// An object of so many bytes was uploaded.
     Uploaded(u64),
     StoreFailed,
-    /// A step of a copy has found the processors busy, so the next one comes later.
+    /// Unused.
     Slowed,
     /// A partition has lost changes that the store lacks.
     Gap,
@@ -88,7 +88,8 @@ pub struct Archives {
     has_work: Notify,
     uploads: Semaphore,
     bases: Semaphore,
-    pace: Mutex<Pace>,
+    copy_pace: Mutex<Pace>,
+    change_pace: Mutex<Pace>,
     restores: Semaphore,
 }
 
@@ -105,7 +106,8 @@ impl Archives {
             has_work: Notify::new(),
             uploads: Semaphore::new(AT_ONCE),
             bases: Semaphore::new(1),
-            pace: Mutex::new(Pace::new(options.copy_rate)),
+            copy_pace: Mutex::new(Pace::new(options.copy_rate)),
+            change_pace: Mutex::new(Pace::new(options.copy_rate)),
             restores: Semaphore::new(AT_ONCE / 2),
         }
     }

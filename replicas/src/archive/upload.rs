@@ -6,6 +6,9 @@
 //! - A base needs all changes up to the end of its copy. Only the first base of a history can undo
 //!   them, so a later one contains no moment before that end (R58).
 
+use std::sync::Mutex;
+use std::time::Duration;
+
 use bytes::Bytes;
 use stator_backup::names::{self, Name};
 use stator_backup::{Base, Chunk, Error, History, Mark, Object, document};
@@ -14,11 +17,10 @@ use stator_storage::mutation::{Mutation, planted};
 use stator_storage::partition::archive::{Archive, Backlog, Start};
 use stator_storage::partition::{ArchiveStep, ChangeLog, Closed, PartitionOutcome, PartitionSpec};
 
-use super::pace::Load;
+use super::pace::Pace;
 use super::reading::{self, NextChanges};
 use super::{ArchiveEvent, Failure, Leader, PAUSE_MIN, POLL_INTERVAL};
 use crate::runtime::{Instant, until};
-use crate::upkeep::changes;
 use crate::{bulk, lock};
 
 /// A run of changes counts as this share of `rebase_bytes` at least, because each one costs a
@@ -30,11 +32,10 @@ const MERGE_SHARE: u64 = 32;
 const MERGE_BYTES: (u64, u64) = (16 << 20, 128 << 20);
 /// The memory that a restore needs for a run, besides its block.
 const RUN_BYTES: u64 = 1024;
-/// Between the steps of a first base, changes are uploaded and deleted once they have this share of
-/// an object. Otherwise all partitions would do that at the same moment, and delay the writes.
-const EARLY_SHARE: u64 = 2;
-/// That ends when a restore needs this much memory for the runs.
-const EARLY_MERGE_BYTES: u64 = MERGE_BYTES.0 / 4;
+/// So many runs of an upload of changes wait for their turn, each for this long at most. Further
+/// runs do not, because a partition that falls behind gets a gap.
+const PACED_RUNS: u32 = 4;
+const RUN_WAIT_MAX: Duration = Duration::from_millis(250);
 
 /// What a leader knows about its uploads, besides the state in the partition.
 #[derive(Default)]
@@ -51,8 +52,6 @@ pub(super) struct Uploader {
     /// About how much the change log has grown since the last upload.
     new_bytes: u64,
     copy: Option<Copy>,
-    /// Whether the last step has copied items.
-    has_copied: bool,
 }
 
 /// A base that is being copied. Another leader begins again.
@@ -75,9 +74,9 @@ impl Uploader {
         let has_work = archives.has_work.notified();
         let (options, group) = (archives.options, leader.replica.spec.group);
         lock(&archives.latest).insert(group, archive.latest_ms());
-        let log = ChangeLog::read(leader.upkeep.node.engine.as_ref(), group).unwrap_or_default();
-        self.new_bytes += log.size_bytes.saturating_sub(self.log_bytes);
-        self.log_bytes = log.size_bytes;
+        let log_bytes = leader.log_bytes();
+        self.new_bytes += log_bytes.saturating_sub(self.log_bytes);
+        self.log_bytes = log_bytes;
         // Locks can keep a moment open. Before the first base, nothing can be restored anyway.
         let is_wanted = archives.wanted_ms(group) > archive.closed_ms;
         let soon = options.interval.min(PAUSE_MIN * (1 << self.stalls.min(16)));
@@ -88,18 +87,7 @@ impl Uploader {
             || archive.backlog.bytes > archive.base_bytes.max(options.rebase_bytes)
             || archive.backlog.merge_bytes
                 > (archive.base_bytes / MERGE_SHARE).clamp(MERGE_BYTES.0, MERGE_BYTES.1);
-        // One such upload for each step of the copy, so that fast writes cannot starve it.
-        let uploads_early = std::mem::take(&mut self.has_copied)
-            && archive.start.is_some()
-            && self.new_bytes >= options.object_bytes as u64 / EARLY_SHARE
-            && archive.backlog.merge_bytes < EARLY_MERGE_BYTES;
         match left {
-            _ if uploads_early => {
-                self.upload_changes(leader, archive).await?;
-                let budget = leader.upkeep.retention.budget_bytes;
-                changes::trim(&leader.upkeep, &leader.replica, budget).await;
-                Ok(())
-            }
             Some(left) if self.new_bytes < 2 * options.object_bytes as u64 && needs_base => {
                 let rest = match &self.copy {
                     Some(copy) => copy.rest.clone(),
@@ -152,7 +140,7 @@ impl Uploader {
         let (folder, options) = (leader.folder(&archive), archives.options);
         self.stalls = if closed.closed_ms > archive.closed_ms { 0 } else { self.stalls + 1 };
         let closed_ms = closed.closed_ms.max(archive.closed_ms);
-        let mut is_complete = false;
+        let (mut is_complete, mut runs) = (false, 0);
         while !is_complete {
             let (from, mut after) = (archive.mark, archive.clone());
             let read = move |reader: &dyn Reader, spec: &PartitionSpec| {
@@ -172,6 +160,12 @@ impl Uploader {
                     after.backlog.bytes += least.max(run.bytes.len() as u64);
                     after.backlog.merge_bytes += RUN_BYTES + run.block_bytes_max as u64;
                     let name = Name::Changes { from, to: after.mark, closed_ms: after.closed_ms };
+                    runs += 1;
+                    if runs <= PACED_RUNS {
+                        leader
+                            .await_pace(&archives.change_pace, run.bytes.len(), RUN_WAIT_MAX)
+                            .await;
+                    }
                     leader.put(name, &folder, run.bytes).await?;
                 }
             }
@@ -183,7 +177,8 @@ impl Uploader {
                 drop(store.delete(&older.below(&folder)).await);
             }
         }
-        (self.closed_at, self.new_bytes) = (Some(begun), 0);
+        // The writes during this upload do not cause the next one, so they cannot starve a copy.
+        (self.closed_at, self.new_bytes, self.log_bytes) = (Some(begun), 0, leader.log_bytes());
         Ok((archive, closed))
     }
 
@@ -196,9 +191,6 @@ impl Uploader {
         range: KeyRange,
     ) -> Result<(), Failure> {
         let (folder, bytes) = (leader.folder(&archive), leader.archives.options.object_bytes);
-        if self.copy.is_none() {
-            lock(&leader.archives.pace).forget_lag();
-        }
         let copy = self.copy.get_or_insert_with(|| Copy {
             from: archive.start.map_or(archive.mark, |start| start.mark),
             began: (
@@ -208,34 +200,20 @@ impl Uploader {
             base: Base::default(),
             rest: Some(range.clone()),
         });
-        let runtime = &leader.upkeep.node.runtime;
-        let (begun, executor) = (runtime.now(), runtime.executor.clone());
         let read = move |reader: &dyn Reader, _: &PartitionSpec| {
-            let step = || reading::items(reader, &range, bytes);
-            let times = || executor.thread_times();
-            let (items, load) = bulk::run(bytes as u64, || Load::during(times, step));
-            Ok((items?, load))
+            bulk::run(bytes as u64, || reading::items(reader, &range, bytes))
         };
-        let records = || leader.upkeep.node.log.stats().records;
-        let (records_before, (items, load)) = (records(), leader.read(read).await?);
-        // Merges alone can keep the processors busy, too.
-        let has_writes = records() > records_before;
-        // After a gap, no new moment is restorable until this copy is complete.
-        let is_urgent = archive.start.and(archive.gap).is_some();
-        let load = if has_writes && !is_urgent { load } else { Load::Light };
-        if load == Load::Busy {
-            leader.upkeep.node.recorder.archive(ArchiveEvent::Slowed);
-        }
-        let copied = items.run.bytes.len();
+        let items = leader.read(read).await?;
         if items.count > 0 {
+            leader
+                .await_pace(&leader.archives.copy_pace, items.run.bytes.len(), Duration::MAX)
+                .await;
             let name = Name::Items { index: copy.from.index, sum: items.run.sum };
             let object = leader.put(name, &folder, items.run.bytes).await?;
             let last_hash = Chunk::hash_of(&items.last_key);
             copy.base.chunks.push(Chunk { object, items: items.count, last_hash });
         }
-        (copy.rest, self.has_copied) = (items.rest, true);
-        let pause = lock(&leader.archives.pace).pause_after(copied, runtime.since(begun), load);
-        runtime.sleep(pause).await;
+        copy.rest = items.rest;
         Ok(())
     }
 
@@ -264,6 +242,19 @@ impl Uploader {
 }
 
 impl Leader {
+    fn log_bytes(&self) -> u64 {
+        let log = ChangeLog::read(self.upkeep.node.engine.as_ref(), self.replica.spec.group);
+        log.unwrap_or_default().size_bytes
+    }
+
+    async fn await_pace(&self, pace: &Mutex<Pace>, bytes: usize, wait_max: Duration) {
+        let runtime = &self.upkeep.node.runtime;
+        let wait = lock(pace).reserve(bytes, runtime.clock.monotonic_ns(), wait_max);
+        if !wait.is_zero() {
+            runtime.sleep(wait).await;
+        }
+    }
+
     fn folder(&self, archive: &Archive) -> String {
         names::partition(&archive.folder, self.replica.spec.hash_start, self.replica.spec.hash_end)
     }

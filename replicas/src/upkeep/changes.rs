@@ -91,7 +91,7 @@ pub(crate) async fn run(upkeep: Arc<Upkeep>) {
 }
 
 /// Deletes all changes of a partition that are not needed, or exceed `most` bytes.
-pub(crate) async fn trim(upkeep: &Upkeep, replica: &Arc<Replica>, most: u64) {
+async fn trim(upkeep: &Upkeep, replica: &Arc<Replica>, most: u64) {
     while upkeep.node.leads(replica) && trim_changes(upkeep, replica, most).await {}
 }
 

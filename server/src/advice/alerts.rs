@@ -48,6 +48,10 @@ const RULES: &[(&str, &str, Fault)] = &[
     }),
     ("DiskSlow", "disk of node 3 is slow", |it| it.nodes[2].slow_disk = true),
     ("BackupLate", "cannot be restored yet", |it| backups(it).is_late = true),
+    ("BackupDamaged", "is damaged", |it| {
+        let text = "the backup first of music is damaged".to_owned();
+        it.backup_risks.push(stator_proto::v1::BackupRisk { text, is_urgent: true });
+    }),
     ("BackupGap", "no moment of music", |it| {
         let table = backups(it);
         (table.gap_from_ms, table.gap_to_ms) = (Some(0), Some(9000));

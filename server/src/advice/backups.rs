@@ -1,6 +1,7 @@
 //! The findings about recovery, backups and restores.
 
-use stator_proto::v1::{DescribeClusterResponse, TableBackups};
+use stator_proto::v1::{DescribeClusterResponse, NodeDescription, TableBackups};
+use stator_replicas::disk_space::DiskSpace;
 
 use super::{Finding, Level, counted, time};
 
@@ -29,6 +30,10 @@ pub(super) fn findings(cluster: &DescribeClusterResponse) -> Vec<Finding> {
         all.extend(backup_warnings(table).map(|warning| Level::Warning.of(warning)));
     }
     all.extend(settings_warning(cluster).map(|warning| Level::Warning.of(warning)));
+    for risk in &cluster.backup_risks {
+        all.push(if risk.is_urgent { Level::Alarm } else { Level::Note }.of(&risk.text));
+    }
+    all.extend(ignored_jump(cluster).map(|text| Level::Warning.of(text)));
     all.extend(cluster.backup_failures.iter().map(|failure| Level::Warning.of(failure)));
     all
 }
@@ -38,6 +43,31 @@ pub(super) fn findings(cluster: &DescribeClusterResponse) -> Vec<Finding> {
 pub fn settings_warning(cluster: &DescribeClusterResponse) -> Option<String> {
     let why = cluster.settings_backup_problem.as_ref()?;
     Some(format!("the cluster's revocations, settings and keys are not backed up: {why}"))
+}
+
+/// Describes the jump of the clocks that the cluster's time does not follow yet.
+fn ignored_jump(cluster: &DescribeClusterResponse) -> Option<String> {
+    let jump = cluster.ignored_clock_jump?;
+    let (seconds, until) = (jump.ahead_ms.saturating_add(500) / 1000, time(jump.accepted_ms));
+    Some(format!(
+        "the clocks have jumped {seconds} s ahead, and the cluster ignores that until {until}. \
+         Meanwhile items expire late, and restorable moments are shifted by {seconds} s. If the \
+         clocks are wrong, set them back"
+    ))
+}
+
+/// The first reason, besides late uploads, why a restore may not give the expected items.
+#[must_use]
+pub fn urgent_backup_risk(cluster: &DescribeClusterResponse) -> Option<String> {
+    let has_recovery = cluster.backups.iter().any(|table| table.recovery_days.is_some());
+    let damage = cluster.backup_risks.iter().find(|risk| risk.is_urgent);
+    damage.map(|risk| risk.text.clone()).or_else(|| ignored_jump(cluster).filter(|_| has_recovery))
+}
+
+/// The end of a warning about the disks of these nodes, if backups are on one of them.
+pub(super) fn space_advice<'a>(nodes: impl IntoIterator<Item = &'a NodeDescription>) -> String {
+    let bytes = nodes.into_iter().map(|node| node.backup_bytes).max();
+    bytes.and_then(DiskSpace::backup_advice).map(|text| format!(". {text}")).unwrap_or_default()
 }
 
 /// Why a table cannot be restored as far as it should.

@@ -56,9 +56,9 @@ pub fn solution_in(cluster: &DescribeClusterResponse, obstacle: Obstacle) -> Str
 
 /// Names the nodes that refuse writes because of their disks, if there are any.
 pub(super) fn full_disk_warning(cluster: &DescribeClusterResponse) -> Option<Finding> {
-    let nodes = full_disks(cluster)?;
+    let (nodes, backups) = (full_disks(cluster)?, super::backups::space_advice(&cluster.nodes));
     Some(Level::Warning.of(format!(
-        "the disk is nearly full on {nodes}, so writes are refused there: free space, or {ADD_NODE}. Replicas move to nodes that have space"
+        "the disk is nearly full on {nodes}, so writes are refused there: free space, or {ADD_NODE}. Replicas move to nodes that have space{backups}"
     )))
 }
 

@@ -99,8 +99,9 @@ fn of_machine(cluster: &DescribeClusterResponse, node: &NodeDescription) -> Vec<
     }
     if let Some(free @ 1..LITTLE_SPACE_BYTES) = node.free_bytes {
         all.push(Level::Note.of(format!(
-            "node {id} can store only {} MiB more: free space, or {ADD_NODE}",
-            free >> 20
+            "node {id} can store only {} MiB more: free space, or {ADD_NODE}{}",
+            free >> 20,
+            super::backups::space_advice([node])
         )));
     }
     all

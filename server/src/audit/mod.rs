@@ -82,6 +82,8 @@ struct Stamped<'a> {
 
 /// The audit log of a node. Dropping it writes the queued lines.
 pub(crate) struct AuditLog {
+    /// While the disk is nearly full, only changes are written.
+    pub(crate) space: crate::telemetry::space::LogSpace,
     pub(crate) has_items: bool,
     queue: Option<Sender<(Event, Vec<u8>)>>,
     writer: Option<JoinHandle<()>>,
@@ -128,6 +130,7 @@ impl AuditLog {
         let writer =
             thread.spawn(move || write_lines(file, changes, &lines, &shared)).map_err(failed)?;
         Ok(Some(Self {
+            space: Default::default(),
             has_items: config.audit_items,
             queue: Some(queue),
             writer: Some(writer),
@@ -140,6 +143,7 @@ impl AuditLog {
     pub(crate) fn write(&self, event: Event, line: &Line<'_>, now_ms: u64) {
         let room = if event == Event::Change { QUEUE_BYTES_MAX } else { QUEUE_BYTES_MAX / 2 };
         if self.counts.queued_bytes.load(Relaxed) >= room
+            || event != Event::Change && self.space.is_full()
             || event == Event::Refusal && !self.admits_refusal(now_ms / 1000)
         {
             return self.counts.lose();

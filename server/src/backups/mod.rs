@@ -9,18 +9,24 @@
 //! - [`sources`]: finds the folders of other clusters. `stored`, `stored_backups`, `stored_deletion`:
 //!   list, restore and delete their contents. [`settings`]: the object with settings and keys.
 //! - `plan`: chooses the objects of a moment.
+//! - [`checks`]: finds damage. [`space`]: protects the node's disk. `shifts`: warns of wrong times.
+//!   `last_upload`: runs when the node stops.
 //! - [`records`]: what the catalog and the store say about them. [`store`], `bucket`: where the
 //!   objects are.
 
 #[cfg(feature = "server")]
 pub(crate) mod bucket;
+pub(crate) mod checks;
+mod last_upload;
 mod on_demand;
 mod plan;
 pub(crate) mod records;
 mod recovery;
 mod restores;
 pub(crate) mod settings;
+mod shifts;
 pub(crate) mod sources;
+pub(crate) mod space;
 pub(crate) mod store;
 mod stored;
 mod stored_backups;
@@ -47,6 +53,7 @@ pub(crate) use self::restores::Source;
 pub(crate) use self::restores::failure_id;
 use self::store::BackupStore;
 use crate::clock::Clock;
+use crate::clock::cluster::ClusterClock;
 use crate::config::NodeConfig;
 use crate::context::CallContext;
 use crate::metrics::Metrics;
@@ -66,6 +73,8 @@ pub(crate) struct Backups {
     /// The stores that restores may read.
     pub(crate) sources: Vec<sources::SourceStore>,
     pub(crate) clock: Arc<dyn Clock>,
+    pub(crate) time: Arc<ClusterClock>,
+    pub(crate) checks: checks::Checks,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) tables: Arc<TableOperations>,
     pub(crate) status: Arc<StatusReader>,
@@ -216,6 +225,7 @@ impl Backups {
             if changed.settings.archive.is_some() {
                 break changed;
             }
+            self.check_space(&changed, cx).await?;
             begun = Some(self.begin_archive(&changed, cx).await?);
         };
         let folder = changed.settings.archive.as_ref().map(|archive| &archive.folder);

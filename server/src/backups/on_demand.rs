@@ -71,6 +71,9 @@ impl Backups {
                 "A partition of the table does not answer: no backup was created",
             ));
         }
+        if let Some(archive) = &record.settings.archive {
+            self.await_checks(&archive.folder, cx).await;
+        }
         let table = Arc::new(Table { record });
         let moment_ms = self.service.fix_moment(&table, cx).await;
         let moment_ms = moment_ms.map_err(|error| error.with_applied(Applied::No))?;
@@ -136,7 +139,14 @@ impl Backups {
         })
     }
 
-    /// A backup that can be read.
+    /// A backup whose manifest was just looked for.
+    pub(crate) async fn checked_backup(&self, arn: &str, cx: &CallContext) -> Result<BackupRecord> {
+        let Stored(mut backup, _) = self.backup(arn, cx).await?;
+        self.check_manifests(std::slice::from_mut(&mut backup), cx).await;
+        Ok(backup)
+    }
+
+    /// A backup that can be read. A damaged one may have been repaired, or have intact partitions.
     pub(super) async fn available_backup(
         &self,
         arn: &str,
@@ -144,7 +154,7 @@ impl Backups {
     ) -> Result<BackupRecord> {
         let Stored(backup, _) = self.backup(arn, cx).await?;
         match &backup.state {
-            BackupState::Available => Ok(backup),
+            BackupState::Available | BackupState::Damaged(_) => Ok(backup),
             BackupState::Failed(why) => {
                 let error = Error::validation(format!("The backup has failed: {why}"));
                 Err(error.with_code(ErrorCode::BackupDamaged))
@@ -158,7 +168,7 @@ impl Backups {
         request: &DescribeBackup,
         cx: &CallContext,
     ) -> Result<BackupDescription> {
-        Ok(self.backup(&request.backup_arn, cx).await?.0.describe(self.shares_disk().await))
+        Ok(self.checked_backup(&request.backup_arn, cx).await?.describe(self.shares_disk().await))
     }
 
     pub(crate) async fn list_backups(
@@ -192,7 +202,10 @@ impl Backups {
         let after = request.exclusive_start_backup_arn.as_deref().map(key_in);
         let found = self.find((after, limit + 1), is_wanted, cx).await?;
         let last = found.get(limit).map(|_| found[limit - 1].0.arn());
-        Ok((found.into_iter().take(limit).map(|Stored(backup, _)| backup).collect(), last))
+        let mut page: Vec<_> =
+            found.into_iter().take(limit).map(|Stored(backup, _)| backup).collect();
+        self.check_manifests(&mut page, cx).await;
+        Ok((page, last))
     }
 
     pub(crate) async fn delete_backup(
@@ -207,8 +220,10 @@ impl Backups {
     pub(crate) async fn remove_backup(&self, arn: &str, cx: &CallContext) -> Result<BackupRecord> {
         loop {
             let Stored(backup, revision) = self.backup(arn, cx).await?;
-            if let Some(expires_ms) =
-                backup.expires_ms.filter(|_| !matches!(backup.state, BackupState::Failed(_)))
+            let is_damaged = matches!(backup.state, BackupState::Damaged(_));
+            if let Some(expires_ms) = backup
+                .expires_ms
+                .filter(|_| !is_damaged && !matches!(backup.state, BackupState::Failed(_)))
             {
                 return Err(Error::validation(format!(
                     "Invalid Request: User is not allowed to delete the system backup with arn \
@@ -222,6 +237,10 @@ impl Backups {
             let deleted = Stored(BackupRecord { state: BackupState::Deleted, ..backup }, revision);
             if self.write(&deleted, cx).await? {
                 self.service.records(cx).delete_failure(&deleted.0.arn()).await?;
+                if is_damaged {
+                    self.request_survey(&deleted.0.archive, |_| {}, cx).await?;
+                    self.await_checks(&deleted.0.archive, cx).await;
+                }
                 return Ok(deleted.0);
             }
         }

@@ -92,6 +92,8 @@ pub(crate) enum BackupState {
     Creating,
     Available,
     Failed(String),
+    /// It was available, but an object is missing or damaged. Needs format 7.
+    Damaged(String),
     /// The cleanup deletes its manifest, and then the record.
     Deleted,
 }
@@ -118,8 +120,10 @@ impl BackupRecord {
         (it.created_ms, it.expires_ms) = (self.created_ms, self.expires_ms);
         (it.item_count, it.size_bytes) = (self.item_count, self.size_bytes);
         it.is_available = self.state == BackupState::Available;
-        it.failure =
-            if let BackupState::Failed(why) = &self.state { Some(why.clone()) } else { None };
+        it.is_damaged = matches!(self.state, BackupState::Damaged(_));
+        if let BackupState::Failed(why) | BackupState::Damaged(why) = &self.state {
+            it.failure = Some(why.clone());
+        }
         it
     }
 }

@@ -15,6 +15,7 @@ use stator_replicas::upkeep::UpkeepService as _;
 
 use super::Backups;
 use super::records::partition_count;
+use super::space::recovery_failure_id;
 use crate::context::CallContext;
 use crate::status::backups::{Progress, Window, period_start_ms};
 
@@ -53,6 +54,7 @@ impl Backups {
             true => self.change_archive(name, cx, enable).await?,
             false => self.disable_recovery(name, cx).await?,
         };
+        self.service.records(cx).delete_failure(&recovery_failure_id(name)).await?;
         self.describe_recovery(&table, cx).await
     }
 
@@ -97,7 +99,11 @@ impl Backups {
         cx: &CallContext,
     ) -> Result<ContinuousBackupsAnswer> {
         let mut answer = ContinuousBackupsAnswer::default();
-        if let Some((recovery, window, progress)) = self.recovery_of(table, cx).await? {
+        if let Some((recovery, window, progress)) = self.recovery_of(table, cx).await?
+            && let Some(archive) = &table.settings.archive
+        {
+            let lost = self.damage_of(&archive.folder, cx).await?.moments;
+            let window = lost.map_or(window, |lost| window.without(&lost));
             (answer.recovery_days, answer.problem) = (Some(recovery.days), progress.problem);
             (answer.earliest_ms, answer.latest_ms) = (window.earliest_ms, window.latest_ms);
             (answer.gap_from_ms, answer.gap_to_ms) = window.gap.unzip();

@@ -120,7 +120,10 @@ impl Backups {
             self.await_sources(cx).await?;
             source.job.allows_partial = true;
         }
-        Ok(describe(&self.start_restore(source, target, cx).await?))
+        let warning = self.shift_of(&source.job, source.manifest.as_deref(), cx).await?;
+        let mut description = describe(&self.start_restore(source, target, cx).await?);
+        description.warning = warning;
+        Ok(description)
     }
 
     pub(crate) async fn source_of_backup(&self, arn: &str, cx: &CallContext) -> Result<Source> {
@@ -197,6 +200,9 @@ impl Backups {
             global_indexes: table.settings.indexes.into_iter().map(|it| it.index).collect(),
         };
         create.validate()?;
+        if let Some(why) = self.shift_of(&job, manifest.as_deref(), cx).await? {
+            self.report_shift(&format!("the restored table {target}"), &why, cx).await?;
+        }
         let filling = Filling { job: serde_json::to_string(&job).map_err(invalid_json)?, manifest };
         let SettingsRecord { expires_by, hides_expired, .. } = table.settings;
         let settings = |first: SettingsRecord| SettingsRecord {

@@ -29,6 +29,7 @@ use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt as _};
 use stator_backup::{Error, Object, Result, Store};
 use tokio::sync::Semaphore;
 
+use super::space::SpaceGuard;
 use crate::config::{ConfigError, NodeConfig};
 use crate::runtime::run_blocking;
 
@@ -45,6 +46,7 @@ pub(crate) struct BackupStore {
     folder: Option<PathBuf>,
     creates_folder: bool,
     data_dir: PathBuf,
+    pub(crate) space: SpaceGuard,
     folder_calls: Arc<Semaphore>,
     shares_disk: OnceLock<bool>,
     objects: OnceLock<Arc<dyn ObjectStore>>,
@@ -69,6 +71,7 @@ impl BackupStore {
                 folder,
                 creates_folder: true,
                 data_dir,
+                space: SpaceGuard::default(),
                 folder_calls,
                 shares_disk,
                 objects,
@@ -119,6 +122,23 @@ impl BackupStore {
         // The folder may not exist yet.
         let compared = self.on_thread(move || Some(device(&folder)? == device(&data_dir)?)).await;
         compared.ok().flatten().is_some_and(|is_same| *self.shares_disk.get_or_init(|| is_same))
+    }
+
+    /// Why the node's disk has no room for so many more bytes in this store.
+    pub(super) async fn space_refusal(&self, bytes: u64) -> Result<Option<String>> {
+        let (space, Some(folder)) = (self.space.clone(), self.folder.clone()) else {
+            return Ok(None);
+        };
+        self.on_thread(move || space.refusal(&folder, bytes)).await
+    }
+
+    /// Checks that the node's disk has room for an object.
+    async fn admit(&self, name: &str, bytes: u64) -> Result<()> {
+        let (space, Some(folder)) = (self.space.clone(), &self.folder) else { return Ok(()) };
+        let file = folder.join(name);
+        let admitted =
+            tokio::time::timeout(CALL_TIMEOUT, self.on_thread(move || space.admit(&file, bytes)));
+        admitted.await.map_err(|_| self.failed("it does not answer"))??
     }
 
     /// The name of what a URL names in this store. `None` if it is outside.
@@ -228,12 +248,14 @@ impl BackupStore {
 
 impl Store for BackupStore {
     fn put<'a>(&'a self, name: &'a str, contents: Bytes) -> BoxFuture<'a, Result<()>> {
+        let bytes = contents.len() as u64;
         let put = |objects: Arc<dyn ObjectStore>, name| async move {
             objects.put(&name, contents.into()).await
         };
-        Box::pin(
-            async move { self.call(name, put).await.map(drop).map_err(|it| self.if_missing(it)) },
-        )
+        Box::pin(async move {
+            self.admit(name, bytes).await?;
+            self.call(name, put).await.map(drop).map_err(|it| self.if_missing(it))
+        })
     }
 
     fn get<'a>(&'a self, name: &'a str, range: Range<u64>) -> BoxFuture<'a, Result<Bytes>> {

@@ -8,7 +8,8 @@ use stator_model::api::{VerifyBackup, VerifyBackupAnswer};
 use stator_model::{EncodedItem, Result};
 use tokio::time::Instant;
 
-use super::Backups;
+use super::records::BackupState;
+use super::{Backups, store_error};
 use crate::context::CallContext;
 
 /// A call begins no further object after this time.
@@ -25,7 +26,22 @@ impl Backups {
             (self.store()?, self.available_backup(&request.backup_arn, cx).await?);
         let manifest =
             names::backup(&self.cluster_folder(cx).await?, &backup.table.name, &backup.id);
-        self.in_time(cx, verify(store, &manifest, request.position)).await
+        let verified = self
+            .in_time(cx, async { Ok(verify(store, &manifest, request.position).await) })
+            .await?;
+        match &verified {
+            // The caller needs the object's name even if the catalog fails.
+            Err(error) if !error.is_temporary() => {
+                drop(self.report_damaged_backup(&request.backup_arn, error, cx).await)
+            }
+            Ok(answer)
+                if answer.next_position.is_none() && backup.state != BackupState::Available =>
+            {
+                self.request_survey(&backup.archive, |_| {}, cx).await?;
+            }
+            _ => {}
+        }
+        verified.map_err(store_error)
     }
 }
 
@@ -44,22 +60,26 @@ async fn verify(
                 answer.next_position = Some(at);
                 return Ok(answer);
             }
-            answer.records += count_records(store, part, run, moment_ms).await?;
+            answer.records +=
+                count_records(store, &part.folder, run, Some((part, moment_ms))).await?;
             answer.verified_bytes += run.bytes;
         }
     }
     Ok(answer)
 }
 
+/// Reads a run. With a moment, it also checks that no old item of that moment is lost.
 pub(super) async fn count_records(
     store: &dyn Store,
-    part: &Part,
+    folder: &str,
     run: &Object,
-    moment_ms: u64,
+    moment: Option<(&Part, u64)>,
 ) -> stator_backup::Result<u64> {
-    let (mut reader, mut records) = (Reader::new(store, &part.folder, run, READ_BYTES)?, 0);
+    let (mut reader, mut records) = (Reader::new(store, folder, run, READ_BYTES)?, 0);
     while let Some(record) = reader.next().await? {
-        Cut::check_old(store, part, moment_ms, &record).await?;
+        if let Some((part, moment_ms)) = moment {
+            Cut::check_old(store, part, moment_ms, &record).await?;
+        }
         if record.item.is_some_and(|item| EncodedItem::from_bytes(item).check().is_err()) {
             return Err(reader.damaged("an item is invalid"));
         }

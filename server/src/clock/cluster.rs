@@ -20,6 +20,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use stator_consensus::NodeId;
 
 use super::Clock;
+use super::jumps::Jump;
 use super::steady::Steady;
 
 /// How far clocks may be apart and still agree, in milliseconds.
@@ -52,6 +53,7 @@ struct State {
     catalog: Vec<NodeId>,
     readings: BTreeMap<NodeId, Reading>,
     steady: Steady,
+    jump: Option<Jump>,
 }
 
 /// A node's wall clock.
@@ -73,6 +75,13 @@ pub(crate) struct ClockReport {
 }
 
 impl ClockReport {
+    /// Compares the clocks with their majority, instead of a time that ignores its jump.
+    pub(crate) fn after(mut self, jump: Option<Jump>) -> Self {
+        let ignored_ms = jump.map_or(0, |jump| jump.ahead_ms.max(0));
+        self.ahead_ms.values_mut().for_each(|ms| *ms = ms.saturating_sub(ignored_ms));
+        self
+    }
+
     /// The nodes whose clocks are wrong, and how far they are ahead, in milliseconds.
     pub(crate) fn wrong(&self) -> impl Iterator<Item = (NodeId, i64)> {
         let ahead = self.ahead_ms.iter().map(|(node, ahead_ms)| (*node, *ahead_ms));
@@ -93,7 +102,7 @@ impl ClusterClock {
             machine,
             own,
             offset_ms: AtomicI64::new(steady.offset_ms().unwrap_or(UNKNOWN)),
-            state: Mutex::new(State { catalog, readings: BTreeMap::new(), steady }),
+            state: Mutex::new(State { catalog, readings: BTreeMap::new(), steady, jump: None }),
             is_agreed: AtomicBool::new(false),
         };
         clock.compare();
@@ -121,6 +130,11 @@ impl ClusterClock {
     pub(crate) fn older_than(&self, age_ms: u64) -> Option<u64> {
         let jumped_ms = self.state().steady.jumped_ms(self.machine.monotonic_ns(), age_ms);
         Some(self.agreed_ms()?.saturating_sub(age_ms).saturating_sub(jumped_ms))
+    }
+
+    /// The jump that the last comparison has not accepted yet.
+    pub(crate) fn jump(&self) -> Option<Jump> {
+        self.state().jump
     }
 
     /// The state of the jump filter, to be stored across restarts.
@@ -168,8 +182,9 @@ impl ClusterClock {
             voters.extend(clocks.keys());
         }
         let known = voters.iter().filter_map(|node| clocks.get(node).copied()).collect();
-        let agreed = majority(known, voters.len());
-        let agreed = agreed.map(|offset_ms| state.steady.follow(offset_ms, now_ns));
+        let measured = majority(known, voters.len());
+        let agreed = measured.map(|offset_ms| state.steady.follow(offset_ms, now_ns));
+        state.jump = measured.and_then(|offset_ms| state.steady.pending(offset_ms, now_ns));
         if let Some(offset_ms) = agreed {
             self.offset_ms.store(offset_ms, Ordering::Release);
         }

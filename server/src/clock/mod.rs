@@ -5,6 +5,7 @@ use std::sync::Arc;
 use stator_machine::Machine;
 
 pub(crate) mod cluster;
+pub(crate) mod jumps;
 pub(crate) mod steady;
 #[cfg(test)]
 mod tests;

@@ -11,6 +11,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::cluster::{APART_MAX_MS, DAY_MS};
+use super::jumps::Jump;
 use crate::dir::{DirError, write_whole};
 
 const FILE: &str = "clock.toml";
@@ -74,6 +75,16 @@ impl Steady {
         }
         (self.offset_ms, self.jumped) = (Some(measured_ms), None);
         measured_ms
+    }
+
+    /// The jump that is not accepted yet, given the last measured offset.
+    pub(super) fn pending(&self, measured_ms: i64, now_ns: u64) -> Option<Jump> {
+        let (offset_ms, (_, since_ns)) = self.offset_ms.zip(self.jumped)?;
+        Some(Jump {
+            ahead_ms: measured_ms.saturating_sub(offset_ms),
+            from_ms: (since_ns / 1_000_000).saturating_add_signed(offset_ms),
+            lasted_ms: now_ns.saturating_sub(since_ns) / 1_000_000,
+        })
     }
 
     /// How far the time has jumped ahead within the last `within_ms`.

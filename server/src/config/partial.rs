@@ -158,8 +158,8 @@ pub struct PartialConfig {
     /// Check the stored data for damage in the background at this rate per second; 0 disables it
     /// [default: 1MiB]
     ///
-    /// The node reads its items and its log again, and compares its replicas with those of other
-    /// nodes.
+    /// The node reads its items, its log and the backups again, and compares its replicas with those
+    /// of other nodes.
     #[cfg_attr(feature = "cli", arg(long, value_name = "SIZE", value_parser = parse::<ByteSize>))]
     pub scrub_rate: Option<ByteSize>,
 

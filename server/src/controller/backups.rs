@@ -1,7 +1,10 @@
 //! Completes backups and restores, describes archives in the store, and ends those that nothing
 //! needs any more. The records of tables say what is left to do.
 
-use std::collections::BTreeMap;
+mod completion;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -15,24 +18,24 @@ use stator_model::limits::RECOVERY_DAYS_MAX;
 use stator_model::schema::TableStatus;
 use stator_model::{Error, Result};
 
+use self::completion::{LAST, RunningChecks};
 use super::ReconcileTask;
-use crate::backups::records::{
-    ArchiveRecord, BackupRecord, BackupState, Definition, RestoreJob, Stored, invalid_json,
-};
-use crate::backups::{Backups, Planned};
+use crate::backups::Backups;
+use crate::backups::records::{ArchiveRecord, BackupRecord, Definition, RestoreJob, Stored};
 use crate::catalog::table::Table;
 use crate::context::CallContext;
 use crate::status::backups::DAY_MS;
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 const TABLES_AT_ONCE: usize = 16;
-/// A backup that has no record after this time has lost its request.
-const ABANDONED_AFTER_MS: u64 = 120_000;
 
 pub(crate) struct BackupTask {
     backups: Arc<Backups>,
     /// For each archive: the record of its table when it was last described.
     described: Mutex<BTreeMap<String, Arc<TableRecord>>>,
+    /// The archives whose first copy needs no watching.
+    copied: Mutex<BTreeSet<String>>,
+    checks: Mutex<RunningChecks>,
 }
 
 impl ReconcileTask for BackupTask {
@@ -49,10 +52,12 @@ impl ReconcileTask for BackupTask {
             .service
             .read_tables(&cx, |all| all.all().filter(has_work).cloned().collect())
             .await?;
-        let folders =
-            tables.iter().filter_map(|table| Some(&table.settings.archive.as_ref()?.folder));
-        let folders: std::collections::BTreeSet<_> = folders.collect();
-        self.described().retain(|folder, _| folders.contains(folder));
+        let archives = tables.iter().filter_map(|table| table.settings.archive.as_ref());
+        let backups: BTreeMap<_, _> = archives.map(|it| (&it.folder, &it.backups)).collect();
+        self.described().retain(|folder, _| backups.contains_key(folder));
+        self.copied().retain(|folder| backups.contains_key(folder));
+        self.checks()
+            .retain(|(folder, id, ..), _| backups.get(folder).is_some_and(|it| it.contains(id)));
         let this = &*self;
         let steps = futures::stream::iter(tables).map(|table| async move {
             this.next_step(&table).await.unwrap_or_else(|error| {
@@ -68,16 +73,26 @@ impl ReconcileTask for BackupTask {
 
     fn reset(&mut self) {
         self.described().clear();
+        self.checks().clear();
     }
 }
 
 impl BackupTask {
     pub(crate) fn new(backups: Arc<Backups>) -> Self {
-        Self { backups, described: Mutex::default() }
+        Self {
+            backups,
+            described: Mutex::default(),
+            copied: Mutex::default(),
+            checks: Mutex::default(),
+        }
     }
 
     fn described(&self) -> std::sync::MutexGuard<'_, BTreeMap<String, Arc<TableRecord>>> {
         self.described.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn copied(&self) -> std::sync::MutexGuard<'_, BTreeSet<String>> {
+        self.copied.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn context(&self) -> CallContext {
@@ -108,7 +123,15 @@ impl BackupTask {
             (Some(filling), _) => {
                 super::restores::step(&self.backups, table, filling).await.map(|()| false)
             }
-            (None, Some(archive)) => self.continue_archive(table, archive).await,
+            (None, Some(archive)) => match self.continue_archive(table, archive).await {
+                Err(error) if error.code() == Some(ErrorCode::BackupStoreUnavailable) => {
+                    if let Some(why) = self.backups.object_refusal() {
+                        self.fail_without_space(table, archive, &why).await?;
+                    }
+                    Err(error)
+                }
+                continued => continued,
+            },
             (None, None) => Ok(true),
         }
     }
@@ -126,9 +149,21 @@ impl BackupTask {
         if table.status == TableStatus::Deleting && archive.recovery.is_some() {
             return self.start_last_backup(table, archive).await;
         }
+        let mut is_copied = self.copied().contains(&archive.folder);
+        if !is_copied || !archive.backups.is_empty() {
+            is_copied = self.watch_space(table, archive).await?;
+            self.copied().extend(is_copied.then(|| archive.folder.clone()));
+        }
         if self.described().get(&archive.folder) != Some(table) {
             match self.describe(&self.record_archive(table, archive, None).await?).await {
                 Err(lost) if lost.code() == Some(ErrorCode::BackupDamaged) => {
+                    let cx = self.context();
+                    if !self.backups.damage_of(&archive.folder, &cx).await?.needs_survey {
+                        let why = || Some(lost.message().to_owned());
+                        self.backups
+                            .request_survey(&archive.folder, |it| it.read_error = why(), &cx)
+                            .await?;
+                    }
                     return self.fail_backups(table, archive, lost.message()).await;
                 }
                 described => described?,
@@ -145,28 +180,7 @@ impl BackupTask {
         if left != *archive {
             return self.set(table, table.settings.with_archive(Some(left))).await;
         }
-        Ok(left.backups.is_empty())
-    }
-
-    /// Gives up the backups of an archive that the store has lost.
-    async fn fail_backups(
-        &self,
-        table: &TableRecord,
-        archive: &ArchiveSetting,
-        why: &str,
-    ) -> Result<bool> {
-        if archive.backups.is_empty() {
-            return Ok(true);
-        }
-        for id in &archive.backups {
-            let key = BackupRecord::key_of(&table.name, id);
-            let backup = self.backups.read::<BackupRecord>(&key, &self.context()).await?;
-            if let Some(backup) = backup.filter(|it| it.0.state == BackupState::Creating) {
-                self.backups.fail_backup(backup, why.to_owned(), &self.context()).await?;
-            }
-        }
-        let archive = ArchiveSetting { backups: Vec::new(), ..archive.clone() };
-        self.set(table, table.settings.with_archive(Some(archive))).await
+        Ok(left.backups.is_empty() && is_copied)
     }
 
     /// Updates the catalog's record of an archive, unless its table has ended. Returns the record.
@@ -193,12 +207,13 @@ impl BackupTask {
         is_written.then_some(new.0).ok_or_else(|| Error::internal("another controller is running"))
     }
 
-    /// Copies the record of an archive to the store. A description that has vanished stays missing,
-    /// so that the partitions report the loss.
+    /// Copies the record of an archive to the store. A description that has vanished stays missing
+    /// until a survey has judged the loss.
     async fn describe(&self, archive: &ArchiveRecord) -> Result<()> {
         let (store, name) = (self.backups.store()?, names::description(&archive.folder));
         let put = async {
             store.get(&name, 0..1).await?;
+            self.backups.checks.knows_store.store(true, Relaxed);
             document::put(store, &name, archive).await
         };
         put.await.map_err(|error| self.backups.store_failed(error))
@@ -207,14 +222,14 @@ impl BackupTask {
     /// Replaces the recovery of a table that is being deleted by a backup of its last moment.
     async fn start_last_backup(
         &self,
-        table: &Arc<TableRecord>,
+        table: &TableRecord,
         archive: &ArchiveSetting,
     ) -> Result<bool> {
-        let routes = Arc::new(Table { record: TableRecord::clone(table) });
+        let routes = Arc::new(Table { record: table.clone() });
         let now_ms = self.backups.service.fix_moment(&routes, &self.context()).await?;
         let moment_ms =
             self.record_archive(table, archive, Some(now_ms)).await?.ended_ms.unwrap_or(now_ms);
-        let id = format!("{moment_ms:014}-00000000");
+        let id = format!("{moment_ms:014}{LAST}");
         let backup = BackupRecord {
             name: format!("{}$DeletedTableBackup", table.name),
             expires_ms: Some(moment_ms + u64::from(RECOVERY_DAYS_MAX) * DAY_MS),
@@ -224,42 +239,6 @@ impl BackupTask {
         let backups = archive.backups.iter().cloned().chain([id]).collect();
         let archive = ArchiveSetting { recovery: None, backups, ..archive.clone() };
         self.set(table, table.settings.with_archive(Some(archive))).await
-    }
-
-    /// Returns whether the backup needs its table no more.
-    async fn continue_backup(&self, table: &TableRecord, id: &str) -> Result<bool> {
-        let key = BackupRecord::key_of(&table.name, id);
-        let Some(Stored(mut backup, revision)) =
-            self.backups.read::<BackupRecord>(&key, &self.context()).await?
-        else {
-            let created_ms = BackupRecord::created_ms_of(id).unwrap_or(0);
-            return Ok(self.backups.clock.wall_ms().saturating_sub(created_ms) > ABANDONED_AFTER_MS);
-        };
-        if backup.state != BackupState::Creating {
-            return Ok(true);
-        }
-        let source = (&*table.name, &*backup.archive, backup.table.partitions);
-        let parts = match self.backups.plan(source, [backup.moment_ms; 2], &self.context()).await? {
-            Planned::Pending(_) => return Ok(false),
-            Planned::Lost(why) => {
-                return self
-                    .backups
-                    .fail_backup(Stored(backup, revision), why, &self.context())
-                    .await;
-            }
-            Planned::Ready(parts) => parts,
-        };
-        backup.state = BackupState::Available;
-        let name =
-            names::backup(&self.backups.cluster_folder(&self.context()).await?, &table.name, id);
-        let about = serde_json::to_value(&backup).map_err(invalid_json)?;
-        self.put_manifest(&name, Manifest { moment_ms: backup.moment_ms, about, parts }).await?;
-        let is_written = self.backups.write(&Stored(backup, revision), &self.context()).await?;
-        if is_written {
-            self.backups.metrics.backups.backups[0].inc();
-            tracing::info!(table = table.name, id, "a backup is complete");
-        }
-        Ok(is_written)
     }
 
     async fn put_manifest(&self, name: &str, manifest: Manifest) -> Result<()> {

@@ -23,6 +23,7 @@ use crate::backups::records::{ArchiveRecord, BackupRecord, BackupState, RestoreJ
 use crate::backups::store::BackupStore;
 use crate::context::CallContext;
 use crate::status::backups::period_start_ms;
+use crate::status::damage::DamageRecord;
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// How often an archive with recovery is cleaned. Its objects also stay this much longer than its
@@ -71,6 +72,11 @@ impl ReconcileTask for CleanupTask {
                 )
             })
             .await?;
+        for damage in backups.all::<DamageRecord>(&self.context()).await? {
+            if backups.read::<ArchiveRecord>(&damage.0.archive, &self.context()).await?.is_none() {
+                backups.remove(&damage, &self.context()).await?;
+            }
+        }
         let exported = self.exported().await?;
         let records = self.end_backups(store, &restores, &failures, now_ms).await?;
         self.cleaned.retain(|folder, _| archives.iter().any(|it| it.0.folder == *folder));
@@ -222,9 +228,11 @@ impl CleanupTask {
         let table = self.backups.service.table_record(&backup.table.name, &self.context()).await?;
         let archive =
             table.and_then(|table| table.settings.archive).filter(|it| it.folder == backup.archive);
-        // The last backup of a table gets its record before it replaces the recovery.
+        // The last backup of a table gets its record before it replaces the recovery, or a
+        // backup that fails.
         Ok(archive.is_some_and(|it| {
-            it.backups.contains(&backup.id) || backup.expires_ms.is_some() && it.recovery.is_some()
+            it.backups.contains(&backup.id)
+                || backup.expires_ms.is_some() && (it.recovery.is_some() || !it.backups.is_empty())
         }))
     }
 

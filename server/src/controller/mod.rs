@@ -9,10 +9,11 @@
 //! moves      replaces and moves replicas       region_endpoints   follows the nodes of other regions
 //! indexes    fills and deletes global indexes  backups            completes backups and restores
 //! cleanup    deletes old objects of backups    transfers          runs exports and imports
-//! settings   backs up settings and keys
+//! settings   backs up settings and keys        checks             finds damage in backups
 //! ```
 
 pub(crate) mod backups;
+pub(crate) mod checks;
 pub(crate) mod cleanup;
 mod closing;
 mod comparisons;

@@ -109,6 +109,7 @@ impl RestoreStep<'_> {
             }
         }
         if let Some(loss) = &loss {
+            backups.request_scan(&job.archive, loss, &self.context()).await?;
             self.report(format!("is partial: {loss}")).await?;
         }
         // This node may not have read the format yet for which the request has waited.
@@ -132,6 +133,7 @@ impl RestoreStep<'_> {
 
     /// Deletes the table, so that it never looks complete.
     async fn fail(&self, why: &str) -> Result<()> {
+        self.backups.request_scan(&self.job.archive, why, &self.context()).await?;
         self.report(format!("has failed: {why}")).await?;
         if self.change(TableRecord { status: TableStatus::Deleting, ..self.table.clone() }).await? {
             self.backups.metrics.backups.restores[1].inc();

@@ -80,7 +80,7 @@ impl BackupCall {
                 return Ok(json!({"BackupDetails": details}));
             }
             Request::DescribeBackup(it) => {
-                return describe(&backups.backup(&it.backup_arn, cx).await?.0, region);
+                return describe(&backups.checked_backup(&it.backup_arn, cx).await?, region);
             }
             Request::DeleteBackup(it) => {
                 return describe(&backups.remove_backup(&it.backup_arn, cx).await?, region);
@@ -164,8 +164,8 @@ fn details(backup: &BackupRecord, region: Region<'_>) -> Value {
     let status = match backup.state {
         BackupState::Creating => "CREATING",
         BackupState::Available => "AVAILABLE",
-        // DynamoDB has no status for a failure.
-        BackupState::Failed(_) | BackupState::Deleted => "DELETED",
+        // DynamoDB has no status for a failure or for damage.
+        BackupState::Failed(_) | BackupState::Damaged(_) | BackupState::Deleted => "DELETED",
     };
     let mut details = json!({
         "BackupArn": region.own_arn(&backup.arn()),

@@ -15,6 +15,7 @@ use crate::context::CallContext;
 use crate::formats::{FIRST, NEWEST};
 use crate::liveness::UNREACHABLE_AFTER;
 use crate::status::copies::count_copies;
+use crate::status::damage::read_risks;
 use crate::status::moves::evacuations;
 use crate::status::partitions::describe_partitions;
 use crate::status::state::ClusterState;
@@ -90,7 +91,14 @@ pub(crate) async fn describe_state(
     cluster: &ClusterState,
     cx: &CallContext,
 ) -> v1::DescribeClusterResponse {
-    let clocks = membership.time.compare();
+    let (clocks, jump) = (membership.time.compare(), membership.time.jump());
+    let clocks = clocks.after(jump);
+    let ignored_clock_jump = jump.and_then(|it| {
+        Some(v1::IgnoredClockJump {
+            ahead_ms: it.ahead_ms.try_into().ok()?,
+            accepted_ms: it.accepted_ms(),
+        })
+    });
     let wrong: BTreeMap<NodeId, i64> = clocks.wrong().collect();
     let mut evacuations = evacuations(cluster);
     let (mut nodes, mut removed_nodes) = (Vec::new(), Vec::new());
@@ -115,13 +123,18 @@ pub(crate) async fn describe_state(
     let cluster_id = membership.peers.as_ref().and_then(|peers| peers.cluster_id());
     let (partitions, partition_count) = describe_partitions(cluster);
     let written = membership.catalog.written_format();
-    let failures = match cluster.records {
+    let mut failures = match cluster.records {
         Ok(_) => membership.service.records(cx).failures(FAILURES_MAX).await.unwrap_or_default(),
         Err(_) => Vec::new(),
     };
     let settings_backup_problem = match cluster.records {
         Ok(_) => settings_backup_problem(membership, cx).await,
         Err(_) => None,
+    };
+    let now_ms = membership.resources.runtime.clock.wall_ms();
+    let backup_risks = match cluster.records {
+        Ok(_) => read_risks(&membership.service, &mut failures, now_ms, cx).await,
+        Err(_) => Vec::new(),
     };
     let is_upgrading = (FIRST..NEWEST).contains(&written);
     v1::DescribeClusterResponse {
@@ -136,7 +149,11 @@ pub(crate) async fn describe_state(
         clocks_disagree: !clocks.is_agreed,
         copies: Some(count_copies(cluster)),
         enforces_throughput: membership.catalog.enforces_throughput(),
-        backups: membership.status.describe_backups(cluster),
+        backups: membership
+            .status
+            .describe_backups(cluster, ignored_clock_jump.map_or(0, |it| it.ahead_ms)),
+        backup_risks,
+        ignored_clock_jump,
         backup_failures: failures.into_iter().map(|failure| failure.text).collect(),
         settings_backup_problem,
         upgrade: is_upgrading.then(|| pending_upgrade(cluster, written + 1)),
@@ -184,6 +201,7 @@ fn describe_node(
         free_bytes: report.and_then(|report| report.free_bytes),
         slow_disk: replicas.iter().any(|status| status.slow_disk),
         disk_full: cluster.has_full_disk(record.id),
+        backup_bytes: report.map_or(0, |it| it.backup_bytes),
         is_rebuilding: report.is_some_and(|report| report.is_rebuilding),
         transactions: report.and_then(|report| report.transactions),
         security: report.and_then(|report| report.security.clone()),

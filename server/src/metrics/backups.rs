@@ -12,7 +12,8 @@ pub(crate) struct BackupMetrics {
     uploaded: Counter,
     store_failures: Counter,
     gaps: Counter,
-    slowed_steps: Counter,
+    pub(crate) damaged: Level,
+    pub(crate) scanned: Counter,
     /// Those that have completed, and those that have failed.
     pub(crate) backups: [Counter; 2],
     pub(crate) restores: [Counter; 2],
@@ -23,6 +24,7 @@ pub(crate) struct BackupMetrics {
 impl BackupMetrics {
     pub(super) fn register(t: &mut Registration<'_>) -> Self {
         let results = ["completed", "failed"];
+        t.counter("backup_slowed_steps", "Always 0");
         Self {
             age: t.level(
                 "backup_age_seconds",
@@ -32,7 +34,8 @@ impl BackupMetrics {
                 .byte_counter("backup_uploaded", "Items and changes sent to the backup store"),
             store_failures: t.counter("backup_store_failures", "Failed uses of the backup store"),
             gaps: t.counter("backup_gaps", "Losses of changes that the backup store lacked"),
-            slowed_steps: t.counter("backup_slowed_steps", "Steps after which a copy to the backup store paused longer, because the processors were busy"),
+            damaged: t.level("backup_damaged_archives", "Copies of tables in the backup store that are damaged or unreadable. Only the catalog's leader counts them"),
+            scanned: t.byte_counter("backup_scanned", "Objects of the backup store that were read again to find damage"),
             backups: t.labelled("backups", "Backups that this node has ended", "result", results),
             restores: t.labelled(
                 "restores",
@@ -55,7 +58,7 @@ impl BackupMetrics {
         match event {
             ArchiveEvent::Uploaded(bytes) => _ = self.uploaded.inc_by(bytes),
             ArchiveEvent::StoreFailed => _ = self.store_failures.inc(),
-            ArchiveEvent::Slowed => _ = self.slowed_steps.inc(),
+            ArchiveEvent::Slowed => {}
             ArchiveEvent::Gap => _ = self.gaps.inc(),
             ArchiveEvent::Age(age) => _ = self.age.set(age.as_secs()),
         }

@@ -246,7 +246,16 @@ pub(super) fn assemble_node(
         // Only a server for tests listens without a data directory.
         answered: (listens && dir.is_none()).then(Default::default),
     });
+    #[cfg(feature = "server")]
+    if let Some((audit, file)) = storage.audit.as_ref().zip(config.audit_log.as_ref()) {
+        audit.space.watch(file.metadata(), &config.data_dir, &resources.disk_space);
+    }
+    if let Some(store) = &storage.backup_store {
+        store.space.protect(&config.data_dir, &resources.disk_space);
+    }
     let backups = Arc::new(Backups {
+        time: time.clone(),
+        checks: crate::backups::checks::Checks::new(&config),
         store: storage.backup_store,
         sources: storage.source_stores,
         clock: clock.clone(),

@@ -176,6 +176,14 @@ impl Node {
         Some(self.inner.access.security.as_ref()?.reload(&self.inner.metrics))
     }
 
+    /// Makes the log of the process drop lines while it shares a nearly full disk with this node.
+    #[cfg(feature = "cli")]
+    #[doc(hidden)]
+    pub fn limit_log(&self) {
+        let NodeParts { config, resources, .. } = &*self.inner;
+        crate::telemetry::space::stderr::watch(&config.data_dir, &resources.disk_space);
+    }
+
     /// The path of the old engine, if the engine is being rebuilt from other nodes.
     #[must_use]
     pub fn former_engine(&self) -> Option<&std::path::Path> {

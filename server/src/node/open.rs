@@ -133,8 +133,9 @@ fn open_snapshots(dir: &DataDir, min_free: u64, cx: &OpenContext) -> Result<Snap
     let opening = |error| Error::io(format!("opening {}", path.display()), &error);
     let disk = cx.storage.open_disk(&path).map_err(opening)?;
     let (storage, of) = (cx.storage.clone(), path.clone());
+    let needed = min_free.saturating_add(stator_replicas::snapshots::FRAME_BYTES_MAX as u64);
     // If the free space is unknown, try to write.
-    let has_room = move || storage.free_bytes(&of).map_or(true, |free| free >= min_free);
+    let has_room = move || storage.free_bytes(&of).map_or(true, |free| free >= needed);
     SnapshotFiles::open(disk, Box::new(has_room), cx.clock.clone()).map_err(opening)
 }
 

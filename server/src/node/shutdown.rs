@@ -30,6 +30,9 @@ impl Node {
     async fn leave(&self) {
         self.inner.state.leave();
         self.inner.service.await_all_indexes().await;
+        if !self.inner.state.has_failed() {
+            Box::pin(self.inner.backups.upload_last_changes()).await;
+        }
     }
 
     async fn stop(mut self) {

@@ -14,6 +14,7 @@ use tokio::sync::mpsc::UnboundedReceiver;
 use super::Node;
 use crate::controller;
 use crate::controller::backups::BackupTask;
+use crate::controller::checks::{DamageTask, JumpTask, RoundTask};
 use crate::controller::cleanup::CleanupTask;
 use crate::controller::indexes::IndexTask;
 use crate::controller::moves::MoveTask;
@@ -118,9 +119,13 @@ impl Node {
             ("the freeing of disk space", reclaim.run().boxed()),
             ("the verification", node.verify.clone().run().boxed()),
             ("the archives", status.archives.clone().run(upkeep.clone()).boxed()),
+            ("the size of the backups", node.backups.clone().measure_store().boxed()),
             // These run on the node that leads the catalog.
             ("the control of replicas", control!(replicas())),
             ("the control of indexes", control!(indexes)),
+            ("the surveys of backups", control!(RoundTask::surveys(node.backups.clone()))),
+            ("the damage of backups", control!(DamageTask::new(node.backups.clone()))),
+            ("the jumps of the clocks", control!(JumpTask::new(node.backups.clone()))),
             ("the control of backups", control!(BackupTask::new(node.backups.clone()))),
             ("the cleanup of backups", control!(CleanupTask::new(node.backups.clone()))),
         ];
@@ -140,6 +145,10 @@ impl Node {
         #[cfg(feature = "server")]
         if let Some(store) = node.backups.store.clone().filter(|_| config.backup_store.is_some()) {
             tasks.push(("the check of the backup store", store.warn_of_problems().boxed()));
+        }
+        if config.scrub_rate.bytes() > 0 {
+            let scans = RoundTask::scans(node.backups.clone(), config.scrub_rate.bytes());
+            tasks.push(("the scans of backups", control!(scans)));
         }
         let routes = FeedRoutes {
             clock: node.clock.clone(),

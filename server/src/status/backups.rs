@@ -11,6 +11,7 @@ use stator_proto::v1;
 use stator_storage::partition::archive::Archive;
 
 use super::StatusReader;
+use super::damage::LostMoments;
 use super::state::ClusterState;
 
 pub(crate) const DAY_MS: u64 = 24 * 60 * 60 * 1000;
@@ -95,6 +96,18 @@ impl Progress {
     }
 }
 
+impl Window {
+    /// Leaves out the moments that damage has made unrestorable.
+    pub(crate) fn without(self, lost: &LostMoments) -> Self {
+        let lost = (lost.first_ms.saturating_sub(1), lost.last_ms + 1);
+        let gap = last_gap(self.gap.into_iter().chain([lost]).collect());
+        let at_start =
+            gap.into_iter().chain([lost]).filter(|(from_ms, _)| *from_ms < self.earliest_ms);
+        let earliest_ms = at_start.map(|(_, to_ms)| to_ms).fold(self.earliest_ms, u64::max);
+        Self { earliest_ms: earliest_ms.min(self.latest_ms), gap, ..self }
+    }
+}
+
 /// Joins the gap that ends last with all that overlap it.
 fn last_gap(mut gaps: Vec<(u64, u64)>) -> Option<(u64, u64)> {
     gaps.sort_unstable_by_key(|(_, to_ms)| Reverse(*to_ms));
@@ -109,8 +122,13 @@ impl StatusReader {
         Progress::new(table, self.statuses_of(table).await.values().flatten())
     }
 
-    /// Describes the tables that are archived or restored.
-    pub(crate) fn describe_backups(&self, cluster: &ClusterState) -> Vec<v1::TableBackups> {
+    /// Describes the tables that are archived or restored. The clocks are `ahead_ms` ahead of the
+    /// commit times.
+    pub(crate) fn describe_backups(
+        &self,
+        cluster: &ClusterState,
+        ahead_ms: u64,
+    ) -> Vec<v1::TableBackups> {
         let now_ms = self.resources.runtime.clock.wall_ms();
         let late = 2 * self.archives.options.interval + LATE_AFTER;
         let describe = |table: &TableRecord| {
@@ -130,7 +148,7 @@ impl StatusReader {
             v1::TableBackups {
                 table_name: table.name.clone(),
                 recovery_days: recovery.map(|recovery| recovery.days),
-                age_ms,
+                age_ms: window.map_or(0, |_| age_ms.saturating_add(ahead_ms)),
                 is_late: Duration::from_millis(age_ms) > late,
                 gap_from_ms,
                 gap_to_ms,

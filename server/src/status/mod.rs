@@ -7,6 +7,7 @@
 
 pub(crate) mod backups;
 pub(crate) mod copies;
+pub(crate) mod damage;
 pub(crate) mod lag;
 pub(crate) mod moves;
 pub(crate) mod partitions;
@@ -120,6 +121,7 @@ impl StatusReader {
             newest_format: self.newest_format,
             silent_ms: others.map(|node| (node.0, self.liveness.of(node, now_ns).1)).collect(),
             free_bytes: self.resources.disk_space.beside_reserve(),
+            backup_bytes: self.resources.disk_space.backup_bytes(),
             refuses_entries: self.resources.disk_space.full().is_some(),
             health: self.health.get().filter(|_| wanted.is_empty()).and_then(|report| report()),
             is_rebuilding: self.lifecycle.is_rebuilding(),
@@ -198,6 +200,8 @@ impl StatusReader {
             is_restored: restored == Some(Ok(())),
             restore_failure: restored.and_then(Result::err),
             store_problem: self.archives.problem(spec.group),
+            is_store_full: self.archives.problem(spec.group).is_some()
+                && self.resources.disk_space.object_refusal().is_some(),
             wanted_ms: self.archives.wanted_ms(spec.group),
             cannot_apply: self.resources.disk_space.reads_refusal().is_some(),
             slow_disk: self.disk_pace.is_slow(),

@@ -12,11 +12,14 @@ use std::time::Duration;
 use stator_model::Request;
 use stator_model::limits::TABLE_NAME_BYTES_MAX;
 use tokio::time::Instant;
+#[cfg(feature = "cli")]
+use tracing_subscriber::fmt::writer::MakeWriterExt as _;
 
 #[cfg(feature = "cli")]
 use crate::config::{ConfigError, LogFormat};
 use crate::metrics::{Outcome, RequestKind};
 
+pub(crate) mod space;
 #[cfg(test)]
 mod tests;
 
@@ -41,7 +44,7 @@ pub fn install(format: LogFormat, filter: &str) -> Result<(), ConfigError> {
         // Do not report failures to write the log: the subscriber would print them with a macro
         // that panics, for example on a full disk.
         .log_internal_errors(false)
-        .with_writer(std::io::stderr);
+        .with_writer(std::io::stderr.with_filter(space::stderr::admits));
     let installed = match format {
         LogFormat::Text => subscriber.try_init(),
         LogFormat::Json => subscriber.json().flatten_event(true).try_init(),

@@ -11,6 +11,7 @@
 
 mod buckets;
 mod export;
+mod failed_export;
 mod files;
 mod input;
 mod load;
@@ -118,7 +119,7 @@ async fn attempt(
     let mut job = Job { backups, config, transfer, revision, failing };
     let end = match job.transfer.work.clone() {
         _ if job.transfer.state == State::Cancelling => Err(Stop::End(State::Cancelled)),
-        Work::Export(export) => job.export(&export).await.map_err(|stop| job.limit(stop)),
+        Work::Export(export) => job.guarded_export(&export).await.map_err(|stop| job.limit(stop)),
         Work::Import(load) => job.import(&load).await,
         Work::BulkPut(load) => job.load(&load).await.map_err(|stop| job.limit(stop)),
     };

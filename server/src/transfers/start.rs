@@ -137,6 +137,9 @@ impl Backups {
                     "it must be between {earliest} and {now}, outside of gaps"
                 )));
             }
+            if let Some(why) = self.own_shift(ms, cx).await? {
+                self.report_shift(&format!("an export of {}", table.name), &why, cx).await?;
+            }
         }
         let keys = [Some(&table.key_schema.partition), table.key_schema.sort.as_ref()];
         let export = Export {

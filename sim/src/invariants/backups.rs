@@ -202,6 +202,15 @@ impl World {
         let history =
             |group| at_once(History::read(store, &self.folder_of(group))).expect("listed");
         let histories: Vec<_> = archived.archives.keys().map(|group| history(*group)).collect();
+        // A survey must find no damage in a store that has none.
+        for ((&group, archive), history) in archived.archives.iter().zip(&histories) {
+            let first_ms = archive.first_ms.max(self.backup_workload.window_ms);
+            for (_, ms) in history.periods(first_ms, archive.latest_ms(), archive.gap) {
+                if let (Err(error), false) = (history.plan(ms, ms), archived.is_in_gap(group, ms)) {
+                    return Err(format!("a survey misses {ms}: {error}"));
+                }
+            }
+        }
         for &ms in moments {
             let mut partitions = Vec::new();
             for ((&group, archive), history) in archived.archives.iter().zip(&histories) {

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 use stator_proto::v1::{DescribeClusterResponse, TableBackups};
-use stator_server::advice::{backup_warnings, gap, settings_warning};
+use stator_server::advice::{backup_warnings, gap, settings_warning, urgent_backup_risk};
 
 use crate::cli::output::Failure;
 
@@ -27,10 +27,9 @@ pub(super) fn check(cluster: &DescribeClusterResponse) -> Result<(), Failure> {
     let troubled = cluster.backups.iter().filter(|table| {
         table.is_late || table.problem.is_some() || table.gap_to_ms.is_some_and(is_recent)
     });
-    troubled
-        .flat_map(backup_warnings)
-        .chain(settings_warning(cluster))
-        .next()
+    urgent_backup_risk(cluster)
+        .or_else(|| troubled.flat_map(backup_warnings).next())
+        .or_else(|| settings_warning(cluster))
         .map_or(Ok(()), |why| Err(Failure::under_replicated(why)))
 }
 

@@ -31,7 +31,7 @@ async fn changes_are_uploaded_between_the_steps_of_a_copy_and_undone_by_a_restor
     let backup = client.create_backup().table_name("notes").backup_name("first").timeout(PATIENCE);
     let arn = backup.send().await.expect("begun").backup_arn;
     assert!(eventually(|| !times("items").is_empty()));
-    write(3, "b").await;
+    write(9, "b").await;
     await_backup(client, &arn).await;
     let first_changes = times("changes").into_iter().min().expect("a run of changes");
     assert!(Some(first_changes) < times("items").into_iter().max());

@@ -1,7 +1,9 @@
 //! Backups, recovery, exports and imports.
 
 mod bucket;
+mod clocks;
 mod copying;
+mod damage;
 mod disaster;
 mod failover;
 mod http;
@@ -10,6 +12,8 @@ mod moments;
 mod other_clusters;
 mod periods;
 mod requests;
+mod space;
+mod stopping;
 mod stores;
 mod transfers;
 mod trouble;

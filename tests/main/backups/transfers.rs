@@ -133,20 +133,15 @@ async fn an_export_reports_a_partition_that_cannot_upload() {
     run(&database, "table create music --key id:N --partitions 1 --wait");
     run(&database, "table update music --recovery 1");
     run(&database, "backup create music");
-    let description = object_in(&dir.path().join("data/backups"), "tables/music");
-    let is_shown = || database.run(&["status"]).out.contains("waits: the backup store of node 1");
-    // The controller rewrites the description once after the backup, which can undo the removal.
-    for _ in 0..2 {
-        fs::remove_file(&description).expect("removed");
-        let time = moment().await as f64 / 1000.0;
-        let request = json!({"TableArn": ARN, "S3Bucket": "files", "ExportTime": time});
-        let started = node.call("ExportTableToPointInTime", &request).await;
-        assert!(eventually(|| is_shown() || description.exists()), "{started}");
-        if !description.exists() {
-            return;
-        }
-    }
-    panic!("the description has come back twice");
+    // A file takes the name of the folder for changes.
+    let base = object_in(&dir.path().join("data/backups"), "bases");
+    fs::write(base.ancestors().nth(2).expect("a partition").join("changes"), "").expect("written");
+    run(&database, r#"item put music --item {"id":1}"#);
+    let time = moment().await as f64 / 1000.0;
+    let request = json!({"TableArn": ARN, "S3Bucket": "files", "ExportTime": time});
+    let started = node.call("ExportTableToPointInTime", &request).await;
+    let is_shown = || database.run(&["status"]).out.contains("waits: the backup store");
+    assert!(eventually(is_shown), "{started}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

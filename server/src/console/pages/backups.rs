@@ -52,7 +52,7 @@ fn row(backup: &BackupDescription) -> Markup {
             th scope="row" { (backup.backup_name) }
             td { (backup.table_name) }
             td { @match &backup.failure {
-                Some(why) => { (badge("alarm", "failed")) " " (why) }
+                Some(why) => { (badge("alarm", if backup.is_damaged { "damaged" } else { "failed" })) " " (why) }
                 None if backup.is_available => (badge("good", "available")),
                 None => (badge("plain", "creating")),
             } }

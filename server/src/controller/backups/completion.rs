@@ -1,0 +1,253 @@
+//! Checks the objects of a backup before it becomes available.
+//!
+//! # Invariants
+//! - A table that is being deleted stays until a backup of it was read to its end, unless the user
+//!   gives that up.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, MutexGuard, PoisonError};
+
+use stator_backup::{Error as StoreError, Manifest, document, names};
+use stator_catalog::archives::ArchiveSetting;
+use stator_catalog::records::TableRecord;
+use stator_model::schema::TableStatus;
+use stator_model::{Error, Result};
+use tokio::task::JoinSet;
+
+use super::BackupTask;
+use crate::backups::Planned;
+use crate::backups::checks::{Depth, ObjectCheck};
+use crate::backups::records::{ArchiveRecord, BackupRecord, BackupState, Stored, invalid_json};
+use crate::backups::space::recovery_failure_id;
+use crate::catalog::table::Table;
+
+/// A backup that has no record after this time has lost its request.
+const ABANDONED_AFTER_MS: u64 = 120_000;
+/// Ends the id of the last backup of a deleted table.
+pub(super) const LAST: &str = "-00000000";
+/// The longest pause before a last backup is checked again.
+const REPEAT_PAUSE_MAX_MS: u64 = 3_600_000;
+
+/// A manifest, or the damage of its objects.
+type Checked = Result<Manifest, Vec<StoreError>>;
+/// The running checks, by archive, backup, moment and depth. Dropping one cancels it.
+pub(super) type RunningChecks =
+    BTreeMap<(String, String, u64, Depth), JoinSet<Result<Checked, StoreError>>>;
+
+/// Whether the items of a table will exist only in its backups. Partitions that do not know the
+/// archive by now never upload to it.
+fn depends_on_backups(table: &TableRecord) -> bool {
+    table.status == TableStatus::Deleting
+        && table.settings.taken_up >= table.settings.archive_version
+}
+
+impl BackupTask {
+    pub(super) fn checks(&self) -> MutexGuard<'_, RunningChecks> {
+        self.checks.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns whether the backup needs its table no more.
+    pub(super) async fn continue_backup(&self, table: &TableRecord, id: &str) -> Result<bool> {
+        let (backups, key) = (&self.backups, BackupRecord::key_of(&table.name, id));
+        let now_ms = backups.clock.wall_ms();
+        let Some(Stored(mut backup, revision)) =
+            backups.read::<BackupRecord>(&key, &self.context()).await?
+        else {
+            let created_ms = BackupRecord::created_ms_of(id).unwrap_or(0);
+            return Ok(now_ms.saturating_sub(created_ms) > ABANDONED_AFTER_MS);
+        };
+        if backup.state != BackupState::Creating {
+            return Ok(true);
+        }
+        // The pauses double, so that a store which damages every copy gets only a few.
+        let pause_ms = backup.moment_ms.saturating_sub(backup.created_ms).min(REPEAT_PAUSE_MAX_MS);
+        if id.ends_with(LAST) && now_ms.abs_diff(backup.moment_ms) < pause_ms {
+            return Ok(false);
+        }
+        let manifest = match self.poll_check(table, &backup).await? {
+            None => return Ok(false),
+            Some(Ok(manifest)) => manifest,
+            Some(Err(errors)) => {
+                for error in &errors {
+                    backups.report_read_error(&backup.archive, error, &self.context()).await?;
+                }
+                let why = errors.first().map(ToString::to_string).unwrap_or_default();
+                if id.ends_with(LAST) && depends_on_backups(table) {
+                    return self.repeat_last_backup(table, Stored(backup, revision), &why).await;
+                }
+                return self.fail_backup(table, Stored(backup, revision), &why).await;
+            }
+        };
+        backup.state = BackupState::Available;
+        let name = names::backup(&backups.cluster_folder(&self.context()).await?, &table.name, id);
+        let about = serde_json::to_value(&backup).map_err(invalid_json)?;
+        self.put_manifest(&name, Manifest { about, ..manifest }).await?;
+        if depends_on_backups(table) {
+            let stored = document::get::<Manifest>(backups.store()?, &name).await;
+            stored.map_err(|error| backups.store_failed(error))?;
+            let failure = recovery_failure_id(&table.name);
+            backups.service.records(&self.context()).delete_failure(&failure).await?;
+        }
+        let is_written = backups.write(&Stored(backup, revision), &self.context()).await?;
+        if is_written {
+            backups.metrics.backups.backups[0].inc();
+            tracing::info!(table = table.name, id, "a backup is complete");
+        }
+        Ok(is_written)
+    }
+
+    /// Starts the check of a backup once it is uploaded, and later returns its result. The check has
+    /// its own task, because other tables must not wait for it.
+    async fn poll_check(
+        &self,
+        table: &TableRecord,
+        backup: &BackupRecord,
+    ) -> Result<Option<Checked>> {
+        let (backups, BackupRecord { archive, id, .. }) = (&self.backups, backup);
+        let (pace, moment_ms) = (backups.checks.pace.clone(), backup.moment_ms);
+        let is_read =
+            table.status == TableStatus::Deleting || backup.size_bytes <= pace.bytes_per_second();
+        let depth = if is_read { Depth::Contents } else { Depth::Listing };
+        let key = (archive.clone(), id.clone(), moment_ms, depth);
+        let polled = self.checks().get_mut(&key).map(JoinSet::try_join_next);
+        if let Some(polled) = polled {
+            let Some(ended) = polled else { return Ok(None) };
+            self.checks().remove(&key);
+            let checked = ended.map_err(|error| Error::internal(error.to_string()))?;
+            return checked.map(Some).map_err(|error| backups.store_failed(error));
+        }
+        let source = (&*table.name, &**archive, backup.table.partitions);
+        let parts = match backups.plan(source, [moment_ms; 2], &self.context()).await? {
+            Planned::Pending(_) => return Ok(None),
+            Planned::Lost(why) => return Ok(Some(Err(vec![StoreError::NotRestorable(why)]))),
+            Planned::Ready(parts) => parts,
+        };
+        let suspects = backups.damage_of(archive, &self.context()).await?.suspects;
+        let Some(store) = backups.store.clone() else { return Ok(None) };
+        self.checks().entry(key).or_default().spawn(async move {
+            let manifest = Manifest { moment_ms, about: Default::default(), parts };
+            let errors =
+                ObjectCheck::new(&*store, &pace, &suspects).manifest(&manifest, depth).await?;
+            Ok(if errors.is_empty() { Ok(manifest) } else { Err(errors) })
+        });
+        Ok(None)
+    }
+
+    /// Copies a table again, and moves its last backup behind that. The table takes no more writes,
+    /// so the later moment has the same items.
+    async fn repeat_last_backup(
+        &self,
+        table: &TableRecord,
+        Stored(backup, revision): Stored<BackupRecord>,
+        why: &str,
+    ) -> Result<bool> {
+        let (backups, routes) = (&self.backups, Arc::new(Table { record: table.clone() }));
+        let text = format!(
+            "the deletion of {} has needed a new copy for its last backup: {why}",
+            table.name
+        );
+        backups.report(&backup.arn(), text, &self.context()).await?;
+        if backups.records_checks() {
+            let all = (0..table.partitions.len()).collect();
+            backups.service.copy_again(&routes, all, backup.moment_ms + 1, &self.context()).await?;
+        }
+        let cx = self.context();
+        let moment_ms = backups.service.fix_moment(&routes, &cx).await?;
+        if let Some(mut archive) = backups.read::<ArchiveRecord>(&backup.archive, &cx).await? {
+            archive.0.ended_ms = Some(moment_ms);
+            self.described().remove(&backup.archive);
+            if backups.write(&archive, &cx).await? {
+                backups.write(&Stored(BackupRecord { moment_ms, ..backup }, revision), &cx).await?;
+            }
+        }
+        Ok(false)
+    }
+
+    /// Returns whether the backup has failed. A table that is being deleted first gets a last backup
+    /// instead, which never fails.
+    async fn fail_backup(
+        &self,
+        table: &TableRecord,
+        backup: Stored<BackupRecord>,
+        why: &str,
+    ) -> Result<bool> {
+        match table.settings.archive.as_ref().filter(|_| depends_on_backups(table)) {
+            Some(_) if backup.0.id.ends_with(LAST) => Ok(false),
+            Some(archive) if !archive.backups.iter().any(|id| id.ends_with(LAST)) => {
+                self.start_last_backup(table, archive).await
+            }
+            _ => self.backups.fail_backup(backup, why.to_owned(), &self.context()).await,
+        }
+    }
+
+    /// Gives up the backups of an archive whose store is lost or full. Returns whether none is left.
+    pub(super) async fn fail_backups(
+        &self,
+        table: &TableRecord,
+        archive: &ArchiveSetting,
+        why: &str,
+    ) -> Result<bool> {
+        let mut left = archive.clone();
+        for id in &archive.backups {
+            let key = BackupRecord::key_of(&table.name, id);
+            let has_ended = match self.backups.read::<BackupRecord>(&key, &self.context()).await? {
+                Some(it) if it.0.state == BackupState::Creating => {
+                    self.fail_backup(table, it, why).await?
+                }
+                _ => self.continue_backup(table, id).await?,
+            };
+            left.backups.retain(|other| other != id || !has_ended);
+        }
+        if table.settings.archive.as_ref() != Some(&left) {
+            return self.set(table, table.settings.with_archive(Some(left))).await;
+        }
+        Ok(left.backups.is_empty())
+    }
+
+    /// Gives up the backups for whose documents this node's disk has no room. A last backup waits,
+    /// although no partition may have a problem to report.
+    pub(super) async fn fail_without_space(
+        &self,
+        table: &TableRecord,
+        archive: &ArchiveSetting,
+        why: &str,
+    ) -> Result<()> {
+        let (name, id, cx) = (&table.name, recovery_failure_id(&table.name), self.context());
+        if depends_on_backups(table)
+            && self.backups.service.records(&cx).failure(&id).await?.is_none()
+        {
+            let text = format!("the deletion of {name} waits for its last backup: {why}");
+            self.backups.report(&id, text, &cx).await?;
+        }
+        self.fail_backups(table, archive, why).await.map(drop)
+    }
+
+    /// Ends the backups and the first copy for which the nodes' disk has no room, so that the cleanup
+    /// deletes their objects. Returns whether the first copy is complete, or cannot fill that disk.
+    pub(super) async fn watch_space(
+        &self,
+        table: &TableRecord,
+        archive: &ArchiveSetting,
+    ) -> Result<bool> {
+        if !self.backups.shares_disk().await {
+            return Ok(true);
+        }
+        let progress = self.backups.status.progress_of(table).await;
+        let is_first_copy = progress.archives().flatten().any(|it| it.latest_ms < it.first_ms);
+        let full = progress.partitions.iter().flatten().find(|it| it.is_store_full);
+        if let Some(why) = full.and_then(|it| it.store_problem.as_ref()) {
+            let mut archive = archive.clone();
+            if is_first_copy && archive.recovery.take().is_some() {
+                let text = format!(
+                    "the recovery of {} is off, because its first copy has failed: {why}",
+                    table.name
+                );
+                self.backups
+                    .report(&recovery_failure_id(&table.name), text, &self.context())
+                    .await?;
+            }
+            self.fail_backups(table, &archive, why).await?;
+        }
+        Ok(!is_first_copy && progress.archives().all(|it| it.is_some()))
+    }
+}

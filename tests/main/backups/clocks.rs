@@ -1,0 +1,54 @@
+//! A clock that is corrected shifts the moments of recovery.
+
+use std::fs;
+
+use stator_test_support::process::{Database, Running, directory, eventually, serve};
+
+use super::disaster::run;
+use super::*;
+use crate::console::Port;
+
+#[test]
+fn the_status_and_each_restore_warn_of_the_moments_that_a_jump_has_shifted() {
+    let dir = directory();
+    let [faults, new] = ["faults.toml", "new.toml"].map(|name| dir.path().join(name));
+    let start = |data| {
+        let mut command = serve(dir.path(), data);
+        command
+            .args(["--backup-store=store", "--backup-interval=1s"])
+            .env("STATOR_FAULTS", &faults);
+        let node = Running::start(command);
+        let database = Database::at(Port::of(&node, "endpoint").0);
+        (node, database)
+    };
+    fs::write(&faults, "wall_clock_offset_ms = -1000000").expect("written");
+    let (node, database) = start("data");
+    run(&database, "table create music --key id:N --partitions 1 --wait");
+    run(&database, "table update music --recovery 1");
+    assert!(!database.run(&["restore", "music", "--as", "before"]).err.contains("shifted"));
+    fs::write(&new, "").and_then(|()| fs::rename(&new, &faults)).expect("replaced");
+
+    let is_stored =
+        || files(&dir.path().join("store")).iter().any(|it| it.ends_with("clock-jumps.json"));
+    assert!(eventually(is_stored));
+    let status = database.run(&["status", "--check"]);
+    assert!(
+        status.out.contains("jumped 1000 s ahead, and the cluster ignores that until"),
+        "{status:?}"
+    );
+    assert!(status.code == Some(5) && !status.out.contains("the clock of node"), "{status:?}");
+    let age = &database.run(&["status", "-o", "json"]).json()["backups"][0]["last_moment_age_ms"];
+    assert!(age.as_u64() > Some(999_000));
+    let moment = jiff::Timestamp::now().to_string();
+    node.terminate();
+
+    // After a reboot, the node accepts the jump at once.
+    fs::remove_file(dir.path().join("data/clock.toml")).expect("removed");
+    for (data, source) in [("data", "music"), ("new", "--all")] {
+        let (_node, database) = start(data);
+        let restored = database.run(&["restore", source, "--to", &moment]);
+        assert!(restored.err.contains("can contain the writes of the next 1000 s"), "{restored:?}");
+        restored.ok();
+        assert!(run(&database, "status --check").contains("may show another moment"));
+    }
+}
