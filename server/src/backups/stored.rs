@@ -11,7 +11,7 @@ use stator_model::{Error, ErrorKind, Result};
 use tokio::time::Instant;
 
 use super::plan::{common_end_ms, partition_folders, read_histories};
-use super::records::{ArchiveRecord, Definition};
+use super::records::{ArchiveRecord, BackupRecord, Definition};
 use super::restores::{Source, refusal_of};
 use super::sources::{ClusterFolder, PAGE_TIME};
 use super::{Backups, show_time, store_error, table_not_found};
@@ -97,17 +97,32 @@ impl Backups {
         let recovery = self.in_time_at(url, cx, recovery).await.transpose();
         let refusal = match recovery.map(|it| it?.into_source(request.moment_ms)) {
             Some(Ok(source)) => return Ok(source),
-            None => table_not_found(name),
+            None => None,
             // Only a caller that names a moment accepts an older backup instead of the recovery.
             Some(Err(it)) if it.kind() == ErrorKind::Unavailable || request.moment_ms.is_none() => {
                 return Err(it);
             }
-            Some(Err(error)) => error,
+            Some(Err(error)) => Some(error),
         };
         let backup = self.in_time_at(url, cx, folder.last_backup(name, limit_ms)).await?;
-        let (backup, manifest) = backup.ok_or(refusal)?;
-        Source::of_backup(&backup, manifest)
+        match (backup, refusal) {
+            (Some((backup, manifest)), _) => Source::of_backup(&backup, manifest),
+            (None, Some(refusal)) => Err(refusal),
+            (None, None) => {
+                let ids = self.in_time_at(url, cx, folder.backup_ids(name)).await?;
+                let first_ms = ids.iter().find_map(|id| BackupRecord::created_ms_of(id));
+                Err(no_backup(name, first_ms))
+            }
+        }
     }
+}
+
+/// The error for a table that has no recovery, and no backup up to the requested moment.
+fn no_backup(name: &str, first_ms: Option<u64>) -> Error {
+    let Some(first) = first_ms.map(show_time) else { return table_not_found(name) };
+    table_not_found(name).with_message(format!(
+        "{name} has no recovery, and its first backup ({first}) is later than the requested moment"
+    ))
 }
 
 impl StoredRecovery {

@@ -119,7 +119,7 @@ impl ClusterFolder {
     }
 
     /// The ids of a table's backups, in the order of their creation.
-    async fn backup_ids(&self, table: &str) -> stator_backup::Result<BTreeSet<String>> {
+    pub(super) async fn backup_ids(&self, table: &str) -> stator_backup::Result<BTreeSet<String>> {
         let listed = self.store().list(&names::backups_of(&self.name, table)).await?;
         Ok(listed.iter().filter_map(|object| id_of(&object.name)).map(str::to_owned).collect())
     }

@@ -105,7 +105,11 @@ impl<'a> StoredRestore<'a> {
         let started = match existing {
             Some(existing) => self.check_existing(&existing).map(|()| existing)?,
             None => self.start(table, target, common_ms).await.map_err(|error| {
-                self.connection.backup_failure(error).and(&format!("{name} is not restored."))
+                let failure = match error.is_resource_not_found() {
+                    true => Failure::refused(error.message()),
+                    false => self.connection.backup_failure(error),
+                };
+                failure.and(&format!("{name} is not restored."))
             })?,
         };
         let own_ms = started.moment_ms.or(started.source.as_ref().map(|_| started.source_ms));

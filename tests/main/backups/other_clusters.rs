@@ -92,6 +92,8 @@ fn a_released_store_is_listed_verified_and_restored_without_a_write() {
     is_dumped("sessions-restored", "moments/1798669917/sessions.jsonl");
     is_dumped("gone-restored", "moments/1798669917/gone.jsonl");
     assert!(new.run("table ttl sessions-restored -o json").json()["attribute"].is_null());
+    let early = new.run_from(&format!("restore blobs --to {moment}"), copy).refused(1);
+    assert!(early.contains("its first backup (20") && !early.contains("table create"), "{early}");
     let all = new.run_from("restore --all", copy);
     has(&all.err, &["WARNING: the folder has no settings", "backed up blobs again"]);
     assert_eq!(all.ok().lines().count(), 5);
