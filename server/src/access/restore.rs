@@ -104,14 +104,14 @@ impl AccessControl {
         let restore = async {
             if self.security.is_some() {
                 self.restore_revocations(&folder, &settings, &mut answer, cx).await?;
-            } else if settings.requires_tls || settings.keys.len() + settings.revoked.len() > 0 {
-                let why = "the other cluster had certificates: its keys, revocations and TLS need \
+            } else if settings.keys.len() + settings.revoked.len() > 0 {
+                let why = "the other cluster had certificates: its keys and revocations need \
                            nodes with --certs-dir and its cluster.secret";
                 answer.problems.push(why.to_owned());
             }
             if answer.keeps_secrets || request.trusts_store {
                 return self.restore_trusted(&folder.name, &settings, &mut answer, cx).await;
-            } else if settings.are_default() {
+            } else if !settings.need_trust() {
                 return Ok(());
             }
             answer.problems.push(format!(
@@ -200,7 +200,7 @@ impl AccessControl {
         let Stored(mut restored, revision) = last.unwrap_or(Stored(first, 0));
         if restored.cluster != cluster {
             let why = format!("this cluster has the settings and keys of {}", restored.cluster);
-            answer.problems.extend((!settings.are_default()).then_some(why));
+            answer.problems.extend(settings.need_trust().then_some(why));
             return Ok(());
         }
         if let Some(copies) = settings.copies.filter(|it| Some(*it) != restored.copies) {

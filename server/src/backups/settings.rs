@@ -46,10 +46,12 @@ pub(crate) struct TableEntry {
 impl ClusterSettings {
     /// Whether a new cluster with the same flags has these settings by itself.
     pub(crate) fn are_default(&self) -> bool {
-        self.copies.is_none()
-            && !self.enforces_throughput
-            && self.revoked.is_empty()
-            && self.keys.is_empty()
+        !self.need_trust() && self.revoked.is_empty()
+    }
+
+    /// Whether a restore leaves something out unless it trusts the object.
+    pub(crate) fn need_trust(&self) -> bool {
+        self.copies.is_some() || self.enforces_throughput || !self.keys.is_empty()
     }
 }
 

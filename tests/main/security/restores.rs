@@ -114,3 +114,26 @@ async fn a_restored_cluster_has_its_last_revocations_keys_and_settings() {
     assert!(trusted.code == Some(0) && trusted.err.contains("key rotate"), "{trusted:?}");
     assert!(!other.can_read(&shop).await && other.can_read(&key(&other, "rotate shop")).await);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn revocations_alone_need_no_secret() {
+    let temporary = directory();
+    let dir = temporary.path();
+    run(dir, "cert create").ok();
+    run(dir, "cert create --admin bob").ok();
+    let old = Node::start(dir, "old");
+    old.run("table create music --key id:S --partitions 1 --wait").ok();
+    old.run("backup create music").ok();
+    old.run("cert revoke certs/admin-bob/admin.crt").ok();
+    let status = old.run("status -o json").json();
+    let folder = dir.join("store/stator").join(status["cluster_id"].as_str().expect("an id"));
+    let read = || fs::read_to_string(folder.join("settings.json")).unwrap_or_default();
+    until("the revocation is uploaded", async || read().contains(r#"revoked\":[\""#)).await;
+    drop(old);
+
+    let secret = "another secret of at least 32 characters";
+    fs::write(dir.join("certs/cluster.secret"), secret).expect("written");
+    let new = Node::start(dir, "new");
+    new.run("restore --all").ok();
+    assert!(!new.admits_bob());
+}
