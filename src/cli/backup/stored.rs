@@ -63,6 +63,24 @@ pub(crate) async fn only(
     Err(Failure::refused(text))
 }
 
+/// Leaves out the folders that have only settings, if another one has tables. The folder of a
+/// cluster that has restored tables stays, because its keys are the newer ones.
+pub(crate) async fn prefer_tables(
+    connection: &Connection,
+    clusters: Vec<StoredCluster>,
+) -> Result<Vec<StoredCluster>, Failure> {
+    let mut preferred = Vec::new();
+    for cluster in &clusters {
+        if clusters.len() == 1
+            || cluster.tables.iter().any(|it| it.has_recovery || it.restored_from.is_some())
+            || !tables(connection, &cluster.url, false).await?.is_empty()
+        {
+            preferred.push(cluster.clone());
+        }
+    }
+    Ok(if preferred.is_empty() { clusters } else { preferred })
+}
+
 async fn summary(connection: &Connection, cluster: &StoredCluster) -> Result<String, Failure> {
     let tables = tables(connection, &cluster.url, false).await?;
     let times = tables.iter().map(|table| table.latest_ms).chain(cluster.settings_ms);

@@ -129,6 +129,7 @@ impl StoredRestore<'_> {
         }
     }
 
+    /// Gives each table its recovery, or a first backup, in the new cluster's own folder.
     async fn protect_all(&self, tables: &[&StoredTable]) -> Result<(), Failure> {
         let mut result = Ok(());
         if self.options.no_backups || self.has_older_nodes() {
@@ -136,8 +137,16 @@ impl StoredRestore<'_> {
             return result;
         }
         for table in tables {
-            if let Err(why) = self.protect(table).await {
-                print_error(&format!("cannot back up {}: {why}", table.table_name));
+            let name = &table.table_name;
+            let Some(days) = table.recovery_days else {
+                // The table is whole without a new backup, so read access is enough to succeed.
+                if let Err(why) = backup::create_unless_present(self.connection, name).await {
+                    note(format_args!("WARNING: {name} has no backup in this cluster: {why}"));
+                }
+                continue;
+            };
+            if let Err(why) = self.ensure_recovery(name, days).await {
+                print_error(&format!("cannot turn on the recovery of {name}: {why}"));
                 result = Err(Failure::under_replicated(
                     "the tables are restored, but not backed up again: give the nodes a \
                      --backup-store that they can write, and repeat the command. --no-backups \
@@ -148,18 +157,20 @@ impl StoredRestore<'_> {
         result
     }
 
-    /// Gives a table its recovery, or a first backup, in the new cluster's own folder.
-    async fn protect(&self, table: &StoredTable) -> Result<(), Failure> {
-        let (connection, name) = (self.connection, &table.table_name);
-        let (client, failure) = (&connection.client, |error| connection.backup_failure(error));
-        let recovery = client.describe_continuous_backups().table_name(name).send().await;
-        match (recovery.map_err(failure)?.recovery_days, table.recovery_days) {
-            (Some(_), _) => Ok(()),
-            (None, Some(days)) => {
+    /// The nodes turn recovery on by themselves, unless their store fails at that time.
+    async fn ensure_recovery(&self, name: &str, days: u32) -> Result<(), Failure> {
+        let client = &self.connection.client;
+        let result = match client.describe_continuous_backups().table_name(name).send().await {
+            Ok(recovery) if recovery.recovery_days.is_none() => {
                 let request = client.update_continuous_backups().table_name(name).enabled(true);
-                request.recovery_days(days).send().await.map(drop).map_err(failure)
+                request.recovery_days(days).send().await.map(drop)
             }
-            (None, None) => backup::create_unless_present(connection, name).await,
-        }
+            Err(error) if error.is_access_denied() => {
+                note(format_args!("WARNING: cannot check the recovery of {name}: {error}"));
+                Ok(())
+            }
+            described => described.map(drop),
+        };
+        result.map_err(|error| self.connection.backup_failure(error))
     }
 }

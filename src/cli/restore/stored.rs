@@ -31,7 +31,10 @@ impl<'a> StoredRestore<'a> {
         let url = options.from.as_deref().unwrap_or_default();
         let suits_older = options.all && !(options.no_expiry || options.no_backups);
         let cluster = match stored::try_clusters(connection, url).await {
-            Ok(clusters) => stored::only(connection, url, clusters).await?,
+            Ok(clusters) => {
+                let clusters = stored::prefer_tables(connection, clusters).await?;
+                stored::only(connection, url, clusters).await?
+            }
             Err(error) if error.kind() == ErrorKind::UnknownOperation && suits_older => {
                 let mut cluster = StoredCluster::default();
                 url.clone_into(&mut cluster.url);
@@ -103,7 +106,7 @@ impl<'a> StoredRestore<'a> {
         let existing = if options.all { self.existing(target).await } else { None };
         let is_skipped = existing.as_ref().is_some_and(|it| it.is_complete && it.loss.is_none());
         let started = match existing {
-            Some(existing) => self.check_existing(&existing).map(|()| existing)?,
+            Some(existing) => self.check_existing(&existing).await.map(|()| existing)?,
             None => self.start(table, target, common_ms).await.map_err(|error| {
                 let failure = match error.is_resource_not_found() {
                     true => Failure::refused(error.message()),
@@ -144,7 +147,7 @@ impl<'a> StoredRestore<'a> {
     }
 
     /// A table counts as restored only if an earlier run has created it, and an application has not.
-    fn check_existing(&self, existing: &RestoreDescription) -> Result<(), Failure> {
+    async fn check_existing(&self, existing: &RestoreDescription) -> Result<(), Failure> {
         let name = &existing.table_name;
         let why = if self.has_older_nodes() {
             return Ok(());
@@ -155,9 +158,14 @@ impl<'a> StoredRestore<'a> {
         } else {
             return Ok(());
         };
+        // From its own folder, a cluster restores only the tables that it has deleted.
+        let own = self.connection.describe_cluster().await;
+        if own.is_ok_and(|own| own.cluster_id == self.cluster.cluster_id) {
+            return Ok(());
+        }
         Err(Failure::refused(format!(
-            "{name} exists, but {why}: delete it, or restore beside it with `stator restore {name} \
-             --from {}`",
+            "{name} exists, but {why}: keep it, delete it, or restore beside it with `stator \
+             restore {name} --from {}`",
             self.cluster.url
         )))
     }

@@ -221,6 +221,31 @@ fn a_second_loss_omits_no_table_in_silence() {
 }
 
 #[test]
+fn a_restore_of_all_tables_succeeds_if_nothing_is_missing() {
+    let dir = directory();
+    let store = &dir.path().join("store");
+    let start = |name| Cluster::start(dir.path(), name, "--backup-store=store");
+    let old = start("old");
+    old.table("notes");
+    old.run("backup create notes").ok();
+    assert_eq!(old.run_from("restore --all", &old.folder_in(store)).ok(), "");
+    drop(old);
+
+    // A folder with only settings is no second choice.
+    let other = start("other");
+    other.run("admin throughput enforce").ok();
+    let settings = other.folder_in(store).join("settings.json");
+    assert!(eventually(|| settings.exists()));
+    drop(other);
+
+    let new = start("new");
+    fs::write(new.folder_in(store), "no folder").expect("written");
+    let restored = new.run("restore --all");
+    has(&restored.err, &["WARNING: notes has no backup in this cluster"]);
+    has(&restored.ok(), &["restored notes: 1 item"]);
+}
+
+#[test]
 fn a_restore_to_a_moment_keeps_expired_items_on_request() {
     let dir = directory();
     let old = Cluster::start(dir.path(), "old", "--backup-store=store");
