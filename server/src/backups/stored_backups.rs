@@ -177,7 +177,10 @@ impl ClusterFolder {
         };
         match check.await {
             Err(error) if error.is_temporary() => return Err(error),
-            Err(error) => (it.is_available, it.failure) = (false, Some(error.to_string())),
+            Err(error) => {
+                (it.is_available, it.is_damaged) = (false, true);
+                it.failure = Some(error.to_string());
+            }
             Ok(()) => {}
         }
         (it.backup_arn, it.table_name) = (backup_arn(table, id), table.to_owned());

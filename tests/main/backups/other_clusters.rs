@@ -111,6 +111,7 @@ fn a_released_store_is_listed_verified_and_restored_without_a_write() {
     };
     fs::remove_file(before.iter().filter(of_blobs).max().expect("a run")).expect("removed");
     assert_eq!(states(), [true, true, false]);
+    has(&new.run_from("backup list blobs", copy).ok(), &["damaged"]);
     for command in
         ["backup verify blobs-kept", "backup verify --table blobs", "backup verify --all"]
     {
