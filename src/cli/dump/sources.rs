@@ -60,14 +60,27 @@ pub(super) struct Change {
     pub(super) is_incremental: bool,
 }
 
-/// Reads the folders among the paths. Leaves out the marks of dumps, which a pattern such as `*`
-/// includes.
+/// Reads the folders among the paths. Leaves out what a pattern such as `*` adds: the marks of
+/// dumps, and the folder `data` that the given incremental exports share.
 pub(super) fn inputs(paths: &[PathBuf], table: &str) -> Result<Vec<Input>, Failure> {
-    let input = |path: &PathBuf| {
-        let folder = path.is_dir().then(|| Folder::find(path, table)).transpose();
-        Ok((path.clone(), folder.map_err(|why| refused(&name_of(path), why))?))
+    let (mut inputs, mut errors, mut shared) = (Vec::new(), Vec::new(), Vec::<PathBuf>::new());
+    for path in paths.iter().filter(|path| !stator_files::mark::is_mark(path)) {
+        match path.is_dir().then(|| Folder::find(path, table)).transpose() {
+            Ok(folder) => {
+                let file = folder.as_ref().and_then(|it| it.files.first());
+                shared.extend(file.and_then(|it| it.0.parent()?.canonicalize().ok()));
+                inputs.push((path.clone(), folder));
+            }
+            Err(why) => errors.push((path.as_path(), why)),
+        }
+    }
+    let is_shared = |path: &Path| {
+        path.canonicalize().is_ok_and(|real| real.ends_with("data") && shared.contains(&real))
     };
-    paths.iter().filter(|path| !stator_files::mark::is_mark(path)).map(input).collect()
+    match errors.into_iter().find(|(path, _)| !is_shared(path)) {
+        Some((path, why)) => Err(refused(&name_of(path), why)),
+        None => Ok(inputs),
+    }
 }
 
 impl Files {

@@ -45,7 +45,10 @@ fn exports_are_sorted_and_must_continue_the_table() {
         assert!(found.contains(why), "{line}: {found}");
     };
 
-    let found = notes(database, "load all full second first --key id:S");
+    // `AWSDynamoDB/*` includes the folder that incremental exports share.
+    fs::rename(database.dir().join("second/data"), database.dir().join("data")).expect("moved");
+    refuse("none data full", "is not an export");
+    let found = notes(database, "load all data full second first --key id:S");
     assert_eq!(items(database, "all"), [key("b")]);
     assert!(found.ends_with("all has reached 2026-03-01T03:00:00Z\n"), "{found}");
     assert!(!found.contains(" key") && !found.contains("not checked"), "{found}");
