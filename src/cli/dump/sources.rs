@@ -61,10 +61,14 @@ pub(super) struct Change {
 }
 
 /// Reads the folders among the paths. Leaves out what a pattern such as `*` adds: the marks of
-/// dumps, and the folder `data` that the given incremental exports share.
+/// dumps, this load's progress, and the folder `data` that the given incremental exports share.
 pub(super) fn inputs(paths: &[PathBuf], table: &str) -> Result<Vec<Input>, Failure> {
     let (mut inputs, mut errors, mut shared) = (Vec::new(), Vec::new(), Vec::<PathBuf>::new());
-    for path in paths.iter().filter(|path| !stator_files::mark::is_mark(path)) {
+    let progress = format!(".load-{table}.progress");
+    for path in paths {
+        if stator_files::mark::is_mark(path) || path.to_string_lossy().ends_with(&progress) {
+            continue;
+        }
         match path.is_dir().then(|| Folder::find(path, table)).transpose() {
             Ok(folder) => {
                 let file = folder.as_ref().and_then(|it| it.files.first());

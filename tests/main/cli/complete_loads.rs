@@ -57,7 +57,8 @@ fn exports_are_sorted_and_must_continue_the_table() {
     refuse("none full foreign", "another table");
     run(database, "table describe none").refused(1);
 
-    notes(database, "load each full --key id:S");
+    write(database, "old.load-each.progress", "{}");
+    notes(database, "load each full old.load-each.progress --key id:S");
     refuse("each second", "gap");
     refuse("each foreign", "another table");
     for name in ["first", "second", "second"] {
