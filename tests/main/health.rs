@@ -200,3 +200,21 @@ fn a_founder_names_only_the_missing_founders() {
     let page = console.wait_for("/", &[&expected]).text();
     assert!(["node remove", "--lost", "clock"].iter().all(|it| !page.contains(it)), "{page}");
 }
+
+#[test]
+fn conflicts_between_regions_are_reported() {
+    let (running, regions) = crate::regions::start("eu,us");
+    let databases = || regions.iter().map(|(_, database)| database);
+    regions[0].1.run(&["table", "create", "songs", "--key=id:S", "--partitions=1", "--wait"]).ok();
+    regions[0].1.run(&["table", "update", "songs", "--add-region=us", "--wait"]).ok();
+    let write = |database: &Database| {
+        let api = Port(database.endpoints().replace("http://", ""));
+        let put = json!({"TableName": "songs", "Item": {"id": {"S": "a"}, "by": {"S": api.0}}});
+        (0..10).for_each(|_| drop(api.call("PutItem", "", &put)));
+    };
+    assert!(eventually(|| {
+        std::thread::scope(|all| databases().for_each(|it| drop(all.spawn(move || write(it)))));
+        databases().any(|it| it.run(&["status"]).out.contains("writes to songs have conflicted"))
+    }));
+    assert_eq!(running.terminate().0, Some(0));
+}

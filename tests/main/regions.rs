@@ -8,7 +8,7 @@ use stator_test_support::process::{
 };
 
 /// Starts the clusters. Returns them with their region names.
-fn start(regions: &str) -> (Running, Vec<(Value, Database)>) {
+pub(crate) fn start(regions: &str) -> (Running, Vec<(Value, Database)>) {
     let dir = directory();
     let mut command = program(dir.path());
     command.args(["cluster", "--json", "--temp", "--base-port", "0", "--nodes", "1"]);

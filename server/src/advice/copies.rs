@@ -79,7 +79,11 @@ pub fn upgrade_advice(cluster: &DescribeClusterResponse) -> Option<String> {
         steps.push(format!("start node {node}, or run `stator node remove {node}`"));
     }
     let format = upgrade.format_version;
-    let effect = if format <= 5 { "replicas cannot move" } else { "transactions are refused" };
+    let effect = match format {
+        ..=5 => "replicas cannot move",
+        6 => "transactions are refused",
+        _ => "some features of backups are off",
+    };
     (!steps.is_empty()).then(|| {
         format!("the upgrade to format {format} is not finished, so {effect}: {}", steps.join("; "))
     })
