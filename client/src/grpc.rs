@@ -14,9 +14,11 @@
 //! replicas), then the partition's other replicas, then the configured nodes in turn, then all
 //! other nodes that the routes name. So a client outlives the nodes that it started with. Nodes
 //! that were recently unreachable come last. The next node is tried only if the request
-//! **certainly** did not reach the previous one, because no connection was made. For all other
+//! **certainly** did not reach the previous one, because no connection was made. While a
+//! connection is still being opened, the nodes are tried again until the deadline. For all other
 //! errors the [retry policy](crate::retry) decides.
 
+mod any_node;
 mod builder;
 mod cluster;
 mod nodes;
@@ -37,11 +39,13 @@ use stator_model::api::{AnswerDetails, ConsumedCapacity, RequestOptions, ReturnC
 use stator_model::error::{Applied, Cause, Error, ErrorKind, Result, Retry};
 use stator_model::{Answer, Request};
 use stator_proto::operation::Effect;
-use stator_proto::status::{Received, from_status, is_unanswered, never_served};
+use stator_proto::status::Received;
 use stator_proto::v1;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::Instant;
 
+use self::any_node::NodeClient;
 pub use self::builder::GrpcTransportBuilder;
+use self::cluster::call;
 use self::nodes::{Node, Nodes};
 use self::routes::{Preference, RouteCache};
 use self::send::{NodeResponse, send};
@@ -58,6 +62,8 @@ struct Shared {
     nodes: Nodes,
     routes: RouteCache,
     direct: bool,
+    /// How long a call about the cluster waits for connections. The default is its timeout.
+    connecting_max: Option<Duration>,
 }
 
 impl GrpcTransport {
@@ -100,13 +106,7 @@ impl GrpcTransport {
         group: u64,
         timeout: Duration,
     ) -> Result<v1::VerifyPartitionResponse> {
-        let call = |node: Arc<Node>| async move {
-            let mut client = node.client().await?;
-            let mut request = tonic::Request::new(v1::VerifyPartitionRequest { group });
-            request.set_timeout(timeout);
-            Ok(client.verify_partition(request).await)
-        };
-        self.shared.call_any_node(timeout, call).await
+        call!(self.verify_partition(v1::VerifyPartitionRequest { group }), timeout)
     }
 }
 
@@ -149,11 +149,13 @@ struct Unreachable {
     reason: String,
     /// The node is connected, but does not answer.
     is_silent: bool,
+    /// The connection is not open yet, and may still succeed.
+    is_connecting: bool,
 }
 
 impl Unreachable {
     fn because(reason: impl Into<String>) -> Self {
-        Self { reason: reason.into(), is_silent: false }
+        Self { reason: reason.into(), is_silent: false, is_connecting: false }
     }
 }
 
@@ -169,37 +171,42 @@ impl Shared {
         let deadline = Instant::from_std(options.deadline);
         let mut reasons = Vec::new();
         let mut silent = None;
-        // Try each candidate in order. If none is reached, try the last node that did not answer on
-        // its lane once more over gRPC, which waits until the deadline.
-        let candidates = self.nodes.candidates(preference.endpoints());
-        let mut candidates = candidates.map(|node| (node, true));
-        while let Some((node, by_lane)) = candidates.next().or_else(|| silent.take()) {
-            if deadline <= Instant::now() {
-                return Err(deadline_passed(&reasons));
+        loop {
+            let mut is_any_connecting = false;
+            // Try each candidate in order. If none is reached, try the last node that did not answer
+            // on its lane once more over gRPC, which waits until the deadline.
+            let candidates = self.nodes.candidates(preference.endpoints());
+            let mut candidates = candidates.map(|node| (node, true));
+            while let Some((node, by_lane)) = candidates.next().or_else(|| silent.take()) {
+                if deadline <= Instant::now() {
+                    return Err(deadline_passed(&reasons));
+                }
+                match send(&node, request, &options, wanted, by_lane).await {
+                    Ok(Some(response)) => return self.received(response, &preference, &node),
+                    Err(Unreachable { reason, is_silent, is_connecting }) => {
+                        is_any_connecting |= is_connecting;
+                        node.report_failure();
+                        add_reason(&mut reasons, &node, &reason);
+                        // The node may have left the cluster.
+                        let is_routed =
+                            preference.endpoints().iter().any(|it| **it == *node.endpoint());
+                        if let Some(table_name) = preference.table_name().filter(|_| is_routed) {
+                            self.refresh(table_name);
+                        }
+                        if is_silent {
+                            silent = Some((node, false));
+                        }
+                    }
+                    Ok(None) => {
+                        node.report_failure();
+                        return Err(no_answer(effect, node.url()));
+                    }
+                }
             }
-            let sending = send(&node, request, &options, wanted, by_lane);
-            match timeout_at(deadline, sending).await {
-                Ok(Ok(response)) => return self.received(response, &preference, &node),
-                Ok(Err(Unreachable { reason, is_silent })) => {
-                    node.report_failure();
-                    reasons.push(format!("{}: {reason}", node.url()));
-                    // The node may have left the cluster.
-                    let is_routed =
-                        preference.endpoints().iter().any(|it| **it == *node.endpoint());
-                    if let Some(table_name) = preference.table_name().filter(|_| is_routed) {
-                        self.refresh(table_name);
-                    }
-                    if is_silent {
-                        silent = Some((node, false));
-                    }
-                }
-                Err(_) => {
-                    node.report_failure();
-                    return Err(no_answer(effect, node.url()));
-                }
+            if !is_any_connecting {
+                return Err(no_node_reached(&reasons));
             }
         }
-        Err(no_node_reached(&reasons))
     }
 
     /// Updates the node's health and the cached routes from a response, and returns the response's
@@ -293,79 +300,13 @@ impl Shared {
         table_name: &str,
         node_timeout: Duration,
     ) -> Result<v1::DescribeRoutesResponse> {
-        let call = |node: Arc<Node>| async move {
-            let mut client = node.client().await?;
-            let request = v1::DescribeRoutesRequest { table_name: table_name.to_owned() };
-            Ok(client.describe_routes(request).await)
+        let call = |mut client: NodeClient| async move {
+            client
+                .describe_routes(v1::DescribeRoutesRequest { table_name: table_name.to_owned() })
+                .await
         };
-        self.call_any_node(node_timeout, call).await
+        self.call_nodes(Effect::Read, node_timeout, self.connecting_max, call).await
     }
-
-    /// Sends a request to one node after another until one answers. Waits up to `node_timeout` for
-    /// each node.
-    async fn call_any_node<T, F>(
-        &self,
-        node_timeout: Duration,
-        call: impl Fn(Arc<Node>) -> F,
-    ) -> Result<T>
-    where
-        F: Future<Output = Result<Result<tonic::Response<T>, tonic::Status>, Unreachable>>,
-    {
-        self.call_nodes(Effect::Read, node_timeout, call).await
-    }
-
-    /// Like `call_any_node`, but does not repeat a write that may have been applied.
-    async fn call_nodes<T, F>(
-        &self,
-        effect: Effect,
-        node_timeout: Duration,
-        call: impl Fn(Arc<Node>) -> F,
-    ) -> Result<T>
-    where
-        F: Future<Output = Result<Result<tonic::Response<T>, tonic::Status>, Unreachable>>,
-    {
-        let mut reasons = Vec::new();
-        let mut answered = None;
-        for node in self.nodes.candidates(&[]) {
-            let until = Instant::now() + node_timeout;
-            match timeout_at(until, call(Arc::clone(&node))).await {
-                Ok(Ok(Ok(response))) => return Ok(response.into_inner()),
-                Ok(Ok(Err(status))) if never_served(&status) => {
-                    node.report_failure();
-                    reasons.push(format!("{}: {}", node.url(), status.message()));
-                }
-                Ok(Ok(Err(status))) if !has_timed_out(&status) => {
-                    let error = from_status(&status, effect).error;
-                    // During an upgrade, another node may know the method.
-                    if ![ErrorKind::Unavailable, ErrorKind::UnknownOperation]
-                        .contains(&error.kind())
-                    {
-                        return Err(error);
-                    }
-                    answered = Some(error);
-                }
-                Ok(Err(Unreachable { reason, .. })) => {
-                    node.report_failure();
-                    reasons.push(format!("{}: {reason}", node.url()));
-                }
-                Ok(Ok(Err(_))) | Err(_) => {
-                    node.report_failure();
-                    answered = Some(no_answer(effect, node.url()));
-                }
-            }
-            if effect == Effect::Write
-                && answered.as_ref().is_some_and(|it| it.applied() != Applied::No)
-            {
-                break;
-            }
-        }
-        Err(answered.unwrap_or_else(|| no_node_reached(&reasons)))
-    }
-}
-
-/// Whether the request's own timeout has ended the call.
-fn has_timed_out(status: &tonic::Status) -> bool {
-    status.code() == tonic::Code::Cancelled && is_unanswered(status)
 }
 
 /// Clears a table's `refreshing` flag on drop. Otherwise the flag would stay set forever if the
@@ -386,6 +327,14 @@ fn no_answer(effect: Effect, endpoint: &str) -> Error {
     match effect {
         Effect::Read => Error::new(ErrorKind::DeadlineExceeded, text),
         Effect::Write => Error::uncertain(text),
+    }
+}
+
+/// Lists why a node was not reached, once for all attempts.
+fn add_reason(reasons: &mut Vec<String>, node: &Node, reason: &str) {
+    let line = format!("{}: {reason}", node.url());
+    if !reasons.contains(&line) {
+        reasons.push(line);
     }
 }
 

@@ -170,7 +170,15 @@ impl Dialer {
     /// # Errors
     /// The address is invalid or cannot be reached, or the handshake fails.
     pub async fn connect(&self, address: &str) -> io::Result<Socket> {
-        let stream = TcpStream::connect_to(address).await?;
+        self.prepare(address, TcpStream::connect_to(address).await?).await
+    }
+
+    /// The part of [`Dialer::connect`] after TCP has connected.
+    ///
+    /// # Errors
+    /// The handshake fails.
+    #[doc(hidden)]
+    pub async fn prepare(&self, address: &str, stream: TcpStream) -> io::Result<Socket> {
         stream.set_nodelay(true)?;
         let Some(handshake) = &self.0 else { return Ok(stream.into()) };
         let host = address.rsplit_once(':').map_or(address, |(host, _)| host);

@@ -4,6 +4,8 @@
 //! thousand such frames, `h2` closes the connection, which fails all other requests on it. So a
 //! [`Channel`] switches to a new connection before that happens.
 
+mod single;
+
 use std::io;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -48,7 +50,8 @@ struct Connection {
 #[derive(Debug)]
 struct Latest {
     endpoint: Endpoint,
-    dialer: Dialer,
+    /// `None` if the channel never reconnects.
+    dialer: Option<Dialer>,
     /// The header with the access key.
     authorization: Option<HeaderValue>,
     connection: Mutex<Connection>,
@@ -93,7 +96,7 @@ impl Channel {
     fn new(endpoint: Endpoint, access: &Access, channel: transport::Channel) -> Self {
         let latest = Latest {
             endpoint,
-            dialer: access.dialer.clone(),
+            dialer: Some(access.dialer.clone()),
             authorization: access.token.as_ref().and_then(Token::to_header),
             connection: Mutex::new(Connection::new(channel)),
         };
@@ -182,8 +185,8 @@ impl Connection {
 impl Latest {
     fn connection(&self) -> Connection {
         let mut latest = self.connection.lock().unwrap_or_else(PoisonError::into_inner);
-        if latest.needs_reconnect() {
-            *latest = Connection::new(connect_lazy(&self.endpoint, &self.dialer));
+        if let Some(dialer) = self.dialer.as_ref().filter(|_| latest.needs_reconnect()) {
+            *latest = Connection::new(connect_lazy(&self.endpoint, dialer));
         }
         latest.clone()
     }

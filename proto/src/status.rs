@@ -169,7 +169,10 @@ pub fn is_unanswered(status: &Status) -> bool {
 pub fn never_served(status: &Status) -> bool {
     let mut source = std::error::Error::source(status);
     while let Some(error) = source {
-        if error.is::<tonic::ConnectError>() {
+        // With TLS, tonic reports its timeout for connecting in this form.
+        let inner = error.downcast_ref::<std::io::Error>().and_then(std::io::Error::get_ref);
+        let has_timed_out = inner.is_some_and(|inner| inner.is::<tokio::time::error::Elapsed>());
+        if has_timed_out || error.is::<tonic::ConnectError>() {
             return true;
         }
         if let Some(error) = error.downcast_ref::<h2::Error>() {

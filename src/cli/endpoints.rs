@@ -128,7 +128,8 @@ impl Connection {
     ) -> Result<Self, Failure> {
         let Destination { endpoints, credentials, source } = to;
         let (builder, uses_tls) = (credentials.transport()?, credentials.uses_tls(&endpoints));
-        let transport = builder.clone().endpoints(endpoints.clone()).build().map_err(|error| {
+        let transport = builder.clone().endpoints(endpoints.clone()).connecting_max(timeout);
+        let transport = transport.build().map_err(|error| {
             let why = error.message();
             Failure::usage(if why.contains("endpoint") {
                 format!("{why} (from {source})")
@@ -249,7 +250,7 @@ impl Connection {
         }
         if error.is_unreachable() {
             return Failure::unavailable(format!(
-                "{error}\nTried {}. Is the database running? Start a node with `stator serve`, or several with `stator cluster`; or give \
+                "{error}\nThe request was not sent. Tried {}. Is the database running? Start a node with `stator serve`, or several with `stator cluster`; or give \
                  the address of one with --endpoints. For `stator local`, that is --endpoints http://127.0.0.1:8000.",
                 tried_endpoints()
             ));

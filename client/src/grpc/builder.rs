@@ -21,6 +21,7 @@ impl GrpcTransport {
             endpoints: Vec::new(),
             channels_per_node: 1,
             connect_timeout: Duration::from_secs(1),
+            connecting_max: None,
             direct: true,
             lanes: true,
             key: None,
@@ -37,6 +38,7 @@ pub struct GrpcTransportBuilder {
     endpoints: Vec<String>,
     channels_per_node: usize,
     connect_timeout: Duration,
+    connecting_max: Option<Duration>,
     direct: bool,
     lanes: bool,
     key: Option<AccessKey>,
@@ -66,9 +68,17 @@ impl GrpcTransportBuilder {
         self
     }
 
-    /// Sets how long it may take to connect. The default is 1 s.
+    /// Sets how long it may take to connect, before the next node is tried. The default is 1 s. A
+    /// slower TLS handshake continues, and is used if no other node is reached.
     pub fn connect_timeout(mut self, timeout: Duration) -> Self {
-        self.connect_timeout = timeout;
+        self.connect_timeout = timeout.min(Duration::from_secs(24 * 3600));
+        self
+    }
+
+    /// Sets how long the transport's own methods wait for a connection to any node.
+    #[doc(hidden)]
+    pub fn connecting_max(mut self, time: Duration) -> Self {
+        self.connecting_max = Some(time);
         self
     }
 
@@ -126,7 +136,8 @@ impl GrpcTransportBuilder {
         };
         let nodes = Nodes::new(&endpoints, connections)?;
         let routes = RouteCache::default();
-        Ok(GrpcTransport { shared: Arc::new(Shared { nodes, routes, direct: self.direct }) })
+        let Self { direct, connecting_max, .. } = *self;
+        Ok(GrpcTransport { shared: Arc::new(Shared { nodes, routes, direct, connecting_max }) })
     }
 
     /// Reads the certificates.

@@ -1,7 +1,6 @@
 //! Drains and removes nodes, and sets the number of copies. The cluster moves the replicas in the
 //! background, and [`GrpcTransport::describe_cluster`] reports the progress.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use stator_model::error::Result;
@@ -9,7 +8,6 @@ use stator_proto::operation::Effect;
 use stator_proto::v1;
 
 use super::GrpcTransport;
-use super::nodes::Node;
 
 /// The time that a node may take to store a setting.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(10);
@@ -22,14 +20,17 @@ macro_rules! call {
     ($transport:ident.$method:ident($message:expr), $timeout:expr) => {
         call!($transport.$method($message), $timeout, Effect::Read)
     };
-    ($transport:ident.$method:ident($message:expr), $timeout:expr, $effect:expr) => {{
+    ($transport:ident.$method:ident($message:expr), $timeout:expr, $effect:expr) => {
+        call!($transport.$method($message), $timeout, $effect, $transport.shared.connecting_max)
+    };
+    ($transport:ident.$method:ident($message:expr), $timeout:expr, $effect:expr, $connecting:expr) => {{
         let message = $message;
-        let call = |node: Arc<Node>| {
+        let call = |mut client: $crate::grpc::NodeClient| {
             let mut request = tonic::Request::new(Clone::clone(&message));
             request.set_timeout($timeout);
-            async move { Ok(node.client().await?.$method(request).await) }
+            async move { client.$method(request).await }
         };
-        $transport.shared.call_nodes($effect, $timeout, call).await
+        $transport.shared.call_nodes($effect, $timeout, $connecting, call).await
     }};
 }
 pub(super) use call;

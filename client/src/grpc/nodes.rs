@@ -1,23 +1,19 @@
 //! The known nodes: their connections, and whether they were reachable recently.
 
+mod channels;
+
 use std::collections::{BTreeMap, BTreeSet};
-use std::future::poll_fn;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use stator_model::error::{Error, Result};
 use stator_proto::access::Access;
-use stator_proto::channel::Channel;
 use stator_proto::lane::caller::Lane;
-use stator_proto::metadata::MESSAGE_BYTES_MAX;
-use stator_proto::v1::stator_client::StatorClient;
 use tokio::time::{Instant, timeout};
-use tonic::body::Body;
-use tonic::client::GrpcService;
 use tonic::transport::Endpoint;
 
-use super::Unreachable;
+use self::channels::ChannelSlot;
 
 /// The maximum length of an error detail, in bytes. The largest item fits.
 pub(super) const DETAIL_BYTES_MAX: usize = 1024 * 1024;
@@ -146,9 +142,8 @@ pub(super) struct Node {
     url: String,
     address: Endpoint,
     access: Access,
-    /// The timeout for opening a lane.
-    lane_timeout: Duration,
-    channels: Vec<Mutex<Option<Channel>>>,
+    connect_timeout: Duration,
+    channels: Vec<ChannelSlot>,
     lanes: Vec<Mutex<LaneSlot>>,
     turn: AtomicUsize,
     health: Mutex<Health>,
@@ -190,8 +185,6 @@ impl Node {
             )));
         }
         let address = address
-            .connect_timeout(timeout)
-            .tcp_nodelay(true)
             .http2_keep_alive_interval(Duration::from_secs(10))
             .keep_alive_timeout(Duration::from_secs(5))
             // Ping idle connections too. Otherwise, keep-alive pings may never start for a call
@@ -203,7 +196,7 @@ impl Node {
             url: endpoint.replacen("http", if is_plain { "http" } else { "https" }, 1),
             address,
             access: access.clone(),
-            lane_timeout: 2 * timeout,
+            connect_timeout: timeout,
             channels: (0..channels).map(|_| Mutex::new(None)).collect(),
             lanes: (0..lanes).map(|_| Mutex::default()).collect(),
             turn: AtomicUsize::new(0),
@@ -267,32 +260,6 @@ impl Node {
         self.lanes[turn].lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns a client on the next connection, ready to send a request.
-    pub(super) async fn client(&self) -> Result<StatorClient<Channel>, Unreachable> {
-        let turn = self.turn.fetch_add(1, Ordering::Relaxed) % self.channels.len();
-        let slot = &self.channels[turn];
-        // Try twice: a cached channel is dead if the tokio runtime that created it has shut down.
-        // The second attempt creates a new channel.
-        for _ in 0..2 {
-            let mut channel = self.channel(slot);
-            match poll_fn(|cx| GrpcService::<Body>::poll_ready(&mut channel, cx)).await {
-                Ok(()) => {
-                    return Ok(StatorClient::new(channel)
-                        .max_decoding_message_size(MESSAGE_BYTES_MAX)
-                        .max_encoding_message_size(MESSAGE_BYTES_MAX));
-                }
-                Err(_) => *slot.lock().unwrap_or_else(PoisonError::into_inner) = None,
-            }
-        }
-        Err(Unreachable::because("the connection is not ready"))
-    }
-
-    fn channel(&self, slot: &Mutex<Option<Channel>>) -> Channel {
-        let mut slot = slot.lock().unwrap_or_else(PoisonError::into_inner);
-        slot.get_or_insert_with(|| Channel::connect_lazy_with(self.address.clone(), &self.access))
-            .clone()
-    }
-
     /// Records that the node answered.
     pub(super) fn report_success(&self) {
         *self.health.lock().unwrap_or_else(PoisonError::into_inner) = Health::default();
@@ -336,7 +303,8 @@ impl OpenLaneTask {
         let address =
             format!("{}:{}", uri.host().unwrap_or_default(), uri.port_u16().unwrap_or(80));
         let opened =
-            timeout(self.node.lane_timeout, Lane::open_with(&address, &self.node.access)).await;
+            timeout(2 * self.node.connect_timeout, Lane::open_with(&address, &self.node.access))
+                .await;
         let mut slot = self.node.lock_lane(self.turn);
         match opened {
             Ok(Ok(lane)) => *slot = LaneSlot { lane: Some(Arc::new(lane)), ..LaneSlot::default() },

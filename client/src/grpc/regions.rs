@@ -1,13 +1,13 @@
 //! Manages the regions that a cluster knows: other clusters that can have replicas of its tables.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use stator_model::error::Result;
+use stator_proto::operation::Effect;
 use stator_proto::v1;
 
 use super::GrpcTransport;
-use super::nodes::Node;
+use super::cluster::call;
 use crate::endpoints::parse_endpoints;
 
 /// The timeout for adding, removing and listing regions. It is long because the node may have to
@@ -29,11 +29,7 @@ impl GrpcTransport {
         let region_name = region_name.to_owned();
         let endpoints = endpoints.iter().flat_map(|given| parse_endpoints(given)).collect();
         let request = v1::AddRegionRequest { region_name, endpoints };
-        let call = |node: Arc<Node>| {
-            let request = request.clone();
-            async move { Ok(node.client().await?.add_region(request).await) }
-        };
-        let answer = self.shared.call_any_node(TIMEOUT, call).await?;
+        let answer = call!(self.add_region(request), TIMEOUT)?;
         Ok(answer.region.unwrap_or_default())
     }
 
@@ -45,11 +41,7 @@ impl GrpcTransport {
     /// `ResourceInUseException` if tables are in the region and `is_lost` is false.
     pub async fn remove_region(&self, region_name: &str, is_lost: bool) -> Result<()> {
         let request = v1::RemoveRegionRequest { region_name: region_name.to_owned(), is_lost };
-        let call = |node: Arc<Node>| {
-            let request = request.clone();
-            async move { Ok(node.client().await?.remove_region(request).await) }
-        };
-        self.shared.call_any_node(TIMEOUT, call).await.map(|_| ())
+        call!(self.remove_region(request), TIMEOUT).map(|_| ())
     }
 
     /// Lists the known regions. The cluster's own region is included if there are others.
@@ -57,9 +49,6 @@ impl GrpcTransport {
     /// # Errors
     /// `UnavailableException` if no node answers.
     pub async fn regions(&self) -> Result<Vec<v1::RegionDescription>> {
-        let call = |node: Arc<Node>| async move {
-            Ok(node.client().await?.list_regions(v1::ListRegionsRequest {}).await)
-        };
-        self.shared.call_any_node(TIMEOUT, call).await.map(|answer| answer.regions)
+        call!(self.list_regions(v1::ListRegionsRequest {}), TIMEOUT).map(|answer| answer.regions)
     }
 }

@@ -3,7 +3,6 @@
 //! Each node has to adopt such a change. The answers list the nodes that have not confirmed it:
 //! they adopt it when they reach the catalog.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use stator_model::error::Result;
@@ -13,7 +12,6 @@ use stator_proto::v1::{self, AdoptionResponse, KeyResponse};
 
 use super::GrpcTransport;
 use super::cluster::{TIMEOUT, call};
-use super::nodes::Node;
 
 impl GrpcTransport {
     /// Creates an access key with a policy in IAM's format. It may send `rate` requests a second,

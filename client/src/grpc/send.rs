@@ -9,13 +9,15 @@ use stator_model::error::{ErrorCode, Result};
 use stator_model::limits::ITEM_BYTES_MAX;
 use stator_model::{Answer, EncodedItem, Error, Request};
 use stator_proto::capacity::{CapacityRequest as _, CapacityResponse};
+use stator_proto::channel::Channel;
 use stator_proto::lane::caller::{CallFailure, Lane};
 use stator_proto::lane::{self, Kind};
 use stator_proto::metadata;
 use stator_proto::operation::Effect;
 use stator_proto::status::{Received, from_detail_bytes, from_status, never_served};
 use stator_proto::v1;
-use tokio::time::Instant;
+use stator_proto::v1::stator_client::StatorClient;
+use tokio::time::{Instant, timeout_at};
 use tonic::metadata::MetadataValue;
 use tonic::{Response, Status};
 
@@ -37,36 +39,43 @@ pub(super) struct NodeResponse {
 
 /// Sends a request to a node and waits for the response. It uses a lane if `by_lane` is true, the
 /// request is suitable, and a lane is open. Lanes carry no [`RequestOptions`].
+///
+/// `None` if the deadline has passed after the request was sent.
 pub(super) async fn send(
     node: &Arc<Node>,
     request: &Request,
     options: &CallOptions,
     wanted: &RequestOptions,
     by_lane: bool,
-) -> Result<NodeResponse, Unreachable> {
+) -> Result<Option<NodeResponse>, Unreachable> {
+    let deadline = Instant::from_std(options.deadline);
     if by_lane && *wanted == RequestOptions::default() && lane::takes(request) {
         match node.lane() {
             Some(lane) => {
-                if let Some(response) = send_by_lane(&lane, request, options).await? {
-                    return Ok(response);
+                let sent = timeout_at(deadline, send_by_lane(&lane, request, options)).await;
+                let Ok(response) = sent else { return Ok(None) };
+                if let Some(response) = response? {
+                    return Ok(Some(response));
                 }
             }
             None if node.is_silent() => return Err(silent_node()),
             None => {}
         }
     }
+    let send = |client| async move {
+        timeout_at(deadline, send_by_grpc(client, request, options, wanted)).await.ok().transpose()
+    };
     // The future of a gRPC call is large, and requests on lanes would have to copy it.
-    Box::pin(send_by_grpc(node, request, options, wanted)).await
+    Box::pin(node.with_client(Some(deadline), send)).await
 }
 
 async fn send_by_grpc(
-    node: &Arc<Node>,
+    mut client: StatorClient<Channel>,
     request: &Request,
     options: &CallOptions,
     wanted: &RequestOptions,
 ) -> Result<NodeResponse, Unreachable> {
     let effect = Effect::of(request);
-    let mut client = node.client().await?;
 
     macro_rules! call {
         (

@@ -1,7 +1,6 @@
 //! Runs statements of PartiQL. They go to the next node if one cannot serve. Only a transaction is
 //! repeated after an uncertain result, because it has a token.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use stator_model::error::Result;
@@ -11,7 +10,6 @@ use stator_proto::v1::{ExecuteStatementRequest, ExecuteTransactionRequest, State
 
 use super::GrpcTransport;
 use super::cluster::call;
-use super::nodes::Node;
 use crate::entropy::Entropy;
 use crate::retry::RetryPolicy;
 use crate::retry::attempts::{Attempts, in_time};
@@ -42,7 +40,7 @@ impl GrpcTransport {
         timeout: Duration,
     ) -> Result<StatementResponse> {
         let send = |request, left| async move {
-            call!(self.execute_transaction(request), left, Effect::Write)
+            call!(self.execute_transaction(request), left, Effect::Write, None)
         };
         send_with_token(request, timeout, send).await
     }

@@ -1,6 +1,7 @@
 //! The transport against real servers of the generated service, with scripted answers.
 
 mod abandoned_calls;
+mod connecting;
 mod fake;
 mod large_requests;
 mod moving_nodes;
@@ -52,13 +53,14 @@ async fn unreachable() -> String {
     format!("http://{}", listener.local_addr().unwrap())
 }
 
-/// A server that accepts a connection, reads the first bytes, and closes it.
+/// A server that accepts a connection, and closes it when a request begins to arrive.
 async fn resetting_endpoint() -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let endpoint = format!("http://{}", listener.local_addr().unwrap());
     tokio::spawn(async move {
         while let Ok((mut stream, _)) = listener.accept().await {
-            let _ = stream.read(&mut [0; 1024]).await;
+            // HTTP/2 sends fewer bytes before its first request.
+            tokio::spawn(async move { stream.read_exact(&mut [0; 128]).await });
         }
     });
     endpoint
@@ -238,15 +240,17 @@ async fn a_call_to_any_node_passes_over_a_frozen_one() {
     let (frozen, node) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), Fake::start().await);
     let frozen = format!("http://{}", frozen.local_addr().unwrap());
     let transport = transport(&[&frozen, &node.endpoint]);
-    let call = |node: Arc<Node>| {
+    let is_first = std::cell::Cell::new(true);
+    let call = |mut client: NodeClient| {
         let mut request = tonic::Request::new(v1::DescribeClusterRequest {});
-        if node.url().contains(&frozen) {
+        if is_first.take() {
             // The request's own timeout comes first.
             request.set_timeout(Duration::from_millis(10));
         }
-        async move { Ok(node.client().await?.describe_cluster(request).await) }
+        async move { client.describe_cluster(request).await }
     };
-    let cluster = transport.shared.call_any_node(Duration::from_secs(60), call).await;
+    let cluster =
+        transport.shared.call_nodes(Effect::Read, Duration::from_secs(60), None, call).await;
     assert_eq!(cluster.unwrap().cluster_id, "c");
 }
 
