@@ -18,7 +18,7 @@ use opentelemetry::trace::{
 };
 use opentelemetry::{Context, KeyValue};
 use opentelemetry_sdk::Resource;
-use opentelemetry_sdk::trace::{SdkTracer, SdkTracerProvider};
+use opentelemetry_sdk::trace::{Config, SdkTracer, SdkTracerProvider, ShouldSample};
 
 use self::export::{Exporter, LastProblem};
 use crate::config::NodeConfig;
@@ -32,6 +32,8 @@ const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 pub(crate) struct Tracer {
     provider: SdkTracerProvider,
     tracer: SdkTracer,
+    /// The same as the provider's, from OpenTelemetry's variables.
+    sampler: Box<dyn ShouldSample>,
     problem: LastProblem,
 }
 
@@ -59,7 +61,8 @@ impl Tracer {
         }
         let provider = SdkTracerProvider::builder().with_resource(resource.build());
         let provider = provider.with_batch_exporter(exporter).build();
-        Ok(Some(Arc::new(Self { tracer: provider.tracer("stator"), provider, problem })))
+        let sampler = Config::default().sampler;
+        Ok(Some(Arc::new(Self { tracer: provider.tracer("stator"), provider, sampler, problem })))
     }
 
     /// Starts the span of a request that has just arrived, as a child of the one in its headers.
@@ -69,7 +72,7 @@ impl Tracer {
         header: impl Fn(&str) -> Option<&'a str>,
         now_ns: u64,
     ) -> Option<Arc<Trace>> {
-        let parent = parent::of_headers(header);
+        let parent = parent::of_headers(header, &*self.sampler);
         let parent =
             parent.map_or_else(Context::new, |it| Context::new().with_remote_span_context(it));
         #[expect(
