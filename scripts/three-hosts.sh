@@ -43,6 +43,8 @@ ip address add 10.0.0.9/24 dev network
 ip link set network up
 hosts='## Set up three hosts'
 eval "$(block "$hosts" 1)"
+mkdir copies
+cp -R certs/10.* copies
 for n in 1 2 3; do
   ip link add "to$n" type veth peer name "of$n"
   ip link set "to$n" master network up
@@ -53,26 +55,50 @@ for n in 1 2 3; do
     until ip link set of$n up 2>/dev/null; do sleep 0.1; done
     ip address add 10.0.0.$n/24 dev of$n
     mount -t tmpfs host /var/lib && mount -t tmpfs host /etc
-    mkdir /etc/stator && cp -r certs/10.0.0.$n /etc/stator/certs
+    mkdir /etc/stator && ln -s $PWD/copies/10.0.0.$n /etc/stator/certs
     exec $serve" >"node$n.log" 2>&1 &
   until [ -e "host$n" ]; do sleep 0.1; done
   ip link set "of$n" netns $!
 done
 for n in 1 2 3; do wait_for "node$n.log"; done
+if stator table list --endpoints 10.0.0.1:7400; then exit 1; fi
+use_table() {
+  eval "$(block "$hosts" 4)" | tee scan.json
+  grep -q Acme scan.json
+}
 (
   eval "$(block "$hosts" 3)"
-  eval "$(block "$hosts" 4)" | tee scan.json
-)
-grep -q Acme scan.json
-if stator table list --endpoints 10.0.0.1:7400; then exit 1; fi
+  use_table
 
-echo '== with the certificates of OpenSSL'
+  echo '== with another authority'
+  cp -R certs old
+  mapfile -t steps < <(block '### Change the authority' 1)
+  for step in "${steps[@]}"; do
+    eval "$step"
+    cp -R certs/10.* copies
+    # The nodes reload their files.
+    sleep 3
+    use_table
+  done
+  cp certs/ca.crt old
+  if stator table list --certs-dir old; then exit 1; fi
+
+  echo '== without a node that was broken into'
+  stator cert revoke certs/10.0.0.3/node.crt
+  stator item put music --item '{"artist": "Later"}' || stator item put music --item '{"artist": "Later"}'
+  stator node remove 3
+)
+
+echo '== with an intermediate authority of OpenSSL'
 mkdir pki
 cd pki
-openssl req -x509 -newkey rsa:2048 -noenc -days 1 -out ca.crt -keyout ca.key -subj /CN=authority 2>/dev/null
+openssl req -x509 -newkey rsa:2048 -noenc -days 1 -out root.crt -keyout root.key -subj /CN=root -addext keyUsage=keyCertSign 2>/dev/null
+openssl req -x509 -CA root.crt -CAkey root.key -newkey rsa:2048 -noenc -days 1 -out ca.crt -keyout ca.key -subj /CN=authority -addext keyUsage=keyCertSign 2>/dev/null
 eval "$(block '### Use your own PKI' 1)" 2>/dev/null
 stator serve --certs-dir . --data-dir data >node.log 2>&1 &
 wait_for node.log
 stator key create app --role read --save app.credentials --certs-dir .
 stator table list --certs-dir . --key-file app.credentials
+cat ca.crt root.crt >chain.crt
+AWS_SHARED_CREDENTIALS_FILE=app.credentials aws dynamodb list-tables --ca-bundle chain.crt --region us-east-1 --endpoint-url https://127.0.0.1:7400
 echo '== all commands have worked'

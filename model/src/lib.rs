@@ -41,6 +41,8 @@ pub mod read;
 pub mod schema;
 pub mod shape;
 pub mod size;
+#[doc(hidden)]
+pub mod spelling;
 pub mod stream;
 pub mod value;
 pub mod write;

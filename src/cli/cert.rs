@@ -1,6 +1,7 @@
 //! `stator cert`: creates, shows and revokes certificates, and switches a cluster to TLS.
 
 pub(super) mod folder;
+mod revoke;
 
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
@@ -28,16 +29,13 @@ pub(crate) struct Cert {
 enum Command {
     Create(Create),
     Show(Show),
-    /// Make the cluster refuse the certificate of a node or an administrator, for good
+    Revoke(revoke::Revoke),
+    /// Create a new authority, which signs all further certificates
     ///
-    /// The certificate may also be that of a node in another region. Each region has its own list.
-    Revoke {
-        /// File of the certificate, or its serial number
-        #[arg(value_name = "FILE|SERIAL")]
-        certificate: String,
-        #[command(flatten)]
-        endpoints: Endpoints,
-    },
+    /// Each ca.crt in the folder then has the new and the old authorities. cluster.secret stays.
+    AddAuthority(Authorities),
+    /// Remove the old authorities from each ca.crt in the folder, once all certificates are renewed
+    RemoveOldAuthorities(Authorities),
     /// Make a running cluster refuse connections without TLS and callers without a key, for good
     ///
     /// First restart each node with --certs-dir and --insecure, and give all clients a key.
@@ -72,6 +70,13 @@ struct Create {
     /// Make new certificates valid for this many days; a new authority lasts ten years
     #[arg(long, value_name = "DAYS", default_value = "730", value_parser = number::from(1..=folder::AUTHORITY_DAYS))]
     days: u16,
+}
+
+#[derive(Debug, clap::Args)]
+struct Authorities {
+    /// Change this folder
+    #[arg(long, value_name = "DIR", default_value = DIR, env = "STATOR_CERTS_DIR", hide_env_values = true)]
+    certs_dir: PathBuf,
 }
 
 /// Show the certificates in a folder and its subfolders
@@ -116,13 +121,19 @@ pub(crate) async fn run(cert: Cert) -> Result<(), Failure> {
     match cert.command {
         Command::Create(create) => create.run(),
         Command::Show(show) => show.run(),
-        Command::Revoke { certificate, endpoints } => {
-            let (serial, connection) = (serial_of(&certificate)?, endpoints.connect()?);
-            let answer = connection.transport.revoke_certificate(&serial).await;
-            warn_of_unconfirmed(
-                &answer.map_err(|it| connection.cluster_failure(it))?.unconfirmed_node_ids,
-            );
-            print(format_args!("revoked the certificate {serial}"))
+        Command::Revoke(revoke) => revoke.run().await,
+        Command::AddAuthority(Authorities { certs_dir }) => {
+            let old_key = folder::add_authority(&certs_dir)?;
+            print(format_args!(
+                "created an authority, and kept the old key as {}",
+                old_key.display()
+            ))?;
+            note("Give ca.crt to all nodes, clients and regions. Then renew all certificates.");
+            Ok(())
+        }
+        Command::RemoveOldAuthorities(Authorities { certs_dir }) => {
+            folder::remove_old_authorities(&certs_dir)?;
+            print("ca.crt has only the new authority: give it to all nodes, clients and regions")
         }
         Command::RequireTls(endpoints) => {
             let connection = endpoints.connect()?;
@@ -140,17 +151,15 @@ pub(crate) async fn run(cert: Cert) -> Result<(), Failure> {
     }
 }
 
-fn serial_of(given: &str) -> Result<String, Failure> {
-    match Certificate::parse_serial(given) {
-        Some(serial) if !Path::new(given).exists() => Ok(serial),
-        _ => {
-            let certificate =
-                Certificate::read(Path::new(given)).map_err(Failure::usage)?.remove(0);
-            let serial = certificate.role.map(|_| certificate.serial);
-            serial.ok_or_else(|| {
-                Failure::usage(format!("{given} is not a node's or an administrator's"))
-            })
-        }
+/// Warns if the certificate in a file ends within two weeks.
+pub(super) fn warn_of_expiry(file: &Path) {
+    const SOON_MS: u64 = 14 * 86_400_000;
+    let (now_ms, chain) = (stator_machine::wall_ms(), Certificate::read(file).unwrap_or_default());
+    if let Some(end) =
+        chain.iter().map(|it| it.expires_ms).min().filter(|it| *it < now_ms + SOON_MS)
+    {
+        let (file, verb) = (file.display(), if end <= now_ms { "expired" } else { "expires" });
+        note(format_args!("WARNING: {file} {verb} at {}: renew it", time(end)));
     }
 }
 
@@ -171,10 +180,16 @@ impl Create {
         if let Some(name) = &self.admin {
             written.push(folder.add_admin(Some(name), self.renew)?);
         }
-        for Written { file, is_kept } in written {
+        for Written { file, is_kept, replaced } in written {
             let (done, more) =
                 if is_kept { ("kept", ": --renew replaces it") } else { ("created", "") };
             print(format_args!("{done} {}{more}", file.display()))?;
+            if let Some(old) = replaced {
+                note(format_args!(
+                    "The old certificate stays valid. Once the new one is in use, run: stator cert revoke {}",
+                    old.display()
+                ));
+            }
         }
         if folder.is_new {
             let key = stator_tls::files::AUTHORITY.key(&self.certs_dir);
@@ -192,6 +207,9 @@ impl Show {
         let mut found = Vec::new();
         for file in folder::certificate_files(&dir)? {
             let certificates = Certificate::read(&file).map_err(Failure::refused)?;
+            if certificates[0].role.is_some() {
+                warn_of_expiry(&file);
+            }
             found.extend(certificates.into_iter().map(|it| (file.display().to_string(), it)));
         }
         let role = |certificate: &Certificate| match certificate.role {

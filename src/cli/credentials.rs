@@ -1,11 +1,14 @@
 //! The certificates and the access key with which a command connects.
 
 use std::path::{Path, PathBuf};
+use std::sync::Once;
 
 use stator_client::{AccessKey, GrpcTransport, GrpcTransportBuilder};
 use stator_machine::socket::Dialer;
 use stator_tls::ClientTls;
+use stator_tls::files::ADMIN;
 
+use super::cert::warn_of_expiry;
 use super::cluster::Record;
 use super::output::Failure;
 
@@ -63,6 +66,10 @@ impl Credentials {
 
     /// Starts to build a transport that uses them.
     pub(crate) fn transport(&self) -> Result<GrpcTransportBuilder, Failure> {
+        static WARNING: Once = Once::new();
+        if let (Some(dir), None, None) = (&self.certs_dir, &self.key_file, &self.profile) {
+            WARNING.call_once(|| warn_of_expiry(&ADMIN.certificate(dir)));
+        }
         let builder =
             self.certs_dir.iter().fold(GrpcTransport::builder(), |it, dir| it.certs_dir(dir));
         Ok(self.key()?.into_iter().fold(builder, GrpcTransportBuilder::access_key))

@@ -3,14 +3,19 @@
 use std::path::Path;
 use std::time::Duration;
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
     Issuer, KeyPair, KeyUsagePurpose, SerialNumber,
 };
+use rustls::pki_types::CertificateDer;
+use rustls::sign::CertifiedKey;
+use x509_parser::prelude::{FromDer as _, X509Certificate};
 
-use crate::files::{AUTHORITY, read_key, read_pair};
+use crate::files::{AUTHORITY, read_certificates, read_key};
 use crate::secret::random_bytes;
-use crate::{Error, Result, Role};
+use crate::{Error, PROVIDER, Result, Role};
 
 /// A certificate is valid from this long before it is issued, for machines whose clocks are behind.
 const BACKDATED: Duration = Duration::from_secs(3600);
@@ -25,7 +30,10 @@ pub struct Issued {
 }
 
 /// An authority, with its private key.
-pub struct Authority(Issuer<'static, KeyPair>);
+pub struct Authority {
+    issuer: Issuer<'static, KeyPair>,
+    certificate: CertificateDer<'static>,
+}
 
 impl Authority {
     /// Creates an authority that ends at `expires_ms`, in milliseconds since the Unix epoch.
@@ -39,21 +47,51 @@ impl Authority {
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         let key = KeyPair::generate().map_err(Error::new)?;
-        let certificate = params.self_signed(&key).map_err(Error::new)?.pem();
-        let issued = Issued { certificate, key: key.serialize_pem() };
-        Ok((Self(Issuer::new(params, key)), issued))
+        let certificate = params.self_signed(&key).map_err(Error::new)?;
+        let issued = Issued { certificate: certificate.pem(), key: key.serialize_pem() };
+        Ok((
+            Self { issuer: Issuer::new(params, key), certificate: certificate.der().clone() },
+            issued,
+        ))
     }
 
-    /// Reads the authority in a folder.
+    /// Reads the authority in a folder. Of several certificates, it takes the one of its key.
     ///
     /// # Errors
     /// Its certificate or key is missing or invalid.
     pub fn load(dir: &Path) -> Result<Self> {
-        let (certificate, key) = (AUTHORITY.certificate(dir), AUTHORITY.key(dir));
-        let chain = read_pair(&certificate, &key)?.cert;
-        let key = KeyPair::try_from(&read_key(&key)?).map_err(|it| Error::of_file(&key, it))?;
-        let issuer = Issuer::from_ca_cert_der(&chain[0], key);
-        issuer.map(Self).map_err(|error| Error::of_file(&certificate, error))
+        let (file, key_file) = (AUTHORITY.certificate(dir), AUTHORITY.key(dir));
+        let (all, key) = (read_certificates(&file)?, read_key(&key_file)?);
+        let pair = KeyPair::try_from(&key).map_err(|it| Error::of_file(&key_file, it))?;
+        let is_own = |it: &CertificateDer<'static>| {
+            CertifiedKey::from_der(vec![it.clone()], key.clone_key(), &PROVIDER).is_ok()
+        };
+        let certificate = all.into_iter().find(is_own).ok_or_else(|| {
+            Error::of_file(&key_file, format_args!("not the key of {}", file.display()))
+        })?;
+        let issuer =
+            Issuer::from_ca_cert_der(&certificate, pair).map_err(|it| Error::of_file(&file, it))?;
+        Ok(Self { issuer, certificate })
+    }
+
+    /// Its own certificate, in PEM.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn certificate(&self) -> String {
+        let lines: Vec<_> = self.certificate.chunks(48).map(|it| STANDARD.encode(it)).collect();
+        format!("-----BEGIN CERTIFICATE-----\n{}\n-----END CERTIFICATE-----\n", lines.join("\n"))
+    }
+
+    /// Whether the first certificate in a file names this authority as its issuer.
+    ///
+    /// # Errors
+    /// The file has no certificate.
+    #[doc(hidden)]
+    pub fn has_issued(&self, file: &Path) -> Result<bool> {
+        let chain = read_certificates(file)?;
+        let [own, other] =
+            [&self.certificate, &chain[0]].map(|it| X509Certificate::from_der(it).ok());
+        Ok(own.zip(other).is_some_and(|((_, own), (_, other))| own.subject() == other.issuer()))
     }
 
     /// Issues a certificate. `hosts` are the names and IP addresses of a node.
@@ -77,7 +115,7 @@ impl Authority {
             params.extended_key_usages.push(ExtendedKeyUsagePurpose::ServerAuth);
         }
         let key = KeyPair::generate().map_err(Error::new)?;
-        let certificate = params.signed_by(&key, &self.0).map_err(Error::new)?.pem();
+        let certificate = params.signed_by(&key, &self.issuer).map_err(Error::new)?.pem();
         Ok(Issued { certificate, key: key.serialize_pem() })
     }
 }

@@ -84,12 +84,21 @@ impl GrpcTransport {
     /// Makes the cluster refuse the certificate with this hexadecimal serial number, for good.
     ///
     /// # Errors
-    /// `ResourceInUseException` if a running node uses it.
+    /// `ResourceInUseException` if a partition has no quorum without the nodes that use it.
+    /// `UnavailableException` if only such nodes are reached.
     pub async fn revoke_certificate(&self, serial: &str) -> Result<AdoptionResponse> {
-        call!(
-            self.revoke_certificate(v1::RevokeCertificateRequest { serial: serial.into() }),
-            TIMEOUT
-        )
+        let request = v1::RevokeCertificateRequest { serial: serial.into(), is_forced: false };
+        call!(self.revoke_certificate(request), TIMEOUT)
+    }
+
+    /// Like [`revoke_certificate`](Self::revoke_certificate), even if partitions lose their quorum.
+    /// They serve again once the nodes have new certificates.
+    ///
+    /// # Errors
+    /// `UnavailableException` if no node is reachable, or the catalog has no quorum.
+    pub async fn force_revoke_certificate(&self, serial: &str) -> Result<AdoptionResponse> {
+        let request = v1::RevokeCertificateRequest { serial: serial.into(), is_forced: true };
+        call!(self.revoke_certificate(request), TIMEOUT)
     }
 
     /// Makes the cluster refuse connections without TLS and anonymous callers, for good.

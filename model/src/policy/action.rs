@@ -5,6 +5,7 @@ use std::fmt;
 use super::Effect;
 use super::pattern::matches;
 use crate::shape::OPERATIONS;
+use crate::spelling::distance;
 use crate::{Error, Result};
 
 /// DynamoDB's actions that are not operations. Policies may name those of features that Stator
@@ -24,6 +25,18 @@ const OF_DYNAMODB: [&str; 14] = [
     "RestoreTableFromAwsBackup",
     "StartAwsBackupJob",
     "UpdateGlobalTableVersion",
+];
+
+/// More of them. Nodes of version 0.1.2 cannot read a policy that names one.
+const LATER: [&str; 8] = [
+    "AssociateTableReplica",
+    "CreateGlobalTableWitness",
+    "DeleteGlobalTableWitness",
+    "InjectError",
+    "ReadDataForReplication",
+    "ReplicateSettings",
+    "UpdateAbacStatus",
+    "WriteDataForReplication",
 ];
 
 /// Stator's own actions.
@@ -54,7 +67,8 @@ const COMPOSITE: [&str; 5] = [
     "TransactWriteItems",
 ];
 
-const FIRST_OF_STATOR: usize = OPERATIONS.len() + OF_DYNAMODB.len();
+const FIRST_LATER: usize = OPERATIONS.len() + OF_DYNAMODB.len();
+const FIRST_OF_STATOR: usize = FIRST_LATER + LATER.len();
 /// The number of actions that a policy can name.
 const COUNT: usize = FIRST_OF_STATOR + OF_STATOR.len();
 const _: () = assert!(COUNT + 2 <= u128::BITS as usize);
@@ -96,10 +110,27 @@ impl Action {
         Self(at)
     }
 
+    /// For an action on a job of a table, the word for the job in its ARN.
+    pub(super) fn job(self) -> Option<&'static str> {
+        const JOBS: [(Action, &str); 4] = [
+            (Action::named("DescribeExport"), "export"),
+            (Action::named("DescribeImport"), "import"),
+            (Action::named("DescribeBulkOperation"), "bulk-operation"),
+            (Action::named("CancelBulkOperation"), "bulk-operation"),
+        ];
+        JOBS.iter().find(|(action, _)| *action == self).map(|(_, job)| *job)
+    }
+
+    /// Whether version 0.1.2 lacks it.
+    fn is_later(self) -> bool {
+        LATER.contains(&self.name()) || self == const { Self::named("DeleteStoredBackups") }
+    }
+
     const fn name(self) -> &'static str {
         match self.0 {
             at if at < OPERATIONS.len() => OPERATIONS[at],
-            at if at < FIRST_OF_STATOR => OF_DYNAMODB[at - OPERATIONS.len()],
+            at if at < FIRST_LATER => OF_DYNAMODB[at - OPERATIONS.len()],
+            at if at < FIRST_OF_STATOR => LATER[at - FIRST_LATER],
             at if at < COUNT => OF_STATOR[at - FIRST_OF_STATOR],
             COUNT => "DescribeRoutes",
             _ => "Replicate",
@@ -116,32 +147,52 @@ impl fmt::Display for Action {
 
 /// A set of actions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Actions(u128);
+pub(super) struct Actions {
+    bits: u128,
+    /// Whether a pattern matches only actions that version 0.1.2 lacks.
+    pub(super) names_later: bool,
+}
 
 impl Actions {
     /// The actions that match one of the patterns. As in IAM, case does not matter.
     pub(super) fn matching(patterns: &[&str], effect: Effect) -> Result<Self> {
         let names: Vec<_> = (0..COUNT).map(|at| Action(at).to_string().to_lowercase()).collect();
-        let mut all = 0;
+        let (mut all, mut names_later) = (0, false);
         for pattern in patterns {
             let lower = pattern.to_ascii_lowercase();
             let matching = (0..COUNT).filter(|at| matches(&lower, &names[*at]));
             let found: Vec<_> = matching.map(Action).collect();
             let is_composite = |action: &Action| COMPOSITE.contains(&action.name());
             let why = if found.is_empty() {
-                "is unknown: expected an action that begins with dynamodb: or stator:"
+                &format!("is unknown: {}", advice(&lower, &names))
             } else if effect == Effect::Deny && found.iter().all(is_composite) {
                 "cannot be denied: deny the actions of its parts, such as dynamodb:PutItem"
             } else {
                 all = found.iter().fold(all, |all, action| all | 1 << action.0);
+                names_later |= found.iter().all(|it| it.is_later());
                 continue;
             };
             return Err(Error::validation(format!("the action {pattern:?} {why}")));
         }
-        Ok(Self(all))
+        Ok(Self { bits: all, names_later })
     }
 
     pub(super) const fn contains(self, action: Action) -> bool {
-        self.0 & 1 << action.0 != 0
+        self.bits & 1 << action.0 != 0
+    }
+}
+
+/// How to correct a pattern that matches none of the `names`. All are in lower case.
+fn advice(pattern: &str, names: &[String]) -> String {
+    const EDITS_MAX: usize = 2;
+    let (service, given) = pattern.split_once(':').unwrap_or(("", pattern));
+    if !["", "dynamodb", "stator"].contains(&service) {
+        return "expected an action that begins with dynamodb: or stator:".to_owned();
+    }
+    let names = names.iter().map(|name| name.rsplit(':').next().unwrap_or_default()).enumerate();
+    let near = names.filter(|(_, name)| name.len().abs_diff(given.len()) <= EDITS_MAX);
+    match near.map(|(at, name)| (distance(given, name), at)).min() {
+        Some((..=EDITS_MAX, at)) => format!("did you mean {}?", Action(at)),
+        _ => "expected the name of an action, as in dynamodb:GetItem".to_owned(),
     }
 }

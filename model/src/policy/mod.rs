@@ -60,8 +60,12 @@ impl Statement {
     }
 
     fn matches(&self, action: Action, resource: Resource<'_>) -> bool {
-        self.actions.contains(action)
-            && self.resources.iter().any(|pattern| pattern.matches(resource, self.effect))
+        let covers = |pattern: &ResourcePattern| {
+            pattern.matches(resource, self.effect)
+                || self.effect == Effect::Deny
+                    && action.job().is_some_and(|job| pattern.matches_jobs(resource, job))
+        };
+        self.actions.contains(action) && self.resources.iter().any(covers)
     }
 }
 
@@ -87,6 +91,13 @@ impl Policy {
     #[must_use]
     pub const fn new(statements: Vec<Statement>) -> Self {
         Self(statements)
+    }
+
+    /// Whether it names an action that version 0.1.2 does not know.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn names_later_actions(&self) -> bool {
+        self.0.iter().any(|statement| statement.actions.names_later)
     }
 
     /// Decides about an action on a resource.

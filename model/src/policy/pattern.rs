@@ -109,6 +109,13 @@ impl ResourcePattern {
         Ok(Self::Path(path.to_owned(), path.split('/').map(str::to_owned).collect()))
     }
 
+    /// Whether it matches a table's jobs of one kind, such as its exports. Their ARNs are below the
+    /// table's.
+    pub(super) fn matches_jobs(&self, table: Resource<'_>, job: &str) -> bool {
+        let Self::Path(path, _) = self else { return true };
+        table.table_name().is_some_and(|name| matches(path, &format!("table/{name}/{job}/*")))
+    }
+
     /// In IAM a wildcard also matches slashes, so `table/*_test` covers the index `by_test` of every
     /// table. A `Deny` does the same. In an `Allow`, only a `*` at the end matches slashes.
     pub(super) fn matches(&self, resource: Resource<'_>, effect: Effect) -> bool {

@@ -69,7 +69,10 @@ fn what_cannot_be_evaluated_is_refused_by_name() {
         (json!({"Effect": "allow"}), "allow"),
         (json!({"NotAction": "dynamodb:Scan"}), "NotAction"),
         (json!({"Principal": "*"}), "Principal"),
-        (json!({"Action": "dynamodb:GetItems"}), "dynamodb:GetItems"),
+        (json!({"Action": "dynamodb:GetItems"}), "did you mean dynamodb:GetItem?"),
+        (json!({"Action": "Qurey"}), "did you mean dynamodb:Query?"),
+        (json!({"Action": "dynamodb:ManageKeys"}), "did you mean stator:ManageKeys?"),
+        (json!({"Action": "dynamodb:Everything"}), "expected the name of an action"),
         (json!({"Action": "cloudwatch:*"}), "cloudwatch:*"),
         (json!({"Action": []}), "Action is empty"),
         (json!({"Resource": "scores"}), "expected * or arn:"),
@@ -83,6 +86,14 @@ fn what_cannot_be_evaluated_is_refused_by_name() {
     }
     let twice = with(&json!({})).replace("\"Effect\"", "\"Effect\": \"Deny\", \"Effect\"");
     assert!(parse(&twice).expect_err("refused").message().contains("\"Effect\" appears twice"));
+}
+
+#[test]
+fn a_policy_knows_whether_older_nodes_can_read_it() {
+    for (action, is_later) in [("UpdateAbacStatus", true), ("*Witness", true), ("Update*", false)] {
+        let policy = parse(&with(&json!({"Action": ["*", format!("dynamodb:{action}")]})));
+        assert_eq!(policy.expect(action).names_later_actions(), is_later, "{action}");
+    }
 }
 
 #[test]

@@ -1,5 +1,4 @@
-//! Changes that every node has to adopt: revoked certificates, the switch to TLS (S10), and the
-//! enforcement of throughput.
+//! Changes that every node has to adopt: the switch to TLS (S10), and the enforcement of throughput.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -12,7 +11,6 @@ use stator_consensus::NodeId;
 use stator_model::{Error, ErrorKind, Result};
 use stator_proto::peer::v1::RefreshAccessRequest;
 use stator_proto::v1::{self, AdoptionResponse, NodeSecurity};
-use stator_tls::Certificate;
 
 use super::AccessControl;
 use crate::context::CallContext;
@@ -20,34 +18,8 @@ use crate::errors::unavailable;
 
 /// How long another node may take to adopt a change, or to report its state.
 const NODE_TIMEOUT: Duration = Duration::from_secs(2);
-pub(super) const REVOKED_MAX: usize = 10_000;
 
 impl AccessControl {
-    pub(crate) async fn revoke_certificate(
-        &self,
-        request: v1::RevokeCertificateRequest,
-        cx: &CallContext,
-    ) -> Result<AdoptionResponse> {
-        let serial = Certificate::parse_serial(&request.serial).ok_or_else(|| {
-            Error::validation("Invalid serial number: expected up to 64 hexadecimal digits")
-        })?;
-        // Nothing could undo a revocation that costs the catalog its quorum.
-        for (node, report) in self.reports(cx).await? {
-            if report.is_ok_and(|report| report.certificate_serial == serial) {
-                return Err(in_use(format!(
-                    "Node {node} uses this certificate: give it a new one first, or stop or remove it"
-                )));
-            }
-        }
-        let records = self.service.records(cx);
-        if records.revoked().await?.len() >= REVOKED_MAX {
-            let what = format!("{REVOKED_MAX} certificates are revoked: change the authority");
-            return Err(Error::new(ErrorKind::LimitExceeded, what));
-        }
-        records.revoke(&serial).await?;
-        Ok(AdoptionResponse { unconfirmed_node_ids: self.publish_records(cx).await })
-    }
-
     pub(crate) async fn set_throughput_enforcement(
         &self,
         request: v1::SetThroughputEnforcementRequest,
@@ -123,7 +95,8 @@ impl AccessControl {
         if !self.service.records(cx).change_access(change).await? {
             return Err(unavailable("The cluster is still starting: try again in a few seconds"));
         }
-        Ok(AdoptionResponse { unconfirmed_node_ids: self.refresh_all(cx).await })
+        let unconfirmed_node_ids = self.refresh_all(cx).await;
+        Ok(AdoptionResponse { unconfirmed_node_ids, ..AdoptionResponse::default() })
     }
 
     /// Makes all nodes adopt records that have changed. Returns those that have not confirmed it.

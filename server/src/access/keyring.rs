@@ -19,6 +19,9 @@ pub(crate) struct Key {
     pub(crate) rate: u32,
     /// The id with its secret, for the check of signatures.
     pub(crate) signing: AccessKeys,
+    /// The revision since which this node knows that the key was never disabled.
+    pub(crate) enabled_since: u64,
+    revision: u64,
     is_enabled: bool,
     ends_ms: Option<u64>,
 }
@@ -69,7 +72,13 @@ impl Keyring {
             let policy = Arc::new(policy);
             let previous = record.previous.iter().map(|(id, ends_ms)| (id, Some(*ends_ms)));
             for (id, ends_ms) in previous.chain([(&record.access_key_id, None)]) {
+                // A revision that this node has missed may have disabled the key.
+                let old = self
+                    .get(id)
+                    .filter(|old| old.is_enabled && record.revision.abs_diff(old.revision) <= 1);
                 let key = Key {
+                    enabled_since: old.map_or(record.revision, |old| old.enabled_since),
+                    revision: record.revision,
                     name: Arc::new(KeyName { name: record.name.clone(), id: id.clone() }),
                     policy: policy.clone(),
                     rate: record.rate,

@@ -11,6 +11,7 @@ use stator_proto::v1::{self, KeyResponse};
 use super::AccessControl;
 use crate::config::is_name;
 use crate::context::CallContext;
+use crate::formats::WITH_CHECKED_BACKUPS;
 
 /// Every node holds all keys in memory.
 pub(super) const KEYS_MAX: usize = 1000;
@@ -26,7 +27,7 @@ impl AccessControl {
         let v1::CreateKeyRequest { name, policy, rate } = request;
         self.secure()?;
         check_name(&name)?;
-        policy::parse(&policy)?;
+        self.check_policy(&policy)?;
         let records = self.service.records(cx);
         if records.keys().await?.len() >= KEYS_MAX {
             let what = format!("A cluster has at most {KEYS_MAX} keys: delete one first");
@@ -69,7 +70,7 @@ impl AccessControl {
         match change.ok_or_else(|| Error::validation("The request has no change"))? {
             Change::IsEnabled(is_enabled) => new.is_enabled = is_enabled,
             Change::Rate(rate) => new.rate = rate,
-            Change::Policy(text) => new.policy = policy::parse(&text).map(|_| text)?,
+            Change::Policy(text) => new.policy = self.check_policy(&text).map(|()| text)?,
             Change::RotateWithinMs(ms) if Duration::from_millis(ms) > GRACE_MAX => {
                 return Err(Error::validation("The old secret can stay valid for 90 days at most"));
             }
@@ -87,7 +88,22 @@ impl AccessControl {
             return Err(Error::new(ErrorKind::ResourceInUse, what));
         }
         let has_new_id = new.access_key_id != old.access_key_id;
-        self.announce(new, has_new_id, cx).await
+        let ended = has_new_id.then(|| self.describe(old).previous_access_key_id);
+        let answer = self.announce(new, has_new_id, cx).await?;
+        Ok(KeyResponse { ended_access_key_id: ended.unwrap_or_default(), ..answer })
+    }
+
+    /// Checks that every node can evaluate a policy.
+    fn check_policy(&self, text: &str) -> Result<()> {
+        if policy::parse(text)?.names_later_actions()
+            && self.catalog.written_format() < WITH_CHECKED_BACKUPS
+        {
+            return Err(Error::validation(
+                "An action of this policy needs all nodes to run version 0.1.3 or later: `stator \
+                 status` names the nodes that the upgrade waits for",
+            ));
+        }
+        Ok(())
     }
 
     pub(crate) async fn list_keys(&self, cx: &CallContext) -> Result<v1::ListKeysResponse> {
@@ -109,6 +125,7 @@ impl AccessControl {
             unconfirmed_node_ids: self.publish_records(cx).await,
             key: Some(self.describe(key)),
             secret_access_key: secret.unwrap_or_default(),
+            ended_access_key_id: String::new(),
         })
     }
 

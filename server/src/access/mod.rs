@@ -1,8 +1,8 @@
 //! Who a caller is: by its access key, or by its certificate. `entry` decides what it may do.
 //!
 //! - `keyring`: the keys that this node accepts. `refresh`: reads them from the catalog.
-//! - `keys`: creates and changes keys. `changes`: revokes certificates, switches to TLS, and makes
-//!   all nodes adopt a change.
+//! - `keys`: creates and changes keys. `revocation`: revokes certificates.
+//! - `changes`: switches to TLS, and makes all nodes adopt a change.
 //! - `restore`: takes the keys, revocations and settings of a lost cluster from a backup store.
 //!
 //! # Invariants
@@ -15,10 +15,11 @@ mod keyring;
 mod keys;
 mod refresh;
 mod restore;
+mod revocation;
 
-use std::net::IpAddr;
 use std::sync::Arc;
 
+use stator_model::api::OperationKind;
 use stator_model::policy::{Action, Decision, Need, Resource};
 use stator_model::{Error, ErrorKind, Result};
 use stator_proto::access::Token;
@@ -36,6 +37,10 @@ use crate::peers::Peers;
 use crate::security::{Origin, Security, Transport};
 use crate::serve::Service;
 
+/// The names in the audit log for requests to the admin port.
+const READ_METRICS: &str = "ReadMetrics";
+pub(crate) const SIGN_IN: &str = "SignIn";
+
 /// The keys and certificates that a node accepts, and its audit log.
 pub(crate) struct AccessControl {
     pub(crate) security: Option<Arc<Security>>,
@@ -48,6 +53,15 @@ pub(crate) struct AccessControl {
     pub(crate) peers: Option<Arc<Peers>>,
     pub(crate) service: Arc<Service>,
     pub(crate) dir: Option<Arc<DataDir>>,
+}
+
+/// The operation in a stranger's `X-Amz-Target` or path of gRPC. Empty unless it exists.
+fn operation_in(target: &str) -> &str {
+    let method = target.rsplit(['.', '/']).next().unwrap_or_default();
+    let name = method.trim_end_matches("Pages").trim_end_matches("Once");
+    let exists =
+        OperationKind::from_name(name).is_some() || [READ_METRICS, SIGN_IN].contains(&name);
+    if exists { name } else { "" }
 }
 
 fn unrecognized(text: impl Into<String>) -> Error {
@@ -105,14 +119,14 @@ impl AccessControl {
             return Ok(Identity::Anonymous);
         }
         self.check_transport(origin)?;
-        let refused = |error| self.refuse(origin.address, None, error);
+        let refused = |error| self.refuse(origin, None, error);
         match (token, origin.certified()) {
-            (Some(token), _) => match self.key(token.id(), origin.address)? {
+            (Some(token), _) => match self.key(token.id(), origin)? {
                 Some(key) if key.has_secret(token.secret()) => {
                     self.count_if_plain(origin);
                     Ok(key.identity())
                 }
-                Some(key) => Err(self.refuse(origin.address, Some(&key), invalid_key())),
+                Some(key) => Err(self.refuse(origin, Some(&key), invalid_key())),
                 None => Err(refused(self.unknown_key())),
             },
             (None, Some(identity)) => Ok(identity.clone()),
@@ -140,7 +154,7 @@ impl AccessControl {
             && !matches!(origin.certified(), Some(Identity::Node(_)))
         {
             let error = unrecognized("The caller has no certificate of a node of this cluster");
-            return Err(self.refuse(origin.address, None, error));
+            return Err(self.refuse(origin, None, error));
         }
         Ok(())
     }
@@ -157,17 +171,17 @@ impl AccessControl {
             }
             _ => return Ok(()),
         };
-        Err(self.refuse(origin.address, None, unrecognized(why)))
+        Err(self.refuse(origin, None, unrecognized(why)))
     }
 
     /// Looks up the key that a caller names. `None` if the catalog has no key with this id.
     ///
     /// # Errors
     /// The key is disabled, or this id of it has ended.
-    pub(crate) fn key(&self, id: &str, address: IpAddr) -> Result<Option<Arc<Key>>> {
+    pub(crate) fn key(&self, id: &str, origin: Origin<'_>) -> Result<Option<Arc<Key>>> {
         match self.keyring.get(id) {
             Some(key) if !key.is_valid(self.clock.as_ref()) => {
-                Err(self.refuse(address, Some(&key), invalid_key()))
+                Err(self.refuse(origin, Some(&key), invalid_key()))
             }
             found => Ok(found),
         }
@@ -187,7 +201,7 @@ impl AccessControl {
         origin: Origin<'_>,
         token: Option<&Token>,
     ) -> Result<()> {
-        let identity = self.recognize(origin, token)?;
+        let identity = self.recognize(origin.calling(READ_METRICS), token)?;
         let need = Need::new(Action::READ_METRICS, Resource::Cluster);
         let policy = match &identity {
             Identity::Key(name) => self.valid_key(&name.id).ok_or_else(invalid_key)?.policy.clone(),
@@ -204,7 +218,7 @@ impl AccessControl {
         };
         self.metrics.access.denied.inc();
         let caller = identity.to_string();
-        let line = Line::new(&caller, origin.address, "ReadMetrics", error.message(), "denied");
+        let line = Line::new(&caller, origin.address, READ_METRICS, error.message(), "denied");
         self.record(Event::Refusal, &line);
         Err(error)
     }
@@ -225,19 +239,21 @@ impl AccessControl {
     }
 
     /// Records that a caller was not recognized, and returns the error.
-    pub(crate) fn refuse(&self, address: IpAddr, claimed: Option<&Key>, error: Error) -> Error {
+    pub(crate) fn refuse(&self, origin: Origin<'_>, claimed: Option<&Key>, error: Error) -> Error {
         if error.kind() == ErrorKind::UnrecognizedClient {
-            self.record_refusal(address, claimed, error.message());
+            self.record_refusal(origin, claimed, error.message());
         }
         error
     }
 
     /// Counts a caller that was not recognized. An unknown id is not logged: it may be a secret in
     /// the wrong place.
-    pub(crate) fn record_refusal(&self, address: IpAddr, claimed: Option<&Key>, why: &str) {
+    pub(crate) fn record_refusal(&self, origin: Origin<'_>, claimed: Option<&Key>, why: &str) {
         self.metrics.access.unrecognized.inc();
         let caller = claimed.map_or_else(|| "unknown".to_owned(), |key| key.identity().to_string());
-        self.record(Event::Refusal, &Line::new(&caller, address, "", why, "unrecognized"));
+        let line =
+            Line::new(&caller, origin.address, operation_in(origin.target), why, "unrecognized");
+        self.record(Event::Refusal, &line);
     }
 
     /// The node's certificates.

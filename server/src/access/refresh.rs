@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use stator_catalog::security::AccessSettings;
+use stator_catalog::security::{AccessChange, AccessSettings};
 use stator_model::{Error, Result};
 use tokio::time::Instant;
 
@@ -77,16 +77,23 @@ impl AccessControl {
         let (keys, revoked) = (records.keys().await?, records.revoked().await?);
         if known.is_some_and(|known| version < known) {
             tracing::warn!(
-                "the catalog is older than before: deleted keys and revoked certificates may be \
-                 valid again. Check `stator key list`"
+                "the catalog is older than before: deleted keys may be valid again. Check \
+                 `stator key list`"
             );
         }
         // Adopt before storing, so that a full disk cannot keep a key or a certificate valid.
         self.keyring.replace(&keys, &security.secret);
-        security.set_revoked(&revoked);
+        let refused = security.revoke(&revoked);
         let mode = if requires_tls { TlsMode::Required } else { TlsMode::Optional };
         security.raise_mode(mode);
-        self.store(mode, Some(revoked)).await?;
+        self.store(mode, Some(refused.iter().cloned().collect())).await?;
+        // A catalog that was recovered without its quorum may have lost revocations.
+        if refused.len() > revoked.len() {
+            for serial in refused.difference(&revoked.into_iter().collect()) {
+                records.revoke(serial).await?;
+            }
+            records.change_access(AccessChange::Records).await?;
+        }
         *known = Some(version);
         Ok(())
     }

@@ -18,8 +18,8 @@ use stator_proto::v1;
 use stator_tls::Certificate;
 
 use super::AccessControl;
-use super::changes::REVOKED_MAX;
 use super::keys::KEYS_MAX;
+use super::revocation::REVOKED_MAX;
 use crate::advice::counted;
 use crate::backups::records::{Record, Stored};
 use crate::backups::settings::{ClusterSettings, Signature, SignedSettings};
@@ -161,7 +161,7 @@ impl AccessControl {
                 "More than {REVOKED_MAX} certificates would be revoked: change the authority"
             )));
         }
-        // Nothing could undo a revocation that costs the catalog its quorum.
+        // Shutting out a node could cost a quorum in the middle of the restore.
         for (node, report) in self.reports(cx).await? {
             if report.is_ok_and(|report| new.remove(&report.certificate_serial)) {
                 answer.problems.push(format!(

@@ -10,7 +10,7 @@
 //! ```
 //!
 //! It is a separate port, so that it responds when the client port is saturated, and can be exposed
-//! to a different network. On loopback, `/metrics` refuses other host names than `localhost`: the
+//! to a different network. On loopback, `/metrics` refuses unknown host names (`hosts`): the
 //! metrics name tables, and a web page could point its own name at 127.0.0.1.
 //!
 //! On a node that requires TLS, `/metrics` needs TLS and the permission `stator:ReadMetrics`. The
@@ -23,12 +23,10 @@
 
 use std::future::Future;
 use std::io;
-use std::net::IpAddr;
 use std::sync::Arc;
 
 use axum::extract::State;
-use axum::http::uri::Authority;
-use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
+use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::{Extension, Router};
@@ -38,12 +36,14 @@ use tokio::net::TcpListener;
 use tokio::sync::Mutex;
 
 pub(crate) use self::connections::Remote;
+pub(crate) use self::hosts::KnownHosts;
 use crate::access::AccessControl;
 use crate::metrics::Metrics;
 use crate::runtime::run_blocking;
 use crate::security::Origin;
 
 mod connections;
+mod hosts;
 #[cfg(test)]
 mod tests;
 
@@ -63,7 +63,8 @@ struct Admin {
     metrics: Arc<Metrics>,
     /// Held while metrics are gathered.
     gathering: Arc<Mutex<()>>,
-    is_on_loopback: bool,
+    /// The names that `/metrics` accepts, if the port is on loopback.
+    hosts: Option<KnownHosts>,
     access: Option<Arc<AccessControl>>,
 }
 
@@ -77,21 +78,22 @@ pub async fn run(
     metrics: Arc<Metrics>,
     shutdown: impl Future<Output = ()> + Send + 'static,
 ) -> io::Result<()> {
-    run_with(None, listener, source, metrics, shutdown).await
+    run_with(None, KnownHosts::default(), listener, source, metrics, shutdown).await
 }
 
 /// Like [`run`], with the node's certificates and keys, and with its console.
 pub(crate) async fn run_with(
     parts: Option<(Arc<AccessControl>, Router)>,
+    hosts: KnownHosts,
     listener: TcpListener,
     source: Arc<dyn AdminSource>,
     metrics: Arc<Metrics>,
     shutdown: impl Future<Output = ()> + Send + 'static,
 ) -> io::Result<()> {
     let (access, console) = parts.unzip();
-    let is_on_loopback = listener.local_addr()?.ip().is_loopback();
+    let hosts = listener.local_addr()?.ip().is_loopback().then(|| hosts.with_machine());
     let security = access.as_ref().and_then(|access| access.security.clone());
-    let admin = Admin { source, metrics, gathering: Arc::default(), is_on_loopback, access };
+    let admin = Admin { source, metrics, gathering: Arc::default(), hosts, access };
     connections::serve(
         listener,
         router(Arc::new(admin)).merge(console.unwrap_or_default()),
@@ -127,15 +129,6 @@ pub(crate) fn check_response(result: Result<(), Vec<String>>) -> Response {
     (status, [(header::CONTENT_TYPE, "application/json")], body + "\n").into_response()
 }
 
-/// Whether a `Host` header has a name that no web page can point at this machine.
-pub(crate) fn is_safe_host(host: &HeaderValue) -> bool {
-    Authority::try_from(host.as_bytes()).is_ok_and(|authority| {
-        let name = authority.host();
-        name.eq_ignore_ascii_case("localhost")
-            || name.trim_matches(['[', ']']).parse::<IpAddr>().is_ok()
-    })
-}
-
 async fn metrics(
     State(admin): State<Arc<Admin>>,
     Extension(Remote(address, transport)): Extension<Remote>,
@@ -144,7 +137,7 @@ async fn metrics(
     let token = headers.get(header::AUTHORIZATION).and_then(|it| Token::of_header(it.as_bytes()));
     if let Some(access) = &admin.access
         && let Err(error) =
-            access.authorize_metrics(Origin { address, transport: &transport }, token.as_ref())
+            access.authorize_metrics(Origin::new(address, &transport), token.as_ref())
     {
         let status = match error.kind() {
             ErrorKind::UnrecognizedClient => StatusCode::UNAUTHORIZED,
@@ -155,8 +148,11 @@ async fn metrics(
             .into_response();
     }
     let has_key = admin.access.as_ref().is_some_and(|access| access.is_required());
-    if admin.is_on_loopback && !has_key && !headers.get_all(header::HOST).iter().all(is_safe_host) {
-        let why = "on loopback, the header Host must be localhost or an IP address\n";
+    if let Some(known) = admin.hosts.as_ref().filter(|_| !has_key)
+        && !headers.get_all(header::HOST).iter().all(|host| known.contains(host.as_bytes()))
+    {
+        let why = "on loopback, the header Host must be localhost, an IP address, the machine's \
+                   name, or a name in --admin-hosts\n";
         return (StatusCode::FORBIDDEN, why).into_response();
     }
     // The blocking task owns the guard, so the lock stays held even if the client disconnects.

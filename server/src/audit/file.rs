@@ -2,7 +2,8 @@
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write as _};
-use std::os::unix::fs::OpenOptionsExt as _;
+use std::os::fd::AsFd as _;
+use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
 const FILES: u64 = 5;
@@ -25,9 +26,10 @@ impl RotatedFile {
         self.path.symlink_metadata().is_ok_and(|found| found.is_file())
     }
 
-    pub(super) fn append(&mut self, line: &[u8], is_synced: bool) -> io::Result<()> {
+    pub(super) fn append(&mut self, line: &[u8]) -> io::Result<()> {
         let (mut file, mut bytes) = self.open.take().map_or_else(|| open(&self.path), Ok)?;
         if bytes > 0 && bytes + line.len() as u64 > self.bytes_max && self.is_regular() {
+            file.sync_data()?;
             self.rotate()?;
             (file, bytes) = open(&self.path)?;
         }
@@ -35,23 +37,39 @@ impl RotatedFile {
             let _ = file.set_len(bytes);
             return Err(error);
         }
-        if is_synced {
-            file.sync_data()?;
-        }
         self.open = Some((file, bytes + line.len() as u64));
         Ok(())
     }
 
-    fn rotate(&self) -> io::Result<()> {
-        let numbered = |number: u64| {
-            let mut name = self.path.clone().into_os_string();
-            if number > 0 {
-                name.push(format!(".{number}"));
-            }
-            name
+    pub(super) fn sync(&self) -> io::Result<()> {
+        self.open.as_ref().map_or(Ok(()), |(file, _)| file.sync_data())
+    }
+
+    /// The bytes that can be appended before a file is deleted that was written after `since_ms`.
+    pub(super) fn room(&self, since_ms: u64) -> u64 {
+        let is_old = |number: &u64| {
+            !self
+                .numbered(*number)
+                .metadata()
+                .is_ok_and(|it| it.mtime() >= (since_ms / 1000).cast_signed())
         };
+        let files = (1..FILES).rev().take_while(is_old).count() as u64;
+        let newest = self.open.as_ref().map(|(_, bytes)| *bytes);
+        let newest = newest.unwrap_or_else(|| self.path.metadata().map_or(0, |it| it.len()));
+        files * self.bytes_max + self.bytes_max.saturating_sub(newest)
+    }
+
+    fn numbered(&self, number: u64) -> PathBuf {
+        let mut name = self.path.clone().into_os_string();
+        if number > 0 {
+            name.push(format!(".{number}"));
+        }
+        name.into()
+    }
+
+    fn rotate(&self) -> io::Result<()> {
         for number in (1..FILES).rev() {
-            match fs::rename(numbered(number - 1), numbered(number)) {
+            match fs::rename(self.numbered(number - 1), self.numbered(number)) {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
                 _ => {}
             }
@@ -61,7 +79,20 @@ impl RotatedFile {
 }
 
 fn open(path: &Path) -> io::Result<(File, u64)> {
-    let file = OpenOptions::new().create(true).append(true).mode(0o600).open(path)?;
+    let file = OpenOptions::new().create(true).append(true).mode(0o600).open(path);
+    let file = file.or_else(|error| standard_stream(path).ok_or(error))?;
     let bytes = file.metadata()?.len();
     Ok((file, bytes))
+}
+
+/// The standard output or error, if `path` names it. A socket cannot be opened by its name.
+fn standard_stream(path: &Path) -> Option<File> {
+    let id = |found: fs::Metadata| (found.dev(), found.ino());
+    let wanted = id(path.metadata().ok()?);
+    let streams = [io::stdout().as_fd(), io::stderr().as_fd()].map(|it| it.try_clone_to_owned());
+    streams
+        .into_iter()
+        .flatten()
+        .map(File::from)
+        .find(|it| it.metadata().is_ok_and(|it| id(it) == wanted))
 }

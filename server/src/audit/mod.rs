@@ -4,8 +4,11 @@
 //! - A line has no values of items, no secrets, and no text that a stranger has chosen.
 //! - No request waits for the log. A line that finds the queue full is counted, and the next line
 //!   has the count. Refusals and items never take the room that changes need.
-//! - Changes are also written to a file of their own, so that no flood can rotate them away.
+//! - Changes are also written to a file of their own, so that no flood can rotate them away
+//!   (`changes`). A request that was refused is never a change.
 
+mod changes;
+pub(crate) mod detail;
 mod file;
 
 use std::net::IpAddr;
@@ -16,6 +19,7 @@ use std::thread::JoinHandle;
 
 use serde::Serialize;
 
+use self::changes::{Change, Changes};
 use self::file::RotatedFile;
 use crate::config::NodeConfig;
 use crate::errors::{StartError, refused};
@@ -25,16 +29,20 @@ use crate::metrics::Metrics;
 const QUEUE_BYTES_MAX: usize = 8 << 20;
 /// The most lines a second about refusals, so that a flood cannot rotate the log away quickly.
 const REFUSALS_MAX: u64 = 100;
-
+/// The most lines between two syncs.
+const BATCH_LINES_MAX: usize = 1000;
 /// The copy of the changes gets one part in so many of the budget.
 const CHANGES_SHARE: u64 = 5;
+
+/// A line that waits for the file.
+type Queued = (Option<Change>, Vec<u8>);
 
 /// Why a line is written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Event {
-    /// A request to change tables, keys, nodes or regions.
+    /// A request that may have changed tables, keys, nodes or regions.
     Change,
-    /// A caller was not recognized, or was denied.
+    /// A caller was not recognized or was denied, or a change was refused.
     Refusal,
     /// A request for items.
     Items,
@@ -51,7 +59,7 @@ pub(crate) struct Line<'a> {
     pub(crate) operation: &'a str,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) tables: Vec<&'a str>,
-    /// The key, node or region that the request is about, or why it was refused.
+    /// What the request changes, or why it was refused.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub(crate) detail: &'a str,
     pub(crate) result: &'a str,
@@ -85,7 +93,7 @@ pub(crate) struct AuditLog {
     /// While the disk is nearly full, only changes are written.
     pub(crate) space: crate::telemetry::space::LogSpace,
     pub(crate) has_items: bool,
-    queue: Option<Sender<(Event, Vec<u8>)>>,
+    queue: Option<Sender<Queued>>,
     writer: Option<JoinHandle<()>>,
     counts: Arc<Counts>,
     /// A second since the Unix epoch in the upper bits, and its refusals in the lower 16.
@@ -121,7 +129,7 @@ impl AuditLog {
         let file = RotatedFile::open(path, budget - budget / CHANGES_SHARE).map_err(failed)?;
         copy.push(".changes");
         let changes =
-            file.is_regular().then(|| RotatedFile::open(copy.as_ref(), budget / CHANGES_SHARE));
+            file.is_regular().then(|| Changes::open(copy.as_ref(), budget / CHANGES_SHARE));
         let changes = changes.transpose().map_err(failed)?;
         let (queued_bytes, lost) = Default::default();
         let counts = Arc::new(Counts { queued_bytes, lost, metrics: metrics.clone() });
@@ -148,14 +156,17 @@ impl AuditLog {
         {
             return self.counts.lose();
         }
-        let time = jiff::Timestamp::from_millisecond(now_ms.cast_signed()).unwrap_or_default();
         let lost_before = Some(self.counts.lost.swap(0, Relaxed)).filter(|lost| *lost > 0);
-        let stamped = Stamped { time: format!("{time:.3}"), line, lost_before };
+        let stamped = Stamped { time: detail::time(now_ms), line, lost_before };
         // Texts and numbers always serialize.
-        let mut bytes = serde_json::to_vec(&stamped).unwrap_or_default();
+        let mut bytes = to_ascii(&serde_json::to_string(&stamped).unwrap_or_default());
         bytes.push(b'\n');
         self.counts.queued_bytes.fetch_add(bytes.len(), Relaxed);
-        if self.queue.as_ref().is_none_or(|queue| queue.send((event, bytes)).is_err()) {
+        let change = (event == Event::Change).then(|| Change {
+            kind: [line.caller, line.operation, line.result].join(" "),
+            at_ms: now_ms,
+        });
+        if self.queue.as_ref().is_none_or(|queue| queue.send((change, bytes)).is_err()) {
             self.counts.lose();
         }
     }
@@ -177,29 +188,53 @@ impl Drop for AuditLog {
     }
 }
 
-/// Writes lines until the queue is closed. Changes are synced.
+/// Escapes all characters that could change how a terminal or an editor shows a line of JSON.
+fn to_ascii(json: &str) -> Vec<u8> {
+    let mut bytes = Vec::with_capacity(json.len() + 1);
+    for unit in json.encode_utf16() {
+        match u8::try_from(unit) {
+            Ok(byte @ ..0x7f) => bytes.push(byte),
+            _ => bytes.extend(format!("\\u{unit:04x}").bytes()),
+        }
+    }
+    bytes
+}
+
+/// Writes lines until the queue is closed. The changes of a batch share a sync, so that the writer
+/// keeps up with a flood of them.
 fn write_lines(
     mut file: RotatedFile,
-    mut changes: Option<RotatedFile>,
-    lines: &Receiver<(Event, Vec<u8>)>,
+    mut changes: Option<Changes>,
+    lines: &Receiver<Queued>,
     counts: &Counts,
 ) {
-    let mut is_failing = false;
-    while let Ok((event, line)) = lines.recv() {
-        let mut written = file.append(&line, false);
-        if let Some(changes) = changes.as_mut().filter(|_| event == Event::Change) {
-            written = changes.append(&line, true).and(written);
-        }
-        counts.queued_bytes.fetch_sub(line.len(), Relaxed);
-        match &written {
-            Ok(()) => _ = counts.metrics.access.audit_lines.inc(),
-            Err(_) if is_failing => counts.lose(),
-            Err(error) => {
-                tracing::error!(%error, "cannot write the audit log");
-                counts.lose();
+    let (metrics, mut is_failing) = (&counts.metrics.access, false);
+    while let Ok(first) = lines.recv() {
+        let (mut needs_sync, mut failure) = (false, None);
+        for (change, line) in [first].into_iter().chain(lines.try_iter().take(BATCH_LINES_MAX)) {
+            let copied = changes.as_mut().zip(change).map(|(copy, it)| copy.append(it, &line));
+            match copied {
+                Some(Ok(false)) => _ = metrics.lost_audit_lines.inc(),
+                Some(Ok(true)) => needs_sync = true,
+                _ => {}
             }
+            match file.append(&line).and(copied.transpose()) {
+                Ok(_) => _ = metrics.audit_lines.inc(),
+                Err(error) => {
+                    counts.lose();
+                    failure = Some(error);
+                }
+            }
+            counts.queued_bytes.fetch_sub(line.len(), Relaxed);
         }
-        is_failing = written.is_err();
+        if let Some(Err(error)) = changes.as_ref().filter(|_| needs_sync).map(Changes::sync) {
+            counts.lose();
+            failure = Some(error);
+        }
+        if let Some(error) = failure.as_ref().filter(|_| !is_failing) {
+            tracing::error!(%error, "cannot write the audit log");
+        }
+        is_failing = failure.is_some();
     }
 }
 
@@ -207,6 +242,20 @@ fn write_lines(
 mod tests {
     use super::*;
     use crate::config::ByteSize;
+
+    proptest::proptest! {
+        #![proptest_config(proptest::test_runner::Config {
+            rng_seed: proptest::test_runner::RngSeed::Fixed(1),
+            ..Default::default()
+        })]
+
+        #[test]
+        fn any_text_becomes_printable_and_stays_the_same(text in "(?s).*") {
+            let line = to_ascii(&serde_json::to_string(&text).expect("JSON"));
+            assert!(line.iter().all(|byte| (b' '..=b'~').contains(byte)));
+            assert_eq!(serde_json::from_slice::<String>(&line).expect("JSON"), text);
+        }
+    }
 
     #[test]
     fn the_log_stays_within_its_budget_and_counts_the_refusals_that_it_leaves_out() {

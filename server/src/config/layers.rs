@@ -46,7 +46,7 @@ macro_rules! settings {
 }
 
 settings! {
-    data_dir listen advertise admin_listen http_listen access_keys cors initial_nodes join peer_address zone region engine memory log_budget log_segment
+    data_dir listen advertise admin_listen admin_hosts http_listen access_keys cors initial_nodes join peer_address zone region engine memory log_budget log_segment
     restore_stores restore_credentials
     min_free snapshot_rate scrub_rate replace_after stream_retention change_log_budget reads insecure rebuild_engine log_format log_filter slow_request request_timeout max_connections
     max_in_flight_requests accept_data_loss require_signed_bodies certs_dir audit_log audit_items audit_budget
@@ -150,6 +150,7 @@ impl PartialConfig {
             require_signed_bodies: self
                 .require_signed_bodies
                 .unwrap_or(defaults.require_signed_bodies),
+            admin_hosts: self.admin_hosts.unwrap_or_default(),
             cors: self.cors.unwrap_or_default(),
             certs_dir: self.certs_dir,
             audit_log: audit_log.filter(|file| file != Path::new("off")),

@@ -77,6 +77,8 @@ pub struct NodeConfig {
     pub admin_listen: Option<SocketAddr>,
     /// Whether the console shows data to other machines without TLS.
     pub insecure_console: bool,
+    /// More host names under which the admin port answers without TLS.
+    pub admin_hosts: Vec<String>,
     /// One more address to listen on, for DynamoDB's API alone. Port 0 picks a free one.
     pub http_listen: Option<SocketAddr>,
     /// The keys that sign requests of DynamoDB's API. Without any, all credentials are accepted.
@@ -193,6 +195,7 @@ impl Default for NodeConfig {
             advertise: None,
             admin_listen: Some(loopback(7401)),
             insecure_console: false,
+            admin_hosts: Vec::new(),
             http_listen: None,
             access_keys: AccessKeys::default(),
             require_signed_bodies: false,

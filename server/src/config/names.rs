@@ -4,6 +4,8 @@
 //! A file belongs to Stator alone, so each unknown key is an error. The environment is shared:
 //! images and CI jobs set names such as `STATOR_VERSION`. So only a misspelt setting is an error.
 
+use stator_model::spelling::distance;
+
 use super::ConfigError;
 use super::layers::NAMES;
 
@@ -156,22 +158,4 @@ fn closest_name(name: &str, others: &[&'static str]) -> Option<&'static str> {
     let (edits, near) = known.map(|known| (distance(&plain, known), *known)).min()?;
     let edits_max = if plain.len().min(near.len()) > 8 { 2 } else { 1 };
     (edits <= edits_max).then_some(near)
-}
-
-/// The edit distance between two texts. Swapping two neighbouring letters is one edit.
-fn distance(a: &str, b: &str) -> usize {
-    let (a, b) = (a.as_bytes(), b.as_bytes());
-    // `edits[i][j]` is the distance between the first `i` bytes of `a` and the first `j` of `b`.
-    let mut edits: Vec<Vec<usize>> = (0..=a.len()).map(|i| (i..=i + b.len()).collect()).collect();
-    for (i, x) in a.iter().enumerate() {
-        for (j, y) in b.iter().enumerate() {
-            let changed = edits[i][j] + usize::from(x != y);
-            let mut least = changed.min(edits[i][j + 1] + 1).min(edits[i + 1][j] + 1);
-            if i > 0 && j > 0 && *x == b[j - 1] && *y == a[i - 1] {
-                least = least.min(edits[i - 1][j - 1] + 1);
-            }
-            edits[i + 1][j + 1] = least;
-        }
-    }
-    edits[a.len()][b.len()]
 }

@@ -35,6 +35,10 @@ pub struct PartialConfig {
     #[cfg_attr(feature = "cli", arg(long, value_name = "IP:PORT|off", value_parser = parse::<AdminListen>))]
     pub admin_listen: Option<AdminListen>,
 
+    /// Without TLS, also serve /metrics and the console under these host names
+    #[cfg_attr(feature = "cli", arg(long, value_name = "NAME,...", value_delimiter = ','))]
+    pub admin_hosts: Option<Vec<String>>,
+
     /// Without TLS, let other machines view and change data in the console [default: false]
     #[cfg_attr(feature = "cli", arg(long, value_name = "true|false", num_args = 0..=1, require_equals = true,
         default_missing_value = "true", value_parser = parse::<bool>))]

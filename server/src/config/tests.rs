@@ -56,6 +56,7 @@ fn a_file_sets_everything() {
         restore_credentials = "/etc/reader"
         admin_listen = "127.0.0.1:9000"
         http_listen = "127.0.0.1:8000"
+        admin_hosts = ["db1.internal"]
         cors = ["http://localhost:3000"]
         initial_nodes = ["db1.example:7500", "db2.example:7500"]
         peer_address = ["2=127.0.0.1:9002", "3 = tunnel:9003"]
@@ -95,6 +96,7 @@ fn a_file_sets_everything() {
         admin_listen: Some("127.0.0.1:9000".parse().expect("address")),
         http_listen: Some("127.0.0.1:8000".parse().expect("address")),
         access_keys: AccessKeys::default(),
+        admin_hosts: vec!["db1.internal".into()],
         cors: vec!["http://localhost:3000".into()],
         initial_nodes: vec!["db1.example:7500".into(), "db2.example:7500".into()],
         join: Vec::new(),

@@ -173,6 +173,10 @@ impl NodeConfig {
     }
 
     fn check_names(&self) -> Checked {
+        if let Some(wrong) = self.admin_hosts.iter().find(|it| !it.trim().split('.').all(is_name)) {
+            let why = "expected a host name without a port, as in db1.internal";
+            return Err(ConfigError::new("admin_hosts", wrong.escape_debug(), why));
+        }
         check_name("region", &self.region)?;
         self.zone.as_ref().map_or(Ok(()), |zone| check_name("zone", zone))?;
         if self.data_dir.as_os_str().is_empty() {

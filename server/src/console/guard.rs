@@ -2,7 +2,7 @@
 //!
 //! | attack | defence |
 //! |---|---|
-//! | a page points its own name at the node | without TLS, `Host` must be an address or the node's own name |
+//! | a page points its own name at the node | without TLS, `Host` must be an address or a name in the node's settings |
 //! | a page submits a form to the console | a `POST` must have the console's `Origin` |
 //! | a page embeds the console, or its answers | the browser's `Sec-Fetch-Site`, and the policies in the headers |
 //! | a name or a value contains a script | pages escape it, and the policy allows only the console's own script |
@@ -13,7 +13,7 @@ use axum::http::{HeaderName, HeaderValue, Method, header};
 use axum::response::Response;
 use stator_model::{Error, Result};
 
-use crate::admin::{Remote, is_safe_host};
+use crate::admin::{KnownHosts, Remote};
 use crate::entry::Entry;
 use crate::security::{Origin, Transport};
 
@@ -45,11 +45,11 @@ pub(super) fn check(
     Remote(address, transport): &Remote,
     head: &Parts,
 ) -> Result<()> {
-    entry.access().check_transport(Origin { address: *address, transport })?;
+    entry.access().check_transport(Origin::new(*address, transport))?;
     let (host, is_tls) = (host(head), matches!(transport, Transport::Tls(_)));
-    if !is_tls && !is_own_host(entry, host) {
+    if !is_tls && !KnownHosts::of(entry.config()).contains(host.as_bytes()) {
         return Err(Error::validation(
-            "Without TLS, open the console by an IP address, by localhost, or by the name in --advertise",
+            "Without TLS, open the console by an IP address, by localhost, or by a name in --advertise or --admin-hosts",
         ));
     }
     let text = |name: &str| head.headers.get(name).map(|it| it.to_str().unwrap_or_default());
@@ -66,13 +66,6 @@ pub(super) fn check(
     is_allowed
         .then_some(())
         .ok_or_else(|| Error::validation("Other web pages cannot use the console"))
-}
-
-fn is_own_host(entry: &Entry, host: &str) -> bool {
-    let name = |text: &str| text.parse::<Authority>().ok().map(|it| it.host().to_lowercase());
-    let advertised = entry.config().advertise.as_deref().and_then(name);
-    HeaderValue::from_str(host).is_ok_and(|host| is_safe_host(&host))
-        || advertised.is_some() && advertised == name(host)
 }
 
 /// Adds the headers that every answer has.

@@ -1,7 +1,7 @@
 //! Signs visitors in with an access key.
 //!
 //! The cookie has a random token and not the key, because a browser sends it to every port of the
-//! host. Sessions live in one node's memory. Each visit checks that its key is still valid.
+//! host. Sessions live in one node's memory. Each visit checks that its key has stayed valid.
 
 use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -18,7 +18,7 @@ use stator_tls::{ClusterSecret, are_equal};
 use super::layout::{Page, Section, error_box};
 use super::visit::Form;
 use super::{Console, guard, return_path};
-use crate::access::invalid_key;
+use crate::access::{SIGN_IN, invalid_key};
 use crate::admin::Remote;
 use crate::context::Identity;
 use crate::security::{Origin, Transport};
@@ -34,6 +34,8 @@ const ATTRIBUTES: &str = "Path=/; Secure; HttpOnly; SameSite=Strict";
 struct Session {
     token: String,
     key_id: String,
+    /// The value that the key had when the session began.
+    enabled_since: u64,
     begun_ns: u64,
 }
 
@@ -83,9 +85,10 @@ pub(super) fn identify(
         let session = sessions.iter().find(|session| are_equal(&session.token, token))?;
         access
             .valid_key(&session.key_id)
+            .filter(|key| key.enabled_since == session.enabled_since)
             .filter(|_| now_ns.saturating_sub(session.begun_ns) < LIFE_NS)
     });
-    let certified = Origin { address: *address, transport }.certified();
+    let certified = Origin::new(*address, transport).certified();
     let is_open = !access.is_required() && *transport == Transport::Plain;
     key.map(|key| key.identity())
         .or_else(|| certified.cloned())
@@ -116,10 +119,17 @@ fn begin(console: &Console, Remote(address, transport): &Remote, given: &Form) -
     }
     let key =
         Token::new(given.get("id").trim(), given.get("secret").trim()).ok_or_else(invalid_key)?;
-    console.entry.access().recognize(Origin { address: *address, transport }, Some(&key))?;
+    let access = console.entry.access();
+    access.recognize(Origin::new(*address, transport).calling(SIGN_IN), Some(&key))?;
+    let enabled_since = access.valid_key(key.id()).ok_or_else(invalid_key)?.enabled_since;
     let token = ClusterSecret::generate().map_err(|error| Error::internal(error.to_string()))?;
     let (token, begun_ns) = (token.trim().to_owned(), console.entry.clock().monotonic_ns());
-    console.sessions.add(Session { token: token.clone(), key_id: key.id().to_owned(), begun_ns });
+    console.sessions.add(Session {
+        token: token.clone(),
+        key_id: key.id().to_owned(),
+        enabled_since,
+        begun_ns,
+    });
     Ok(token)
 }
 

@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 use stator_catalog::records::TableRecord;
 use stator_model::api::{OperationKind, UpdateTable};
+use stator_model::policy::{Need, Resource};
 use stator_model::{Error, ErrorKind, Result};
 
 use super::capacity::seconds;
@@ -57,6 +58,12 @@ impl InsightsCall {
         };
         let (table_name, index_name) = (fields.text("TableName"), fields.text("IndexName"));
         Ok(Some(Self { table_name, index_name: index_name.unwrap_or_default(), work }))
+    }
+
+    /// The permission for this call of `kind`, if it is about an index.
+    pub(super) fn need_of_index(&self, kind: OperationKind) -> Option<Need<'_>> {
+        let table = self.table_name.as_deref().filter(|_| !self.index_name.is_empty())?;
+        Some(Need::new(kind.need(None).action, Resource::Index(table, &self.index_name)))
     }
 
     pub(super) async fn answer(&self, node: &NodeParts, cx: &CallContext) -> Result<Vec<u8>> {

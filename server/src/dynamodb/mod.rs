@@ -81,6 +81,7 @@ use self::region::GivenArn;
 pub(crate) use self::region::Region;
 use self::table_call::TableCall;
 use self::transfers::TransferCall;
+use crate::audit::detail;
 use crate::context::CallContext;
 use crate::entry::{Action, Entry, Scope, Subject};
 use crate::parts::NodeParts;
@@ -98,6 +99,8 @@ pub(crate) struct Call {
     arns: TableArns,
     /// How the request named its stream, if it has one.
     stream: Option<GivenArn>,
+    /// The parameters of a change, for the audit log.
+    detail: String,
 }
 
 /// Facts about the client, from the HTTP headers.
@@ -144,6 +147,7 @@ impl Call {
         let (fields, arns) = reader::read(shape, body)?;
         streams::check_arn(operation, &fields)?;
         check(operation, &fields)?;
+        let detail = detail::of_parameters(kind, &fields);
         let mut fields = Fields::new(fields);
         let capacity = fields.text("ReturnConsumedCapacity");
         let capacity = capacity.and_then(|name| ReturnConsumedCapacity::from_name(&name));
@@ -156,7 +160,15 @@ impl Call {
             Work::Request(request) => GivenArn::take(request),
             _ => None,
         };
-        Ok(Self { kind, work, legacy, capacity: capacity.unwrap_or_default(), arns, stream })
+        Ok(Self {
+            kind,
+            work,
+            legacy,
+            capacity: capacity.unwrap_or_default(),
+            arns,
+            stream,
+            detail,
+        })
     }
 
     /// What the call reads or writes.
@@ -193,7 +205,10 @@ impl Call {
             Work::Backup(call) => Scope::Request(&call.request),
             Work::Transfer(call) if call.table_name.is_none() => about(None),
             Work::Transfer(call) => Scope::Needs(call.needs(self.kind)),
-            Work::Insights(call) => about(call.table_name.as_deref()),
+            Work::Insights(call) => match call.need_of_index(self.kind) {
+                Some(need) => Scope::Needs(vec![need]),
+                None => about(call.table_name.as_deref()),
+            },
             Work::Policy(call) => about(Some(&call.table_name)),
             Work::Statement(statement) => Scope::Needs(vec![statement.need()]),
             Work::Statements(batch) => Scope::Needs(batch.needs()),
@@ -216,7 +231,8 @@ impl Call {
         body_bytes: usize,
         cx: &'a CallContext,
     ) -> impl Future<Output = Result<Vec<u8>, Refusal>> {
-        entry.enter(self.action(body_bytes), cx, move |node| self.run(node, client, cx))
+        let action = Action { detail: &self.detail, ..self.action(body_bytes) };
+        entry.enter(action, cx, move |node| self.run(node, client, cx))
     }
 
     async fn run(

@@ -14,6 +14,8 @@ pub(crate) struct Action<'a> {
     /// The size of the request's message.
     pub(crate) bytes: usize,
     pub(crate) scope: Scope<'a>,
+    /// For the audit log: what the request changes. A typed request needs none.
+    pub(crate) detail: &'a str,
 }
 
 /// What a request is about.
@@ -30,8 +32,6 @@ pub(crate) struct Subject<'a> {
     pub(crate) table: Option<&'a str>,
     /// The region that the request claims to come from.
     pub(crate) sender: Option<&'a str>,
-    /// For the audit log, such as the key that the request changes.
-    pub(crate) detail: &'a str,
 }
 
 impl<'a> Action<'a> {
@@ -41,7 +41,7 @@ impl<'a> Action<'a> {
     }
 
     pub(crate) const fn new(kind: OperationKind, scope: Scope<'a>, bytes: usize) -> Self {
-        Self { kind, access: kind.access(), memory: kind.memory(), bytes, scope }
+        Self { kind, access: kind.access(), memory: kind.memory(), bytes, scope, detail: "" }
     }
 
     /// Whether a client reads or writes items.

@@ -95,7 +95,7 @@ impl Entry {
             let mut passage = Passage::new(node, &action, cx);
             #[cfg(feature = "server")]
             let admitted = match &mut passage {
-                Some(passage) => passage.admit().await,
+                Some(passage) => passage.admit().await.inspect(|_| passage.has_begun = true),
                 None => node.admission.admit(action.memory, action.bytes),
             };
             #[cfg(not(feature = "server"))]

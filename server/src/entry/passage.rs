@@ -8,6 +8,7 @@ use stator_model::{Error, ErrorKind, Result};
 use super::action::{Action, Scope};
 use super::permissions::{Pending, authorize};
 use crate::admission::Permit;
+use crate::audit::detail::{self, shortened};
 use crate::audit::{Event, Line};
 use crate::context::{CallContext, Caller, Identity};
 use crate::limits::{delay_refusal, is_over_limit};
@@ -28,6 +29,8 @@ pub(super) struct Passage<'a, 'r> {
     identity: &'a Identity,
     /// Why the caller was refused, if it was for lack of a permission.
     refusal: Option<Error>,
+    /// Whether the request was allowed to run.
+    pub(super) has_begun: bool,
     /// `None` while the request runs.
     pub(super) outcome: Option<Outcome>,
 }
@@ -51,7 +54,15 @@ impl<'a, 'r> Passage<'a, 'r> {
             || node.access.audit.is_some()
             || node.config.anonymous_rate > 0
             || cx.is_charged();
-        is_needed.then_some(Self { node, action, cx, identity, refusal: None, outcome: None })
+        is_needed.then_some(Self {
+            node,
+            action,
+            cx,
+            identity,
+            refusal: None,
+            has_begun: false,
+            outcome: None,
+        })
     }
 
     /// Checks the permissions and the limits, and reserves capacity.
@@ -125,7 +136,12 @@ impl<'a, 'r> Passage<'a, 'r> {
             _ if self.refusal.is_some() => Some(Event::Refusal),
             // Regions repeat their lists all the time. Their listener records what they change.
             _ if self.action.kind == OperationKind::ShareTable => None,
-            Access::ChangeTables | Access::ChangeCluster => Some(Event::Change),
+            Access::ChangeTables | Access::ChangeCluster => {
+                use Outcome::{ConditionFailed, Refused, Throttled};
+                let is_refused =
+                    matches!(self.outcome, Some(ConditionFailed | Refused | Throttled));
+                Some(if self.has_begun && !is_refused { Event::Change } else { Event::Refusal })
+            }
             _ => (has_items && self.action.uses_items()).then_some(Event::Items),
         }
     }
@@ -141,19 +157,26 @@ impl Drop for Passage<'_, '_> {
             return;
         };
         let Some(event) = self.event(audit.has_items) else { return };
-        let mut tables: Vec<_> = action.table_names().into_iter().map(shortened).collect();
+        let (tables_max, detail_max) = match event {
+            Event::Refusal => (REFUSED_TABLES_MAX, TEXT_BYTES_MAX),
+            _ => (TABLES_MAX, detail::BYTES_MAX),
+        };
+        let mut tables = action.table_names();
+        tables.iter_mut().for_each(|name| *name = shortened(name, TEXT_BYTES_MAX));
         tables.sort_unstable();
         tables.dedup();
-        tables.truncate(if self.refusal.is_some() { REFUSED_TABLES_MAX } else { TABLES_MAX });
-        let (result, detail) = match (&self.refusal, &action.scope) {
-            (Some(error), _) if error.kind() == ErrorKind::AccessDenied => {
-                ("denied", error.message())
+        tables.truncate(tables_max);
+        let result = match &self.refusal {
+            Some(error) if error.kind() == ErrorKind::AccessDenied => "denied",
+            Some(_) => "unrecognized",
+            None => self.outcome.map_or("abandoned", Outcome::name),
+        };
+        let detail = match (&self.refusal, &action.scope) {
+            (Some(error), _) => error.message(),
+            (None, Scope::Request(request)) if action.detail.is_empty() => {
+                &detail::of_request(request)
             }
-            (Some(error), _) => ("unrecognized", error.message()),
-            (None, scope) => (
-                self.outcome.map_or("abandoned", Outcome::name),
-                if let Scope::Other(subject) = scope { subject.detail } else { "" },
-            ),
+            (None, _) => action.detail,
         };
         let line = Line {
             caller: &self.identity.to_string(),
@@ -161,14 +184,9 @@ impl Drop for Passage<'_, '_> {
             request_id: &cx.request_id,
             operation: action.kind.name(),
             tables,
-            detail: shortened(detail),
+            detail: shortened(detail, detail_max),
             result,
         };
         audit.write(event, &line, node.clock.wall_ms());
     }
-}
-
-fn shortened(text: &str) -> &str {
-    let end = text.char_indices().map(|(at, _)| at).find(|at| *at >= TEXT_BYTES_MAX);
-    &text[..end.unwrap_or(text.len())]
 }

@@ -235,9 +235,16 @@ async fn only_a_node_of_the_cluster_reaches_the_methods_and_lanes_of_nodes() {
     guarded.node.reload_certificates().expect("it has some").expect("reloaded");
     let revoked = client_folder(own, own, Node, 1);
     let serial = stator_tls::Certificate::read(&revoked.path().join("admin.crt"));
-    let request = v1::RevokeCertificateRequest { serial: serial.expect("valid").remove(0).serial };
-    let cx = guarded.node.inner.service.background_context(PATIENCE);
-    guarded.node.inner.access.revoke_certificate(request, &cx).await.expect("revoked");
+    let serial = serial.expect("valid").remove(0).serial;
+    let request = v1::RevokeCertificateRequest { serial: serial.clone(), is_forced: false };
+    let node = &guarded.node.inner;
+    let cx = node.service.background_context(PATIENCE);
+    node.access.revoke_certificate(request, &node.membership, &cx).await.expect("revoked");
+    // A catalog that has lost its last writes gets the revocation back.
+    let records = node.service.records(&cx);
+    records.delete(stator_catalog::records::record_key("revoked", &serial)).await.expect("deleted");
+    node.access.refresh(&cx).await.expect("read");
+    assert_eq!(records.revoked().await.expect("read"), [serial]);
 
     let certified =
         |issuer, role, days| dialer(client_folder(own, issuer, role, days).path(), true);

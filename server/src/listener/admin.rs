@@ -7,7 +7,7 @@ use tokio::net::TcpListener;
 use tokio::sync::Notify;
 
 use super::gauges::gather;
-use crate::admin::{AdminSource, run_with};
+use crate::admin::{AdminSource, KnownHosts, run_with};
 use crate::entry::Entry;
 use crate::parts::NodeParts;
 use crate::status::copies::count_copies;
@@ -62,12 +62,13 @@ impl AdminSource for Source {
 pub(crate) async fn serve_admin(node: Arc<NodeParts>, entry: Arc<Entry>, listener: TcpListener) {
     let routes = crate::console::router(entry).merge(super::may_stop::router(node.clone()));
     let parts = Some((node.access.clone(), routes));
+    let hosts = KnownHosts::of(&node.config);
     let (stopping, metrics) = (node.clone(), node.metrics.clone());
     let shutdown = async move { stopping.state.stopping().await };
     let source = Arc::new(Source { node, scraped: Notify::new() });
     let served = tokio::select! {
         biased;
-        served = run_with(parts, listener, source.clone(), metrics, shutdown) => served,
+        served = run_with(parts, hosts, listener, source.clone(), metrics, shutdown) => served,
         () = source.count_copies_after_scrapes() => Ok(()),
     };
     if let Err(error) = served {

@@ -140,7 +140,8 @@ impl Admission for ClientAdmission {
         let conn = connection_of(call)?;
         let header = call.headers_mut().remove(AUTHORIZATION);
         let token = header.and_then(|header| Token::of_header(header.as_bytes()));
-        let identity = self.entry.access().recognize(conn.origin(), token.as_ref());
+        let origin = conn.origin().calling(call.uri().path());
+        let identity = self.entry.access().recognize(origin, token.as_ref());
         let identity = identity.map_err(|error| refusal(&error))?;
         call.extensions_mut().insert(Caller::Remote(identity, conn.origin().address));
         self.admit_unknown(call, true)

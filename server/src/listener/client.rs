@@ -134,8 +134,9 @@ impl ClientService {
         let [table, sender] =
             [message.table_name(), message.sender()].map(|it| it.map(str::to_owned));
         let detail = &message.detail();
-        let subject = Subject { table: table.as_deref(), sender: sender.as_deref(), detail };
-        let action = Action::new(Q::KIND, Scope::Other(subject), message.encoded_len());
+        let subject = Subject { table: table.as_deref(), sender: sender.as_deref() };
+        let action =
+            Action { detail, ..Action::new(Q::KIND, Scope::Other(subject), message.encoded_len()) };
         let result = async {
             let answer = self.entry.enter(action, &cx, |node| work(node, message, &cx)).await?;
             let (effect, bytes) = (Effect::of_access(Q::KIND.access()), answer.encoded_len());

@@ -148,10 +148,7 @@ impl ConnectionLimits {
 
 impl ConnectionState {
     pub(super) fn origin(&self) -> Origin<'_> {
-        Origin {
-            address: self.address,
-            transport: self.transport.get().unwrap_or(&Transport::Plain),
-        }
+        Origin::new(self.address, self.transport.get().unwrap_or(&Transport::Plain))
     }
 
     /// Counts this as a client's connection. Returns false if there are too many.

@@ -44,7 +44,7 @@ impl AccessMetrics {
             audit_lines: t.counter("audit_lines", "Lines written to the audit log"),
             lost_audit_lines: t.counter(
                 "audit_lost_lines",
-                "Lines left out of the audit log, because they came too fast or the disk failed",
+                "Lines left out of the audit log or its copy of changes, because they came too fast or the disk failed",
             ),
             requires_tls: t.level("tls_required", "Whether this node refuses plain connections"),
             plain_connections: t.level(

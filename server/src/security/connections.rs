@@ -34,9 +34,19 @@ pub(crate) enum Transport {
 pub(crate) struct Origin<'a> {
     pub(crate) address: IpAddr,
     pub(crate) transport: &'a Transport,
+    /// The operation as the caller names it, such as a path of gRPC. It may be any text.
+    pub(crate) target: &'a str,
 }
 
 impl<'a> Origin<'a> {
+    pub(crate) const fn new(address: IpAddr, transport: &'a Transport) -> Self {
+        Self { address, transport, target: "" }
+    }
+
+    pub(crate) const fn calling(self, target: &'a str) -> Self {
+        Self { target, ..self }
+    }
+
     /// The identity in the caller's certificate, if it has a valid one.
     pub(crate) const fn certified(self) -> Option<&'a Identity> {
         match self.transport {

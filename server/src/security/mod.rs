@@ -89,7 +89,7 @@ impl Security {
             problems: Mutex::default(),
         };
         security.raise_mode(if config.insecure { stored.tls } else { TlsMode::Required });
-        security.set_revoked(&stored.revoked_certificates);
+        security.revoke(&stored.revoked_certificates);
         security.warn_of_readable_secrets();
         Ok(Some(Arc::new(security)))
     }
@@ -111,14 +111,15 @@ impl Security {
         }
     }
 
-    /// Replaces the serial numbers of the revoked certificates.
-    pub(crate) fn set_revoked(&self, serials: &[String]) {
-        let new: BTreeSet<_> = serials.iter().cloned().collect();
+    /// Refuses the certificates with these serial numbers, for good. Returns all that it refuses.
+    pub(crate) fn revoke(&self, serials: &[String]) -> BTreeSet<String> {
         let mut revoked = self.revoked.write().unwrap_or_else(PoisonError::into_inner);
-        if *revoked != new {
-            *revoked = new;
+        let before = revoked.len();
+        revoked.extend(serials.iter().cloned());
+        if revoked.len() > before {
             self.check_connections();
         }
+        revoked.clone()
     }
 
     fn is_revoked(&self, serial: &str) -> bool {
@@ -147,6 +148,8 @@ impl Security {
     pub(crate) fn report(&self, metrics: &Metrics) -> NodeSecurity {
         let tls = self.tls();
         let (file, first_expiry_ms) = tls.first_expiry();
+        let revoked = self.is_revoked(&tls.certificate().serial);
+        let revoked = revoked.then(|| "its certificate is revoked: replace it".to_owned());
         let problems = self.problems.lock().unwrap_or_else(PoisonError::into_inner);
         NodeSecurity {
             requires_tls: self.is_required(),
@@ -155,7 +158,7 @@ impl Security {
             first_expiry_ms,
             plain_connections: Arc::strong_count(&self.plain) as u64 - 1,
             insecure_requests: metrics.access.insecure.get(),
-            problems: problems.values().cloned().collect(),
+            problems: problems.values().cloned().chain(revoked).collect(),
             trusted_regions: tls.regions().map(str::to_owned).collect(),
             secret_fingerprint: self.secret.fingerprint(),
         }

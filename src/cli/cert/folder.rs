@@ -8,6 +8,7 @@
 //! D/HOST/                     all that the node on HOST needs
 //! D/admin-NAME/               all that another administrator needs
 //! ```
+//! A certificate that is replaced stays beside the new one as `FILE.old-SERIAL`, to be revoked.
 //! Only the owner can read a folder, a private key or the secret.
 
 use std::fs::{self, DirBuilder, Permissions};
@@ -42,12 +43,13 @@ pub(in crate::cli) struct Written {
     pub(super) file: PathBuf,
     /// Whether it existed, and was left as it is.
     pub(super) is_kept: bool,
+    /// The copy of the certificate that it has replaced.
+    pub(super) replaced: Option<PathBuf>,
 }
 
 impl<'a> Folder<'a> {
     /// Reads the authority in `dir`, or creates one. It issues certificates for `days`.
     pub(in crate::cli) fn open(dir: &'a Path, days: u16) -> Result<Self, Failure> {
-        let after = |days: u16| stator_machine::wall_ms() + u64::from(days) * 86_400_000;
         let is_new = !AUTHORITY.certificate(dir).exists() && !AUTHORITY.key(dir).exists();
         let authority = if is_new {
             let (authority, issued) =
@@ -118,7 +120,7 @@ impl<'a> Folder<'a> {
         let pair = if role == Role::Node { NODE } else { ADMIN };
         let file = pair.certificate(dir);
         if file.exists() && !renews {
-            return Ok(Written { file, is_kept: true });
+            return Ok(Written { file, is_kept: true, replaced: None });
         }
         if dir != self.dir {
             copy(&AUTHORITY.certificate(self.dir), &AUTHORITY.certificate(dir), PUBLIC)?;
@@ -131,10 +133,73 @@ impl<'a> Folder<'a> {
                 copy(&from, &to, PRIVATE)?;
             }
         }
+        let replaced = Certificate::read(&file).ok().map(|old| old_name(&file, &old[0].serial));
+        replaced.iter().try_for_each(|to| copy(&file, to, PUBLIC))?;
         let issued = self.authority.issue(role, name, hosts, self.expires_ms);
         write_pair(dir, pair, &issued.map_err(Failure::refused)?)?;
-        Ok(Written { file, is_kept: false })
+        Ok(Written { file, is_kept: false, replaced })
     }
+}
+
+fn after(days: u16) -> u64 {
+    stator_machine::wall_ms() + u64::from(days) * 86_400_000
+}
+
+fn old_name(file: &Path, id: &str) -> PathBuf {
+    let mut name = file.as_os_str().to_owned();
+    name.push(format!(".old-{id}"));
+    name.into()
+}
+
+/// The copies of the certificates that the one in `file` has replaced.
+pub(super) fn replaced_by(file: &Path) -> Vec<PathBuf> {
+    let dir = Path::new(".").join(file.with_file_name(""));
+    let all = fs::read_dir(dir).into_iter().flatten().flatten();
+    let start = old_name(file, "").display().to_string();
+    let all = all.map(|entry| file.with_file_name(entry.file_name()));
+    all.filter(|path| path.to_string_lossy().starts_with(&start)).collect()
+}
+
+/// Creates an authority that signs all further certificates. The old ones stay trusted. Returns the
+/// copy of the old key.
+pub(super) fn add_authority(dir: &Path) -> Result<PathBuf, Failure> {
+    Authority::load(dir).map_err(Failure::refused)?;
+    let (file, key) = (AUTHORITY.certificate(dir), AUTHORITY.key(dir));
+    let old = fs::read_to_string(&file).map_err(|error| failure(&file, &error))?;
+    let old_key = old_name(&key, &stator_machine::wall_ms().to_string());
+    copy(&key, &old_key, PRIVATE)?;
+    let (_, new) = Authority::create(after(AUTHORITY_DAYS)).map_err(Failure::refused)?;
+    // In this order, the key always has its certificate.
+    write_authorities(dir, &(new.certificate + old.trim_start_matches('\u{feff}')))?;
+    write(&key, new.key.as_bytes(), PRIVATE).map(|()| old_key)
+}
+
+/// Removes all authorities but the one of `ca.key`, unless a certificate needs them.
+pub(super) fn remove_old_authorities(dir: &Path) -> Result<(), Failure> {
+    let authority = Authority::load(dir).map_err(Failure::refused)?;
+    for file in certificate_files(dir)? {
+        let is_pair = |pair: &Pair| file.ends_with(pair.certificate(Path::new("")));
+        if [NODE, ADMIN].iter().any(is_pair)
+            && !authority.has_issued(&file).map_err(Failure::refused)?
+        {
+            return Err(Failure::refused(format!(
+                "{} is from an old authority: renew it, or delete it if nobody needs it",
+                file.display()
+            )));
+        }
+    }
+    write_authorities(dir, &authority.certificate())
+}
+
+/// Replaces `ca.crt` in a folder, and its copies in the subfolders.
+fn write_authorities(dir: &Path, text: &str) -> Result<(), Failure> {
+    let below = fs::read_dir(dir).map_err(|error| failure(dir, &error))?;
+    let has_copy = |it: &PathBuf| {
+        [NODE, ADMIN].iter().any(|pair| pair.certificate(it).exists())
+            && !AUTHORITY.key(it).exists()
+    };
+    let mut all = below.flatten().map(|it| it.path()).filter(has_copy).chain([dir.to_owned()]);
+    all.try_for_each(|it| write(&AUTHORITY.certificate(&it), text.as_bytes(), PUBLIC))
 }
 
 /// Makes the nodes that use the folder `dir` trust the region whose folder is `other`.

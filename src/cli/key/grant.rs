@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use stator_proto::policy::{self, policy_of_roles};
 
-use crate::cli::json_argument::read_all;
+use crate::cli::json_argument::{cause, read_all};
 use crate::cli::number;
 use crate::cli::output::Failure;
 
@@ -64,7 +64,11 @@ impl Grant {
             let bytes =
                 File::open(file).and_then(read_all).map_err(|it| refused(&it.to_string()))?;
             let text = stator_server::text::decode(bytes).map_err(|why| refused(&why))?;
-            policy::parse(&text).map_err(|error| refused(error.message()))?;
+            policy::parse(&text).map_err(|error| match cause(&text, None) {
+                _ if text.trim().is_empty() => refused("the file is empty"),
+                Some(why) => refused(&why),
+                None => refused(error.message()),
+            })?;
             return Ok(Some(text));
         }
         if !self.table.is_empty() && matches!(self.role[..], [Role::Monitor]) {

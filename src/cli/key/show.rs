@@ -105,6 +105,12 @@ pub(super) fn print_new(
     if !key.previous_access_key_id.is_empty() {
         note(format_args!("The old secret stays valid until {}.", time(key.previous_ends_ms)));
     }
+    if !answer.ended_access_key_id.is_empty() {
+        note(format_args!(
+            "WARNING: the id {} of an earlier rotation was still valid, and has ended now.",
+            answer.ended_access_key_id
+        ));
+    }
     let text = if let Some(mut file) = file {
         file.write(&key, &secret)?;
         format!("the key {} is in {}", key.name, file.path.display())

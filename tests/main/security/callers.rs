@@ -9,6 +9,7 @@ use stator::{AccessKey, GrpcTransport, Item};
 use stator_machine::socket::Dialer;
 use stator_proto::access::{Access, Token};
 use stator_proto::lane::{self, caller::Lane};
+use stator_test_support::relay::{Relay, Way};
 use stator_test_support::secure::{Signed, certificates, client_folder, dialer, exchange};
 use stator_tls::Role;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -222,4 +223,51 @@ async fn the_status_counts_each_request_that_the_switch_would_refuse() {
     run("table list").ok();
     let status = run("status --certs-dir .").ok();
     assert!(status.contains(" 3 requests without TLS or a key"), "{status}");
+    assert!(run("cert revoke ab12 --certs-dir .").err.contains("can still connect"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_command_waits_for_a_slow_handshake_and_knows_what_it_has_not_sent() {
+    let cluster = Secure::start(1, &[]);
+    let (node, there) =
+        (tokio::sync::watch::channel(cluster.addresses[0].parse().ok()), Way::default());
+    let relay = Relay::start(node.1, there.clone(), Way::default());
+    let start = |seconds: u8| {
+        futures::future::join_all(
+            ["table create music --key id:S", "key create app --role read"].map(|line| {
+                let flags = format!("--endpoints {} --timeout {seconds}", relay.address);
+                let line = format!("{line} {flags} --certs-dir stator-data/certs");
+                let dir = cluster.dir.path().to_owned();
+                tokio::task::spawn_blocking(move || super::run(&dir, &line))
+            }),
+        )
+    };
+    there.hold();
+    let patient = start(60);
+    for result in start(2).await {
+        assert!(result.expect("ended").refused(3).contains("The request was not sent"));
+    }
+    there.release();
+    patient.await.into_iter().for_each(|result| drop(result.expect("ended").ok()));
+}
+
+#[tokio::test]
+async fn on_loopback_the_metrics_are_served_under_known_names() {
+    use stator_test_support::process::{Running, directory, serve};
+    let dir = directory();
+    let mut command = serve(dir.path(), "data");
+    command.arg("--admin-hosts=other,DB1.internal");
+    let node = Running::start(command);
+    let admin = node.ready["admin"].as_str().expect("a URL").replace("http://", "");
+    let machine = std::fs::read_to_string("/proc/sys/kernel/hostname").expect("a name");
+    for (path, host, status) in [
+        ("/metrics", machine.trim(), 200),
+        ("/metrics", "db1.internal:7401", 200),
+        ("/metrics", "db1.internal.page.example", 403),
+        ("/tables", "db1.internal", 200),
+    ] {
+        let request = format!("GET {path} HTTP/1.1\r\nhost: {host}\r\n\r\n");
+        let answer = exchange(&Dialer::default(), &admin, &request).await;
+        assert!(answer.starts_with(&format!("HTTP/1.1 {status} ")), "{host}: {answer}");
+    }
 }

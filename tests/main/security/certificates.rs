@@ -48,12 +48,27 @@ async fn a_revoked_administrator_loses_its_open_connection() {
     cluster.run("cert create --admin second --certs-dir stator-data/certs").ok();
     let client = client_of(cluster.transport(0).certs_dir(cluster.certs.join("admin-second")));
     client.execute(ListTables::default()).await.expect("served");
-    cluster.run("cert revoke stator-data/certs/admin-second/admin.crt").ok();
+    let lost = cluster.dir.path().join("lost");
+    fs::create_dir(&lost).expect("created");
+    for name in ["ca.crt", "admin.crt", "admin.key"] {
+        fs::copy(cluster.certs.join("admin-second").join(name), lost.join(name)).expect(name);
+    }
+    let renewed =
+        cluster.run("cert create --admin second --renew --days 3 --certs-dir stator-data/certs");
+    let revoke = renewed.err.split_once("run: stator ").expect("a command").1;
+    cluster.run(revoke).ok();
     client.execute(ListTables::default()).await.expect_err("closed");
-    let again = cluster.run("table list --certs-dir stator-data/certs/admin-second").refused(1);
+    let again = cluster.run("table list --certs-dir lost").refused(1);
     assert!(again.contains("is revoked"), "{again}");
+    let new = cluster.run("table list --certs-dir stator-data/certs/admin-second");
+    assert!(new.code == Some(0) && new.err.contains("admin.crt expires at"), "{new:?}");
+    let wrong = cluster.run("cert revoke stator-data/certs/admin-second/admin.crt");
+    assert!(wrong.err.contains(revoke), "{wrong:?}");
+
     let in_use = cluster.run("cert revoke stator-data/certs/node.crt").refused(1);
-    assert!(in_use.contains("Node 1 uses this certificate"), "{in_use}");
+    assert!(in_use.contains("shuts out node 1, and the catalog then has no quorum"), "{in_use}");
+    cluster.run("cert revoke stator-data/certs/node.crt --force").ok();
+    assert!(cluster.run("status").out.contains("its certificate is revoked"));
 }
 
 #[test]
@@ -96,4 +111,24 @@ fn each_host_gets_a_folder_and_a_node_of_another_authority_cannot_join() {
     let status =
         run(dir, &format!("status --output json --certs-dir certs --endpoints {endpoint}"));
     assert_eq!(status.json()["nodes"].as_array().map(Vec::len), Some(2));
+}
+
+#[test]
+fn a_new_authority_replaces_the_old_one_and_keeps_the_secret() {
+    let dir = directory();
+    let (run, host) = (|line| run(dir.path(), line), dir.path().join("certs/one"));
+    let read = |name| fs::read_to_string(host.join(name)).expect(name);
+    let is_valid = || stator_tls::NodeTls::load(&host).is_ok();
+    run("cert create one").ok();
+    let (old, secret) = (read("ca.crt"), read("cluster.secret"));
+    run("cert add-authority").ok();
+    let new = read("ca.crt").strip_suffix(&old).expect("both").to_owned();
+    assert!(is_valid());
+    // The order of the authorities does not matter.
+    fs::write(dir.path().join("certs/ca.crt"), old + &new).expect("written");
+    run("cert create --renew").ok();
+    assert!(run("cert remove-old-authorities").refused(1).contains("one/node.crt is from an old"));
+    run("cert create one --renew").ok();
+    run("cert remove-old-authorities").ok();
+    assert!(is_valid() && read("ca.crt") == new && read("cluster.secret") == secret);
 }

@@ -84,6 +84,11 @@ async fn a_visitor_sees_and_changes_only_what_its_key_allows() {
 
     cluster.visit("POST /sign-out", &watches, &[]).await;
     cluster.visit("GET /", &watches, &[]).await.shows(401, "Sign in");
+    cluster.run("key update narrow --rate 1000").ok();
+    cluster.visit("GET /tables", &narrow, &[]).await.shows(200, "Name one");
+    cluster.run("key disable narrow").ok();
+    cluster.run("key enable narrow").ok();
+    cluster.visit("GET /tables", &narrow, &[]).await.shows(401, "Sign in");
     cluster.run("key disable reader").ok();
     cluster.visit("GET /tables/songs/items", &reads, &[]).await.shows(401, "Sign in");
 }

@@ -56,7 +56,9 @@ async fn a_key_is_created_rotated_and_deleted_and_its_secret_is_stored_nowhere()
             .ok();
     }
 
-    let third = key_in(&cluster.run("key rotate app --grace 0s --output json").json());
+    let rotated = cluster.run("key rotate app --grace 0s --output json");
+    assert!(rotated.err.contains(&format!("{} of an earlier rotation", first.id())), "{rotated:?}");
+    let third = key_in(&rotated.json());
     assert!(!works(&first).await && !works(&second).await && works(&third).await);
     assert!(cluster.run("key update app --role stream").refused(2).contains("--all-tables"));
     cluster.run("key update app --role stream --all-tables --rate 500").ok();

@@ -1,5 +1,6 @@
 //! A cluster that requires TLS, as its users and strangers meet it.
 
+mod audit;
 mod callers;
 mod certificates;
 mod console;
@@ -9,6 +10,7 @@ mod limits;
 mod permissions;
 mod regions;
 mod restores;
+mod revocation;
 
 use std::path::{Path, PathBuf};
 

@@ -100,6 +100,10 @@ async fn a_tenant_reaches_only_its_own_items() {
         .expect("written");
     let error = cluster.run("key create other --policy policy.json").refused(2);
     assert!(error.contains("\"dynamodb:Attributes\" is not supported"), "{error}");
+    for (text, why) in [("// app\n{}", "a comment"), ("```json\n{}\n```", "a code fence")] {
+        std::fs::write(cluster.dir.path().join("policy.json"), text).expect("written");
+        assert!(cluster.run("key create other --policy policy.json").refused(2).contains(why));
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -148,4 +152,28 @@ async fn a_restore_needs_permissions_on_its_target() {
     };
     assert_eq!(restore("foreign").await, DENIED);
     super::until("restored", async || restore("own-copy").await.is_empty()).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_deny_below_a_table_covers_its_indexes_and_its_jobs() {
+    let cluster = Secure::start(1, &[]);
+    let arn = |path: &str| format!("arn:aws:dynamodb:us-east-1:000000000000:table/{path}");
+    let all = json!({"Effect": "Allow", "Action": "*", "Resource": "*"});
+    let deny = json!({"Effect": "Deny", "Action": "*", "Resource": arn("music/*")});
+    let key = cluster.key_with("app", &json!([all, deny]));
+    for table in ["music", "other"] {
+        let index =
+            json!({"TableName": table, "IndexName": "year", "ContributorInsightsAction": "ENABLE"});
+        let job = |kind| arn(&format!("{table}/{kind}/01700000000000-0000abcd"));
+        for (operation, body) in [
+            ("UpdateContributorInsights", index.clone()),
+            ("DescribeContributorInsights", index),
+            ("DescribeExport", json!({"ExportArn": job("export")})),
+            ("DescribeImport", json!({"ImportArn": job("import")})),
+            ("CancelBulkOperation", json!({"BulkOperationArn": job("bulk-operation")})),
+        ] {
+            let answer = cluster.call(&key, operation, &body).await;
+            assert_eq!(exception(&answer) == DENIED, table == "music", "{operation}: {answer}");
+        }
+    }
 }

@@ -250,7 +250,7 @@ macro_rules! methods {
                 request: tonic::Request<v1::RevokeCertificateRequest>,
             ) -> Result<Response<v1::AdoptionResponse>, Status> {
                 self.answer_other(request, |node, message, cx| {
-                    Box::pin(node.access.revoke_certificate(message, cx))
+                    Box::pin(node.access.revoke_certificate(message, &node.membership, cx))
                 })
                 .await
             }

@@ -7,6 +7,7 @@ use stator_proto::v1;
 use stator_proto::v1::change_key_request::Change;
 
 use super::OtherRequest;
+use crate::audit::detail::of_policy;
 use crate::verify::VERIFY_TIME_MAX;
 
 macro_rules! other_requests {
@@ -39,12 +40,19 @@ macro_rules! other_requests {
 other_requests! {
     DescribeRoutesRequest: DescribeRoutes, |it| { table: &it.table_name; }
     TrackExportsRequest: TrackExports, |it| { table: &it.table_name; }
-    SetTableCopiesRequest: SetTableCopies, |it| { table: &it.table_name; }
+    SetTableCopiesRequest: SetTableCopies, |it| {
+        table: &it.table_name;
+        detail: it.copies.map_or_else(|| "the cluster's copies".into(), |n| format!("{n} copies"));
+    }
     ShareTableRequest: ShareTable, |it| { table: &it.table_name; sender: &it.region_name; }
     DescribeClusterRequest: DescribeCluster, |_| {}
     ListRegionsRequest: ListRegions, |_| {}
-    AddRegionRequest: AddRegion, |it| { detail: format!("region {}", it.region_name); }
-    RemoveRegionRequest: RemoveRegion, |it| { detail: format!("region {}", it.region_name); }
+    AddRegionRequest: AddRegion, |it| {
+        detail: format!("region {} at {}", it.region_name, it.endpoints.join(", "));
+    }
+    RemoveRegionRequest: RemoveRegion, |it| {
+        detail: format!("region {}, lost: {}", it.region_name, it.is_lost);
+    }
     MeetRequest: Meet, |it| { sender: &it.from.as_ref()?.region_name; }
     SetNodeStateRequest: SetNodeState, |it| {
         detail: format!("node {}: {:?}", it.node_id, it.state());
@@ -56,10 +64,14 @@ other_requests! {
     SetThroughputEnforcementRequest: SetThroughputEnforcement, |it| {
         detail: format!("enforced: {}", it.is_enforced);
     }
-    CreateKeyRequest: CreateKey, |it| { detail: format!("key {}", it.name); }
-    ChangeKeyRequest: ChangeKey, |it| { detail: format!("key {}: {}", it.name, verb(it)); }
+    CreateKeyRequest: CreateKey, |it| {
+        detail: format!("key {}: rate {}, policy {}", it.name, it.rate, of_policy(&it.policy));
+    }
+    ChangeKeyRequest: ChangeKey, |it| { detail: format!("key {}: {}", it.name, change_of(it)); }
     ListKeysRequest: ListKeys, |_| {}
-    RevokeCertificateRequest: RevokeCertificate, |it| { detail: format!("serial {}", it.serial); }
+    RevokeCertificateRequest: RevokeCertificate, |it| {
+        detail: format!("serial {}, forced: {}", it.serial.replace(':', ""), it.is_forced);
+    }
     RequireTlsRequest: RequireTls, |_| {}
 }
 
@@ -68,14 +80,14 @@ impl OtherRequest for v1::VerifyPartitionRequest {
     const TIME_MAX: Option<Duration> = Some(VERIFY_TIME_MAX);
 }
 
-const fn verb(request: &v1::ChangeKeyRequest) -> &'static str {
-    match request.change {
-        Some(Change::IsEnabled(true)) => "enable",
-        Some(Change::IsEnabled(false)) => "disable",
-        Some(Change::RotateWithinMs(_)) => "rotate",
-        Some(Change::Policy(_)) => "set the policy",
-        Some(Change::Rate(_)) => "set the rate",
-        Some(Change::Delete(_)) => "delete",
-        None => "nothing",
+fn change_of(request: &v1::ChangeKeyRequest) -> String {
+    match &request.change {
+        Some(Change::IsEnabled(true)) => "enable".to_owned(),
+        Some(Change::IsEnabled(false)) => "disable".to_owned(),
+        Some(Change::RotateWithinMs(ms)) => format!("rotate, with a grace of {} s", ms / 1000),
+        Some(Change::Policy(text)) => format!("set the policy {}", of_policy(text)),
+        Some(Change::Rate(rate)) => format!("set the rate {rate}"),
+        Some(Change::Delete(_)) => "delete".to_owned(),
+        None => "nothing".to_owned(),
     }
 }

@@ -11,7 +11,7 @@ use crate::dynamodb::Refusal;
 use crate::entry::Entry;
 use crate::listener::connections::ConnectionState;
 use crate::request_head::RequestHead;
-use crate::security::Transport;
+use crate::security::{Origin, Transport};
 use crate::signature::{self, Denial, Opened, Session};
 
 /// Whether the node serves requests without a valid signature.
@@ -42,17 +42,18 @@ impl Signer {
         conn: &ConnectionState,
         head: &RequestHead<'_>,
     ) -> Result<Self, Refusal> {
-        let (access, origin) = (entry.access(), conn.origin());
+        let access = entry.access();
         if access.security.is_none() {
             return Ok(Self { key: None });
         }
+        let origin = origin_of(conn, head);
         access.check_transport(origin)?;
-        let refused = |denial| recorded(entry, conn, None, denial);
+        let refused = |denial| recorded(entry, origin, None, denial);
         let key = match signature::key_id(head).map_err(refused)? {
             None if access.is_required() => return Err(refused(Denial::missing())),
-            Some(id) if !entry.verifier().has_key(&id) => match access.key(&id, origin.address)? {
+            Some(id) if !entry.verifier().has_key(&id) => match access.key(&id, origin)? {
                 None if access.is_required() => {
-                    return Err(access.refuse(origin.address, None, access.unknown_key()).into());
+                    return Err(access.refuse(origin, None, access.unknown_key()).into());
                 }
                 // During the switch to TLS, clients keep working with their old credentials.
                 key => key,
@@ -81,7 +82,8 @@ impl Signer {
         let (origin, key) = (conn.origin(), self.key.as_deref());
         let signed_by = (key.map(|it| &it.signing), matches!(origin.transport, Transport::Tls(_)));
         let opened = entry.verifier().open(signed_by, head, body, entry.clock().wall_ms());
-        let Opened { key: id, joined } = opened.map_err(|it| recorded(entry, conn, key, it))?;
+        let Opened { key: id, joined } =
+            opened.map_err(|it| recorded(entry, origin_of(conn, head), key, it))?;
         if id.is_some() {
             admit(entry, conn)?;
         }
@@ -130,6 +132,10 @@ impl LastSigner {
     }
 }
 
+fn origin_of<'a>(conn: &'a ConnectionState, head: &'a RequestHead<'_>) -> Origin<'a> {
+    conn.origin().calling(head.text("x-amz-target").unwrap_or_default())
+}
+
 /// Counts a connection with a valid signature as a client's.
 fn admit(entry: &Entry, conn: &ConnectionState) -> Result<(), Refusal> {
     entry.access().count_if_plain(conn.origin());
@@ -140,7 +146,7 @@ fn admit(entry: &Entry, conn: &ConnectionState) -> Result<(), Refusal> {
 }
 
 /// Records a denial by its name alone, because its text can repeat the request.
-fn recorded(entry: &Entry, conn: &ConnectionState, key: Option<&Key>, denial: Denial) -> Refusal {
-    entry.access().record_refusal(conn.origin().address, key, denial.exception);
+fn recorded(entry: &Entry, origin: Origin<'_>, key: Option<&Key>, denial: Denial) -> Refusal {
+    entry.access().record_refusal(origin, key, denial.exception);
     denial.into()
 }

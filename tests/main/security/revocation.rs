@@ -1,0 +1,42 @@
+//! Revokes the certificates of running nodes.
+
+use stator_test_support::process::{Running, directory, eventually, http_get, serve};
+
+use super::run;
+
+#[test]
+fn a_running_node_is_shut_out_and_returns_with_a_new_certificate() {
+    let temporary = directory();
+    let dir = temporary.path();
+    run(dir, "cert create one two three").ok();
+    let address =
+        |node: &Running, name| node.ready[name].as_str().expect("a URL").replace("https://", "");
+    let start = |name: &str, first: Option<&Running>| {
+        let mut command = serve(dir, name);
+        command.arg(format!("--certs-dir=certs/{name}")).env("STATOR_TABLE_PARTITIONS", "1");
+        command.args(first.map(|it| format!("--join={}", address(it, "endpoint"))));
+        Running::start(command)
+    };
+    let at = |node: &Running, line: &str| {
+        run(dir, &format!("{line} --certs-dir certs --endpoints {}", address(node, "endpoint")))
+    };
+    let one = start("one", None);
+    let (_two, three) = (start("two", Some(&one)), start("three", Some(&one)));
+
+    // The founder probably leads the catalog, which needs it until the others have their copies.
+    let revoke = "cert revoke certs/one/node.crt";
+    assert!(eventually(|| at(&one, revoke).err.contains("name another node")));
+    assert!(eventually(|| at(&three, revoke).err.contains("This shuts out node 1.")));
+    assert!(eventually(|| at(&three, "key list").code == Some(0)));
+    at(&three, "key create app --role read").ok();
+    assert_ne!(at(&one, "table create other --key id:S --timeout 1").code, Some(0));
+    assert!(eventually(|| http_get(&address(&one, "admin"), "/readyz").contains(" 503 ")));
+    assert_ne!(at(&three, "status --check").code, Some(0));
+
+    let refusal = at(&three, "cert revoke certs/two/node.crt").refused(1);
+    assert!(refusal.contains("shuts out node 2") && refusal.contains("--force"), "{refusal}");
+    at(&three, "cert revoke certs/two/node.crt --force").ok();
+
+    run(dir, "cert create one two --renew").ok();
+    assert!(eventually(|| at(&one, "key list").out.contains("app")));
+}
