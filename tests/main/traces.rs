@@ -56,9 +56,11 @@ fn a_forwarded_put_continues_the_callers_trace_on_two_nodes() {
         command.args(["--otlp-endpoint", &url]).env("OTEL_BSP_SCHEDULE_DELAY", "50");
         command.env("OTEL_TRACES_SAMPLER", "parentbased_always_off").env("NO_PROXY", "127.0.0.1");
     });
-    let put = json!({"TableName": "songs", "Item": {"id": {"S": "private"}}});
     // Two of the three nodes forward the put.
     for (number, node) in (1..).zip(&nodes) {
+        // A put that changes nothing has no stages of a write.
+        let item = json!({"id": {"S": "private"}, "n": {"N": format!("{number}")}});
+        let put = json!({"TableName": "songs", "Item": item});
         let header = format!("traceparent: 00-{number:032x}-00000000000000ff-01\r\n");
         assert_eq!(Port::of(node, "endpoint").call("PutItem", &header, &put), json!({}));
     }
