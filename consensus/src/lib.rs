@@ -26,7 +26,7 @@
 //! - `sleep`: makes idle groups cheap (R9).
 //!
 //! R1, R2 and so on are the rules that make the design safe with the crates it uses. They are
-//! listed in `docs/rules.md`, and the code names a rule where it follows it.
+//! listed in `docs/development/rules.md`, and the code names a rule where it follows it.
 //!
 //! # Invariants
 //! - Nothing is sent, answered or applied before the data it depends on is durable. Every wait is

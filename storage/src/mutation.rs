@@ -1,6 +1,6 @@
 //! Bugs that tests can plant, one at a time, to check that the simulator finds them.
 //!
-//! Each bug breaks a rule of the design, see `docs/rules.md`. [`planted`] always returns false, and
+//! Each bug breaks a rule of the design, see `docs/development/rules.md`. [`planted`] always returns false, and
 //! the compiler removes the bugs, unless a build has both the feature `mutations` and debug
 //! assertions. Only development dependencies enable that feature.
 //!

@@ -109,7 +109,7 @@ pub fn missing_copies<'a>(tables: impl IntoIterator<Item = &'a TableCopies>) -> 
     for node in nodes(|table| &table.damaged_node_ids) {
         lines.push(Level::Warning.of(format!(
             "node {node} has stopped or suspect replicas: restart it once with --rebuild-engine. This needs a majority of the copies on \
-             other nodes: see \"A node's data is damaged\" in docs/operations/recovery.md"
+             other nodes: see \"A node's data is damaged\" in docs/operations/repair.md"
         )));
     }
     for node in nodes(|table| &table.lacking_node_ids) {

@@ -113,7 +113,7 @@ fn of_health(node: &NodeDescription) -> Vec<Finding> {
     if health.has_damaged_engine {
         all.push(Level::Alarm.of(format!(
             "node {id} refuses writes, because its data is damaged: see \"A node's data is \
-             damaged\" in docs/operations/recovery.md"
+             damaged\" in docs/operations/repair.md"
         )));
     }
     if is_unready(node) {

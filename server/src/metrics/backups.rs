@@ -28,24 +28,24 @@ impl BackupMetrics {
         Self {
             age: t.level(
                 "backup_age_seconds",
-                "The highest age of the last restorable moment of a partition led here",
+                "The highest age of the last restorable moment of a partition that this node leads",
             ),
             uploaded: t
                 .byte_counter("backup_uploaded", "Items and changes sent to the backup store"),
             store_failures: t.counter("backup_store_failures", "Failed uses of the backup store"),
-            gaps: t.counter("backup_gaps", "Losses of changes that the backup store lacked"),
+            gaps: t.counter("backup_gaps", "Gaps in point-in-time recovery"),
             damaged: t.level("backup_damaged_archives", "Copies of tables in the backup store that are damaged or unreadable. Only the catalog's leader counts them"),
             scanned: t.byte_counter("backup_scanned", "Objects of the backup store that were read again to find damage"),
-            backups: t.labelled("backups", "Backups that this node has ended", "result", results),
+            backups: t.labelled("backups", "Completed and failed backups", "result", results),
             restores: t.labelled(
                 "restores",
-                "Restores that this node has ended",
+                "Completed and failed restores",
                 "result",
                 results,
             ),
             transfers: t.labelled(
                 "transfers",
-                "Exports, imports and bulk puts that this node has ended",
+                "Finished exports, imports and bulk puts",
                 "result",
                 results,
             ),

@@ -21,10 +21,7 @@ impl ClusterMetrics {
             family
         };
         Self {
-            nodes: family(
-                "nodes",
-                "Nodes that this one hears, including itself, and those that it does not",
-            ),
+            nodes: family("nodes", "Reachable and unreachable nodes, including this one"),
             table_items: family("table_items", "Items in a table, as last counted with the copies"),
             table_bytes: family("table_size_bytes", "Size of the items in a table"),
             regions: family(

@@ -53,7 +53,7 @@ type Label = [(&'static str, &'static str); 1];
 pub struct GroupCounts {
     /// All replicas.
     pub replicas: u64,
-    /// Replicas that lead their group.
+    /// Replicas that lead their partition.
     pub leading: u64,
     /// Replicas that know no leader.
     pub leaderless: u64,
@@ -169,9 +169,9 @@ impl Metrics {
         t.0.register("build", "The version of this node", build);
         Self {
             requests: requests::Requests::new(t.0),
-            throttled: t.counter("throttled", "Requests refused because something was full"),
+            throttled: t.counter("throttled", "Requests refused because of overload or a lack of space"),
             forwarded: t.counter("forwarded", "Requests forwarded to another node"),
-            forwarded_by_grpc: t.counter("forwarded_by_grpc", "Forwarded requests that did not use a lane"),
+            forwarded_by_grpc: t.counter("forwarded_by_grpc", "Requests forwarded to another node by gRPC, which is slower than the usual connection"),
             http_fallbacks: t.counter("http_fallbacks", "Requests of DynamoDB's API that missed the fast path"),
             unsigned_bodies: t.counter("unsigned_bodies", "Requests with a valid signature that leaves out their body"),
             failed_reloads: t.counter("failed_reloads", "Times that the node kept its access keys or certificates, because the new ones were refused"),
@@ -183,7 +183,7 @@ impl Metrics {
             waiting_answers_bytes: t.bytes("waiting_answers", "Size of answers that clients have not read yet"),
 
             replicas: t.level("raft_replicas", "Replicas on this node"),
-            leading: t.level("raft_leaders", "Replicas on this node that lead their group"),
+            leading: t.level("raft_leaders", "Replicas on this node that lead their partition"),
             leaderless: t.level(
                 "raft_leaderless",
                 "Replicas on this node without a known leader",
@@ -201,7 +201,7 @@ impl Metrics {
             elections: t.counter("raft_elections", "Elections won by replicas on this node"),
             leases: t.counter("raft_leases", "Leases granted or renewed"),
             proposals: t.counter("raft_proposals", "Entries proposed"),
-            truncations: t.counter("raft_truncations", "Logs of groups truncated"),
+            truncations: t.counter("raft_truncations", "Truncations of the logs of partitions"),
             refused_messages: t.counter("raft_refused_messages", "Messages of peers refused"),
             read_index: t.counter("raft_read_index", "Reads confirmed by a majority"),
             uncertain: t.counter("raft_uncertain", "Proposals whose result is unknown"),
@@ -234,7 +234,7 @@ impl Metrics {
 
             log_syncs: t.counter("log_syncs", "Syncs of log files"),
             log_writes: t.counter("log_writes", "Writes to log files"),
-            log_rewritten: t.counter("log_rewritten_records", "Records rewritten ahead"),
+            log_rewritten: t.counter("log_rewritten_records", "Log records that were copied so that an old log file can be deleted"),
             log_written_bytes: t.byte_counter("log_written", "Bytes written to the log"),
             log_sync_seconds: t.seconds("log_sync", "Time of a write and sync of the log"),
             log_file_bytes: t.bytes("log_file", "Size of all log files"),
@@ -261,17 +261,17 @@ impl Metrics {
             engine_failures: t.counter("engine_failures", "Failures of the engine, each followed by reopening it"),
             disk_free_bytes: t.bytes("disk_free", "Free disk space in the data directory"),
 
-            mailboxes: t.numbered("mailbox_waiting", "Events waiting for a host thread", "host", hosts),
-            apply_waiting: t.level("apply_waiting", "Jobs waiting to be applied"),
+            mailboxes: t.numbered("mailbox_waiting", "Requests and messages that wait for a Raft thread", "host", hosts),
+            apply_waiting: t.level("apply_waiting", "Batches of committed writes that wait for the engine"),
             peer_dropped: t.counter("peer_dropped_messages", "Messages to peers dropped because a queue was full"),
 
-            compared: t.counter("verify_compared", "Partitions led here whose replicas were compared"),
+            compared: t.counter("verify_compared", "Comparisons of a partition's replicas"),
             different: t.counter("verify_different", "Comparisons in which replicas differed"),
             compared_ms: t.level(
                 "verify_compared_at_ms",
                 "When this node last ended a comparison, in milliseconds since the Unix epoch",
             ),
-            differing: t.level("verify_differing", "Replicas on this node whose group differs"),
+            differing: t.level("verify_differing", "Replicas on this node whose partition has replicas that differ"),
             scrubbed_items_bytes: t
                 .byte_counter("verify_read_items", "Items read to verify them, in bytes"),
             scrubbed_log_bytes: t
@@ -280,7 +280,7 @@ impl Metrics {
             change_log_bytes: t.bytes("change_log", "Size of the changes kept for streams"),
             expired: t.counter(
                 "expired",
-                "Items led here that left the expiry queue: deleted or queued again",
+                "Items that this node has checked for expiry",
             ),
             expiry_lag_seconds: t.level(
                 "expiry_lag_seconds",

@@ -40,13 +40,13 @@ impl Regions {
         };
         registry.register_with_unit(
             "region_lag",
-            "Age of the oldest write led here that another region has not received",
+            "Age of this node's oldest write that another region has not received",
             Unit::Seconds,
             regions.lag.clone(),
         );
         registry.register_with_unit(
             "index_lag",
-            "Age of the oldest write led here that a global index has not received",
+            "Age of this node's oldest write that a global index has not received",
             Unit::Seconds,
             regions.index_lag.clone(),
         );

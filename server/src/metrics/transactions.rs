@@ -34,11 +34,10 @@ impl TransactionMetrics {
                 "Attempts of transactions that this node aborted and began again",
             ),
             lock_waits: t.counter("lock_waits", "Waits of requests for a locked item"),
-            resolved: t.counter(
-                "locks_resolved",
-                "Attempts whose locks were released after their coordinator was asked",
-            ),
-            old_locks: t.level("old_locks", "Locks led here that are older than about two seconds"),
+            resolved: t
+                .counter("locks_resolved", "Interrupted transactions whose locks were released"),
+            old_locks: t
+                .level("old_locks", "Locks on this node that are older than about two seconds"),
         }
     }
 

@@ -166,7 +166,7 @@ fn trusted(opened: Opened) -> Result<Arc<dyn Engine>> {
     }
     Err(Error::Engine(format!(
         "the machine stopped while the engine was open, and `sled` cannot guarantee that its data is complete; {WAY_OUT}; \
-         see \"Power cut\" in docs/operations/recovery.md"
+         see \"Power cut\" in docs/operations/repair.md"
     )))
 }
 

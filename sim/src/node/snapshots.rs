@@ -1,5 +1,5 @@
 //! Carries snapshots over the simulated network, in place of gRPC streams. A snapshot or its
-//! acknowledgement may be lost (R9 and R18 in `docs/rules.md`).
+//! acknowledgement may be lost (R9 and R18 in `docs/development/rules.md`).
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
 //! Simulated reads of items. Each pauses before and after it reads the engine, so that faults can
-//! occur between the read and its validity checks (R23 in `docs/rules.md`).
+//! occur between the read and its validity checks (R23 in `docs/development/rules.md`).
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};

@@ -78,7 +78,7 @@ fn old_engines(cluster: &DescribeClusterResponse, partitions: &[LostPartition]) 
     (loses_items && !rebuilt.is_empty()).then(|| {
         format!(
             "The old engine of {}, engine.aside-N in the data directory, may still have these items. This command does not use it. To \
-             save them first, see \"A quorum is lost for good\" in docs/operations/recovery.md",
+             save them first, see \"A quorum is lost for good\" in docs/operations/repair.md",
             list_nodes(&rebuilt)
         )
     })

@@ -38,7 +38,7 @@ pub(super) struct Update {
     #[arg(long, value_name = "VIEW|off", value_parser = switch, group = "settings")]
     stream: Option<StreamSwitch>,
 
-    /// Keep every second of so many days restorable, from 1 to 35, or forget them with `off`
+    /// Enable point-in-time recovery for 1 to 35 days; `off` disables it and deletes its history
     #[arg(long, value_name = "DAYS|off", value_parser = recovery, group = "settings")]
     recovery: Option<Recovery>,
 
