@@ -255,8 +255,12 @@ impl History {
         let first_index = window_ms.map_or(u64::MAX, |window_ms| self.first_index(window_ms));
         let none = BTreeSet::new();
         let pinned = pinned.0.get(&self.folder).unwrap_or(&none);
-        let bases = self.bases.iter().filter(|base| pinned.contains(&base.name.to_string()));
-        let copied_after: BTreeSet<u64> = bases.map(|base| base.from.index).collect();
+        // A missing base keeps its items, because it may be put back.
+        let bases = pinned.iter().filter_map(|name| match Name::parse(name)? {
+            Name::Base { from, .. } => Some(from.index),
+            _ => None,
+        });
+        let copied_after: BTreeSet<u64> = bases.collect();
         let is_needed = |name: &Name| match name {
             Name::Closed { at, closed_ms } if self.closed.get(at) > Some(closed_ms) => false,
             _ if name.index() >= first_index => true,

@@ -146,3 +146,14 @@ fn the_periods_of_the_bases_cover_all_moments_outside_of_gaps() {
     assert_eq!(history.periods(47, 55, None), [(50, 55)]);
     assert_eq!(history.periods(5, 4, None), []);
 }
+
+#[test]
+fn the_cleanup_keeps_the_items_of_a_pinned_base_that_is_missing() {
+    let store = three_bases();
+    let backup = history(&store).plan(10, 10).expect("a plan");
+    let name = format!("{FOLDER}/{}", backup.base);
+    let base = store.objects().remove(&name).expect("a base");
+    clean(&store, None, &[&backup]);
+    store.objects().insert(name, base);
+    assert_eq!(restore(&store, 10), Ok(only("10")));
+}

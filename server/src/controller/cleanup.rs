@@ -2,7 +2,7 @@
 //!
 //! # Invariants
 //! - The manifests in the store decide which objects backups need. So a catalog that has lost
-//!   records deletes no backup.
+//!   records deletes no backup. While a complete backup lacks its manifest, its archive is kept.
 //! - An archive with a backup, a restore or an export in progress is left alone (R60).
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -108,7 +108,10 @@ impl ReconcileTask for CleanupTask {
                 continue;
             }
             let window_ms = days.map(|days| period_start_ms(days, now_ms));
-            let cleaned = self.clean(store, &archive.0, window_ms).await;
+            let complete: Vec<_> = own()
+                .filter(|it| matches!(it.state, BackupState::Available | BackupState::Damaged(_)))
+                .collect();
+            let cleaned = self.clean(store, &archive.0, &complete, window_ms).await;
             self.report(folder, &archive.0.table.name, cleaned.as_ref().err(), &failures).await?;
             match cleaned {
                 Ok(true) if needs.backups.is_empty() => {
@@ -242,6 +245,7 @@ impl CleanupTask {
         &self,
         store: &BackupStore,
         archive: &ArchiveRecord,
+        complete: &[&BackupRecord],
         window_ms: Option<u64>,
     ) -> stator_backup::Result<bool> {
         if window_ms.is_none() {
@@ -249,7 +253,10 @@ impl CleanupTask {
         }
         let cluster = archive.folder.split("/archives/").next().unwrap_or_default();
         let mut pinned = stator_backup::Pinned::default();
+        let mut missing: BTreeSet<_> =
+            complete.iter().map(|it| names::backup(cluster, &it.table.name, &it.id)).collect();
         for manifest in store.list(&names::backups_of(cluster, &archive.table.name)).await? {
+            missing.remove(&manifest.name);
             let Manifest { parts, .. } = document::get(store, &manifest.name).await?;
             parts
                 .iter()
@@ -258,6 +265,9 @@ impl CleanupTask {
         }
         for folder in store.folders(&archive.folder).await? {
             let garbage = History::read(store, &folder).await?.garbage(window_ms, &pinned);
+            if let Some(name) = missing.first().filter(|_| !garbage.is_empty()) {
+                return Err(stator_backup::Error::Missing(name.clone()));
+            }
             let delete = |name: String| async move {
                 store
                     .delete(&name)

@@ -219,3 +219,17 @@ fn the_scans_keep_to_their_rate() {
     std::thread::sleep(Duration::from_secs(3));
     assert!(scanned() <= 110_000 + 4096 * begun.elapsed().as_secs());
 }
+
+#[test]
+fn the_cleanup_keeps_the_objects_of_a_backup_whose_manifest_is_missing() {
+    let dir = directory();
+    let (_node, database) = start(dir.path(), NO_SCANS);
+    archived(&database, "music", 1);
+    let manifest = object_in(&dir.path().join("store"), "backups/music");
+    let away = dir.path().join("away");
+    fs::rename(&manifest, &away).expect("moved");
+    run(&database, "table update music --recovery off");
+    assert!(eventually(|| run(&database, "status").contains("cleanup of old backups of music")));
+    fs::rename(&away, &manifest).expect("moved");
+    assert!(run(&database, "restore --backup music").contains(": 2 items"));
+}
