@@ -85,7 +85,10 @@ impl Backups {
                 continue;
             }
             let progress = self.status.progress_of(&table).await;
-            if progress.archives().any(|archive| archive.is_none_or(|it| it.latest_ms == 0)) {
+            if progress
+                .archives()
+                .any(|archive| archive.is_none_or(|it| it.latest_ms < it.first_ms))
+            {
                 return Err(in_use(format!(
                     "{name} was restored from there, and has no other backup: run `stator backup \
                      create {name}` first"
