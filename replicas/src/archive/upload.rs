@@ -264,7 +264,8 @@ impl Leader {
         match self.store()?.get(&names::description(&archive.folder), 0..1).await {
             Err(Error::Missing(name)) => Err(Error::Unavailable(format!(
                 "the backup store of node {} lacks {name}: all nodes need the same --backup-store. \
-                 If its contents are lost, turn recovery off and on again",
+                 If its contents are lost and no new copy begins, turn recovery off and on again, \
+                 which deletes all earlier moments",
                 self.upkeep.node.own
             ))),
             found => found.map(drop),

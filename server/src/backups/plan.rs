@@ -103,7 +103,7 @@ impl Backups {
     }
 
     /// The last moment up to `limit_ms` that the store has of all partitions of an archive.
-    pub(super) async fn stored_latest_ms(
+    pub(crate) async fn stored_latest_ms(
         &self,
         store: &BackupStore,
         archive: &str,

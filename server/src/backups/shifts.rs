@@ -41,7 +41,7 @@ impl Backups {
             let has_archives =
                 !self.find::<ArchiveRecord>((None, 1), |_| true, cx).await?.is_empty();
             if pending.is_none_or(|it| has_archives && it.lasted_ms >= JUMP_MIN_MS)
-                && self.records_checks()
+                && self.records_checks().await
             {
                 self.write(&Stored(new, revision), cx).await?;
             }

@@ -233,3 +233,19 @@ fn the_cleanup_keeps_the_objects_of_a_backup_whose_manifest_is_missing() {
     fs::rename(&away, &manifest).expect("moved");
     assert!(run(&database, "restore --backup music").contains(": 2 items"));
 }
+
+#[test]
+fn a_local_database_of_format_6_records_its_first_damage() {
+    let dir = directory();
+    let packed = &include_bytes!("../../released/bba6e4e9/data/local.tar.gz")[..];
+    tar::Archive::new(flate2::read::GzDecoder::new(packed)).unpack(dir.path()).expect("unpacked");
+    flip(&object_in(&dir.path().join("data/stator-local/backups"), "items"));
+    let mut command = stator_test_support::process::program(dir.path());
+    command.args(["local", "--json", "--port", "0", "--dir", "data"]);
+    let node = Running::start(command);
+    let database = Database::at(Port::of(&node, "endpoint").0);
+    database.run(&["backup", "verify", "music-kept"]).refused(1);
+    assert_eq!(first_state(&database, "music"), "damaged");
+    run(&database, "backup delete music-kept --yes");
+    assert!(eventually(|| database.run(&["status", "--check"]).code == Some(0)));
+}

@@ -28,7 +28,6 @@ use super::records::{ArchiveRecord, BackupRecord, BackupState, Record, Stored};
 use crate::config::NodeConfig;
 use crate::context::CallContext;
 use crate::errors::unavailable;
-use crate::formats::WITH_CHECKED_BACKUPS;
 use crate::snapshots::pace::Pace;
 use crate::status::damage::{DAMAGE_KIND, DamageRecord, URGENT};
 
@@ -72,12 +71,15 @@ impl Backups {
 
     /// Whether the cluster's format has the records of checks. An embedded database raises its
     /// format only now.
-    pub(crate) fn records_checks(&self) -> bool {
-        let is_written = self.tables.catalog.written_format() >= WITH_CHECKED_BACKUPS;
-        if !is_written {
-            self.tables.catalog.want_newest_format();
-        }
-        is_written
+    pub(crate) async fn records_checks(&self) -> bool {
+        self.knows_sources()
+            || self.status.peers.is_none()
+                && self.await_sources(&self.check_context()).await.is_ok()
+    }
+
+    /// Whether an error is an outage in an older format, where no survey could end its warning.
+    fn is_unrecorded(&self, error: &StoreError) -> bool {
+        error.is_temporary() && !self.knows_sources()
     }
 
     pub(crate) async fn damage_of(&self, archive: &str, cx: &CallContext) -> Result<DamageRecord> {
@@ -110,11 +112,15 @@ impl Backups {
         if record.0.is_empty() {
             return self.remove(record, cx).await;
         }
-        if self.records_checks() {
+        if self.records_checks().await {
             return self.write(record, cx).await;
         }
-        if let Some(risk) = record.0.risks(0).into_iter().next() {
-            self.report(&format!("{URGENT}{}", record.0.archive), risk.text, cx).await?;
+        // Each report starts another step of the controller, which may report again.
+        let id = format!("{URGENT}{}", record.0.archive);
+        if self.service.records(cx).failure(&id).await?.is_none()
+            && let Some(risk) = record.0.risks(0).into_iter().next()
+        {
+            self.report(&id, risk.text, cx).await?;
         }
         Ok(true)
     }
@@ -126,6 +132,9 @@ impl Backups {
         error: &StoreError,
         cx: &CallContext,
     ) -> Result<()> {
+        if self.is_unrecorded(error) {
+            return Ok(());
+        }
         let add = |record: &mut DamageRecord| {
             record.read_error = Some(error.to_string());
             if let StoreError::Damaged(name, _) = error {
@@ -156,7 +165,7 @@ impl Backups {
     ) -> Result<()> {
         let Stored(backup, revision) = self.backup(arn, cx).await?;
         let damaged = BackupRecord { state: BackupState::Damaged(error.to_string()), ..backup };
-        if self.records_checks() {
+        if self.records_checks().await {
             self.write(&Stored(damaged.clone(), revision), cx).await?;
         }
         self.report_read_error(&damaged.archive, error, cx).await
@@ -216,9 +225,11 @@ impl Backups {
                     continue;
                 };
                 let (name, cx) = (name.below(&folder), self.check_context());
-                if !self.damage_of(archive, &cx).await?.suspects.contains(&name) {
+                if !self.is_unrecorded(&error)
+                    && !self.damage_of(archive, &cx).await?.suspects.contains(&name)
+                {
                     // During an upgrade, no survey learns of the suspect.
-                    let why = (!self.records_checks()).then(|| error.to_string());
+                    let why = (!self.records_checks().await).then(|| error.to_string());
                     let add = |record: &mut DamageRecord| {
                         record.add_suspect(&name);
                         record.read_error = record.read_error.take().or_else(|| why.clone());

@@ -263,7 +263,7 @@ impl Backups {
     }
 
     async fn repair(&self, promises: &Promises, found: Findings) -> Result<()> {
-        if !self.records_checks() {
+        if !self.records_checks().await {
             return Ok(());
         }
         for backup in &found.backups {

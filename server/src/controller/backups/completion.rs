@@ -17,7 +17,9 @@ use tokio::task::JoinSet;
 use super::BackupTask;
 use crate::backups::Planned;
 use crate::backups::checks::{Depth, ObjectCheck};
-use crate::backups::records::{ArchiveRecord, BackupRecord, BackupState, Stored, invalid_json};
+use crate::backups::records::{
+    ArchiveRecord, BackupRecord, BackupState, Stored, invalid_json, partition_count,
+};
 use crate::backups::space::recovery_failure_id;
 use crate::catalog::table::Table;
 
@@ -147,7 +149,7 @@ impl BackupTask {
             table.name
         );
         backups.report(&backup.arn(), text, &self.context()).await?;
-        if backups.records_checks() {
+        if backups.records_checks().await {
             let all = (0..table.partitions.len()).collect();
             backups.service.copy_again(&routes, all, backup.moment_ms + 1, &self.context()).await?;
         }
@@ -222,6 +224,14 @@ impl BackupTask {
         self.fail_backups(table, archive, why).await.map(drop)
     }
 
+    /// Whether the store has no moment of a table. A partition that was created again reports a
+    /// first copy, although its history exists.
+    async fn lacks_copy(&self, table: &TableRecord, archive: &ArchiveSetting) -> Result<bool> {
+        let (store, partitions) = (self.backups.store()?, partition_count(table));
+        let latest = self.backups.stored_latest_ms(store, &archive.folder, partitions, u64::MAX);
+        Ok(matches!(latest.await, Err(StoreError::NotRestorable(_))))
+    }
+
     /// Ends the backups and the first copy for which the nodes' disk has no room, so that the cleanup
     /// deletes their objects. Returns whether the first copy is complete, or cannot fill that disk.
     pub(super) async fn watch_space(
@@ -237,7 +247,10 @@ impl BackupTask {
         let full = progress.partitions.iter().flatten().find(|it| it.is_store_full);
         if let Some(why) = full.and_then(|it| it.store_problem.as_ref()) {
             let mut archive = archive.clone();
-            if is_first_copy && archive.recovery.take().is_some() {
+            if is_first_copy
+                && self.lacks_copy(table, &archive).await?
+                && archive.recovery.take().is_some()
+            {
                 let text = format!(
                     "the recovery of {} is off, because its first copy has failed: {why}",
                     table.name
