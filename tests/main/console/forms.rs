@@ -10,7 +10,7 @@ const ITEM: &str = "/tables/music/item";
 
 #[test]
 fn a_refused_form_comes_back_filled_in_below_its_error() {
-    let (_server, console, _) = music(&[]);
+    let (server, console, _) = music(&[]);
     let arn = "arn:aws:dynamodb:local:000000000000:table/music/backup/01700000000000-0123abcd";
     for (path, fields, error) in [
         ("/tables", &[("name", "music"), ("key", "id")][..], "ResourceInUse"),
@@ -38,6 +38,15 @@ fn a_refused_form_comes_back_filled_in_below_its_error() {
         assert!(below.contains(&format!(r#"action="{path}""#)), "{path}");
         fields.iter().for_each(|(name, value)| assert_eq!(page.field(name), *value, "{path}"));
     }
+    let table = json!({
+        "TableName": "spaced", "BillingMode": "PAY_PER_REQUEST",
+        "KeySchema": [{"AttributeName": "id ", "KeyType": "HASH"}],
+        "AttributeDefinitions": [{"AttributeName": "id ", "AttributeType": "S"}],
+    });
+    Port::of(&server, "endpoint").call("CreateTable", "", &table);
+    console.get("/tables/spaced").shows(200, r#"Partition key "id ""#);
+    let page = console.post("/tables/spaced/item", &[("item", r#"{"id": "a"}"#)]);
+    page.shows(400, r#"lacks the key attribute "id ""#);
 }
 
 #[test]

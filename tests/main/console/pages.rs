@@ -140,3 +140,16 @@ fn contributor_insights_switch_the_sample_of_keys() {
     let missing = call("Describe", json!({"TableName": "music", "IndexName": "none"}));
     assert!(missing["__type"].to_string().contains("ResourceNotFound"), "{missing}");
 }
+
+#[test]
+fn a_table_and_an_index_without_a_leader_are_not_shown_as_active() {
+    let dir = directory();
+    let (mut nodes, database) = crate::logs::three_nodes(dir.path(), |_, _| {});
+    let line =
+        "table create single --key id:S --global-index by-a=a:S --copies 1 --partitions 6 --wait";
+    database.run(&Vec::from_iter(line.split(' '))).ok();
+    let console = Port::of(&nodes[0], "admin");
+    console.wait_for("/tables/single", &["State active", "ALL active"]);
+    nodes[2].kill();
+    console.wait_for("/tables/single", &["State unavailable", "ALL unavailable", "has no leader"]);
+}

@@ -13,6 +13,7 @@ use crate::advice::counted;
 use crate::console::Reply;
 use crate::console::format::{attribute_name, bytes, count, figure, moment};
 use crate::console::layout::{Page, badge, grid, tile};
+use crate::console::snapshot::Snapshot;
 use crate::console::visit::Visit;
 use crate::dynamodb::inside;
 
@@ -27,10 +28,17 @@ pub(in crate::console) async fn show(visit: &Visit<'_>, name: &str) -> Result<Pa
     };
     let snapshot = visit.snapshot().await?;
     let known = snapshot.as_deref().and_then(|snapshot| Some((snapshot, snapshot.record(name)?)));
+    let is_unavailable =
+        snapshot.as_ref().is_some_and(|it| it.unavailable.contains(&table.table_id));
+    let state = status_of(name, table.status.name(), snapshot.as_deref());
     let body = html! {
         div #state data-live {
             @if table.status == TableStatus::Creating {
                 p .finding.warning.notice { "The table is not ready: it is still being created or filled." }
+            } @else if is_unavailable {
+                p .finding.alarm.notice {
+                    "A partition has no leader, so the figures may lack its items. " a href="/" { "See the problems" }
+                }
             }
         }
         dl #tiles .tiles data-live {
@@ -39,14 +47,14 @@ pub(in crate::console) async fn show(visit: &Visit<'_>, name: &str) -> Result<Pa
             (tile("Partitions", &table.partitions.to_string()))
             @if let Some((snapshot, _)) = known { (tile("Requests/s", &figure(snapshot.table_rate(name)))) }
         }
-        div #indexes data-live { (indexes(&table)) }
+        div #indexes data-live { (indexes(&table, &state, snapshot.as_deref())) }
         div #partitions data-live {
             @if let Some((snapshot, record)) = known {
                 section .card { h2 { "Partitions and replicas" } (partitions::map(snapshot, record)) }
             }
         }
         div .columns {
-            section #settings .card data-live { h2 { "Settings" } (settings(&table, known.map(|it| it.1))) }
+            section #settings .card data-live { h2 { "Settings" } (settings(&table, &state, known.map(|it| it.1))) }
             div #keys data-live {
                 @if let Some((snapshot, record)) = known {
                     @let keys = snapshot.hot_keys.iter().filter(|it| it.table_name.split(':').next() == Some(name));
@@ -76,6 +84,18 @@ pub(super) fn status(name: &str) -> Markup {
     badge(if name == "ACTIVE" { "good" } else { "plain" }, &name.to_lowercase())
 }
 
+/// The status of a table, or of its index `TABLE:INDEX`. It is green only if the snapshot shows a
+/// leader for each partition.
+fn status_of(name: &str, recorded: &str, snapshot: Option<&Snapshot>) -> Markup {
+    match snapshot
+        .and_then(|it| Some(it.unavailable.contains(&it.record(name)?.describe().table_id)))
+    {
+        Some(true) if recorded == "ACTIVE" => badge("alarm", "unavailable"),
+        Some(_) => status(recorded),
+        None => badge("plain", &recorded.to_lowercase()),
+    }
+}
+
 fn keys<'a>(keys: impl IntoIterator<Item = &'a KeyAttribute>) -> Markup {
     let keys: Vec<_> = keys.into_iter().collect();
     html! {
@@ -84,12 +104,12 @@ fn keys<'a>(keys: impl IntoIterator<Item = &'a KeyAttribute>) -> Markup {
     }
 }
 
-fn settings(table: &TableDescription, record: Option<&TableRecord>) -> Markup {
+fn settings(table: &TableDescription, state: &Markup, record: Option<&TableRecord>) -> Markup {
     let stream = table.latest_stream.as_ref().filter(|stream| stream.is_on);
     let regions: Vec<_> = table.replicas.iter().map(|replica| &*replica.region_name).collect();
     html! {
         dl .facts {
-            dt { "State" } dd { (status(table.status.name())) }
+            dt { "State" } dd { (state) }
             dt { "Partition key" } dd { (keys(table.key_schema.partition_keys())) }
             dt { "Sort key" } dd { (keys(table.key_schema.sort_keys())) }
             dt { "Stream" } dd { (stream.map_or("off", |stream| stream.view.name())) }
@@ -107,14 +127,15 @@ fn settings(table: &TableDescription, record: Option<&TableRecord>) -> Markup {
     }
 }
 
-fn indexes(table: &TableDescription) -> Markup {
+fn indexes(table: &TableDescription, state: &Markup, snapshot: Option<&Snapshot>) -> Markup {
     let rows = html! {
         @for described in &table.global_indexes {
             @let index = &described.index;
             tr {
                 th scope="row" { (index.name) } td { "global" }
                 td { (keys(index.partition_keys())) } td { (keys(index.sort_keys())) }
-                td { (index.projection.name()) } td { (status(described.status.name())) }
+                td { (index.projection.name()) }
+                td { (status_of(&format!("{}:{}", table.table_name, index.name), described.status.name(), snapshot)) }
                 td .number { (count(described.item_count)) }
             }
         }
@@ -122,7 +143,7 @@ fn indexes(table: &TableDescription) -> Markup {
             tr {
                 th scope="row" { (index.name) } td { "local" }
                 td { (keys([&table.key_schema.partition])) } td { (keys([&index.sort])) }
-                td { (index.projection.name()) } td { (status(table.status.name())) } td {}
+                td { (index.projection.name()) } td { (state) } td {}
             }
         }
     };
