@@ -138,7 +138,10 @@ pub(in crate::console) async fn restore(visit: &Visit<'_>) -> Result<Reply> {
 
 /// Leads to the page of the new table, which shows how the restore ends.
 pub(super) fn restore_begun(visit: &Visit<'_>, restore: &RestoreDescription) -> Reply {
-    let text = html! { "The restore " @if let Some(ms) = restore.moment_ms { "to " (moment(ms)) " " } "has begun." };
+    let text = html! {
+        "The restore " @if let Some(ms) = restore.moment_ms { "to " (moment(ms)) " " } "has begun."
+        @if let Some(warning) = &restore.warning { " " (badge("warning", "warning")) " " (warning) }
+    };
     visit.done(&format!("/tables/{}", restore.table_name), text)
 }
 
