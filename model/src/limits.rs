@@ -118,11 +118,11 @@ pub fn deeper(level: usize) -> Result<usize> {
     Ok(level + 1)
 }
 
-/// Maximum period of point-in-time recovery, in days.
+/// The maximum period of point-in-time recovery, in days.
 pub const RECOVERY_DAYS_MAX: u32 = 35;
-/// Maximum number of backups of a cluster.
+/// The maximum number of backups of a cluster.
 pub const BACKUPS_MAX: usize = 5000;
-/// Maximum number of backups of one table that are being created at the same time.
+/// The maximum number of backups of one table that are being created at the same time.
 pub const BACKUPS_IN_PROGRESS_MAX: usize = 50;
-/// Maximum number of restores that run at the same time.
+/// The maximum number of restores that run at the same time.
 pub const RESTORES_MAX: usize = 50;
