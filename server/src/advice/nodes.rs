@@ -45,7 +45,7 @@ pub fn node_troubles(cluster: &DescribeClusterResponse, node: &NodeDescription) 
         (node.liveness() == Liveness::Dead, Level::Alarm, "lost"),
         (node.liveness() == Liveness::Suspect, Level::Warning, "suspect"),
         (node.liveness() == Liveness::Unspecified, Level::Warning, "unknown"),
-        (health.is_some_and(|it| it.has_damaged_engine), Level::Alarm, "damaged"),
+        (is_damaged(node), Level::Alarm, "damaged"),
         (node.disk_full, Level::Alarm, "disk full"),
         (has_slow_disk(cluster, node), Level::Warning, "slow disk"),
         (node.is_rebuilding, Level::Warning, "rebuilding"),
@@ -53,6 +53,10 @@ pub fn node_troubles(cluster: &DescribeClusterResponse, node: &NodeDescription) 
         (health.is_some_and(|it| it.restarts >= RESTARTS_MIN), Level::Warning, "restarts often"),
     ];
     troubles.into_iter().filter(|it| it.0).map(|(_, level, text)| level.of(text)).collect()
+}
+
+pub(super) fn is_damaged(node: &NodeDescription) -> bool {
+    node.health.as_ref().is_some_and(|health| health.has_damaged_engine)
 }
 
 pub(super) fn is_unready(node: &NodeDescription) -> bool {

@@ -11,7 +11,7 @@ use stator_proto::v1::{
     DescribeClusterResponse, PartitionDescription, ReplicaDescription, TableCopies,
 };
 
-use super::nodes::is_unready;
+use super::nodes::{is_damaged, is_unready};
 use super::tables::{has_majority, table_of};
 use super::{counted, founding};
 
@@ -159,6 +159,7 @@ impl StopCheck {
         let faults = [
             (replica.behind.is_none(), "does not answer, or its replica has stopped"),
             (replica.suspect, "has other data than the majority"),
+            (is_damaged(node), "has damaged data"),
             (node.disk_full, "has a full disk"),
             (lags, "is catching up"),
             (partition.replicas.iter().any(is_unheard), "does not hear another node"),

@@ -8,13 +8,14 @@ fn may_stop(cluster: &DescribeClusterResponse, node: Option<u64>) -> bool {
 #[test]
 fn only_the_node_with_a_fault_may_stop() {
     assert!(may_stop(&healthy(), None));
-    let faults: [Fault; 9] = [
+    let faults: [Fault; 10] = [
         |it| replica(it).behind = None,
         |it| replica(it).behind = Some(1),
         |it| replica(it).lacking = true,
         |it| replica(it).suspect = true,
         |it| replica(it).is_catching_up = true,
         |it| it.nodes[2].disk_full = true,
+        |it| health(it).has_damaged_engine = true,
         |it| it.nodes[2].unheard_node_ids = vec![1],
         |it| health(it).not_ready = vec!["stopping".to_owned()],
         |it| lose_copy(&mut copies(it).tables[0]),
