@@ -36,6 +36,9 @@ struct Follower {
 }
 
 impl Follower {
+    /// It lags until a comparison clears it.
+    const UNCHECKED: Self = Self { target: None, lags: true };
+
     fn update(&mut self, positions: Positions, now_ns: u64) {
         let Positions { applied, leader_applied, needs_snapshot } = positions;
         let (index, since_ns) = *self.target.get_or_insert((leader_applied, now_ns));
@@ -62,7 +65,7 @@ impl FollowerLags {
         let mut known = lock(&self.0);
         let state = |group| match &*known {
             Some(known) => known.get(&group).copied().unwrap_or_default(),
-            None => Follower { target: None, lags: true },
+            None => Follower::UNCHECKED,
         };
         *known = Some(groups.map(|group| (group, state(group))).collect());
     }
@@ -70,6 +73,13 @@ impl FollowerLags {
     pub(crate) fn record(&self, group: GroupId, positions: Positions, now_ns: u64) {
         if let Some(follower) = lock(&self.0).as_mut().and_then(|known| known.get_mut(&group)) {
             follower.update(positions, now_ns);
+        }
+    }
+
+    /// Records that a follower is cut off. It may miss any number of writes, as if it were down.
+    pub(crate) fn record_cut_off(&self, group: GroupId) {
+        if let Some(follower) = lock(&self.0).as_mut().and_then(|known| known.get_mut(&group)) {
+            *follower = Follower::UNCHECKED;
         }
     }
 
@@ -81,6 +91,19 @@ impl FollowerLags {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_follower_that_was_cut_off_lags_until_it_has_caught_up() {
+        let (lags, group) = (FollowerLags::default(), GroupId(1));
+        lags.set_followers([group].into_iter());
+        let lags_at = |applied, leader_applied| {
+            lags.record(group, Positions { applied, leader_applied, needs_snapshot: false }, 0);
+            lags.lags(group)
+        };
+        assert!(!lags_at(10, 10) && !lags_at(10, 11));
+        lags.record_cut_off(group);
+        assert!(lags_at(11, 118) && !lags_at(118, 120));
+    }
 
     #[test]
     fn lag_is_measured_in_time_and_not_in_entries() {

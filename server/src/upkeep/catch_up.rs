@@ -59,6 +59,11 @@ async fn watch_followers(status: &StatusReader) {
         status.followers.set_followers(groups());
         let mut by_leader = BTreeMap::<NodeId, Vec<u64>>::new();
         for (replica, group) in followers.iter().zip(groups()) {
+            if replica.view.leader().is_none_or(|leader| status.is_silent(leader))
+                && !status.hears_quorum(&replica.configuration())
+            {
+                status.followers.record_cut_off(group);
+            }
             let is_idle =
                 replicas.state(group).is_some_and(|it| it.asleep && it.applied == it.last_index);
             if let Some(leader) = replica.view.leader()
