@@ -31,16 +31,19 @@ pub(crate) fn of_request(request: &Request) -> String {
         }}),
         Request::CreateBackup(it) => json!({"BackupName": it.backup_name}),
         Request::DeleteBackup(it) => json!({"BackupArn": it.backup_arn}),
-        Request::RestoreTableFromBackup(it) => {
-            json!({"BackupArn": it.backup_arn, "TargetTableName": it.target_table_name})
-        }
+        Request::RestoreTableFromBackup(it) => json!({
+            "BackupArn": it.backup_arn, "TargetTableName": it.target_table_name,
+            "AllowsPartial": it.allows_partial.then_some(true),
+        }),
         Request::RestoreTableToPointInTime(it) => json!({
             "SourceTableName": it.source_table_name, "TargetTableName": it.target_table_name,
             "RestoreDateTime": it.moment_ms.map(time),
+            "AllowsPartial": it.allows_partial.then_some(true),
         }),
         Request::RestoreStoredTable(it) => json!({
             "SourceTableName": it.source_table_name, "TargetTableName": it.target_table_name,
             "RestoreDateTime": it.moment_ms.map(time),
+            "AllowsPartial": it.allows_partial.then_some(true),
             "Store": without_secrets(&it.store_url), "BackupArn": it.backup_arn,
         }),
         Request::RestoreStoredSettings(it) => {
@@ -118,5 +121,20 @@ fn to_json(document: &Document<'_>) -> Value {
         Document::Map(fields) => object(fields),
         Document::Null => Value::Null,
         Document::Value(_) | Document::Item(_) | Document::Present => "...".into(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use stator_model::api::RestoreStoredTable;
+
+    use super::*;
+
+    #[test]
+    fn a_restore_names_its_store_without_secrets_and_says_that_it_may_be_partial() {
+        let mut restore = RestoreStoredTable::default();
+        (restore.store_url, restore.allows_partial) = ("s3://a:secret@far/x?b=secret".into(), true);
+        let text = of_request(&restore.into());
+        assert!(text.contains(r#"Store="far/x""#) && text.contains("AllowsPartial=true"), "{text}");
     }
 }

@@ -5,7 +5,7 @@
 //! - No request waits for the log. A line that finds the queue full is counted, and the next line
 //!   has the count. Refusals and items never take the room that changes need.
 //! - Changes are also written to a file of their own, so that no flood can rotate them away
-//!   (`changes`). A request that was refused is never a change.
+//!   (`changes`). A request that was not allowed to run is never a change.
 
 mod changes;
 pub(crate) mod detail;

@@ -136,6 +136,8 @@ impl<'a, 'r> Passage<'a, 'r> {
             _ if self.refusal.is_some() => Some(Event::Refusal),
             // Regions repeat their lists all the time. Their listener records what they change.
             _ if self.action.kind == OperationKind::ShareTable => None,
+            // The switch to TLS and a restore of settings can be refused after their first steps.
+            Access::ChangeCluster if self.has_begun => Some(Event::Change),
             Access::ChangeTables | Access::ChangeCluster => {
                 use Outcome::{ConditionFailed, Refused, Throttled};
                 let is_refused =

@@ -58,6 +58,10 @@ async fn a_line_says_what_has_changed() {
     cluster.audits(&["DeleteTable", "unrecognized"]);
     cluster.audits(&["ListTables", "unrecognized"]);
     assert!(!cluster.file("data/audit.log").contains("Invented"));
+
+    // A change of the cluster that has begun is kept, whatever its result is.
+    cluster.run("cert revoke stator-data/certs/node.crt").refused(1);
+    assert!(eventually(|| cluster.file("data/audit.log.changes").contains("RevokeCertificate")));
 }
 
 #[tokio::test(flavor = "multi_thread")]
