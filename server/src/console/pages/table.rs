@@ -87,9 +87,10 @@ pub(super) fn status(name: &str) -> Markup {
 /// The status of a table, or of its index `TABLE:INDEX`. It is green only if the snapshot shows a
 /// leader for each partition.
 fn status_of(name: &str, recorded: &str, snapshot: Option<&Snapshot>) -> Markup {
-    match snapshot
-        .and_then(|it| Some(it.unavailable.contains(&it.record(name)?.describe().table_id)))
-    {
+    let partitions = snapshot.into_iter().flat_map(|it| &it.cluster.partitions);
+    let own = partitions.filter(|it| it.table_name == name);
+    let lacks_leader = own.map(|it| it.leader_node_id.is_none()).max();
+    match lacks_leader {
         Some(true) if recorded == "ACTIVE" => badge("alarm", "unavailable"),
         Some(_) => status(recorded),
         None => badge("plain", &recorded.to_lowercase()),
