@@ -62,17 +62,27 @@ impl<'a> Session<'a> {
             if Script::new(text).nth(1).is_some() {
                 failure = failure.and(&stopped_at(statement.line, self.completed - before));
             }
-            self.transaction.skip(&statement.text);
-            if !self.transaction.is_none() {
-                failure =
-                    failure.and("The transaction has failed: none of its statements is applied.");
-            }
-            if self.is_shell {
-                script.for_each(|it| self.transaction.skip(&it.text));
-            }
-            return Err(failure);
+            return Err(self.abandon(failure, std::iter::once(statement).chain(script)));
         }
         Ok(())
+    }
+
+    /// Records that the first of these statements has failed, and that the others did not run.
+    pub(super) fn abandon<'t>(
+        &mut self,
+        mut failure: Failure,
+        mut statements: impl Iterator<Item = ScriptStatement<'t>>,
+    ) -> Failure {
+        if let Some(first) = statements.next() {
+            self.transaction.skip(&first.text);
+        }
+        if !self.transaction.is_none() {
+            failure = failure.and("The transaction has failed: none of its statements is applied.");
+        }
+        if self.is_shell {
+            statements.for_each(|it| self.transaction.skip(&it.text));
+        }
+        failure
     }
 
     /// Fails if the input has ended inside a transaction.

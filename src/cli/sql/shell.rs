@@ -80,12 +80,13 @@ pub(super) async fn run(connection: &Connection, options: &Sql) -> Result<(), Fa
         let _ = history.as_ref().map(|file| editor.append_history(file));
         let result = match command {
             Some(words) => {
-                interruptible(run_command(&words, &mut session, connection, options)).await
+                let result =
+                    interruptible(run_command(&words, &mut session, connection, options)).await;
+                result.map_err(|failure| session.abandon(failure, Script::new(&text)))
             }
             None => session.run_all(&text).await,
         };
         if let Err(failure) = result {
-            session.transaction.fail();
             failure.report();
         }
         text.clear();

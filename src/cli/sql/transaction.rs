@@ -100,21 +100,17 @@ impl Transaction {
         matches!(self, Self::None)
     }
 
-    /// Records an error. It has no effect outside a transaction.
-    pub(super) fn fail(&mut self) {
-        if !self.is_none() {
-            *self = Self::Failed;
-        }
-    }
-
     /// Records a statement that has failed or did not run.
     pub(super) fn skip(&mut self, statement: &str) {
-        // A missing semicolon makes a `BEGIN` the last line of the statement before it.
-        let last = statement.lines().next_back().and_then(Control::of);
-        match Control::of(statement).or(last.filter(|it| matches!(it, Control::Begin { .. }))) {
+        // A missing semicolon makes a `BEGIN` a line of the statement before it.
+        let mut lines = statement.lines().filter_map(Control::of);
+        match Control::of(statement)
+            .or_else(|| lines.find(|it| matches!(it, Control::Begin { .. })))
+        {
             Some(Control::Begin { .. } | Control::InvalidBegin) => *self = Self::Failed,
             Some(Control::Commit | Control::Rollback) => *self = Self::None,
-            None => self.fail(),
+            None if self.is_none() => {}
+            None => *self = Self::Failed,
         }
     }
 }

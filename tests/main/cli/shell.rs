@@ -36,7 +36,9 @@ fn a_transaction_with_an_error_applies_nothing() {
         "BEGIN\n+",
         "BEGN;",
         "SELECT * FROM music\nBEGIN;",
+        "SELECT * FROM music\nBEGIN\n+",
         "SELEC; BEGIN;",
+        "\\d music; BEGIN;",
     ] {
         let shown = type_in(database, &format!("{start}\n+\nCOMMIT;\n\\q\n")).ok();
         assert!(shown.contains("nothing was applied") && shown.contains("stator!> "), "{shown}");
