@@ -88,7 +88,7 @@ async fn read(connection: &Connection, gets: Vec<GetItem>, output: Output) -> Re
                     .and_then(|()| print_fields(&item))?;
             }
             None => {
-                print(format_args!("{number}. {kind} in {table}: there is no item with this key"))?
+                print(format_args!("{number}. {kind} in {table}: there is no item with this key"))?;
             }
         }
     }
