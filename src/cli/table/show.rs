@@ -21,7 +21,7 @@ fn has(projection: &IndexProjection) -> String {
 
 /// Prints a table's description.
 pub(super) fn show(table: &TableDescription, output: Output) -> Result<(), Failure> {
-    print_fields(&to_json(table), output)
+    print_fields(&to_json(table), None, output)
 }
 
 /// One row for each table. The first row has the headings.
@@ -57,7 +57,8 @@ pub(super) fn show_in_full(
     if let Some(recovery) = recovery {
         fields["recovery_days"] = recovery.recovery_days.into();
     }
-    print_fields(&fields, output)?;
+    // Scripts may read this line of `stator table describe`.
+    print_fields(&fields, Some("created_ms"), output)?;
     copies::advice(copies).into_iter().for_each(note);
     Ok(())
 }
@@ -112,7 +113,12 @@ fn to_json(table: &TableDescription) -> Value {
     })
 }
 
-fn print_fields(fields: &Value, output: Output) -> Result<(), Failure> {
+/// Prints all fields as JSON, or those for people and `extra` as text.
+fn print_fields(
+    fields: &Value,
+    extra: Option<&'static str>,
+    output: Output,
+) -> Result<(), Failure> {
     if output.json(Format::Text) {
         return print(fields);
     }
@@ -127,7 +133,6 @@ fn print_fields(fields: &Value, output: Output) -> Result<(), Failure> {
         "recovery_days",
         "deletion_protection",
         "created",
-        "id",
     ];
     // One index per line, because they are long.
     let rows = |name: &'static str| {
@@ -139,7 +144,7 @@ fn print_fields(fields: &Value, output: Output) -> Result<(), Failure> {
         let names = std::iter::once(name).chain(std::iter::repeat(""));
         names.zip(lines).map(|(name, line)| [name.to_owned(), line])
     };
-    let names = first.into_iter().chain(copies::FIELDS).chain(rest);
+    let names = first.into_iter().chain(copies::FIELDS).chain(rest).chain(extra).chain(["id"]);
     let known = names.filter(|name| fields.get(name).is_some());
     print_columns(&known.flat_map(rows).collect::<Vec<_>>())
 }
