@@ -6,6 +6,7 @@
 
 use stator_replicas::Replica;
 
+use crate::advice::counted;
 use crate::parts::NodeParts;
 
 const STOPPING: &str = "the node is stopping";
@@ -49,10 +50,16 @@ impl NodeParts {
         }
         let leaderless = self.leaderless();
         if leaderless > 0 {
-            reasons.push(format!("{leaderless} partitions here have no leader"));
+            reasons.push(format!(
+                "{} here {} no leader",
+                counted(leaderless, "partition"),
+                if leaderless == 1 { "has" } else { "have" }
+            ));
         }
         if let Some(count) = self.lifecycle.replicas_without_data() {
-            reasons.push(format!("rebuilding the engine: {count} replicas are missing their data"));
+            reasons.push(format!(
+                "rebuilding the engine: replicas are missing their data, {count} in all"
+            ));
         }
         for (group, why) in self.resources.replicas.failures() {
             reasons.push(format!("the replica of group {} has stopped: {why}", group.0));

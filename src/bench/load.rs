@@ -12,7 +12,7 @@ use super::records::{Layout, Values};
 use super::rng::Rng;
 use super::target::{Caller, OperationError, Success, Target};
 use super::workload::Operation;
-use crate::cli::output::Failure;
+use crate::cli::output::{Failure, counted};
 
 /// The number of concurrent clients.
 const LOADERS: usize = 32;
@@ -77,7 +77,7 @@ pub(super) async fn load(
             },
             _ = tick.tick() => {
                 let done = shared.done.load(Ordering::Relaxed);
-                progress.show(format!("loading: {done} of {} records", shared.records));
+                progress.show(format!("loading: {done} of {}", counted(shared.records, "record")));
             }
         }
     }
@@ -123,8 +123,9 @@ pub(super) async fn check(target: &Target, settings: &Settings) -> Result<(), Fa
             Ok(Success::Done) => {}
             Ok(Success::NotFound) => {
                 let text = format!(
-                    "the table {} does not have {} records; leave out --no-load to load them",
-                    settings.table, settings.records
+                    "the table {} does not have {}; leave out --no-load to load them",
+                    settings.table,
+                    counted(settings.records, "record")
                 );
                 return Err(Failure::refused(text));
             }

@@ -9,7 +9,9 @@ use serde_json::{Value, json};
 use stator_client::api::{BackupDescription, VerifyBackupAnswer, split_backup_arn};
 
 use super::endpoints::{Connection, Endpoints};
-use super::output::{self, Failure, Format, Output, Question, note, print, print_columns, time};
+use super::output::{
+    self, Failure, Format, Output, Question, counted, note, print, print_columns, time,
+};
 
 /// How often to check whether a backup or a restore is complete.
 pub(super) const POLL_EVERY: Duration = Duration::from_millis(100);
@@ -215,7 +217,7 @@ async fn wait(
     mut backup: BackupDescription,
 ) -> Result<BackupDescription, Failure> {
     let bar = output::bar(ProgressBar::new_spinner(), "{spinner} {msg} {elapsed}");
-    bar.set_message(format!("backing up about {} items", backup.item_count));
+    bar.set_message(format!("backing up about {}", counted(backup.item_count, "item")));
     let mut watch = StoreWatch::new();
     while !backup.is_available {
         check_failure(&backup)?;

@@ -212,7 +212,7 @@ pub(crate) fn print(text: impl fmt::Display) -> Result<(), Failure> {
 
 /// Ignores that the reader has closed the output, for a command whose exit code is a verdict.
 pub(crate) fn unless_closed(printed: Result<(), Failure>) -> Result<(), Failure> {
-    printed.or_else(|failure| if failure.code == 0 { Ok(()) } else { Err(failure) })
+    printed.or_else(|failure| if failure.is_closed_output() { Ok(()) } else { Err(failure) })
 }
 
 /// Gives a progress bar its template. It is drawn only on a terminal, and vanishes at its end.

@@ -145,7 +145,11 @@ fn targets(sources: &[String], names: Vec<String>) -> Result<Vec<String>, Failur
         count if count == sources.len() => Ok(names),
         count => {
             let tables = sources.len();
-            Err(Failure::usage(format!("--as has {count} names, but there are {tables} tables")))
+            Err(Failure::usage(format!(
+                "--as has {} for {}",
+                counted(count, "name"),
+                counted(tables, "table")
+            )))
         }
     }
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use stator_proto::v1::{DescribeClusterResponse, RecentRequests};
 
-use super::{ADD_NODE, Finding, Level};
+use super::{ADD_NODE, Finding, Level, counted};
 
 /// Fewer failed, throttled or slow requests are no problem: one election can cause them.
 const REQUESTS_MIN: u64 = 5;
@@ -24,7 +24,7 @@ pub(super) fn findings(cluster: &DescribeClusterResponse) -> Vec<Finding> {
     let share = |count: u64| {
         let total = total.max(count);
         let percent = 100.0 * count as f64 / total as f64;
-        format!("{count} of {total} requests ({percent:.0}%) in the last minute")
+        format!("{count} of {} ({percent:.0}%) in the last minute", counted(total, "request"))
     };
     let mut all = Vec::new();
     let (failed, names) = errors(|it| &it.failed);
@@ -39,7 +39,7 @@ pub(super) fn findings(cluster: &DescribeClusterResponse) -> Vec<Finding> {
         ));
     } else if overloads > REFUSALS_MAX {
         all.push(format!(
-            "overloaded nodes refused {overloads} connections or requests in the last minute: send fewer, or {ADD_NODE}"
+            "overloaded nodes refused a connection or request {} in the last minute: send fewer, or {ADD_NODE}", counted(overloads, "time")
         ));
     }
     let slow = sum(|it| it.slow);

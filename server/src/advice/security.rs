@@ -55,8 +55,10 @@ fn switch(cluster: &DescribeClusterResponse) -> Option<Finding> {
         false => format!("Restart {} with --certs-dir and --insecure", list_nodes(&lacking)),
     };
     Some(Level::Warning.of(format!(
-        "TLS is not required yet: {plain} connections without TLS, including those between \
-         nodes, and {insecure} requests without TLS or a key since the nodes started. {next}"
+        "TLS is not required yet: {} without TLS, including those between \
+         nodes, and {} without TLS or a key since the nodes started. {next}",
+        counted(plain, "connection"),
+        counted(insecure, "request")
     )))
 }
 

@@ -10,6 +10,7 @@ use stator_replicas::archive::ArchiveEvent;
 
 use super::store::BackupStore;
 use super::{Backups, store_error};
+use crate::advice::counted;
 use crate::catalog::table::Table;
 use crate::context::CallContext;
 use crate::status::backups::Progress;
@@ -133,8 +134,9 @@ pub(super) async fn partition_folders(
     let folders = store.folders(archive).await?;
     if folders.len() != partitions as usize {
         return Err(StoreError::NotRestorable(format!(
-            "the folder {archive} of the backup store has {} of {partitions} partitions",
-            folders.len()
+            "the folder {archive} of the backup store has {} of {partitions}",
+            folders.len(),
+            partitions = counted(partitions, "partition")
         )));
     }
     Ok(folders)

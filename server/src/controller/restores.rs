@@ -10,6 +10,7 @@ use stator_model::error::ErrorCode;
 use stator_model::schema::TableStatus;
 use stator_model::{Error, Result};
 
+use crate::advice::counted;
 use crate::backups::records::{RestoreJob, partition_count};
 use crate::backups::{Backups, Planned, failure_id};
 use crate::context::CallContext;
@@ -88,7 +89,10 @@ impl RestoreStep<'_> {
             None => self.open(None).await,
             Some(_) => {
                 let why = reasons[..failed.min(REASONS_MAX)].join("; ");
-                let loss = format!("items of {failed} of {all} partitions are missing: {why}");
+                let loss = format!(
+                    "items of {failed} of {} are missing: {why}",
+                    counted(all, "partition")
+                );
                 self.open(Some(loss)).await
             }
         }

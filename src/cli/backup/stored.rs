@@ -231,7 +231,9 @@ pub(super) async fn verify_tables(
         (_, 0, _) => Err(Failure::refused("that folder has no table to verify")),
         (0, _, None) => Ok(()),
         (0, _, Some(why)) => Err(Failure::refused(why)),
-        (_, all, _) => Err(Failure::refused(format!("{failed} of {all} tables are not verified"))),
+        (_, all, _) => {
+            Err(Failure::refused(format!("not verified: {failed} of {}", counted(all, "table"))))
+        }
     }
 }
 

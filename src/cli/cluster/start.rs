@@ -8,7 +8,7 @@ use tokio::sync::mpsc;
 use super::plan::{Plan, node_dir};
 use super::restart::Event;
 use super::supervise::Shared;
-use crate::cli::output::Failure;
+use crate::cli::output::{Failure, counted};
 
 /// How long the nodes may take to be ready for the first time.
 pub(super) const READY_TIMEOUT: Duration = Duration::from_secs(120);
@@ -113,7 +113,10 @@ impl Start {
         });
         let ended = ended.collect::<Vec<_>>().join("\n");
         let (needed, count) = (self.needed(), self.nodes.len());
-        Failure::refused(format!("{ended}\nthe cluster needs {needed} of {count} nodes to start"))
+        Failure::refused(format!(
+            "{ended}\nthe cluster needs {needed} of {} to start",
+            counted(count, "node")
+        ))
     }
 }
 

@@ -63,7 +63,9 @@ pub(in crate::cli) async fn follow_replacement(
             let stuck: u32 = blocked.map(|it| it.replicas).sum();
             if Some(stuck) == progress.replicas_left && progress.has_reported(Obstacle::NoTarget) {
                 return print(format_args!(
-                    "{stuck} replicas of node {node} are replaced as soon as you {ADD_NODE}"
+                    "{} of node {node} {} replaced as soon as you {ADD_NODE}",
+                    counted(stuck, "replica"),
+                    if stuck == 1 { "is" } else { "are" }
                 ));
             }
         }

@@ -60,7 +60,7 @@ other_requests! {
     RemoveLostNodesRequest: RemoveLostNodes, |it| {
         detail: format!("nodes {:?}, confirmed: {}", it.node_ids, it.is_confirmed);
     }
-    SetClusterCopiesRequest: SetClusterCopies, |it| { detail: format!("{} copies", it.copies); }
+    SetClusterCopiesRequest: SetClusterCopies, |it| { detail: crate::advice::counted(it.copies, "copy"); }
     SetThroughputEnforcementRequest: SetThroughputEnforcement, |it| {
         detail: format!("enforced: {}", it.is_enforced);
     }
