@@ -87,6 +87,9 @@ pub(super) fn read_all(from: impl Read) -> io::Result<Vec<u8>> {
 /// Finds the likely cause why a text is not JSON. `flag` is set if the text was typed on the
 /// command line, where the user may have meant a file name.
 pub(super) fn cause(text: &str, flag: Option<&str>) -> Option<String> {
+    if !item::may_fit(text, 1) {
+        return None;
+    }
     let error = serde_json::from_str::<Value>(text).err()?;
     let text_of_line = text.lines().nth(error.line().saturating_sub(1)).unwrap_or("");
     // Find the character at the error. serde_json's column counts bytes from 1, and may point
