@@ -276,7 +276,7 @@ fn status_describes_a_single_node() {
     );
     let partitions = output["partitions"].as_array().expect("partitions");
     assert_eq!(partitions.len(), 5);
-    let replica = json!([{ "node": 1, "behind": 0, "lacking": false, "suspect": false }]);
+    let replica = json!([{ "node": 1, "behind": 0, "catching_up": false, "lacking": false, "suspect": false }]);
     assert!(partitions.iter().all(|output| output["leader"] == 1 && output["replicas"] == replica));
     let text = node.database.run(&["status"]).ok();
     assert!(text.contains("5 partitions, all with a leader"), "{text}");

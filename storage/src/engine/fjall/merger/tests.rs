@@ -6,6 +6,7 @@ use tempfile::TempDir;
 
 use super::*;
 use crate::engine::fjall::FjallEngine;
+use crate::engine::fjall::merge_plan::FILES_DUE;
 use crate::engine::{Batch, Direction, Engine as _, KeyRange, Reader as _};
 
 /// An engine whose files all overlap.
