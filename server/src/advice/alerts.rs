@@ -30,7 +30,7 @@ const RULES: &[(&str, &str, Fault)] = &[
     ("NodeNotReady", "node 3 is not ready: why", |it| health(it).not_ready = vec!["why".into()]),
     ("NodeRestarts", "node 3 has restarted 3 times", |it| health(it).restarts = 3),
     ("PartitionWithoutLeader", "no leader: table music", |it| {
-        it.partitions[1].leader_node_id = None
+        it.partitions[1].leader_node_id = None;
     }),
     ("TableLacksCopies", "lack data", |it| lose_copy(&mut copies(it).tables[0])),
     ("CatalogLacksCopies", "lack data", |it| lose_copy(copies(it).catalog.get_or_insert_default())),
@@ -41,10 +41,10 @@ const RULES: &[(&str, &str, Fault)] = &[
     ("ReplicaDamaged", "differ", |it| it.partitions[1].differs_at = 7),
     ("ReplicaDamaged", "its data is damaged", |it| health(it).has_damaged_engine = true),
     ("DiskNearlyFull", "can store only 3814 MiB", |it| {
-        it.nodes[2].free_bytes = Some(3_999_999_999)
+        it.nodes[2].free_bytes = Some(3_999_999_999);
     }),
     ("DiskNearlyFull", "full disks: table music", |it| {
-        it.nodes[1..].iter_mut().for_each(|node| node.disk_full = true)
+        it.nodes[1..].iter_mut().for_each(|node| node.disk_full = true);
     }),
     ("DiskSlow", "disk of node 3 is slow", |it| it.nodes[2].slow_disk = true),
     ("BackupLate", "cannot be restored yet", |it| backups(it).is_late = true),
@@ -58,31 +58,31 @@ const RULES: &[(&str, &str, Fault)] = &[
     }),
     ("RequestsFail", "failed with Some", |it| requests(it).failed = [("Some".into(), 101)].into()),
     ("RequestsThrottled", "throttled with Some", |it| {
-        requests(it).throttled = [("Some".into(), 61)].into()
+        requests(it).throttled = [("Some".into(), 61)].into();
     }),
-    ("RequestsThrottled", "refused 61", |it| requests(it).overloads = 61),
+    ("RequestsThrottled", "61 times", |it| requests(it).overloads = 61),
     ("RequestsSlow", "250 ms", |it| requests(it).slow = 101),
     ("ItemsLocked", "1 old lock", |it| {
-        it.nodes[2].transactions.get_or_insert_default().old_locks = 1
+        it.nodes[2].transactions.get_or_insert_default().old_locks = 1;
     }),
     ("IndexLags", "index year of music lags", |it| {
-        health(it).index_lags_ms = [("music:year".into(), 60_001)].into()
+        health(it).index_lags_ms = [("music:year".into(), 60_001)].into();
     }),
     ("ClocksDisagree", "clocks", |it| it.clocks_disagree = true),
     ("CertificateExpires", "expires", |it| security(it).first_expiry_ms = 1000),
     ("SecurityProblem", "node 3: why", |it| security(it).problems = vec!["why".into()]),
     ("AuditLogLosesLines", "audit log", |it| it.nodes[2].lost_audit_lines = 1),
     ("RegionUnreachable", "region us cannot", |it| {
-        it.nodes[2].unreachable_regions = [("us".into(), "why".into())].into()
+        it.nodes[2].unreachable_regions = [("us".into(), "why".into())].into();
     }),
     ("RegionLags", "region us lags", |it| {
-        it.partitions[1].region_lags = vec![RegionLag { region_name: "us".into(), lag_ms: 60_001 }]
+        it.partitions[1].region_lags = vec![RegionLag { region_name: "us".into(), lag_ms: 60_001 }];
     }),
     ("RegionClockAhead", "clock of region us", |it| {
-        health(it).region_clocks_ahead_ms = [("us".into(), 1001)].into()
+        health(it).region_clocks_ahead_ms = [("us".into(), 1001)].into();
     }),
     ("RegionConflicts", "conflicted with region us", |it| {
-        health(it).conflicting_regions = [("music".into(), "us".into())].into()
+        health(it).conflicting_regions = [("music".into(), "us".into())].into();
     }),
 ];
 

@@ -32,7 +32,7 @@ impl Backups {
         match &verified {
             // The caller needs the object's name even if the catalog fails.
             Err(error) if !error.is_temporary() => {
-                drop(self.report_damaged_backup(&request.backup_arn, error, cx).await)
+                drop(self.report_damaged_backup(&request.backup_arn, error, cx).await);
             }
             Ok(answer)
                 if answer.next_position.is_none() && backup.state != BackupState::Available =>

@@ -52,6 +52,10 @@ macro_rules! delegate {
 
 #[warn(clippy::missing_trait_methods)]
 impl Engine for SlowReads {
+    fn flush_lazily(&self, _: &dyn Fn() -> bool) -> Result<()> {
+        self.flush()
+    }
+
     delegate! {
         name() -> &'static str;
         write(batch: &Batch) -> Result<()>;

@@ -19,6 +19,7 @@ mod leader_reads;
 mod leaders;
 mod own_writes;
 
+use std::num::NonZeroU64;
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 
@@ -278,13 +279,16 @@ impl Router {
                     leader_deadline = self
                         .own_write_deadline(partition.group, hash, cx)
                         .or(call.prefers_leader.then_some(0))
-                        .map(|deadline| self.with_time_to_answer(partition.group, deadline, cx));
+                        .map(|deadline| self.with_time_to_answer(partition.group, deadline, cx))
+                        .map(|deadline| NonZeroU64::new(deadline).unwrap_or(NonZeroU64::MIN));
                 }
-                let leader_time = leader_deadline.and_then(|it| self.time_for_leader(it));
-                if leader_time.is_none() && leader_deadline.take().is_some() {
+                let leader_time = leader_deadline.and_then(|it| self.time_for_leader(it.get()));
+                // A borrow of `leader_time` would make it a part of every request's future.
+                if let (None, Some(_)) = (leader_time, leader_deadline) {
+                    leader_deadline = None;
                     self.metrics.read_without_leader();
                 }
-                let needs_leader = leader_time.is_some() || cx.needs_leader();
+                let needs_leader = leader_deadline.is_some() || cx.needs_leader();
                 let freshness = if needs_leader { Freshness::Strong } else { call.freshness };
                 let destination = self.choose(&mut attempts, partition, freshness);
                 // A stale route from another node may only mean that it lost its replica. Conclude
@@ -319,7 +323,9 @@ impl Router {
                 if !attempts.is_first_hint() {
                     match Box::pin(attempts.backoff.wait(self.clock.as_ref())).await {
                         // Another replica can still serve the read.
-                        Err(_) if leader_time.is_some() => leader_deadline = Some(0),
+                        Err(_) if leader_deadline.is_some() => {
+                            leader_deadline = Some(NonZeroU64::MIN);
+                        }
                         waited => waited?,
                     }
                 }
