@@ -102,12 +102,13 @@ async fn a_backup_keeps_to_its_rate() {
         stator::OpenOptions::new().backup_rate(1 << 20).in_memory().await.expect("opens");
     let client = &database.client();
     music(client).await;
-    for id in 0..8 {
+    for id in 0..24 {
         let put = client.put_item().table_name("music").item("id", id);
         put.item("text", "x".repeat(256 << 10)).send().await.expect("written");
     }
     let begun = std::time::Instant::now();
     let backup = client.create_backup().table_name("music").backup_name("first").timeout(PATIENCE);
     await_backup(client, &backup.send().await.expect("begun").backup_arn).await;
-    assert!(begun.elapsed() >= Duration::from_secs(2));
+    // Each object waits for the turns of the earlier ones. The last has at most 2.25 of the 6 MiB.
+    assert!(begun.elapsed() >= Duration::from_secs(3));
 }
