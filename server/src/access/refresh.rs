@@ -117,7 +117,7 @@ impl AccessControl {
             return Ok(());
         }
         let change = move |identity: &mut Identity| {
-            identity.format = identity.format.max(dir::FORMAT);
+            identity.format = identity.format.max(dir::TLS_AND_TRANSACTIONS_FORMAT);
             identity.tls = identity.tls.max(mode);
             if let Some(revoked) = revoked {
                 identity.revoked_certificates = revoked;

@@ -11,9 +11,11 @@ use super::DirError;
 use crate::config::{EngineKind, engine_name};
 
 /// The newest format of `node.toml` and its directory that this version reads. A directory gets it
-/// when it may contain transactions, which older programs would report as damage, and when its
-/// cluster switches to TLS.
-pub const FORMAT: u64 = 3;
+/// with its cluster's format 7.
+pub const FORMAT: u64 = 4;
+/// The format that a directory gets when its cluster switches to TLS, and when it may contain
+/// transactions, which older programs would report as damage.
+pub(crate) const TLS_AND_TRANSACTIONS_FORMAT: u64 = 3;
 /// The format that a directory gets when the members of groups may change, for the same reason
 /// (R36).
 pub(crate) const MEMBER_CHANGES_FORMAT: u64 = 2;

@@ -36,8 +36,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 pub use stator_replicas::disk_space::free_bytes;
 
 pub use self::error::DirError;
-pub(crate) use self::identity::MEMBER_CHANGES_FORMAT;
 pub use self::identity::{CatalogMember, FORMAT, Identity, Lengths, Mode, TlsMode};
+pub(crate) use self::identity::{MEMBER_CHANGES_FORMAT, TLS_AND_TRANSACTIONS_FORMAT};
 use self::lock::DirLock;
 pub(crate) use self::rebuild::ASIDE;
 use crate::config::EngineKind;

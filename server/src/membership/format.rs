@@ -17,7 +17,7 @@
 //!
 //! A change of a format checks
 //! [`Catalog::written_format`](crate::catalog::state::Catalog::written_format) wherever it writes,
-//! and raises [`NEWEST`](crate::formats::NEWEST).
+//! and raises [`NEWEST`](crate::formats::NEWEST) and [`dir::FORMAT`].
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -34,7 +34,7 @@ use stator_proto::peer::v1 as wire;
 use super::Membership;
 use crate::context::CallContext;
 use crate::dir;
-use crate::formats::{FIRST, WITH_TRANSACTIONS};
+use crate::formats::{FIRST, WITH_CHECKED_BACKUPS, WITH_TRANSACTIONS};
 
 /// How often a node reads the cluster's format.
 const READ_EVERY: Duration = Duration::from_secs(3);
@@ -104,8 +104,8 @@ impl Membership {
         let written = number(cluster, "written_format").unwrap_or(format);
         let newest = self.config.newest_format;
         // An older program reads the catalog only after it has replayed the log.
-        if let Some(dir) = self.dir.as_ref().filter(|_| format.min(newest) >= WITH_TRANSACTIONS)
-            && let Err(error) = dir.require_format(dir::FORMAT)
+        if let Some((dir, needed)) = self.dir.as_ref().zip(directory_format(format.min(newest)))
+            && let Err(error) = dir.require_format(needed)
         {
             tracing::warn!(%error, "cannot store the format of the data directory");
         }
@@ -146,6 +146,29 @@ impl Membership {
     }
 }
 
+/// The format of `node.toml` that keeps out the programs that do not know a cluster's `format`.
+const fn directory_format(format: u32) -> Option<u64> {
+    match format {
+        WITH_CHECKED_BACKUPS.. => Some(dir::FORMAT),
+        WITH_TRANSACTIONS => Some(dir::TLS_AND_TRANSACTIONS_FORMAT),
+        _ => None,
+    }
+}
+
 fn number(cluster: &Item, name: &str) -> Option<u32> {
     cluster.get(name)?.as_n()?.to_u64()?.try_into().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::formats::NEWEST;
+
+    #[test]
+    fn each_new_format_keeps_the_previous_version_out_of_the_directory() {
+        assert_eq!(directory_format(WITH_TRANSACTIONS), Some(3), "the newest that 0.1.2 reads");
+        for format in WITH_TRANSACTIONS..=NEWEST {
+            assert!(directory_format(format) > directory_format(format - 1), "format {format}");
+        }
+    }
 }

@@ -17,6 +17,7 @@ use stator_storage::partition::transactions::{Commit, Owner, Part, Running, Step
 use super::*;
 use crate::Node;
 use crate::config::NodeConfig;
+use crate::formats::NEWEST;
 use crate::testing::{metric, new_table, post, start_cluster_with};
 
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -81,10 +82,9 @@ impl Cluster {
         for name in ["home", "other"] {
             call(&nodes[0], new_table(name)).await.expect("created");
         }
-        until(|| nodes.iter().all(|it| it.inner.catalog.written_format() >= WITH_TRANSACTIONS))
-            .await;
+        until(|| nodes.iter().all(|it| it.inner.catalog.written_format() == NEWEST)).await;
         for dir in nodes.iter().map(|node| node.inner.membership.dir.as_ref().expect("on disk")) {
-            assert_eq!(dir.identity().format, 3, "older programs must refuse the directory");
+            assert_eq!(dir.identity().format, 4, "older programs must refuse the directory");
         }
         Self { nodes, _directory: directory }
     }
