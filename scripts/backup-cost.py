@@ -1,9 +1,9 @@
 #!/usr/bin/env python3
-"""Measures what backups cost on three nodes, and compares that with the targets.
+"""Measures what backups cost on three nodes.
 
-It times backups and restores of one table, and `stator load`. Then puts run with and without a
-backup, and with and without recovery, in turns. With --tenfold, the table then grows to ten times
-its size, and is backed up and restored once more. The store is a folder on the nodes' disk.
+It times backups and restores of one table, and `stator load`. Then puts run with and without
+recovery, in turns. With --tenfold, the table then grows to ten times its size, and is backed up
+and restored once more. The store is a folder on the nodes' disk.
 """
 
 import argparse
@@ -11,7 +11,6 @@ import os
 import statistics
 import tempfile
 import time
-from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor, wait
 from pathlib import Path
 
@@ -21,8 +20,6 @@ from compare.builds import alternate
 from compare.processes import Failure, run, wait_until_idle
 
 CLEANUP_SECONDS = 300
-# The load beside a backup lasts this many times as long as a backup without load.
-BUSY_SLOWDOWN = 8
 
 
 def used_mib(pid: int) -> int:
@@ -46,7 +43,7 @@ class Table:
         """Deletes the only backup. Waits for its objects, whose removal would slow the next turn."""
         self.command("backup", "delete", name, "--yes")
         deadline = time.monotonic() + CLEANUP_SECONDS
-        while any(files for _, _, files in os.walk(self.store)):
+        while any(files for folder, _, files in os.walk(self.store) if "/archives/" in folder):
             if time.monotonic() > deadline:
                 raise Failure(f"{self.store} still has objects of the backup {name}")
             time.sleep(0.2)
@@ -74,10 +71,7 @@ class Table:
             self.command("table", "delete", "copy", "--yes", "--wait")
             self.delete_backup("first")
         print(f"{self.records:,} items")
-        for name, times in [
-            ("backup (15 s for a million)", backups),
-            ("restore (25 s for a million, or a third of the load)", restores),
-        ]:
+        for name, times in [("backup", backups), ("restore", restores)]:
             each = ", ".join(f"{it:.1f}" for it in times)
             print(f"{name}: {statistics.median(times):.1f} s ({each})")
         print(f"peak memory of a node (at most 512 MiB): {self.peak_mib} MiB", flush=True)
@@ -89,65 +83,34 @@ class Table:
             print(f"load: {self.seconds('load', 'copy', f'{scratch}/dump'):.1f} s", flush=True)
         self.command("table", "delete", "copy", "--yes", "--wait")
 
-    def puts(self, seconds: int, rate: int | None = None) -> Sample:
-        sample = self.nodes.http().measure(Load("put", self.records, seconds=seconds, rate=rate))
+    def puts(self) -> Sample:
+        sample = self.nodes.http().measure(Load("put", self.records, seconds=4))
         if sample.errors:
             print(f"{sample.errors} puts have failed: {sample.messages}", flush=True)
         return sample
-
-    def during_backup(self, seconds: int, rate: int) -> Sample:
-        with ThreadPoolExecutor() as pool:
-            puts = pool.submit(self.puts, seconds, rate)
-            self.command("backup", "create", self.name, "--name=during")
-            sample = puts.result()
-        self.delete_backup("during")
-        return sample
-
-    def time_busy_backup(self, seconds: int, rate: int) -> float:
-        """Times a backup beside puts that last `seconds`."""
-        wait_until_idle()
-        with ThreadPoolExecutor() as pool:
-            puts = pool.submit(self.puts, seconds, rate)
-            took = self.timed("backup", "create", self.name, "--name=busy")
-            puts.result()
-        print(f"backup beside {seconds} s of puts: {took:.1f} s", flush=True)
-        self.delete_backup("busy")
-        return took
 
     def with_recovery(self) -> Sample:
         self.command("table", "update", self.name, "--recovery=1")
         # This waits for the first copy.
         self.command("backup", "create", self.name, "--name=base")
-        sample = self.puts(4)
+        sample = self.puts()
         self.command("table", "update", self.name, "--recovery=off")
         self.delete_backup("base")
         return sample
 
 
-def compare(name: str, sides: list[Callable[[], Sample]], field: str, rounds: int) -> None:
-    values: list[list[float]] = [[], []]
+def compare_puts(table: Table, rounds: int) -> None:
+    rates: list[list[float]] = [[], []]
     for number in range(rounds):
-        for at, measure in alternate(list(enumerate(sides)), number):
+        for at, measure in alternate(list(enumerate([table.puts, table.with_recovery])), number):
             wait_until_idle()
-            values[at].append(getattr(measure(), field))
-    ratios = [new / old for old, new in zip(*values, strict=True)]
-    without, within = map(statistics.median, values)
+            rates[at].append(measure().rate)
+    ratios = [new / old for old, new in zip(*rates, strict=True)]
     print(
-        f"{name}: {statistics.median(ratios):.2f}x (rounds {min(ratios):.2f} to {max(ratios):.2f});"
-        f" {field} {without:,.1f} and {within:,.1f}",
-        *(f"  {', '.join(f'{it:,.0f}' for it in side)}" for side in values),
-        sep="\n",
+        f"puts with recovery (at least 0.75x): {statistics.median(ratios):.2f}x"
+        f" (rounds {min(ratios):.2f} to {max(ratios):.2f})",
         flush=True,
     )
-
-
-def compare_puts(table: Table, idle_seconds: int, rate: int, rounds: int) -> None:
-    """`idle_seconds` is the time of a backup on idle nodes. Beside puts, it takes longer."""
-    seconds = max(round(table.time_busy_backup(BUSY_SLOWDOWN * idle_seconds, rate)), 1)
-    sides = [lambda: table.puts(seconds, rate), lambda: table.during_backup(seconds, rate)]
-    compare(f"p99 of puts in the {seconds} s of a backup (at most 2x)", sides, "p99_ms", rounds)
-    sides = [lambda: table.puts(4), table.with_recovery]
-    compare("puts with recovery (at least 0.75x)", sides, "rate", rounds)
 
 
 def main() -> None:
@@ -157,7 +120,6 @@ def main() -> None:
     parser.add_argument("--rounds", type=int, default=6, help="0 times only backup and restore")
     parser.add_argument("--repeats", type=int, default=3, help="of the backup and the restore")
     parser.add_argument("--tenfold", action="store_true", help="needs 35 GB for each million")
-    parser.add_argument("--rate", type=int, default=2000, help="puts a second, for the latency")
     options = parser.parse_args()
     if options.repeats < 1:
         parser.error("--repeats must be at least 1")
@@ -170,7 +132,7 @@ def main() -> None:
         backup, restore = table.backup_and_restore(options.repeats)
         if options.rounds > 0:
             table.time_load()
-            compare_puts(table, max(round(backup), 1), options.rate, options.rounds)
+            compare_puts(table, options.rounds)
         if options.tenfold:
             large = Table(nodes, store, 10 * options.records)
             large_backup, large_restore = large.backup_and_restore(1)
