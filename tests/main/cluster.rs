@@ -215,14 +215,7 @@ fn a_node_that_cannot_start_is_restarted_until_it_can() {
     assert!(eventually(|| refusals() > 4));
     cluster.put("a");
     set_format(&cluster, "node-2", "format = 9", "format = ");
-    let alive = || {
-        let output = cluster.database.run(&["status", "--output", "json"]);
-        output.code == Some(0)
-            && output.json()["nodes"]
-                .as_array()
-                .is_some_and(|nodes| nodes.iter().all(|node| node["liveness"] == "alive"))
-    };
-    assert!(eventually(alive));
+    assert!(eventually(|| cluster.supervisor.has_printed("node 2 is ready")));
     signal(pids[2], Signal::KILL);
     cluster.put("b");
     let is_restarted = |pid: &Value| pid.as_u64().is_some_and(|pid| pid != pids[2]);

@@ -5,6 +5,7 @@ use std::io::{BufRead as _, BufReader, Read, Write as _};
 use std::path::Path;
 use std::process::{Child, ChildStdin, Command, Stdio};
 use std::sync::mpsc::{Receiver, channel};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
@@ -179,7 +180,21 @@ pub struct Running {
     pub pipe: Option<ChildStdin>,
     /// The line that the process printed when it was ready.
     pub ready: Value,
-    err: JoinHandle<String>,
+    err: Mutex<ErrorOutput>,
+}
+
+/// The standard error of a running process.
+struct ErrorOutput {
+    lines: Receiver<String>,
+    text: String,
+}
+
+impl ErrorOutput {
+    /// Reads until the process has ended, and takes the text.
+    fn take_all(&mut self) -> String {
+        self.text.extend(self.lines.iter().map(|line| line + "\n"));
+        std::mem::take(&mut self.text)
+    }
 }
 
 impl Running {
@@ -189,17 +204,18 @@ impl Running {
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = command.spawn().expect("the program starts");
         let stdout = lines(child.stdout.take().expect("a pipe"));
-        let err = drain(child.stderr.take().expect("a pipe"));
+        let stderr = lines(child.stderr.take().expect("a pipe"));
+        let mut err = ErrorOutput { lines: stderr, text: String::new() };
         let pipe = child.stdin.take();
         match stdout.recv_timeout(PATIENCE) {
             Ok(text) => {
                 let ready = serde_json::from_str(&text).expect("a line of JSON");
-                Self { child, pipe, ready, err }
+                Self { child, pipe, ready, err: Mutex::new(err) }
             }
             Err(_) => {
                 let _ = child.kill();
                 let _ = child.wait();
-                panic!("{command:?} was not ready; its output: {}", err.join().expect("read"));
+                panic!("{command:?} was not ready; its output: {}", err.take_all());
             }
         }
     }
@@ -220,8 +236,18 @@ impl Running {
     #[track_caller]
     pub fn wait(&mut self) -> (Option<i32>, String) {
         let code = end(&mut self.child, PATIENCE).expect("it ends in time");
-        let err = std::mem::replace(&mut self.err, std::thread::spawn(String::new));
-        (code, err.join().expect("read"))
+        (code, self.err().take_all())
+    }
+
+    /// Whether the process has printed this to its standard error so far.
+    pub fn has_printed(&self, part: &str) -> bool {
+        let ErrorOutput { lines, text } = &mut *self.err();
+        text.extend(lines.try_iter().map(|line| line + "\n"));
+        text.contains(part)
+    }
+
+    fn err(&self) -> MutexGuard<'_, ErrorOutput> {
+        self.err.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Kills the process.
@@ -237,8 +263,7 @@ impl Drop for Running {
         let _ = self.child.kill();
         let _ = self.child.wait();
         if std::thread::panicking() {
-            let err = std::mem::replace(&mut self.err, std::thread::spawn(String::new));
-            let err = err.join().unwrap_or_default();
+            let err = self.err().take_all();
             let last = err.len().saturating_sub(LOG_SHOWN);
             let last = err.char_indices().find(|(at, _)| *at >= last).map_or(0, |(at, _)| at);
             println!("the end of the log of process {}:\n{}", self.pid(), &err[last..]);
