@@ -3,6 +3,8 @@
 //! The typed requests and answers have no capacity fields, so the conversions skip them. The traits
 //! here read and set these fields directly on the protobuf messages.
 
+use std::hash::{Hash, Hasher};
+
 use stator_model::api::{ConsumedCapacity, ReturnConsumedCapacity};
 use stator_model::error::Result;
 
@@ -113,6 +115,15 @@ fn level_from_wire(value: i32) -> Result<ReturnConsumedCapacity> {
             return Err(unknown_value(value, "returnConsumedCapacity", "INDEXES, TOTAL, NONE"));
         }
     })
+}
+
+/// Answers derive `Eq` and `Hash`. A node computes the units from integers, so they are never NaN.
+impl Eq for v1::ConsumedCapacity {}
+
+impl Hash for v1::ConsumedCapacity {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.table_name.hash(state);
+    }
 }
 
 impl From<ConsumedCapacity> for v1::ConsumedCapacity {

@@ -58,6 +58,7 @@ impl PeerService {
 }
 
 #[tonic::async_trait]
+#[deny(clippy::missing_trait_methods)]
 impl Peer for PeerService {
     type MessagesStream = Pin<Box<dyn Stream<Item = Result<wire::PeerFrame, Status>> + Send>>;
 

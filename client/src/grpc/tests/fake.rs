@@ -151,10 +151,7 @@ fn answer<O: Operation>() -> O::Answer {
 }
 
 macro_rules! methods {
-    (
-        unknown { $($unknown:ident: $unknown_request:ident => $unknown_response:ident;)* }
-        $($method:ident: $operation:ident, $request:ident => $response:ident;)*
-    ) => {
+    ($($method:ident: $operation:ident, $request:ident => $response:ident;)*) => {
         #[tonic::async_trait]
         impl Stator for Node {
             $(
@@ -163,15 +160,6 @@ macro_rules! methods {
                     request: tonic::Request<v1::$request>,
                 ) -> Result<Response<v1::$response>, Status> {
                     self.serve::<api::$operation>(request, answer::<api::$operation>()).await
-                }
-            )*
-
-            $(
-                async fn $unknown(
-                    &self,
-                    _: tonic::Request<v1::$unknown_request>,
-                ) -> Result<Response<v1::$unknown_response>, Status> {
-                    Err(Status::unimplemented("it does not manage a cluster"))
                 }
             )*
 
@@ -228,25 +216,6 @@ macro_rules! methods {
 }
 
 methods! {
-    unknown {
-        set_node_state: SetNodeStateRequest => SetNodeStateResponse;
-        remove_lost_nodes: RemoveLostNodesRequest => RemoveLostNodesResponse;
-        set_cluster_copies: SetClusterCopiesRequest => SetClusterCopiesResponse;
-        track_exports: TrackExportsRequest => TrackExportsResponse;
-        set_table_copies: SetTableCopiesRequest => SetTableCopiesResponse;
-        create_table_with_copies: CreateTableWithCopiesRequest => CreateTableResponse;
-        add_region: AddRegionRequest => AddRegionResponse;
-        remove_region: RemoveRegionRequest => RemoveRegionResponse;
-        verify_partition: VerifyPartitionRequest => VerifyPartitionResponse;
-        set_throughput_enforcement: SetThroughputEnforcementRequest => AdoptionResponse;
-        create_key: CreateKeyRequest => KeyResponse;
-        change_key: ChangeKeyRequest => KeyResponse;
-        list_keys: ListKeysRequest => ListKeysResponse;
-        execute_statement: ExecuteStatementRequest => StatementResponse;
-        execute_transaction: ExecuteTransactionRequest => StatementResponse;
-        revoke_certificate: RevokeCertificateRequest => AdoptionResponse;
-        require_tls: RequireTlsRequest => AdoptionResponse;
-    }
     create_table: CreateTable, CreateTableRequest => CreateTableResponse;
     describe_table: DescribeTable, DescribeTableRequest => DescribeTableResponse;
     list_tables: ListTables, ListTablesRequest => ListTablesResponse;

@@ -23,6 +23,7 @@ macro_rules! methods {
         others $others:tt
     ) => {
         #[tonic::async_trait]
+        #[deny(clippy::missing_trait_methods)]
         impl Stator for ClientService {
             $($(
                 async fn $method(
