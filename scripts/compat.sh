@@ -13,10 +13,20 @@ if ! [ -x "$tools/bin/cargo-semver-checks" ]; then
     cargo install cargo-semver-checks --version 0.51.0 --locked --root "$tools"
 fi
 if (($# == 0)); then set -- tests/released/*; fi
+log=$tools/compat.log
+
+# Two messages between nodes have a list or a string in 0.1.2, so they cannot be `Copy` as in older versions. The tool cannot exempt single types.
+only_known_failures() {
+  awk '/^--- / { is_failure = $2 == "failure"; lints += is_failure }
+    is_failure && /^  [^ ]/ { if (/^  type (TellComparisonRequest|DescribeMembersRequest) no longer derives Copy,/) known++; else others++ }
+    END { exit !(lints == 1 && known && !others) }' "$log" && echo "accepted: only nodes use this message"
+}
+
 failed=0
 for commit in "${@#tests/released/}"; do
   for package in stator-model stator-proto stator-client stator-db; do
-    "$tools/bin/cargo-semver-checks" semver-checks --package $package --baseline-rev "$commit" --release-type minor || failed=1
+    CARGO_TERM_COLOR=never "$tools/bin/cargo-semver-checks" semver-checks --package $package --baseline-rev "$commit" --release-type minor 2>&1 |
+      tee "$log" || only_known_failures || failed=1
   done
 done
 exit $failed
