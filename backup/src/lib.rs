@@ -11,7 +11,7 @@
 //! - [`run`]: objects of sorted records. [`document`]: objects of JSON.
 //! - [`History`]: chooses the objects for a moment, and those that no moment needs.
 //! - [`Manifest`]: the chosen objects of a table. [`Cut`]: merges those of a partition.
-//! - [`Locator`]: where a restore finds them.
+//! - `Locator`: where a restore finds them.
 //!
 //! # Invariants
 //! - Objects of items and changes are never changed, and their names contain their checksums.
@@ -38,6 +38,7 @@ pub use stator_storage::partition::archive::Mark;
 pub use self::cut::{Cut, Version};
 pub use self::fuzz::fuzz_objects;
 pub use self::history::{History, Pinned};
+#[doc(hidden)]
 pub use self::locator::{Locator, StoreId};
 pub use self::manifest::{Base, Chunk, Manifest, Part};
 pub use self::store::{Error, MemoryStore, Object, Result, Store};

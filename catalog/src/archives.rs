@@ -81,6 +81,7 @@ impl Filling {
 }
 
 /// The restore that has created a table.
+#[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Restored {
     pub cluster_id: String,

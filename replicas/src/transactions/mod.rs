@@ -65,7 +65,9 @@ pub trait TransactionService: Send + Sync + 'static {
     fn older_than(&self, age: Duration) -> Option<u64>;
 
     /// Whether all nodes can read the record of a token that has read units.
-    fn keeps_read_units(&self) -> bool;
+    fn keeps_read_units(&self) -> bool {
+        false
+    }
 
     /// Reports an event, for metrics and tests.
     fn record(&self, event: TransactionEvent);
