@@ -9,10 +9,10 @@ pub const ITEM_BYTES_MAX: usize = 400 * 1024;
 pub const PARTITION_KEY_BYTES_MAX: usize = 2048;
 /// The maximum length of a sort key's value, in bytes.
 pub const SORT_KEY_BYTES_MAX: usize = 1024;
+// gRPC decoders accept at most 100 nested messages, which is exactly 31 maps inside a batch.
 /// The maximum number of nesting levels. A top-level attribute's value has level 1. As in DynamoDB,
 /// a scalar can be inside 31 maps, but not inside 32. Even an empty list or map is refused at the
-/// last level, because gRPC decoders accept at most 100 nested messages, which is exactly 31 maps
-/// inside a batch.
+/// last level.
 pub const NESTING_LEVELS_MAX: usize = 32;
 /// The level of a top-level attribute's value.
 pub const TOP_LEVEL: usize = 1;
@@ -97,8 +97,8 @@ pub const INCLUDED_ATTRIBUTES_IN_ALL_MAX: usize = 100;
 /// The maximum number of tables in a cluster. DynamoDB has the same default for an account and
 /// region.
 pub const TABLES_MAX: usize = 2500;
-/// The maximum number of partitions of a table. This limit is Stator's own: each partition uses
-/// memory on three nodes, and one item of the catalog describes all of them.
+// Each partition uses memory on three nodes, and one item of the catalog describes all of them.
+/// The maximum number of partitions of a table.
 pub const TABLE_PARTITIONS_MAX: u32 = 1024;
 /// The default number of partitions of a new table in a cluster, as in DynamoDB.
 pub const TABLE_PARTITIONS_DEFAULT: u32 = 4;
