@@ -261,3 +261,15 @@ pub(super) async fn remove(
     set_state(connection, node, NodeState::Removed).await?;
     Ok(answers)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_silent_node_is_lost_in_text_and_dead_in_json() {
+        let node = NodeDescription { liveness: Liveness::Dead.into(), ..Default::default() };
+        assert_eq!(health(&DescribeClusterResponse::default(), &node), "lost");
+        assert_eq!(to_json(&node)["liveness"], "dead");
+    }
+}
