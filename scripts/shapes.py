@@ -85,7 +85,7 @@ const fn unbounded(kind: Kind) -> Shape {
 }
 
 const fn bounded(kind: Kind, min: i64, max: i64) -> Shape {
-    Shape { kind, min, max }
+    Shape { kind, min, max, in_utf16: false }
 }
 
 const fn member(name: &'static str, shape: &'static Shape) -> Member {
@@ -162,7 +162,8 @@ class Generator:
             kind = KINDS[kind]
         if "min" not in shape and "max" not in shape:
             return f"unbounded({kind})"
-        return f"bounded({kind}, {shape.get('min', 'i64::MIN')}, {shape.get('max', 'i64::MAX')})"
+        bounded = f"bounded({kind}, {shape.get('min', 'i64::MIN')}, {shape.get('max', 'i64::MAX')})"
+        return f"Shape {{ in_utf16: true, ..{bounded} }}" if name == "TableName" else bounded
 
 
 def installed():

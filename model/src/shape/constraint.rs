@@ -7,8 +7,12 @@ use crate::limits::{TABLE_NAME_BYTES_MAX, TABLE_NAME_BYTES_MIN};
 
 /// The constraints on a plain table name. DynamoDB's service model declares only looser ones,
 /// because it also allows ARNs.
-const TABLE_NAME: Shape =
-    Shape { kind: Kind::Name, min: TABLE_NAME_BYTES_MIN as i64, max: TABLE_NAME_BYTES_MAX as i64 };
+const TABLE_NAME: Shape = Shape {
+    kind: Kind::Name,
+    min: TABLE_NAME_BYTES_MIN as i64,
+    max: TABLE_NAME_BYTES_MAX as i64,
+    in_utf16: true,
+};
 
 /// A constraint on a value. Bounds name what they measure: `length` or `value`.
 #[derive(Clone, Copy)]
@@ -55,8 +59,7 @@ impl Shape {
     /// Returns the constraints that a value violates, in DynamoDB's order. Nested values are not
     /// checked.
     pub(super) fn violated_by(&self, value: &Document<'_>) -> Vec<Constraint> {
-        let (mut violated, mut bounds) = (Vec::new(), self);
-        let in_name = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '.' | '-');
+        let mut violated = Vec::new();
         let length = |count: usize| ("length", i64::try_from(count).unwrap_or(i64::MAX));
         let (what, size) = match (&self.kind, value) {
             (Kind::Enum(values), Document::Text(text)) => {
@@ -66,18 +69,18 @@ impl Shape {
                 return violated;
             }
             (Kind::TableName, Document::Text(text)) if !text.is_empty() => {
-                if !text.chars().all(in_name) {
-                    violated.push(Constraint::Pattern);
-                }
-                bounds = &TABLE_NAME;
-                // DynamoDB measures only the names of tables in UTF-16 units.
-                length(text.encode_utf16().count())
+                return TABLE_NAME.violated_by(value);
             }
             (Kind::Name, Document::Text(text)) => {
+                let in_name = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '.' | '-');
                 if text.is_empty() || !text.chars().all(in_name) {
                     violated.push(Constraint::Pattern);
                 }
-                length(text.chars().count())
+                length(if self.in_utf16 {
+                    text.encode_utf16().count()
+                } else {
+                    text.chars().count()
+                })
             }
             (_, Document::Text(text)) => length(text.chars().count()),
             (_, Document::List(list)) => length(list.len()),
@@ -85,11 +88,11 @@ impl Shape {
             (_, Document::Number(number)) => ("value", *number),
             _ => return violated,
         };
-        if size < bounds.min {
-            violated.push(Constraint::AtLeast(what, bounds.min));
+        if size < self.min {
+            violated.push(Constraint::AtLeast(what, self.min));
         }
-        if size > bounds.max {
-            violated.push(Constraint::AtMost(what, bounds.max));
+        if size > self.max {
+            violated.push(Constraint::AtMost(what, self.max));
         }
         violated
     }

@@ -43,6 +43,8 @@ pub struct Shape {
     /// The upper bound for a number's value, a string's length in characters, or the size of a list
     /// or map.
     max: i64,
+    /// Whether the length is in UTF-16 units. DynamoDB measures only the names of tables that way.
+    in_utf16: bool,
 }
 
 /// The type of a [`Shape`].
@@ -108,7 +110,7 @@ impl Shape {
     pub const BINARIES: Self = Self::unbounded(Kind::List(&Self::BINARY));
 
     const fn unbounded(kind: Kind) -> Self {
-        Self { kind, min: i64::MIN, max: i64::MAX }
+        Self { kind, min: i64::MIN, max: i64::MAX, in_utf16: false }
     }
 
     /// The shape of an operation's request. `None` for an operation that Stator refuses.

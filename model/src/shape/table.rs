@@ -10,7 +10,7 @@ const fn unbounded(kind: Kind) -> Shape {
 }
 
 const fn bounded(kind: Kind, min: i64, max: i64) -> Shape {
-    Shape { kind, min, max }
+    Shape { kind, min, max, in_utf16: false }
 }
 
 const fn member(name: &'static str, shape: &'static Shape) -> Member {
@@ -205,9 +205,10 @@ static CREATE_TABLE_INPUT: Shape = unbounded(Kind::Structure(&[
 ]));
 static DESCRIBE_TABLE_INPUT: Shape =
     unbounded(Kind::Structure(&[required("TableName", &TABLE_ARN)]));
+static TABLE_NAME: Shape = Shape { in_utf16: true, ..bounded(Kind::Name, 3, 255) };
 static LIST_TABLES_INPUT_LIMIT: Shape = bounded(Kind::Integer, 1, 100);
 static LIST_TABLES_INPUT: Shape = unbounded(Kind::Structure(&[
-    member("ExclusiveStartTableName", &INDEX_NAME),
+    member("ExclusiveStartTableName", &TABLE_NAME),
     member("Limit", &LIST_TABLES_INPUT_LIMIT),
 ]));
 static UPDATE_GLOBAL_SECONDARY_INDEX_ACTION: Shape = unbounded(Kind::Structure(&[
@@ -585,7 +586,7 @@ static LIST_BACKUPS_INPUT: Shape = unbounded(Kind::Structure(&[
     member("BackupType", &BACKUP_TYPE_FILTER),
 ]));
 static RESTORE_TABLE_FROM_BACKUP_INPUT: Shape = unbounded(Kind::Structure(&[
-    required("TargetTableName", &INDEX_NAME),
+    required("TargetTableName", &TABLE_NAME),
     required("BackupArn", &STREAM_ARN),
     member("BillingModeOverride", &BILLING_MODE),
     member("GlobalSecondaryIndexOverride", &GLOBAL_SECONDARY_INDEX_LIST),
@@ -597,8 +598,8 @@ static RESTORE_TABLE_FROM_BACKUP_INPUT: Shape = unbounded(Kind::Structure(&[
 ]));
 static RESTORE_TABLE_TO_POINT_IN_TIME_INPUT: Shape = unbounded(Kind::Structure(&[
     member("SourceTableArn", &TABLE_ARN),
-    member("SourceTableName", &INDEX_NAME),
-    required("TargetTableName", &INDEX_NAME),
+    member("SourceTableName", &TABLE_NAME),
+    required("TargetTableName", &TABLE_NAME),
     member("UseLatestRestorableTime", &BOOLEAN),
     member("RestoreDateTime", &TIME),
     member("BillingModeOverride", &BILLING_MODE),
@@ -701,7 +702,7 @@ static CSV_OPTIONS: Shape = unbounded(Kind::Structure(&[
 static INPUT_FORMAT_OPTIONS: Shape = unbounded(Kind::Structure(&[member("Csv", &CSV_OPTIONS)]));
 static INPUT_COMPRESSION_TYPE: Shape = unbounded(Kind::Enum(&["GZIP", "ZSTD", "NONE"]));
 static TABLE_CREATION_PARAMETERS: Shape = unbounded(Kind::Structure(&[
-    required("TableName", &INDEX_NAME),
+    required("TableName", &TABLE_NAME),
     required("AttributeDefinitions", &ATTRIBUTE_DEFINITIONS),
     required("KeySchema", &KEY_SCHEMA),
     member("BillingMode", &BILLING_MODE),
@@ -777,7 +778,7 @@ static LIST_EXPORTS_INPUT: Shape = unbounded(Kind::Structure(&[
     member("NextToken", &TEXT),
 ]));
 static LIST_GLOBAL_TABLES_INPUT: Shape = unbounded(Kind::Structure(&[
-    member("ExclusiveStartGlobalTableName", &INDEX_NAME),
+    member("ExclusiveStartGlobalTableName", &TABLE_NAME),
     member("Limit", &POSITIVE_INTEGER_OBJECT),
     member("RegionName", &TEXT),
 ]));

@@ -109,4 +109,15 @@ fn names_of_tables_are_measured_in_utf16_and_those_of_indexes_in_characters() {
     let names = [1, 2, 127, 128].map(|count| "😀".repeat(count));
     assert_eq!(names.each_ref().map(|it| names_length(it, "abc")), [true, false, false, true]);
     assert_eq!(names.each_ref().map(|it| names_length("abc", it)), [true, true, false, false]);
+    for (operation, member) in [
+        ("ListTables", "ExclusiveStartTableName"),
+        ("RestoreTableFromBackup", "TargetTableName"),
+        ("RestoreTableToPointInTime", "SourceTableName"),
+    ] {
+        let found = names.each_ref().map(|name| {
+            let error = check(operation, &[Document::text(member, name.as_str())]).unwrap_err();
+            error.message().contains(LENGTH)
+        });
+        assert_eq!(found, [true, false, false, true], "{member}");
+    }
 }
