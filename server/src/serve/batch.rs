@@ -4,6 +4,7 @@
 mod get;
 mod write;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use stator_consensus::GroupId;
@@ -25,6 +26,29 @@ struct Share<T> {
 }
 
 impl<T> Share<T> {
+    /// Divides a table's keys or writes, each with the hash of its partition key, by partition.
+    fn divide<E>(
+        name: &str,
+        table: &Arc<Table>,
+        elements: impl Iterator<Item = (u64, E)>,
+        to_part: impl Fn(Vec<E>) -> T,
+    ) -> Vec<Self> {
+        let mut by_partition: BTreeMap<usize, (Vec<u64>, Vec<E>)> = BTreeMap::new();
+        for (hash, element) in elements {
+            let (hashes, part) = by_partition.entry(table.index_of(hash)).or_default();
+            hashes.push(hash);
+            part.push(element);
+        }
+        let shares = by_partition.into_iter().map(|(index, (hashes, part))| Self {
+            name: name.to_owned(),
+            table: table.clone(),
+            index,
+            part: to_part(part),
+            hashes,
+        });
+        shares.collect()
+    }
+
     fn group(&self) -> GroupId {
         self.table.partitions()[self.index].group
     }

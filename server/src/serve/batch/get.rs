@@ -132,22 +132,9 @@ impl Service {
         for (name, wanted) in request_items {
             let prepare = |schema: &KeySchema| wanted.prepare(schema);
             let (table, prepared) = self.prepare_for_schema(name, cx, prepare).await?;
-            let mut by_partition: BTreeMap<usize, (Vec<_>, Vec<_>)> = BTreeMap::new();
-            for (key, attributes) in prepared.keys.iter().zip(&wanted.keys) {
-                let (keys, hashes) = by_partition.entry(table.index_of(key.hash())).or_default();
-                keys.push(attributes.clone());
-                hashes.push(key.hash());
-            }
-            for (index, (keys, hashes)) in by_partition {
-                let part = KeysAndAttributes { keys, ..wanted.clone() };
-                shares.push(Share {
-                    name: name.clone(),
-                    table: table.clone(),
-                    index,
-                    part,
-                    hashes,
-                });
-            }
+            let keys = prepared.keys.iter().map(Key::hash).zip(wanted.keys.iter().cloned());
+            let to_part = |keys| KeysAndAttributes { keys, ..wanted.clone() };
+            shares.extend(Share::divide(name, &table, keys, to_part));
         }
         Ok(shares)
     }

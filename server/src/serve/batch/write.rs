@@ -123,22 +123,8 @@ impl Service {
                 let current = self.current_table(table.clone(), cx).await?;
                 self.check_indexes(name, &current, &prepared, cx).await?;
             }
-            let mut by_partition: BTreeMap<usize, (Vec<_>, Vec<_>)> = BTreeMap::new();
-            for (prepared, write) in prepared.iter().zip(writes) {
-                let hash = prepared.key.hash();
-                let (part, hashes) = by_partition.entry(table.index_of(hash)).or_default();
-                part.push(write.clone());
-                hashes.push(hash);
-            }
-            for (index, (part, hashes)) in by_partition {
-                shares.push(Share {
-                    name: name.clone(),
-                    table: table.clone(),
-                    index,
-                    part,
-                    hashes,
-                });
-            }
+            let writes = prepared.iter().map(|it| it.key.hash()).zip(writes.iter().cloned());
+            shares.extend(Share::divide(name, &table, writes, |part| part));
         }
         Ok(shares)
     }
