@@ -126,7 +126,7 @@ impl Position {
 }
 
 impl Chain {
-    /// Follows sorted exports from a table's position. Returns `None` if there are none.
+    /// Follows sorted exports from a table's position. Returns `None` if `exports` is empty.
     pub(super) fn of(before: Option<Position>, exports: &[Export]) -> Result<Option<Self>, String> {
         let (Some(first), Some(last)) = (exports.first(), exports.last()) else { return Ok(None) };
         let full_ms = first.from_ms.is_none().then_some(first.to_ms);

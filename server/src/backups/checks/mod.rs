@@ -6,8 +6,8 @@
 //!  a verify, restore, export or backup ───┘                      └─▶ partitions are copied again
 //! ```
 //!
-//! A *survey* lists an archive, and reads only its documents and its suspect objects. It derives all
-//! effects anew, so an object that is put back ends them. `controller::checks` runs both.
+//! A *survey* lists an archive, and reads only its documents and its suspect objects. It recomputes
+//! the damage each time, so putting an object back clears it. `controller::checks` runs both.
 
 mod objects;
 mod survey;

@@ -119,7 +119,8 @@ impl Service {
     }
 
     /// Charges a replay for reading its items, as DynamoDB does, with the `units` of the first call.
-    /// Without those it reads the items, and one that cannot be read counts as missing.
+    /// A token covers `ReturnConsumedCapacity`, so that call was metered if this one reports capacity.
+    /// Without units it reads the items, and one that cannot be read counts as missing.
     async fn meter_replay<P>(
         &self,
         items: &[Planned<P>],

@@ -271,7 +271,7 @@ fn key_of(group: GroupId) -> Bytes {
 /// Marks a key attribute that is not the last one of its key.
 const MORE_ATTRIBUTES: u8 = 0x80;
 
-/// Appends the attributes of a key, or a zero if there are none.
+/// Appends the attributes of a key, or a zero for an empty key.
 pub(in crate::partition) fn put_key<'a>(
     out: &mut Vec<u8>,
     attributes: impl Iterator<Item = &'a KeyAttribute>,
