@@ -128,7 +128,11 @@ impl Router {
     ) -> Attempt<Q::Answer> {
         let Some(peers) = &self.peers else { return Attempt::NotHere(None) };
         let effect = request.effect();
-        let to = if to.is_guess && effect == Effect::Write {
+        let needs_leader =
+            leader_time.is_some() && self.catalog.written_format() >= WITH_LEADER_PROGRESS;
+        // Without that flag, a follower would serve a read that is meant for the leader.
+        let is_unmarked = leader_time.is_some() && !needs_leader;
+        let to = if to.is_guess && (effect == Effect::Write || is_unmarked) {
             match Box::pin(self.find_leader(peers, partition, cx)).await {
                 Ok(leader) => leader,
                 Err(attempt) => return attempt.then(|never| match never {}),
@@ -170,8 +174,7 @@ impl Router {
             leader_node_id: 0,
             returns_usage: table_name.is_some(),
             trace_parent: span.as_ref().map(|span| span.as_parent()).unwrap_or_default(),
-            needs_leader: leader_time.is_some()
-                && self.catalog.written_format() >= WITH_LEADER_PROGRESS,
+            needs_leader,
         };
         self.metrics.forwarded();
         let sent = self.send_to_leader(peers, to, message, left);

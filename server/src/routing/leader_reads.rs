@@ -10,7 +10,7 @@ use stator_proto::peer::v1::LeaderProgress;
 use stator_replicas::Replica;
 
 use super::own_writes::PATIENCE_NS;
-use super::{Attempt, Router};
+use super::{Attempt, Router, has_data};
 use crate::context::CallContext;
 
 /// A leader gets at least this time to answer a read that any replica can serve.
@@ -41,22 +41,22 @@ impl Router {
         &self,
         group: GroupId,
         hash: Option<u64>,
+        here: Option<&Replica>,
         cx: &CallContext,
     ) -> Option<u64> {
-        let written_ns = self.state.writes.unconfirmed(group, hash, self.applied_here(group))?;
+        let written_ns = self.state.writes.unconfirmed(group, hash, readable_index(here))?;
         Some((written_ns + PATIENCE_NS).min(cx.arrived_ns.midpoint(cx.deadline_ns)))
     }
 
     /// Extends a read's deadline for its leader, unless that leader is known to be missing.
     pub(super) fn with_time_to_answer(
         &self,
-        group: GroupId,
+        here: Option<&Replica>,
         deadline_ns: u64,
         cx: &CallContext,
     ) -> u64 {
         let is_reachable = |node| node == self.own || !self.is_unreachable(node);
-        let replica = self.replicas.get(group);
-        if replica.is_some_and(|it| !it.view.leader().is_some_and(is_reachable)) {
+        if here.is_some_and(|it| !it.view.leader().is_some_and(is_reachable)) {
             return deadline_ns;
         }
         let now_ns = self.clock.monotonic_ns();
@@ -71,12 +71,15 @@ impl Router {
 
     /// Records the progress that a leader has reported for a read which was sent at `sent_ns`.
     pub(super) fn confirm_writes(&self, group: GroupId, sent_ns: u64, leader: &LeaderProgress) {
-        self.state.writes.confirm(group, sent_ns, leader, self.applied_here(group));
+        let applied = readable_index(self.replicas.get(group).as_deref());
+        self.state.writes.confirm(group, sent_ns, leader, applied);
     }
+}
 
-    fn applied_here(&self, group: GroupId) -> u64 {
-        self.replicas.get(group).map_or(0, |replica| replica.view.applied())
-    }
+/// The applied index of the local replica. It is 0 if another replica, which may lag, would serve
+/// the read.
+fn readable_index(here: Option<&Replica>) -> u64 {
+    here.filter(|it| has_data(it)).map_or(0, |it| it.view.applied())
 }
 
 /// Turns a leader's failure into a miss, because another replica may still serve the read.

@@ -190,6 +190,13 @@ pub(crate) fn not_here(leader: Option<NodeId>) -> Error {
     Error::new(ErrorKind::Unavailable, what).with_retry(Retry::Elsewhere)
 }
 
+/// Whether a replica can serve eventually consistent reads.
+fn has_data(replica: &Replica) -> bool {
+    replica.data.note().is_some()
+        && !replica.compared.is_suspect()
+        && replica.view.begin_unleased().is_some()
+}
+
 /// Where to send a request.
 enum Destination {
     Here(Arc<Replica>),
@@ -275,22 +282,29 @@ impl Router {
             loop {
                 let Located { table, index, hash, prepared } = locate().await?;
                 let partition = &table.partitions()[index];
-                if std::mem::take(&mut may_prefer) {
-                    leader_deadline = self
-                        .own_write_deadline(partition.group, hash, cx)
-                        .or(call.prefers_leader.then_some(0))
-                        .map(|deadline| self.with_time_to_answer(partition.group, deadline, cx))
-                        .map(|deadline| NonZeroU64::new(deadline).unwrap_or(NonZeroU64::MIN));
-                }
-                let leader_time = leader_deadline.and_then(|it| self.time_for_leader(it.get()));
-                // A borrow of `leader_time` would make it a part of every request's future.
-                if let (None, Some(_)) = (leader_time, leader_deadline) {
-                    leader_deadline = None;
-                    self.metrics.read_without_leader();
-                }
-                let needs_leader = leader_deadline.is_some() || cx.needs_leader();
-                let freshness = if needs_leader { Freshness::Strong } else { call.freshness };
-                let destination = self.choose(&mut attempts, partition, freshness);
+                // The block keeps its variables out of every request's future.
+                let (destination, leader_time, needs_leader) = {
+                    let here = self.replicas.get(partition.group);
+                    // A leader has all answered writes, so its reads skip their records.
+                    if may_prefer
+                        && !here.as_deref().is_some_and(|it| it.view.serves() && has_data(it))
+                    {
+                        may_prefer = false;
+                        leader_deadline = self
+                            .own_write_deadline(partition.group, hash, here.as_deref(), cx)
+                            .or(call.prefers_leader.then_some(0))
+                            .map(|deadline| self.with_time_to_answer(here.as_deref(), deadline, cx))
+                            .map(|deadline| NonZeroU64::new(deadline).unwrap_or(NonZeroU64::MIN));
+                    }
+                    let leader_time = leader_deadline.and_then(|it| self.time_for_leader(it.get()));
+                    if leader_time.is_none() && leader_deadline.take().is_some() {
+                        self.metrics.read_without_leader();
+                    }
+                    let needs_leader = leader_time.is_some() || cx.needs_leader();
+                    let freshness = if needs_leader { Freshness::Strong } else { call.freshness };
+                    let destination = self.choose(&mut attempts, partition, here, freshness);
+                    (destination, leader_time, needs_leader)
+                };
                 // A stale route from another node may only mean that it lost its replica. Conclude
                 // that the table has changed only after trying all members.
                 let is_conclusive = !matches!(destination, Destination::Other(_))
@@ -365,24 +379,19 @@ impl Router {
         self.liveness.is_unreachable(node, self.clock.monotonic_ns())
     }
 
-    /// Chooses where to send a request.
+    /// Chooses where to send a request. `here` is this node's replica of the partition.
     fn choose(
         &self,
         attempts: &mut Attempts<'_>,
         partition: &PartitionRecord,
+        here: Option<Arc<Replica>>,
         freshness: Freshness,
     ) -> Destination {
-        let here = self.replicas.get(partition.group);
         // If the request was forwarded for another partition, one of the two nodes knows an older
         // table of this name.
         let is_for_another = attempts.cx().target.is_some_and(|it| it.group != partition.group);
-        let has_data = |replica: &Arc<Replica>| {
-            replica.data.note().is_some()
-                && !replica.compared.is_suspect()
-                && replica.view.begin_unleased().is_some()
-        };
         let can_read_here = freshness == Freshness::Eventual && !is_for_another;
-        if can_read_here && here.as_ref().is_some_and(has_data) {
+        if can_read_here && here.as_deref().is_some_and(has_data) {
             return here.map_or(Destination::Unknown, Destination::Here);
         }
         attempts.count();

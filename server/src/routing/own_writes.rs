@@ -3,6 +3,7 @@
 //! The node remembers when it has last answered a write of each partition key. A read of such a key
 //! goes to the leader, whose answer includes its applied index. When the local replica has reached
 //! that index, it has all writes from before that read, and serves their keys again.
+//! Reads of a global index wait for its feeds instead: see `serve::recent_writes`.
 //!
 //! # Invariants
 //! - No timer ends a write's record, so a replica may lag by any time.

@@ -2,10 +2,11 @@ use std::time::Duration;
 
 use stator_consensus::{Member, ReplicaId};
 use stator_model::Item;
-use stator_model::api::{BatchGetItem, KeysAndAttributes, Query, Scan};
+use stator_model::api::{BatchGetItem, GetItem, KeysAndAttributes, PutItem, Query, Scan};
 
 use super::*;
 use crate::config::NodeConfig;
+use crate::formats::WITH_LEADER_PROGRESS;
 use crate::node::Node;
 use crate::runtime::run_blocking;
 use crate::testing::{new_table, start_cluster};
@@ -39,7 +40,8 @@ async fn a_caller_that_retries_gets_an_error_before_the_deadline() {
     let mut count = 0;
     let error = loop {
         let partition = &table.partitions()[0];
-        let _destination = router.choose(&mut attempts, partition, Freshness::Strong);
+        let here = router.replicas.get(partition.group);
+        let _destination = router.choose(&mut attempts, partition, here, Freshness::Strong);
         count += 1;
         assert!(count < 10, "it must not wait for the deadline");
         let miss = Miss::NotHere(None);
@@ -118,7 +120,7 @@ async fn small_requests_are_forwarded_on_lanes() {
         let before = [count("stator_forwarded_total"), count("stator_forwarded_by_grpc_total")];
         let item = Item::from([("id".into(), "a".into()), ("t".into(), "a".repeat(bytes).into())]);
         let (table_name, item) = ("songs".to_owned(), stator_model::EncodedItem::encode(&item));
-        let put = stator_model::api::PutItem { table_name, item, ..Default::default() };
+        let put = PutItem { table_name, item, ..Default::default() };
         for node in &nodes {
             call(node, put.clone().into()).await;
         }
@@ -129,4 +131,47 @@ async fn small_requests_are_forwarded_on_lanes() {
     let opened = async { while !matches!(forward(10).await, (2.., 0)) {} };
     tokio::time::timeout(Duration::from_secs(60), opened).await.expect("lanes are used");
     assert!(forward(300_000).await.1 >= 2, "a long request would delay the others on a lane");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_without_a_replica_reads_its_writes_from_the_leader() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let (nodes, long) = (start_cluster(directory.path()).await, Duration::from_secs(60));
+    let call = async |node: &Node, request: Request| {
+        node.call(&request, "test".into(), Some(long)).await.expect("served")
+    };
+    call(&nodes[0], new_table("songs").into()).await;
+    let cx = nodes[0].inner.service.background_context(long);
+    let table = nodes[0].inner.service.table("songs", &cx).await.expect("a table");
+    let group = table.partitions()[0].group;
+    let leads =
+        |node: &Node| node.inner.router.replicas.get(group).is_some_and(|it| it.view.serves());
+    let is_set_up = |node: &Node| {
+        node.inner.catalog.written_format() >= WITH_LEADER_PROGRESS
+            && node.inner.router.replicas.get(group).is_some()
+    };
+    let elected = async {
+        loop {
+            match nodes.iter().position(leads) {
+                Some(leader) if nodes.iter().all(is_set_up) => break leader,
+                _ => tokio::time::sleep(Duration::from_millis(20)).await,
+            }
+        }
+    };
+    let leader = tokio::time::timeout(long, elected).await.expect("a leader");
+    let (node, follower) = (&nodes[(leader + 1) % 3], &nodes[(leader + 2) % 3]);
+    node.inner.lifecycle.stop_replica(group, "the test stops it");
+
+    let key = Item::from([("id".to_owned(), "a".into())]);
+    let item = stator_model::EncodedItem::encode(&key);
+    call(node, PutItem { table_name: "songs".into(), item, ..PutItem::default() }.into()).await;
+    // The node first asks the node that has answered its last request.
+    let (known, wrong) = (&node.inner.router.state.leaders, Some(follower.inner.router.own));
+    known.set(group, wrong);
+    let get =
+        GetItem { table_name: "songs".into(), key, consistent_read: false, ..GetItem::default() };
+    let answer = answer_of::<GetItem>(call(node, get.into()).await).expect("its answer");
+    assert!(answer.item.is_some());
+    assert!(known.get(group) != wrong || leads(follower), "a follower has served the read");
+    run_blocking(move || drop(nodes)).await.expect("dropped");
 }

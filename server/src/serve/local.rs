@@ -358,7 +358,7 @@ impl LocalRead<'_> {
             Items::Keys(keys) => router.last_written(group, keys.iter().map(Key::hash)),
             Items::Hashes(first, last) => (first == last).then_some(first),
         };
-        let deadline_ns = router.own_write_deadline(group, hash, self.cx)?;
+        let deadline_ns = router.own_write_deadline(group, hash, Some(replica), self.cx)?;
         deadline_ns.checked_sub(self.now_ns()).map(Duration::from_nanos)
     }
 }

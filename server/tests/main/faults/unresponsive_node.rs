@@ -40,8 +40,14 @@ impl Proxy {
 
 /// Starts a cluster whose nodes reach each other through proxies.
 pub(super) async fn start_with_proxies() -> (Cluster, Vec<Proxy>) {
+    start_in_format(NodeConfig::default().newest_format).await
+}
+
+/// Like [`start_with_proxies`], with nodes that know no newer format than this one.
+pub(super) async fn start_in_format(format: u32) -> (Cluster, Vec<Proxy>) {
     let proxies: Mutex<Vec<Proxy>> = Mutex::default();
     let set_up = |config: &mut NodeConfig| {
+        config.newest_format = format;
         let mut proxies = proxies.lock().expect("not poisoned");
         if proxies.is_empty() {
             let nodes = config.initial_nodes.iter().map(|node| node.parse().expect("an address"));
