@@ -10,8 +10,8 @@ use serde_json::{Value, json};
 use stator_tls::{Certificate, Role};
 
 use self::folder::{Folder, Written};
+use super::copies::list_nodes;
 use super::endpoints::{CLUSTER_DIR, Endpoints};
-use super::key::warn_of_unconfirmed;
 use super::number;
 use super::output::{Failure, Format, Output, note, print, print_columns, time};
 
@@ -143,12 +143,23 @@ pub(crate) async fn run(cert: Cert) -> Result<(), Failure> {
                 ));
             }
             let answer = connection.transport.require_tls().await;
-            warn_of_unconfirmed(
-                &answer.map_err(|it| connection.cluster_failure(it))?.unconfirmed_node_ids,
-            );
+            let answer = answer.map_err(|it| connection.cluster_failure(it))?;
+            check_confirmed("switch", &answer.unconfirmed_node_ids)?;
             print("the cluster requires TLS, and a key or a certificate of each caller")
         }
     }
+}
+
+/// Fails unless all nodes have adopted a `change`. A node that is down counts too, because it
+/// starts with its old rules.
+fn check_confirmed(change: &str, unconfirmed: &[u64]) -> Result<(), Failure> {
+    if unconfirmed.is_empty() {
+        return Ok(());
+    }
+    let nodes = list_nodes(unconfirmed);
+    Err(Failure::uncertain(format!("the {change} is stored, but not confirmed by {nodes}")).and(
+        "Such a node keeps its old rules until it reaches the others. Repeat the command when it is back or removed.",
+    ))
 }
 
 /// Warns if the certificate in a file ends within two weeks.

@@ -122,9 +122,10 @@ impl AccessControl {
     async fn call_others(&self, request: RefreshAccessRequest) -> Vec<u64> {
         let Some(peers) = &self.peers else { return Vec::new() };
         let call = async |node| {
-            // The switch closes connections, which can fail the first attempt.
+            // The switch and a revocation close connections, which can fail the first attempts.
             let until = tokio::time::Instant::now() + NODE_TIMEOUT;
-            for _ in 0..3 {
+            for pause in [0, 100, 400].map(Duration::from_millis) {
+                tokio::time::sleep_until(until.min(tokio::time::Instant::now() + pause)).await;
                 let left = until.saturating_duration_since(tokio::time::Instant::now());
                 if peers.refresh_access(node, request, left).await.is_ok() {
                     return None;

@@ -28,11 +28,15 @@ impl AccessControl {
         let serial = Certificate::parse_serial(&request.serial).ok_or_else(|| {
             Error::validation("Invalid serial number: expected up to 64 hexadecimal digits")
         })?;
-        let is_own = self.secure()?.tls().certificate().serial == serial;
+        let security = self.secure()?;
+        let is_own = security.tls().certificate().serial == serial;
         let mut cluster = membership.cluster_state(cx).await;
         let mut users = Vec::new();
         cluster.reports.retain(|node, report| {
-            let uses = report.security.as_ref().is_some_and(|it| it.certificate_serial == serial);
+            let Some(state) = &report.security else { return true };
+            // A node keeps its connections when its certificate is renewed.
+            security.record_serial(node.0, &state.certificate_serial);
+            let uses = state.certificate_serial == serial;
             users.extend(uses.then_some(node.0));
             !uses
         });
@@ -51,8 +55,13 @@ impl AccessControl {
             return Err(Error::new(ErrorKind::LimitExceeded, what));
         }
         records.revoke(&serial).await?;
-        let mut unconfirmed_node_ids = self.publish_records(cx).await;
-        unconfirmed_node_ids.retain(|node| !users.contains(node));
+        let mut late = self.publish_records(cx).await;
+        late.retain(|node| !users.contains(node));
+        // The certificate's own node need not confirm, also if it is down or already shut out.
+        let (silent_users, unconfirmed_node_ids): (Vec<u64>, Vec<u64>) = late
+            .into_iter()
+            .partition(|node| security.last_serial(*node).as_ref() == Some(&serial));
+        users.extend(silent_users);
         let mut states = cluster.reports.values().map(|report| report.security.as_ref());
         let is_tls_optional = states.any(|state| state.is_none_or(|it| !it.requires_tls));
         Ok(AdoptionResponse { unconfirmed_node_ids, shut_out_node_ids: users, is_tls_optional })

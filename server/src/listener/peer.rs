@@ -34,6 +34,7 @@ use crate::peers::PEER_FORMAT;
 use crate::peers::grpc::sign;
 use crate::peers::introduction::{CallerIdentity, Rejection};
 use crate::recovery::data_loss;
+use crate::security::Transport;
 use crate::verify::{Comparison, VERIFY_TIME_MAX, sum_to_wire};
 use crate::wire::{
     from_member_change, from_replica_spec, from_suspects, from_table_settings, to_configurations,
@@ -66,6 +67,8 @@ impl Peer for PeerService {
         &self,
         request: tonic::Request<Streaming<wire::PeerFrame>>,
     ) -> Result<Response<Self::MessagesStream>, Status> {
+        let conn = request.extensions().get::<Arc<ConnectionState>>();
+        let transport = conn.and_then(|conn| conn.transport.get().cloned());
         let mut frames = request.into_inner();
         let Some(peers) = &self.node.peers else {
             return Err(Status::failed_precondition("this node has no peers"));
@@ -88,6 +91,12 @@ impl Peer for PeerService {
             .runs
             .admit(from, hello.incarnation, &runs)
             .inspect_err(|why| tracing::warn!("refused a node: {why}"))?;
+        if let Some(security) = &self.node.access.security
+            && let Some(Transport::Tls(Some(Identity::Node(name)))) = &transport
+            && let Some((_, serial)) = name.rsplit_once('#')
+        {
+            security.record_serial(from.0, serial);
+        }
         let (incarnation, own) = (hello.incarnation, peers.identity());
         let (end, ended) = tokio::sync::mpsc::channel(1);
         let ticket = peers.tickets.give(from, incarnation);

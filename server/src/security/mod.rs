@@ -30,6 +30,9 @@ use crate::dir::{Identity, TlsMode};
 use crate::errors::{StartError, refused};
 use crate::metrics::Metrics;
 
+/// The most nodes whose certificates are remembered. The lowest ids are dropped first.
+const NODES_MAX: usize = 4096;
+
 /// The certificates of a node, and its rules for connections.
 pub(crate) struct Security {
     dir: PathBuf,
@@ -40,6 +43,8 @@ pub(crate) struct Security {
     dials_tls: AtomicBool,
     is_required: AtomicBool,
     revoked: RwLock<BTreeSet<String>>,
+    /// The serial number of the certificate that each node has last used, by its id.
+    node_serials: Mutex<BTreeMap<u64, String>>,
     /// Increases whenever open connections have to be checked again.
     epoch: AtomicU64,
     /// Each open connection without TLS holds a clone.
@@ -84,6 +89,7 @@ impl Security {
             dials_tls: AtomicBool::new(false),
             is_required: AtomicBool::new(false),
             revoked: RwLock::default(),
+            node_serials: Mutex::default(),
             epoch: AtomicU64::new(0),
             plain: Arc::default(),
             problems: Mutex::default(),
@@ -120,6 +126,19 @@ impl Security {
             self.check_connections();
         }
         revoked.clone()
+    }
+
+    /// Remembers a node's certificate, so that a revocation knows its node while that is down.
+    pub(crate) fn record_serial(&self, node: u64, serial: &str) {
+        let mut serials = self.node_serials.lock().unwrap_or_else(PoisonError::into_inner);
+        serials.insert(node, serial.to_owned());
+        if serials.len() > NODES_MAX {
+            serials.pop_first();
+        }
+    }
+
+    pub(crate) fn last_serial(&self, node: u64) -> Option<String> {
+        self.node_serials.lock().unwrap_or_else(PoisonError::into_inner).get(&node).cloned()
     }
 
     fn is_revoked(&self, serial: &str) -> bool {

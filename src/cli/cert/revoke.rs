@@ -4,10 +4,10 @@ use std::path::Path;
 
 use stator_tls::Certificate;
 
+use super::check_confirmed;
 use super::folder::replaced_by;
 use crate::cli::copies::list_nodes;
 use crate::cli::endpoints::Endpoints;
-use crate::cli::key::warn_of_unconfirmed;
 use crate::cli::output::{Failure, note, print};
 
 /// Make the cluster refuse the certificate of a node or an administrator, for good
@@ -36,7 +36,6 @@ impl Revoke {
             false => connection.transport.revoke_certificate(&serial).await,
         };
         let answer = answer.map_err(|error| connection.cluster_failure(error))?;
-        warn_of_unconfirmed(&answer.unconfirmed_node_ids);
         if answer.is_tls_optional {
             note(
                 "WARNING: its holder can still connect without a certificate, until you run `stator cert require-tls`.",
@@ -53,6 +52,7 @@ impl Revoke {
                 old.display()
             ));
         }
+        check_confirmed("revocation", &answer.unconfirmed_node_ids)?;
         print(format_args!("revoked the certificate {serial}"))
     }
 }

@@ -21,7 +21,7 @@ fn a_running_node_is_shut_out_and_returns_with_a_new_certificate() {
         run(dir, &format!("{line} --certs-dir certs --endpoints {}", address(node, "endpoint")))
     };
     let one = start("one", None);
-    let (_two, three) = (start("two", Some(&one)), start("three", Some(&one)));
+    let (two, three) = (start("two", Some(&one)), start("three", Some(&one)));
 
     // The founder probably leads the catalog, which needs it until the others have their copies.
     let revoke = "cert revoke certs/one/node.crt";
@@ -33,9 +33,13 @@ fn a_running_node_is_shut_out_and_returns_with_a_new_certificate() {
     assert!(eventually(|| http_get(&address(&one, "admin"), "/readyz").contains(" 503 ")));
     assert_ne!(at(&three, "status --check").code, Some(0));
 
+    // Node 1 cannot confirm anything. Only for its own certificate, it does not have to.
+    assert!(eventually(|| at(&two, revoke).code == Some(0)));
     let refusal = at(&three, "cert revoke certs/two/node.crt").refused(1);
     assert!(refusal.contains("shuts out node 2") && refusal.contains("--force"), "{refusal}");
-    at(&three, "cert revoke certs/two/node.crt --force").ok();
+    let forced = at(&three, "cert revoke certs/two/node.crt --force").refused(4);
+    assert!(forced.contains("This shuts out node 2."), "{forced}");
+    assert!(forced.contains("is stored, but not confirmed by node"), "{forced}");
 
     run(dir, "cert create one two --renew").ok();
     assert!(eventually(|| at(&one, "key list").out.contains("app")));
