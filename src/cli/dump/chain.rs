@@ -38,7 +38,6 @@ pub(super) struct Position {
 pub(super) struct Chain {
     pub(super) during: Position,
     pub(super) after: Position,
-    pub(super) notes: Vec<String>,
 }
 
 impl Export {
@@ -97,12 +96,12 @@ impl Position {
         }
     }
 
-    /// Checks that an export can follow. Returns a note if it overlaps.
-    fn check(&self, export: &Export) -> Result<Option<String>, String> {
+    /// Checks that an export can follow.
+    fn check(&self, export: &Export) -> Result<(), String> {
         let (folder, to) = (&export.folder, show(export.to_ms));
         let Some(from_ms) = export.from_ms else {
             return match export.to_ms <= self.reached_ms.or(self.full_ms).unwrap_or(i64::MIN) {
-                true => Ok(None),
+                true => Ok(()),
                 false => Err(format!(
                     "{folder} is a full export of {to}, and follows an older export. Items that were deleted between them would stay: load it into an empty table"
                 )),
@@ -119,9 +118,13 @@ impl Position {
             ));
         }
         let is_inside = |ms: &i64| from_ms < *ms && *ms < export.to_ms;
-        Ok([reached_ms, self.newest_ms].into_iter().find(is_inside).map(show).map(|end| format!(
-            "{folder} begins at {from}, but an earlier export ends at {end}. An item that was created between these times and deleted before {to} stays in the table"
-        )))
+        // An export omits the items that were created and deleted within its period.
+        match [reached_ms, self.newest_ms].into_iter().find(is_inside).map(show) {
+            None => Ok(()),
+            Some(end) => Err(format!(
+                "{folder} begins at {from}, and overlaps an export that ends at {end}. An item that was created between these times and deleted before {to} would stay: use an export that begins at {end}"
+            )),
+        }
     }
 }
 
@@ -139,9 +142,8 @@ impl Chain {
         // A load that repeats older exports sets the table back until it is complete.
         let reached_ms = position.reached_ms.min(first.from_ms.map(|_| first.to_ms));
         exports.iter().try_for_each(|export| position.table.merge(export))?;
-        let mut notes = Vec::new();
         for export in exports {
-            notes.extend(position.check(export)?);
+            position.check(export)?;
             position.full_ms = full_ms.or(position.full_ms);
             position.reached_ms = Some(export.to_ms);
             position.newest_ms = position.newest_ms.max(export.to_ms);
@@ -155,7 +157,7 @@ impl Chain {
             ));
         }
         let during = Position { reached_ms, ..position.clone() };
-        Ok(Some(Self { during, after: position, notes }))
+        Ok(Some(Self { during, after: position }))
     }
 }
 
@@ -168,21 +170,20 @@ mod tests {
     use super::*;
 
     /// Runs loads such as `10 10-20; 20-30`. One that ends with `!` is interrupted.
-    fn run(loads: &str) -> Result<Vec<String>, String> {
+    fn run(loads: &str) -> Result<(), String> {
         let export = |text: &str| {
             let mut times = text.rsplit('-').map(|it| it.parse().unwrap());
             let (to_ms, from_ms) = (times.next().unwrap(), times.next());
             Export { folder: text.to_owned(), table: ExportedTable::default(), from_ms, to_ms }
         };
-        let (mut position, mut notes) = (None, Vec::new());
+        let mut position = None;
         for load in loads.split("; ") {
             let mut exports: Vec<_> = load.trim_end_matches('!').split(' ').map(export).collect();
             exports.sort_by_key(Export::order);
             let chain = Chain::of(position, &exports)?.unwrap();
             position = Some(if load.ends_with('!') { chain.during } else { chain.after });
-            notes.extend(chain.notes);
         }
-        Ok(notes)
+        Ok(())
     }
 
     #[test]
@@ -194,7 +195,7 @@ mod tests {
             "10 10-20; 10 10-20 20-30",
             "20-30; 10 10-20 20-30",
         ] {
-            assert_eq!(run(loads), Ok(Vec::new()), "{loads}");
+            assert_eq!(run(loads), Ok(()), "{loads}");
         }
         for (loads, why) in [
             ("10 20-30", "gap"),
@@ -202,6 +203,10 @@ mod tests {
             ("10; 10-20!; 20-30", "gap"),
             ("10 10-20 20-30; 10-20 20-30!; 30-40", "gap"),
             ("10!; 10-20", "has not completed"),
+            ("10 5-20", "overlaps"),
+            ("10 1-5 5-20", "overlaps"),
+            ("10; 1-5 5-20", "overlaps"),
+            ("10; 10-20!; 10-30", "overlaps"),
             ("10 20", "empty table"),
             ("10!; 20", "empty table"),
             ("30 10-20", "newer items"),
@@ -210,9 +215,6 @@ mod tests {
             ("10; 10-20 20-30!; 10-20", "newer items"),
         ] {
             assert!(run(loads).expect_err(loads).contains(why), "{loads}");
-        }
-        for loads in ["10 5-20", "10 1-5 5-20", "10; 1-5 5-20"] {
-            assert!(run(loads).unwrap()[0].contains("stays in the table"), "{loads}");
         }
     }
 }

@@ -81,7 +81,6 @@ impl Tracking<'_> {
             chain => chain,
         };
         let Some(chain) = chain.map_err(refused)? else { return Ok(None) };
-        chain.notes.iter().for_each(note);
         self.store(&chain.during).await?;
         Ok(Some(chain.after))
     }

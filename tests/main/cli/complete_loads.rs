@@ -54,6 +54,8 @@ fn exports_are_sorted_and_must_continue_the_table() {
     assert!(!found.contains(" key") && !found.contains("not checked"), "{found}");
     assert!(notes(database, "load all first/data/1.json.gz").contains("was not checked"));
     refuse("none full second", "from 2026-03-01T01:00:00Z to 2026-03-01T02:00:00Z are missing");
+    dated_export(database, "both", "1", &[1, 3], &[put("b")]);
+    refuse("none full first both", "overlaps");
     refuse("none full foreign", "another table");
     run(database, "table describe none").refused(1);
 
@@ -111,7 +113,14 @@ fn a_csv_dump_loads_back_without_options_and_other_files_keep_their_apostrophes(
         assert!([dump, load].into_iter().all(|it| it.expect("runs").status.success()));
     }
     assert_eq!(items(database, "copy"), expected);
-    assert!(notes(database, "dump rows --format csv").contains("needs --from-dump to restore"));
+
+    // A pipe has no place for a mark.
+    let piped = run(database, "dump rows --format csv");
+    assert!(piped.err.contains("needs --from-dump to restore"), "{piped:?}");
+    write(database, "piped.csv", &piped.out);
+    assert!(notes(database, "load kept piped.csv --key id:S").contains("with --from-dump"));
+    notes(database, "load piped piped.csv --key id:S --from-dump");
+    assert_eq!(items(database, "piped"), expected);
 
     write(database, "a.csv", "id\n'+1\n");
     assert!(notes(database, "load other a.csv --key id:S").contains("does not match its file"));
