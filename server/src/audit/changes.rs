@@ -13,12 +13,46 @@ const KEPT_MS: u64 = 30 * 86_400_000;
 /// A kind of line gets one part in so many of the room that is left.
 const SHARE: u64 = 16;
 const WARNING_PAUSE_MS: u64 = 60_000;
+/// The bytes of changes that each of the two files gets while the disk is nearly full. Other lines
+/// stop at least 8 MiB above the space of the tables.
+const SHORTAGE_BYTES: u64 = 2 << 20;
 
 /// Marks a line about a change.
 pub(super) struct Change {
     /// Its caller, operation and result.
     pub(super) kind: String,
     pub(super) at_ms: u64,
+    pub(super) is_disk_short: bool,
+}
+
+/// The bytes of changes since the disk became nearly full, in all and of each kind.
+#[derive(Default)]
+pub(super) struct Shortage {
+    total: u64,
+    used: BTreeMap<String, u64>,
+}
+
+impl Shortage {
+    /// Counts a line, or returns false if it must not be written.
+    pub(super) fn admit(&mut self, change: &Change, bytes: u64) -> bool {
+        if !change.is_disk_short {
+            *self = Self::default();
+            return true;
+        }
+        let room = SHORTAGE_BYTES - self.total;
+        let is_admitted = take_share(&mut self.used, &change.kind, bytes, room);
+        self.total += if is_admitted { bytes } else { 0 };
+        is_admitted
+    }
+}
+
+/// Counts a line, or returns false if its kind has used its share of the `room`.
+fn take_share(used: &mut BTreeMap<String, u64>, kind: &str, bytes: u64, room: u64) -> bool {
+    let fits = bytes <= room && used.get(kind).is_none_or(|used| *used < room / SHARE);
+    if fits {
+        *used.entry(kind.to_owned()).or_default() += bytes;
+    }
+    fits
 }
 
 pub(super) struct Changes {
@@ -42,15 +76,13 @@ impl Changes {
     /// Returns false if the copy has no room for the line.
     pub(super) fn append(
         &mut self,
-        Change { kind, at_ms }: Change,
+        Change { kind, at_ms, .. }: Change,
         line: &[u8],
     ) -> io::Result<bool> {
         let (room, bytes) = (self.file.room(at_ms.saturating_sub(KEPT_MS)), line.len() as u64);
         if room >= self.budget / 2 {
             self.used.clear();
-        } else if bytes <= room && self.used.get(&kind).is_none_or(|used| *used < room / SHARE) {
-            *self.used.entry(kind).or_default() += bytes;
-        } else {
+        } else if !take_share(&mut self.used, &kind, bytes, room) {
             if at_ms.abs_diff(self.warned_ms) >= WARNING_PAUSE_MS {
                 self.warned_ms = at_ms;
                 tracing::warn!(
@@ -74,6 +106,19 @@ mod tests {
     use super::*;
 
     #[test]
+    fn changes_share_a_fixed_amount_of_a_nearly_full_disk() {
+        let mut shortage = Shortage::default();
+        let mut admit = |kind: u32, is_disk_short: bool| {
+            shortage.admit(&Change { kind: kind.to_string(), at_ms: 0, is_disk_short }, 1024)
+        };
+        let flood = (0..5000).filter(|_| admit(0, true)).count();
+        let others = (1..5000).filter(|kind| admit(*kind, true)).count();
+        assert_eq!((flood, flood + others), (121, 2048));
+        assert!(admit(0, false));
+        assert!(admit(0, true));
+    }
+
+    #[test]
     fn no_flood_removes_a_change_before_its_time() {
         const BUDGET: u64 = 20_000;
         let dir = tempfile::tempdir().expect("a folder");
@@ -83,7 +128,8 @@ mod tests {
             files.map(|it| std::fs::read_to_string(it.path()).expect("read")).collect()
         };
         let append = |copy: &mut Changes, kind: &str, later_ms| {
-            let change = Change { kind: kind.into(), at_ms: stator_machine::wall_ms() + later_ms };
+            let at_ms = stator_machine::wall_ms() + later_ms;
+            let change = Change { kind: kind.into(), at_ms, is_disk_short: false };
             copy.append(change, format!("{kind:90}\n").as_bytes()).expect("written")
         };
         let mut copy = open();

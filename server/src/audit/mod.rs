@@ -19,7 +19,7 @@ use std::thread::JoinHandle;
 
 use serde::Serialize;
 
-use self::changes::{Change, Changes};
+use self::changes::{Change, Changes, Shortage};
 use self::file::RotatedFile;
 use crate::config::NodeConfig;
 use crate::errors::{StartError, refused};
@@ -90,7 +90,7 @@ struct Stamped<'a> {
 
 /// The audit log of a node. Dropping it writes the queued lines.
 pub(crate) struct AuditLog {
-    /// While the disk is nearly full, only changes are written.
+    /// While the disk is nearly full, only changes are written, up to a fixed amount.
     pub(crate) space: crate::telemetry::space::LogSpace,
     pub(crate) has_items: bool,
     queue: Option<Sender<Queued>>,
@@ -165,6 +165,7 @@ impl AuditLog {
         let change = (event == Event::Change).then(|| Change {
             kind: [line.caller, line.operation, line.result].join(" "),
             at_ms: now_ms,
+            is_disk_short: self.space.is_full(),
         });
         if self.queue.as_ref().is_none_or(|queue| queue.send((change, bytes)).is_err()) {
             self.counts.lose();
@@ -209,9 +210,15 @@ fn write_lines(
     counts: &Counts,
 ) {
     let (metrics, mut is_failing) = (&counts.metrics.access, false);
+    let mut shortage = Shortage::default();
     while let Ok(first) = lines.recv() {
         let (mut needs_sync, mut failure) = (false, None);
         for (change, line) in [first].into_iter().chain(lines.try_iter().take(BATCH_LINES_MAX)) {
+            counts.queued_bytes.fetch_sub(line.len(), Relaxed);
+            if change.as_ref().is_some_and(|it| !shortage.admit(it, line.len() as u64)) {
+                counts.lose();
+                continue;
+            }
             let copied = changes.as_mut().zip(change).map(|(copy, it)| copy.append(it, &line));
             match copied {
                 Some(Ok(false)) => _ = metrics.lost_audit_lines.inc(),
@@ -225,7 +232,6 @@ fn write_lines(
                     failure = Some(error);
                 }
             }
-            counts.queued_bytes.fetch_sub(line.len(), Relaxed);
         }
         if let Some(Err(error)) = changes.as_ref().filter(|_| needs_sync).map(Changes::sync) {
             counts.lose();
