@@ -84,7 +84,9 @@ async fn three_nodes_together_keep_to_a_rate() {
 /// If they waited instead, they would hold permits that other callers need.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_streams_of_a_caller_over_its_rate_are_refused() {
-    let cluster = Secure::start(1, &[]);
+    // The rate admits all of them only if they arrive over half a minute.
+    const STREAMS: usize = 32;
+    let cluster = Secure::start(1, &[("STATOR_REQUEST_TIMEOUT", "60s")]);
     cluster.table("music", "");
     let key = cluster.key("slow --role read --rate 1");
     let access = Access::new(dialer(&cluster.certs, false), Token::new(key.id(), key.secret()));
@@ -95,10 +97,12 @@ async fn the_streams_of_a_caller_over_its_rate_are_refused() {
         client.clone().scan_pages(request).await?.into_inner().message().await
     };
     // Waiting streams would all be served within their timeout.
-    let pages = futures::future::join_all((0..4).map(scan)).await;
+    let pages = futures::future::join_all((0..STREAMS).map(scan)).await;
     let refusals: Vec<_> = pages.into_iter().filter_map(Result::err).collect();
-    assert!((1..4).contains(&refusals.len()), "{refusals:?}");
-    assert!(refusals.iter().all(|status| status.message().contains("allowed 1 per second")));
+    assert!((1..STREAMS).contains(&refusals.len()), "{refusals:?}");
+    for status in refusals {
+        assert!(status.message().contains("allowed 1 per second"), "{status}");
+    }
 }
 
 /// Calls a server without TLS.

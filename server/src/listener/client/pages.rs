@@ -57,7 +57,7 @@ pub(super) enum Next {
 struct Position<O> {
     /// The request for the next page.
     request: O,
-    /// Whether a page has been read.
+    /// Whether an attempt has passed the caller's limits.
     has_begun: bool,
 }
 
@@ -212,6 +212,11 @@ async fn page<O: WireOperation + Clone>(
                     (Limit::UnreadAnswers, overloaded())
                 }
                 Err(error) if is_temporary(&error) => {
+                    // This attempt was charged, so its retry must not be refused for that charge.
+                    *has_begun |= matches!(
+                        error.kind(),
+                        ErrorKind::Unavailable | ErrorKind::DeadlineExceeded
+                    );
                     // Double the timeout if the attempt used at least half of it: the search for a
                     // leader gives up a little early. After an immediate refusal, more time would
                     // not help.
