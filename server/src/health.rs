@@ -27,6 +27,8 @@ impl NodeParts {
 
     /// Why this node is not ready to serve; empty if it is.
     pub(crate) fn unready(&self) -> Vec<String> {
+        // Count these first: a follower can count as lagging only once it knows a leader.
+        let leaderless = self.leaderless();
         let mut reasons = Vec::new();
         if let Some(why) = self.state.failure() {
             reasons.push(format!("the node has failed: {why}"));
@@ -48,7 +50,6 @@ impl NodeParts {
             ];
             reasons.extend(conditions.iter().filter(|it| it.0).map(|it| it.1.to_owned()));
         }
-        let leaderless = self.leaderless();
         if leaderless > 0 {
             reasons.push(format!(
                 "{} here {} no leader",

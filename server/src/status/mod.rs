@@ -225,7 +225,7 @@ impl StatusReader {
     pub(crate) fn is_catching_up(&self, replica: &Replica) -> bool {
         replica.view.leader().is_some_and(|leader| leader != self.resources.own)
             && replica.is_voter()
-            && self.followers.lags(replica.spec.group)
+            && self.followers.lags(replica.spec.group, self.resources.runtime.clock.monotonic_ns())
     }
 
     /// Whether this node hears a quorum of a group's voters.

@@ -25,6 +25,7 @@ const WAITING_PAUSE: Duration = Duration::from_millis(250);
 const USUAL_PAUSE: Duration = Duration::from_secs(2);
 /// A pause after reading the whole cluster is at least this many times as long as the reading.
 const PAUSE_FACTOR: u32 = 4;
+/// Together with a pause, it must stay below `STALE_AFTER_NS` of `status::lag`.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Runs until it is cancelled.
@@ -52,11 +53,12 @@ async fn await_replacements(membership: &Membership, is_new: bool) {
 
 async fn watch_followers(status: &StatusReader) {
     let (replicas, own) = (&status.resources.replicas, status.resources.own);
+    let now_ns = || status.resources.runtime.clock.monotonic_ns();
     let mut pause = PAUSE_MIN;
     loop {
         let followers = replicas.matching(|it| it.is_voter() && !it.is_led_by(own));
         let groups = || followers.iter().map(|replica| replica.spec.group);
-        status.followers.set_followers(groups());
+        status.followers.begin_round(groups(), now_ns());
         let mut by_leader = BTreeMap::<NodeId, Vec<u64>>::new();
         for (replica, group) in followers.iter().zip(groups()) {
             if replica.view.leader().is_none_or(|leader| status.is_silent(leader))
@@ -67,13 +69,13 @@ async fn watch_followers(status: &StatusReader) {
             let is_idle =
                 replicas.state(group).is_some_and(|it| it.asleep && it.applied == it.last_index);
             if let Some(leader) = replica.view.leader()
-                && (!is_idle || status.followers.lags(group))
+                && (!is_idle || status.followers.lags(group, now_ns()))
             {
                 by_leader.entry(leader).or_default().push(group.0);
             }
         }
         join_all(by_leader.iter().map(|(leader, groups)| compare(status, *leader, groups))).await;
-        let is_waiting = groups().any(|group| status.followers.lags(group));
+        let is_waiting = groups().any(|group| status.followers.lags(group, now_ns()));
         pause = if is_waiting { WAITING_PAUSE.min(pause * 3 / 2) } else { USUAL_PAUSE };
         sleep(pause).await;
     }
