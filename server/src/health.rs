@@ -3,6 +3,8 @@
 //! - [`NodeParts::unready`] is for `/readyz`, gRPC's health check and the ready line.
 //! - [`NodeParts::unavailable`] is for `GET /`. It ignores single partitions: one without a leader
 //!   affects all of its nodes, and a load balancer would stop the requests for other tables too.
+//!
+//! A node that only refuses writes stays ready, so that clients can still read and free space.
 
 use stator_replicas::Replica;
 
@@ -133,5 +135,28 @@ impl NodeParts {
             region_clocks_ahead_ms: regions.clocks_ahead_ms.current(now_ns),
             has_damaged_engine: self.resources.disk_space.is_engine_damaged(),
         }
+    }
+}
+
+#[cfg(all(test, feature = "server"))]
+mod tests {
+    use std::time::Duration;
+
+    use crate::advice::{Level, findings};
+    use crate::config::NodeConfig;
+    use crate::membership::description::describe_cluster;
+    use crate::node::Node;
+
+    #[tokio::test]
+    async fn a_single_node_with_a_damaged_engine_is_ready_and_raises_an_alarm() {
+        let patience = Duration::from_secs(60);
+        let node = Node::embedded(NodeConfig::default(), true).await.expect("a node in memory");
+        node.wait_ready(patience).await.expect("ready");
+        node.inner.resources.disk_space.note_engine_damaged("a damaged file".to_owned());
+        assert_eq!(node.unready(), Vec::<String>::new());
+        let cx = node.inner.service.background_context(patience);
+        let all = findings(&describe_cluster(&node.inner.membership, &cx).await, 0);
+        let mut alarms = all.iter().filter(|it| it.level == Level::Alarm);
+        assert!(alarms.any(|it| it.text.contains("its data is damaged")), "{all:?}");
     }
 }

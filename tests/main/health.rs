@@ -119,6 +119,19 @@ fn a_node_without_its_data_is_not_ready_and_keeps_the_others_from_stopping() {
 }
 
 #[test]
+fn a_single_node_with_a_full_disk_is_ready_and_fails_the_check() {
+    let dir = directory();
+    assert_eq!(Running::start(serve(dir.path(), "data")).terminate().0, Some(0));
+    let mut command = serve(dir.path(), "data");
+    command.arg(NO_SPACE);
+    let node = Running::start(command);
+    let [api, admin] = ports(&node);
+    let error = Database::at(&api.0).run(&["status", "--check"]).refused(5);
+    assert!(error.contains("the disk is nearly full on node 1"), "{error}");
+    assert_eq!([admin.get("/readyz").status, api.get("/").status], [200; 2]);
+}
+
+#[test]
 fn a_table_without_its_only_copy_is_named() {
     let dir = directory();
     let (mut nodes, database) = three_nodes(dir.path(), |_, _| {});

@@ -57,7 +57,9 @@ pub fn solution_in(cluster: &DescribeClusterResponse, obstacle: Obstacle) -> Str
 /// Names the nodes that refuse writes because of their disks, if there are any.
 pub(super) fn full_disk_warning(cluster: &DescribeClusterResponse) -> Option<Finding> {
     let (nodes, backups) = (full_disks(cluster)?, super::backups::space_advice(&cluster.nodes));
-    Some(Level::Warning.of(format!(
+    let are_all_full = cluster.nodes.iter().all(|node| node.disk_full);
+    let level = if are_all_full { Level::Alarm } else { Level::Warning };
+    Some(level.of(format!(
         "the disk is nearly full on {nodes}, so writes are refused there: free space, or {ADD_NODE}. Replicas move to nodes that have space{backups}"
     )))
 }
