@@ -137,19 +137,19 @@ pub(crate) async fn run(serve: Serve) -> Result<(), Failure> {
             aws::list_tables(endpoint, has_keys, certs_dir.as_deref())
         ));
     }
-    let mut was_ready = false;
     let ended = tokio::select! {
         why = node.failed() => Err(Failure::refused(format_args!("the node has failed: {why}"))),
         source = stop.requested() => Ok(source),
-        never = report_ready(&node, &line, serve.json, &mut was_ready) => match never {},
+        never = report_ready(&node, &line, serve.json) => match never {},
         never = reload_on_hangup(&node, &serve.settings, hangups) => match never {},
     };
     match &ended {
         Ok(source) => tracing::info!("stopping: requested by {source}"),
         Err(_) => report_removal(node.was_removed()),
     }
-    // A removal is no failure, so a service manager must not start the node again.
-    let was_removed = ended.is_err() && was_ready && node.was_removed();
+    // A removal is no failure, so a service manager must not start the node again. But a node
+    // that was removed before its start never joins, and fails.
+    let was_removed = ended.is_err() && node.has_joined() && node.was_removed();
     stop.no_later_than(STOP_TIMEOUT);
     if matches!(ended, Ok(StopSource::Supervisor)) {
         // The whole cluster is stopping, so do not transfer leaderships to other nodes.
@@ -208,18 +208,12 @@ fn ready_line(node: &Node, has_tls: bool) -> ReadyLine {
 }
 
 /// Prints that the node is ready, and then waits forever.
-async fn report_ready(
-    node: &Node,
-    line: &ReadyLine,
-    json: bool,
-    was_ready: &mut bool,
-) -> Infallible {
+async fn report_ready(node: &Node, line: &ReadyLine, json: bool) -> Infallible {
     while let Err(reasons) = node.wait_ready(UNREADY_EVERY).await {
         tracing::warn!("not ready yet: {}", reasons.join("; "));
         // Sleep to avoid a busy loop: `wait_ready` returns at once if the node has failed.
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
-    *was_ready = true;
     if json {
         // Serialization cannot fail, because `ReadyLine` has only plain fields.
         print_status(serde_json::to_string(line).unwrap_or_default());

@@ -4,9 +4,10 @@ use std::net::TcpStream;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
+use rustix::process::Signal;
 use serde_json::json;
 use stator_test_support::process::{
-    Database, Node, Running, directory, eventually, program, serve,
+    Database, Node, Running, directory, eventually, program, serve, signal,
 };
 
 use crate::console::Port;
@@ -116,6 +117,25 @@ fn a_node_without_its_data_is_not_ready_and_keeps_the_others_from_stopping() {
         assert!(replicas.iter().any(|replica| replica["node"] == 4), "{partition}");
     }
     database.run(&["node", "may-stop", &first.0]).ok();
+}
+
+#[test]
+fn a_node_that_is_removed_before_it_is_ready_exits_with_0() {
+    let dir = directory();
+    let (mut nodes, database) = three_nodes(dir.path(), |_, _| {});
+    let third = ports(&nodes[2]);
+    database.run(&["node", "may-stop", "3"]).ok();
+    nodes[2].kill();
+    let put = ["item", "put", "songs", "--item", r#"{"id":"a"}"#];
+    assert!(eventually(|| database.run(&put).code == Some(0)));
+    let mut behind = Unready::start(serve_at(dir.path(), "data-3", &third, &[NO_SPACE]), &third[1]);
+    refuses(&third[1], "/readyz", "catching up");
+    // A node that answers would have to be drained first.
+    signal(behind.0.id().into(), Signal::STOP);
+    database.run(&["node", "remove", "3"]).ok();
+    signal(behind.0.id().into(), Signal::CONT);
+    assert!(eventually(|| behind.0.try_wait().expect("waited").is_some()));
+    assert_eq!(behind.0.wait().expect("it has ended").code(), Some(0));
 }
 
 #[test]

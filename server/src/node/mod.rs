@@ -220,6 +220,13 @@ impl Node {
         self.inner.state.failed().await
     }
 
+    /// Whether the node has connected to the catalog since its start.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_joined(&self) -> bool {
+        self.inner.state.has_joined()
+    }
+
     /// Whether the node's cluster has removed it, which makes it fail.
     #[must_use]
     pub fn was_removed(&self) -> bool {
