@@ -72,6 +72,18 @@ pub(super) const fn is_settled(table: &TableCopies) -> bool {
     !table.too_few_replicas && !table.too_many_replicas && table.learners == 0
 }
 
+/// Succeeds only if a table has all its copies.
+pub(super) fn check_table(table: &TableCopies) -> Result<(), Failure> {
+    let wanted = table.copies_wanted;
+    if table.copies >= wanted {
+        return Ok(());
+    }
+    Err(Failure::under_replicated(format!(
+        "the setting is stored, but {} has only {} of {wanted} copies: check in `stator status` that enough nodes are active and ready",
+        table.table_name, table.copies
+    )))
+}
+
 /// Succeeds only if the catalog and all tables are known to have all their copies.
 pub(super) fn check(copies: Option<&ClusterCopies>) -> Result<(), Failure> {
     let copies = require_complete(copies)?;
@@ -130,6 +142,12 @@ mod tests {
 
     fn table(copies: u32) -> TableCopies {
         TableCopies { copies, copies_wanted: 3, ..TableCopies::default() }
+    }
+
+    #[test]
+    fn a_table_with_a_missing_copy_fails_its_check() {
+        let code = |copies| check_table(&table(copies)).map_err(|failure| failure.code());
+        assert_eq!([2, 3].map(code), [Err(5), Ok(())]);
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! `stator table update`: changes a table's settings, and waits for the change.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use stator_client::api::StreamSwitch;
 use stator_client::{GlobalIndex, IndexStatus, TableDescription, TableStatus};
@@ -15,6 +15,9 @@ use crate::cli::backup::note_shared_disk;
 use crate::cli::copies::{self, TableSetting};
 use crate::cli::endpoints::{Connection, Endpoints};
 use crate::cli::output::{Failure, Output, note, time};
+
+/// How long `--wait` waits for replicas that exist, but are not copies.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Change a table's settings
 #[derive(Debug, clap::Args)]
@@ -193,19 +196,28 @@ async fn wait_until_settled(
     }
 }
 
-/// Waits until a table has as many replicas as it should.
+/// Waits until a table has its copies. Fails if it has all replicas, but some stay unhealthy.
 async fn wait_for_copies(connection: &Connection, table_id: u32) -> Result<TableCopies, Failure> {
     let (started, mut is_note_printed) = (Instant::now(), false);
+    let mut last_move = started;
     loop {
         let counted = connection.describe_cluster().await?.copies.unwrap_or_default();
         match counted.tables.into_iter().find(|table| table.table_id == table_id) {
-            Some(table) if copies::is_settled(&table) => return Ok(table),
-            Some(table) if !is_note_printed && started.elapsed() > NOTE_AFTER => {
-                is_note_printed = true;
-                copies::advice([&table]).into_iter().for_each(note);
+            Some(table) => {
+                if !copies::is_settled(&table) {
+                    last_move = Instant::now();
+                } else if table.copies >= table.copies_wanted
+                    || last_move.elapsed() > CATCH_UP_TIMEOUT
+                {
+                    return copies::check_table(&table).map(|()| table);
+                }
+                if !is_note_printed && started.elapsed() > NOTE_AFTER {
+                    is_note_printed = true;
+                    copies::advice([&table]).into_iter().for_each(note);
+                }
             }
             None if counted.tables_known => return Err(Failure::refused("the table was deleted")),
-            _ => {}
+            None => {}
         }
         tokio::time::sleep(POLL_EVERY).await;
     }
