@@ -6,6 +6,8 @@
 //!
 //! A node that only refuses writes stays ready, so that clients can still read and free space.
 
+#[cfg(feature = "server")]
+use stator_proto::v1::NodeHealth;
 use stator_replicas::Replica;
 
 use crate::advice::counted;
@@ -122,11 +124,11 @@ impl NodeParts {
     }
 
     #[cfg(feature = "server")]
-    fn health(&self) -> stator_proto::v1::NodeHealth {
+    fn health(&self) -> NodeHealth {
         let lags = self.activity.index_lags().into_iter().filter(|lag| lag.lag_ms > 0);
         let lags = lags.map(|it| (format!("{}:{}", it.table_name, it.index_name), it.lag_ms));
         let (regions, now_ns) = (&self.status.events.regions, self.clock.monotonic_ns());
-        stator_proto::v1::NodeHealth {
+        NodeHealth {
             not_ready: self.unready().into_iter().take(REASONS_MAX).collect(),
             restarts: self.peers.as_ref().map_or(0, |it| it.runs.restarts_within(RESTARTS_MS)),
             requests: Some(self.activity.history.last_minute()),
@@ -136,6 +138,14 @@ impl NodeParts {
             has_damaged_engine: self.resources.disk_space.is_engine_damaged(),
         }
     }
+}
+
+/// The part of a node's health that others get before format 7: `may-stop` needs it during the
+/// upgrade. Older nodes skip the unknown field, and nothing stores it.
+#[cfg(feature = "server")]
+pub(crate) fn during_upgrade(health: NodeHealth) -> NodeHealth {
+    let NodeHealth { not_ready, has_damaged_engine, .. } = health;
+    NodeHealth { not_ready, has_damaged_engine, ..NodeHealth::default() }
 }
 
 #[cfg(all(test, feature = "server"))]

@@ -345,7 +345,11 @@ impl Peer for PeerService {
             return Err(Status::unavailable("this node is stopping"));
         }
         let wanted = request.into_inner().groups;
-        Ok(Response::new(self.node.status.report_here(&wanted).await))
+        let mut report = self.node.status.report_here(&wanted).await;
+        if self.node.catalog.written_format() < crate::formats::WITH_CHECKED_BACKUPS {
+            report.health = report.health.map(crate::health::during_upgrade);
+        }
+        Ok(Response::new(report))
     }
 
     async fn compare_partition(
@@ -410,7 +414,13 @@ impl Peer for PeerService {
         &self,
         _: tonic::Request<wire::DescribeActivityRequest>,
     ) -> Result<Response<wire::NodeActivity>, Status> {
-        Ok(Response::new(self.node.activity.report_here().await))
+        let mut report = self.node.activity.report_here().await;
+        if self.node.catalog.written_format() < crate::formats::WITH_CHECKED_BACKUPS {
+            for interval in &mut report.intervals {
+                (interval.others, interval.failed, interval.throttled) = (0, 0, 0);
+            }
+        }
+        Ok(Response::new(report))
     }
 
     async fn send_snapshot(
