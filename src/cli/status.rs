@@ -23,7 +23,7 @@ use super::output::{Failure, Format, Output, note, print, print_columns, unless_
 /// The minimum lag, in log entries, for listing a replica as lagging. A small lag is normal,
 /// because followers learn of a commit only with the next message.
 const LAG_MIN: u64 = 100;
-/// How often `--check` asks again before an alarm counts, and the pause before each time.
+/// How often to ask again before an alarm or a missing leader counts, and the pause before each time.
 const CHECK_RETRIES: usize = 3;
 const CHECK_PAUSE: Duration = Duration::from_millis(400);
 
@@ -52,7 +52,13 @@ pub(crate) async fn run(status: Status) -> Result<(), Failure> {
         let has_only_alarms = |it: &DescribeClusterResponse| {
             copies::check(it.copies.as_ref()).is_ok() && check_alarms(it).is_err()
         };
-        if status.check && poll::best(&polled).is_some_and(has_only_alarms) {
+        let is_electing = |it: &DescribeClusterResponse| {
+            it.catalog_leader_node_id.is_none()
+                && copies::require_complete(it.copies.as_ref()).is_ok()
+        };
+        if poll::best(&polled)
+            .is_some_and(|it| is_electing(it) || status.check && has_only_alarms(it))
+        {
             tokio::time::sleep(CHECK_PAUSE).await;
             polled = poll::poll(&connection).await?;
         }

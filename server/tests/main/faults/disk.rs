@@ -124,9 +124,10 @@ async fn a_follower_whose_disk_is_full_is_caught_up_later() {
         }
     });
     let wait_for_writes = async |count: usize| {
-        let (deadline, from) = (Instant::now() + TEST_TIMEOUT, done.load(Ordering::Relaxed));
+        let from = done.load(Ordering::Relaxed);
         while done.load(Ordering::Relaxed) < from + count {
-            assert!(Instant::now() < deadline, "writes have stalled");
+            // Each put has a deadline. One for all of them would depend on the machine's speed.
+            assert!(!writer.is_finished(), "writes have stalled");
             sleep(Duration::from_millis(10)).await;
         }
     };

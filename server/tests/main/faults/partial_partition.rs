@@ -88,7 +88,7 @@ async fn a_third_node_forwards_requests_to_an_unreachable_leader() {
         let node = cluster.node(follower);
         let link = links.between(leader_before, follower);
         link.hold();
-        while node.unready().is_empty() {
+        while !node.unready().iter().any(|why| why.contains("no leader")) {
             assert!(Instant::now() < deadline, "the node did not notice the loss of its leader");
             sleep(Duration::from_millis(20)).await;
         }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use stator_model::{AttributeValue, EncodedItem, Item};
 use stator_proto::v1::stator_client::StatorClient;
 use stator_proto::v1::{self, Verdict};
+use stator_server::config::ByteSize;
 use stator_storage::item::StoredItem;
 use tokio::time::{Instant, sleep};
 use tonic::transport::Channel;
@@ -100,7 +101,8 @@ async fn replicas_compare_equal_during_writes() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_altered_replica_is_identified_and_its_data_does_not_spread() {
-    let mut cluster = Cluster::start(3, |config| config.table_partitions = 1).await;
+    // A background comparison could find the replica first, and a suspect never gets to lead.
+    let mut cluster = Cluster::start(3, |config| config.scrub_rate = ByteSize::mib(0)).await;
     cluster.create_table(TABLE).await;
     for n in 0..40 {
         put(&cluster.node(0), TABLE, &n.to_string(), "sound").await;
@@ -135,7 +137,9 @@ async fn an_altered_replica_is_identified_and_its_data_does_not_spread() {
     let deadline = Instant::now() + TEST_TIMEOUT;
     let report = loop {
         let report = verify(&mut client, group).await;
-        if report.verdict() == Verdict::Different {
+        // Two checksums have no majority.
+        let has_all = report.replicas.iter().all(|it| it.sum.is_some());
+        if report.verdict() == Verdict::Different && has_all {
             break report;
         }
         assert!(report.verdict() != Verdict::Equal && Instant::now() < deadline, "{report:?}");

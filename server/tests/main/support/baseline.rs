@@ -86,7 +86,8 @@ impl Baseline {
             sleep(Duration::from_millis(20)).await;
         }
         assert_eq!(PANICS.load(Ordering::Relaxed), self.panics, "something panicked");
-        assert_eq!(node.unready(), Vec::<String>::new());
+        // A node that has not heard its peers for a moment compares its followers again.
+        node.wait_ready(TEST_TIMEOUT).await.expect("ready");
     }
 }
 
