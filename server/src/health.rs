@@ -148,7 +148,8 @@ pub(crate) fn during_upgrade(health: NodeHealth) -> NodeHealth {
     NodeHealth { not_ready, has_damaged_engine, ..NodeHealth::default() }
 }
 
-#[cfg(all(test, feature = "server"))]
+#[cfg(feature = "server")]
+#[cfg(test)]
 mod tests {
     use std::time::Duration;
 
