@@ -157,6 +157,7 @@ fn json(cluster: &DescribeClusterResponse, polled: &[serde_json::Value]) -> Resu
         "backup_risks": cluster.backup_risks.iter().map(|it| json!({"text": it.text, "urgent": it.is_urgent})).collect::<Vec<_>>(),
         "ignored_clock_jump_ms": cluster.ignored_clock_jump.map(|it| it.ahead_ms),
         "backup_failures": cluster.backup_failures,
+        "backup_store_warnings": cluster.backup_store_warnings,
         "settings_backup_problem": cluster.settings_backup_problem,
         "partition_count": cluster.partition_count,
         "partitions": cluster.partitions.iter().map(partition).collect::<Vec<_>>(),

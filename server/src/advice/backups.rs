@@ -35,6 +35,7 @@ pub(super) fn findings(cluster: &DescribeClusterResponse) -> Vec<Finding> {
     }
     all.extend(ignored_jump(cluster).map(|text| Level::Warning.of(text)));
     all.extend(cluster.backup_failures.iter().map(|failure| Level::Warning.of(failure)));
+    all.extend(cluster.backup_store_warnings.iter().map(|text| Level::Warning.of(text)));
     all
 }
 

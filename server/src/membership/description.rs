@@ -153,6 +153,7 @@ pub(crate) async fn describe_state(
             .status
             .describe_backups(cluster, ignored_clock_jump.map_or(0, |it| it.ahead_ms)),
         backup_risks,
+        backup_store_warnings: cluster.store_warnings(),
         ignored_clock_jump,
         backup_failures: failures.into_iter().map(|failure| failure.text).collect(),
         settings_backup_problem,

@@ -202,6 +202,7 @@ pub(super) fn assemble_node(
         admission: admission.clone(),
         feeds,
         archives,
+        store_check: Default::default(),
         disk_pace,
         lifecycle: lifecycle.clone(),
         resources: resources.clone(),

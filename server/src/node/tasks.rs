@@ -144,7 +144,7 @@ impl Node {
         }
         #[cfg(feature = "server")]
         if let Some(store) = node.backups.store.clone().filter(|_| config.backup_store.is_some()) {
-            tasks.push(("the check of the backup store", store.warn_of_problems().boxed()));
+            tasks.push(("the check of the backup store", store.watch(status.clone()).boxed()));
         }
         if config.scrub_rate.bytes() > 0 {
             let scans = RoundTask::scans(node.backups.clone(), config.scrub_rate.bytes());

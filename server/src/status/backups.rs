@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use stator_catalog::records::TableRecord;
+use stator_catalog::records::{CATALOG_GROUP, TableRecord};
 use stator_model::schema::TableStatus;
 use stator_proto::peer::v1 as wire;
 use stator_proto::v1;
@@ -117,7 +117,40 @@ fn last_gap(mut gaps: Vec<(u64, u64)>) -> Option<(u64, u64)> {
     })
 }
 
+/// Whether there are other nodes, and all of them have read the same settings as this one.
+fn is_same_store(own: &wire::StoreCheck, others: &[wire::StoreCheck]) -> bool {
+    !own.settings_header.is_empty()
+        && !others.is_empty()
+        && others.iter().all(|it| it.settings_header == own.settings_header)
+}
+
+impl ClusterState {
+    /// Each warning about the backup store, with the nodes that report it.
+    pub(crate) fn store_warnings(&self) -> Vec<String> {
+        let mut nodes = BTreeMap::<&String, Vec<String>>::new();
+        for (node, report) in &self.reports {
+            for text in report.store_check.iter().flat_map(|it| &it.warnings) {
+                nodes.entry(text).or_default().push(format!("node {}", node.0));
+            }
+        }
+        nodes.into_iter().map(|(text, nodes)| format!("{text} ({})", nodes.join(", "))).collect()
+    }
+}
+
 impl StatusReader {
+    pub(crate) fn last_store_check(&self) -> wire::StoreCheck {
+        self.store_check.borrow().clone()
+    }
+
+    /// Whether the nodes that answer are known to have this node's backup store.
+    pub(crate) async fn is_store_shared(&self) -> bool {
+        let mut others = self.peers.as_ref().map(|peers| peers.nodes()).unwrap_or_default();
+        others.retain(|node| !self.is_silent(*node));
+        let reports = self.reports_on(others.into_iter(), &[CATALOG_GROUP.0]).await;
+        let checks = reports.into_values().map(|it| it.store_check.unwrap_or_default());
+        is_same_store(&self.last_store_check(), &Vec::from_iter(checks))
+    }
+
     pub(crate) async fn progress_of(&self, table: &TableRecord) -> Progress {
         Progress::new(table, self.statuses_of(table).await.values().flatten())
     }
@@ -168,6 +201,19 @@ impl StatusReader {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_store_is_shared_only_if_all_nodes_read_the_same_object() {
+        let check = |header: &'static str| wire::StoreCheck {
+            warnings: Vec::new(),
+            settings_header: header.into(),
+        };
+        assert!(is_same_store(&check("a"), &["a", "a"].map(check)));
+        assert!(!is_same_store(&check("a"), &[]));
+        for (own, others) in [("a", ["a", "b"]), ("a", ["a", ""]), ("", ["", ""])] {
+            assert!(!is_same_store(&check(own), &others.map(check)), "{own}, {others:?}");
+        }
+    }
 
     #[test]
     fn overlapping_gaps_are_shown_as_one() {

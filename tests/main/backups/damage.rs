@@ -185,6 +185,21 @@ fn a_store_that_has_lost_its_contents_gets_a_new_copy() {
     assert_copied_again(&database, "music");
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_store_that_is_emptied_while_all_nodes_are_stopped_gets_a_new_copy() {
+    let dir = directory();
+    let store = dir.path().join("store");
+    let url = store.to_str().expect("a text");
+    let (cluster, database, _) = super::disaster::start(dir.path(), url).await;
+    archived(&database, "music", 1);
+    cluster.terminate();
+    fs::remove_dir_all(store.join("stator")).expect("removed");
+
+    let (_cluster, database, _) = super::disaster::start(dir.path(), url).await;
+    assert_shown(&database, "music");
+    assert_copied_again(&database, "music");
+}
+
 #[test]
 fn a_store_that_cannot_be_read_fails_the_check_without_any_upload() {
     let dir = directory();

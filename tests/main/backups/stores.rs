@@ -2,10 +2,9 @@
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
-use std::process::Stdio;
 
 use serde_json::{Value, json};
-use stator_test_support::process::{Database, Running, directory, eventually, lines, serve};
+use stator_test_support::process::{Database, Running, directory, eventually, serve};
 use stator_test_support::secure::certificates;
 
 use super::bucket::Bucket;
@@ -44,20 +43,17 @@ fn assert_failed(job: &Value, code: &str, why: &str) {
     assert!(job["FailureCode"] == code && job["FailureMessage"].to_string().contains(why), "{job}");
 }
 
-/// Starts a node, and waits for a warning with this text.
+/// Starts a node, and expects a warning with this text in the status and in the log.
 #[track_caller]
 fn assert_warns(store: &str, text: &str) {
     let dir = directory();
-    let mut command = command(dir.path(), store);
-    command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::piped());
-    let mut child = command.spawn().expect("starts");
-    let (log, mut seen) = (lines(child.stderr.take().expect("a pipe")), Vec::new());
-    let has_warned = eventually(|| {
-        seen.extend(log.try_iter());
-        seen.iter().any(|line| line.contains("WARN") && line.contains(text))
-    });
-    child.kill().and_then(|()| child.wait()).expect("ends");
-    assert!(has_warned, "{seen:#?}");
+    let node = Running::start(command(dir.path(), store));
+    let database = Database::at(node.ready["endpoint"].as_str().expect("an endpoint"));
+    let warns = |all: &str| all.lines().any(|line| line.contains("WARN") && line.contains(text));
+    let status = || database.run(&["status"]);
+    assert!(eventually(|| warns(&status().out)), "{:?}", status());
+    let (_, log) = node.terminate();
+    assert!(warns(&log), "{log}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

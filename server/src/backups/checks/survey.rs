@@ -294,7 +294,9 @@ impl Backups {
             .iter()
             .all(|it| it.as_ref().is_some_and(|it| it.store_problem.is_some()))
         {
-            return Ok(is_alone || self.checks.knows_store.load(Relaxed));
+            // The controller uploads the settings again, so even an emptied store can be compared.
+            let knows_store = is_alone || self.checks.knows_store.load(Relaxed);
+            return Ok(knows_store || self.status.is_store_shared().await);
         }
         // Each leader looks for the description before it uploads.
         self.service.fix_moment(table, &self.check_context()).await.map(|_| false)
