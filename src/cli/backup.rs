@@ -95,7 +95,7 @@ enum Command {
         #[command(flatten)]
         endpoints: Endpoints,
     },
-    /// Read a backup or a stored table's last moment to its end, and check its objects
+    /// Read and check a backup, or the backups and the last moment of stored tables
     Verify {
         #[command(flatten)]
         selection: Selection,

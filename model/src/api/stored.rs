@@ -34,8 +34,10 @@ pub struct StoredCluster {
     pub url: String,
     /// When it last uploaded its settings. `None` if the folder has none that can be read.
     pub settings_ms: Option<u64>,
-    /// Why its settings cannot be read.
+    /// Why its settings are unreadable or invalid.
     pub problem: Option<String>,
+    /// Whether it had another `cluster.secret`, so that its settings cannot be authenticated.
+    pub has_other_secret: bool,
     /// Its tables at that time, including those without a backup.
     pub tables: Vec<RecordedTable>,
 }

@@ -112,7 +112,7 @@ convert_growing! {
         table_name, has_recovery, restored_from
     }
     StoredCluster <-> StoredCluster {
-        cluster_id, url, settings_ms, problem
+        cluster_id, url, settings_ms, problem, has_other_secret
     } [tables]
     ListStoredClustersAnswer <-> ListStoredClustersResponse {
         last_evaluated_cluster_id

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures::future::try_join_all;
 use serde::{Deserialize, Serialize};
-use stator_backup::names;
+use stator_backup::{Error as StoreError, names};
 use stator_catalog::security::KeyRecord;
 use stator_model::api::{RestoreStoredSettings, RestoreStoredSettingsAnswer as Answer};
 use stator_model::{Error, Result};
@@ -22,7 +22,7 @@ use super::keys::KEYS_MAX;
 use super::revocation::REVOKED_MAX;
 use crate::advice::counted;
 use crate::backups::records::{Record, Stored};
-use crate::backups::settings::{ClusterSettings, Signature, SignedSettings};
+use crate::backups::settings::ClusterSettings;
 use crate::backups::sources::ClusterFolder;
 use crate::config::is_name;
 use crate::context::CallContext;
@@ -90,17 +90,10 @@ impl AccessControl {
     ) -> Result<Answer> {
         let folder = self.backups.folder_at(&request.store_url, cx).await?;
         self.backups.await_sources(cx).await?;
-        let read = SignedSettings::read(folder.store(), &folder.name);
-        let (signed, settings) = self.backups.in_time_at(folder.store().url(), cx, read).await?;
-        let signature = signed.check(&folder.name, self.security.as_ref().map(|it| &it.secret));
-        if signature == Signature::Invalid {
-            return Err(Error::validation(format!(
-                "the object {} does not match its signature: somebody has changed it",
-                names::settings(&folder.name)
-            )));
-        }
+        let read = self.backups.stored_settings(folder.store(), &folder.name);
+        let (settings, is_own) = self.backups.in_time_at(folder.store().url(), cx, read).await?;
         let mut answer = Answer::default();
-        answer.keeps_secrets = signature == Signature::Own;
+        answer.keeps_secrets = is_own;
         let restore = async {
             if self.security.is_some() {
                 self.restore_revocations(&folder, &settings, &mut answer, cx).await?;
@@ -131,13 +124,20 @@ impl AccessControl {
 
     /// The revocations of all clusters in a store that have this cluster's secret. So an older folder
     /// brings back no certificate that its successor has revoked.
-    async fn revoked_in_store(&self, folder: &ClusterFolder) -> stator_backup::Result<Vec<String>> {
-        let (secret, mut all) = (self.security.as_ref().map(|it| &it.secret), Vec::new());
+    async fn revoked_in_store(
+        &self,
+        folder: &ClusterFolder,
+        problems: &mut Vec<String>,
+    ) -> stator_backup::Result<Vec<String>> {
+        let mut all = Vec::new();
         for cluster in folder.store().folders(names::ROOT).await? {
-            if let Ok((signed, settings)) = SignedSettings::read(folder.store(), &cluster).await
-                && signed.check(&cluster, secret) == Signature::Own
-            {
-                all.extend(settings.revoked);
+            match self.backups.stored_settings(folder.store(), &cluster).await {
+                Ok((settings, true)) => all.extend(settings.revoked),
+                Ok((_, false)) | Err(StoreError::Missing(_)) => {}
+                Err(error) => problems.push(format!(
+                    "the folder {cluster} may have further revocations: {error}. Repair its \
+                     settings, or delete them and revoke those certificates again"
+                )),
             }
         }
         Ok(all)
@@ -150,7 +150,8 @@ impl AccessControl {
         answer: &mut Answer,
         cx: &CallContext,
     ) -> Result<()> {
-        let (records, others) = (self.service.records(cx), self.revoked_in_store(folder));
+        let records = self.service.records(cx);
+        let others = self.revoked_in_store(folder, &mut answer.problems);
         let others = self.backups.in_time_at(folder.store().url(), cx, others).await?;
         let known = BTreeSet::from_iter(records.revoked().await?);
         let all = settings.revoked.iter().chain(&others);

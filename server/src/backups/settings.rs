@@ -143,6 +143,30 @@ impl Record for SettingsUpload {
 }
 
 impl Backups {
+    /// Reads the settings of a cluster. Also returns whether this cluster's secret has signed them.
+    ///
+    /// # Errors
+    /// They cannot be read, or they name this secret and do not match their signature.
+    pub(crate) async fn stored_settings(
+        &self,
+        store: &dyn Store,
+        cluster: &str,
+    ) -> stator_backup::Result<(ClusterSettings, bool)> {
+        let (signed, settings) = SignedSettings::read(store, cluster).await?;
+        #[cfg(not(feature = "server"))]
+        let is_own = signed.fingerprint.is_none();
+        #[cfg(feature = "server")]
+        let is_own = match signed.check(cluster, self.status.security.as_ref().map(|it| &it.secret))
+        {
+            Signature::Invalid => {
+                let why = "it does not match its signature, so somebody has changed it";
+                return Err(StoreError::damaged(&names::settings(cluster), why));
+            }
+            signature => signature == Signature::Own,
+        };
+        Ok((settings, is_own))
+    }
+
     /// Waits briefly until the store has the last change of a key or a revocation, so that a loss of
     /// the cluster after the answer does not undo it. A failing store delays no change.
     pub(crate) async fn await_settings_upload(&self, cx: &CallContext) {

@@ -13,7 +13,6 @@ use stator_model::{Error, ErrorKind, Result};
 use tokio::time::Instant;
 
 use super::Backups;
-use super::settings::SignedSettings;
 use super::store::BackupStore;
 use crate::config::{ConfigError, NodeConfig};
 use crate::context::CallContext;
@@ -108,11 +107,12 @@ impl ClusterFolder {
         }
     }
 
-    async fn describe(&self) -> stator_backup::Result<StoredCluster> {
+    async fn describe(&self, backups: &Backups) -> stator_backup::Result<StoredCluster> {
         let mut cluster = StoredCluster::default();
         (cluster.cluster_id, cluster.url) = (names::cluster_id(&self.name).to_owned(), self.url());
-        match SignedSettings::read(self.store(), &self.name).await {
-            Ok((_, settings)) => {
+        match backups.stored_settings(self.store(), &self.name).await {
+            Ok((settings, is_own)) => {
+                cluster.has_other_secret = !is_own;
                 let url_of = |id: &str| self.source.url_of(&names::cluster(id));
                 cluster.tables = settings.tables.iter().map(|it| it.describe(url_of)).collect();
                 cluster.settings_ms = Some(settings.saved_ms);
@@ -165,16 +165,17 @@ impl Backups {
                     answer.last_evaluated_cluster_id = Some(last.cluster_id.clone());
                     break;
                 }
-                answer.clusters.push(folder.describe().await?);
+                answer.clusters.push(folder.describe(self).await?);
             }
             Ok(answer)
         };
         let Some(first) = folders.first() else { return Ok(ListStoredClustersAnswer::default()) };
         let answer = self.in_time_at(first.store().url(), cx, page).await?;
+        let has_settings = |it: &StoredCluster| it.settings_ms.is_some() || it.problem.is_some();
         // An answer with a cluster promises that no node ignores the newer fields of requests.
         match self.await_sources(cx).await {
             // The caller must not go on as with an older node, which would lose the revocations.
-            Err(error) if answer.clusters.iter().any(|it| it.settings_ms.is_some()) => {
+            Err(error) if answer.clusters.iter().any(has_settings) => {
                 Err(Error::validation(error.message()))
             }
             waited => waited.map(|()| answer),

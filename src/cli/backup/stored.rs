@@ -8,7 +8,9 @@ use stator_client::api::{BackupDescription, StoredCluster, StoredTable};
 
 use super::{Located, verify};
 use crate::cli::endpoints::Connection;
-use crate::cli::output::{Failure, Format, Output, Question, counted, print, print_error, time};
+use crate::cli::output::{
+    Failure, Format, Output, Question, counted, note, print, print_error, time,
+};
 
 /// How long a command waits for the store only to give a hint.
 const HINT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -209,7 +211,7 @@ pub(super) async fn verify_backup(
     verify(connection, title, |at| request.clone().position(at).send()).await
 }
 
-/// Verifies the last moment of one table of a cluster, or of all.
+/// Verifies the backups and the last moment of one table, or those of all tables and the settings.
 pub(super) async fn verify_tables(
     connection: &Connection,
     url: &str,
@@ -220,24 +222,53 @@ pub(super) async fn verify_tables(
     if let Some(name) = name {
         tables = vec![table_in(&tables, name)?];
     }
+    let kept = backups(connection, &cluster.url, name).await?;
     let mut failed = 0;
     for table in &tables {
-        if let Err(why) = verify_table(connection, &cluster.url, table).await {
-            print_error(&format!("{}: {why}", table.table_name));
-            failed += 1;
+        let (folder, name) = (cluster.url.as_str(), table.table_name.as_str());
+        let mut is_intact = true;
+        if let Err(why) = verify_last_moment(connection, folder, table).await {
+            print_error(&format!("{name}: {why}"));
+            is_intact = false;
         }
-    }
-    match (failed, tables.len(), cluster.problem.filter(|_| name.is_none())) {
-        (_, 0, _) => Err(Failure::refused("that folder has no table to verify")),
-        (0, _, None) => Ok(()),
-        (0, _, Some(why)) => Err(Failure::refused(why)),
-        (_, all, _) => {
-            Err(Failure::refused(format!("not verified: {failed} of {}", counted(all, "table"))))
+        for Located { backup, .. } in kept.iter().filter(|it| it.backup.table_name == name) {
+            let title = format!("the backup of {name} from {}", time(backup.created_ms));
+            if let Err(why) = verify_backup(connection, folder, backup, &title).await {
+                print_error(&format!("{title}: {why}"));
+                is_intact = false;
+            }
         }
+        failed += usize::from(!is_intact);
     }
+    let settings = if name.is_none() { verify_settings(&cluster) } else { Ok(()) };
+    let why = match (failed, tables.len()) {
+        (_, 0) => "that folder has no table to verify".to_owned(),
+        (0, _) => return settings,
+        (_, all) => format!("not verified: {failed} of {}", counted(all, "table")),
+    };
+    if let Err(failure) = settings {
+        failure.report();
+    }
+    Err(Failure::refused(why))
 }
 
-async fn verify_table(
+fn verify_settings(cluster: &StoredCluster) -> Result<(), Failure> {
+    if let Some(why) = &cluster.problem {
+        return Err(Failure::refused(why));
+    }
+    if cluster.has_other_secret {
+        return Err(Failure::refused(
+            "the settings are not signed with the nodes' cluster.secret: use nodes with the other \
+             cluster's, or verify only tables, with --table",
+        ));
+    }
+    if cluster.settings_ms.is_none() {
+        note("WARNING: the folder has no settings, revocations or keys.");
+    }
+    Ok(())
+}
+
+async fn verify_last_moment(
     connection: &Connection,
     folder: &str,
     table: &StoredTable,
@@ -248,9 +279,8 @@ async fn verify_table(
     let name = &table.table_name;
     let title = format!("{name} as of {}", time(table.latest_ms));
     if table.earliest_ms.is_none() {
-        let last = backups(connection, folder, Some(name)).await?.pop();
-        let last = last.ok_or_else(|| Failure::refused("its backup was just deleted"))?;
-        return verify_backup(connection, folder, &last.backup, &title).await;
+        // It has only backups.
+        return Ok(());
     }
     let request = connection.client.verify_stored_table().store_url(folder);
     let request = request.table_name(name).moment_ms(table.latest_ms);

@@ -16,8 +16,8 @@ impl StoredRestore<'_> {
         let settings = self.settings().await.map_err(|failure| {
             failure.report();
             Failure::refused(
-                "the settings, revocations and keys are not all restored. --no-settings leaves \
-                 them out",
+                "the settings, revocations and keys are not all restored, so revoked certificates \
+                 may be valid. --no-settings leaves them out",
             )
         });
         match (self.all_tables().await, settings) {
@@ -47,12 +47,18 @@ impl StoredRestore<'_> {
         let restored = restored.map_err(|error| connection.backup_failure(error))?;
         let keys = counted(restored.keys, "access key");
         let revocations = counted(restored.revocations, "revocation");
-        let settings = if restored.problems.is_empty() { "the settings, " } else { "" };
+        let is_trusted = restored.keeps_secrets || options.trust_store;
+        let settings =
+            if is_trusted && restored.problems.is_empty() { "the settings, " } else { "" };
         note(format_args!("restored {settings}{keys} and {revocations} as of {}", time(saved_ms)));
         if !restored.keeps_secrets {
             note(
                 "WARNING: this cluster does not have the other one's cluster.secret, so no access \
                  key keeps its secret. `stator key rotate` gives a restored key a new one.",
+            );
+            note(
+                "WARNING: the stored revocations are not authenticated. Nodes with certificates \
+                 apply them anyway, but a writer of the store may have added or removed some.",
             );
         }
         match restored.problems.is_empty() {

@@ -83,7 +83,7 @@ fn a_released_store_is_listed_verified_and_restored_without_a_write() {
     assert_eq!(states(), [true; 3]);
     has(&new.run_from("backup tables", copy).ok(), &["savings", "blobs", "deleted"]);
     has(&new.run_from("backup verify music-kept", copy).ok(), &["is intact"]);
-    assert_eq!(new.run_from("backup verify --all", copy).ok().lines().count(), 6);
+    assert_eq!(new.run_from("backup verify --all", copy).ok().lines().count(), 8);
 
     new.run_from("restore --backup blobs-kept --as kept", copy).ok();
     is_dumped("kept", "kept/blobs.jsonl");
@@ -120,6 +120,25 @@ fn a_released_store_is_listed_verified_and_restored_without_a_write() {
 }
 
 #[test]
+fn the_verification_of_a_folder_reads_its_older_backups() {
+    let dir = directory();
+    let store = &dir.path().join("store");
+    let old = Cluster::start(dir.path(), "old", "--backup-store=store");
+    old.table("notes");
+    old.run("backup create notes --name older").ok();
+    old.run("backup create notes --name newer").ok();
+    drop(old);
+
+    let new = Cluster::start(dir.path(), "new", "--backup-store=store");
+    assert_eq!(new.run_from("backup verify --all", store).ok().lines().count(), 2);
+    fs::write(object_in(store, "backups/notes"), "damaged").expect("written");
+    new.run_from("backup verify newer", store).ok();
+    for command in ["backup verify --all", "backup verify --table notes"] {
+        has(&new.run_from(command, store).refused(1), &["the backup of notes", "not verified"]);
+    }
+}
+
+#[test]
 fn a_released_folder_is_deleted_by_backup_by_table_and_whole() {
     let dir = directory();
     let store = &released_store(dir.path());
@@ -140,7 +159,7 @@ fn a_released_folder_is_deleted_by_backup_by_table_and_whole() {
         ["archives/blobs", "archives/savings"].iter().all(|it| files(&old.join(it)).is_empty())
     );
     let verified = new.run_from("backup verify --all", old).ok();
-    assert!(verified.contains("music") && verified.lines().count() == 4, "{verified}");
+    assert!(verified.contains("music") && verified.lines().count() == 5, "{verified}");
     new.run_from("backup delete --all --yes", old).ok();
     assert!(files(old).is_empty() && !files(&store.join("files")).is_empty());
     new.run("backup verify own").ok();

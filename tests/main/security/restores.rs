@@ -74,6 +74,7 @@ async fn a_restored_cluster_has_its_last_revocations_keys_and_settings() {
 
     // A changed object with a correct checksum grants nothing.
     let restore = format!("restore --all --from {folder} --to {moment}");
+    let verify = format!("backup verify --all --from {folder}");
     let new = Node::start(dir, "new");
     let changed = stored.lines().nth(1).expect("a document").replace("leaked", "forged");
     let changed = stator_backup::document::encode(&changed.parse::<Value>().expect("JSON"));
@@ -81,10 +82,18 @@ async fn a_restored_cluster_has_its_last_revocations_keys_and_settings() {
         fs::write(&object, contents).expect("written");
         let refused = new.run(&format!("{restore} --trust-store")).refused(1);
         assert!(refused.contains(why), "{refused}");
+        assert!(new.run(&verify).refused(1).contains(why));
     }
     assert!(new.admits_bob() && !new.can_read(&shop).await);
 
     fs::write(&object, stored).expect("written");
+    new.run(&verify).ok();
+    let later = dir.join("store/stator/0123456789abcdef");
+    fs::create_dir(&later).expect("created");
+    fs::write(later.join("settings.json"), "cut").expect("written");
+    let refused = new.run(&restore).refused(1);
+    assert!(refused.contains("further revocations") && !new.admits_bob(), "{refused}");
+    fs::remove_dir_all(later).expect("removed");
     new.run(&restore).ok();
     assert!(!new.admits_bob() && new.can_read(&shop).await);
     assert!(!new.can_read(&leaked).await && !new.can_read(&retired).await);
@@ -107,6 +116,7 @@ async fn a_restored_cluster_has_its_last_revocations_keys_and_settings() {
 
     fs::write(secret_file, "another secret of at least 32 characters").expect("written");
     let other = Node::start(dir, "other");
+    assert!(other.run(&verify).refused(1).contains("cluster.secret"));
     let refused = other.run(&restore).refused(1);
     assert!(refused.contains("cluster.secret") && !other.admits_bob(), "{refused}");
     assert!(!other.run("key list").ok().contains("shop"));
@@ -134,6 +144,7 @@ async fn revocations_alone_need_no_secret() {
     let secret = "another secret of at least 32 characters";
     fs::write(dir.join("certs/cluster.secret"), secret).expect("written");
     let new = Node::start(dir, "new");
-    new.run("restore --all").ok();
+    let restored = new.run("restore --all");
+    assert!(restored.code == Some(0) && restored.err.contains("not authenticated"), "{restored:?}");
     assert!(!new.admits_bob());
 }
