@@ -8,11 +8,11 @@ use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use stator_model::api::OperationKind;
-use stator_model::policy::{Decision, KeyPattern, Need};
-use stator_model::{AttributeValue, Error, ErrorKind, Result};
+use stator_model::api::{OperationKind, RestoreStoredTable};
+use stator_model::policy::{Decision, KeyPattern, Need, Policy, Resource};
+use stator_model::{AttributeValue, Error, ErrorKind, Request, Result};
 
-use super::action::Action;
+use super::action::{Action, Scope};
 use super::regions::{authorize_region, is_only_for_regions};
 use crate::access::{Key, denied, invalid_key, missing_key};
 use crate::context::{CallContext, Identity};
@@ -52,6 +52,11 @@ pub(super) fn authorize(
                     refused => return Err(denied(identity, &need, &refused)),
                 }
             }
+            if let Scope::Request(Request::RestoreStoredTable(restore)) = &action.scope
+                && let Some(need) = denied_restore(&key.policy, restore)
+            {
+                return Err(denied(identity, &need, &Decision::Denied));
+            }
             Ok(has_conditions.then_some(Pending::LeadingKeys(key)))
         }
         Identity::Region(name) => Ok(Some(Pending::Region(name.clone()))),
@@ -67,6 +72,20 @@ pub(super) fn authorize(
             authorize_anonymous(node, action.kind).map(|()| None)
         }
     }
+}
+
+/// `stator:RestoreCluster` allows all stored tables, but a `Deny` of any restore on the source or
+/// the target wins. The node may choose a backup for a moment, so both kinds count.
+fn denied_restore<'a>(policy: &Policy, restore: &'a RestoreStoredTable) -> Option<Need<'a>> {
+    let (source, target) = (restore.source_table_name.as_str(), restore.target_table_name.as_str());
+    let resources = [Resource::Table(source), Resource::Backup(source), Resource::Table(target)];
+    let kinds = [
+        OperationKind::RestoreTableToPointInTime,
+        OperationKind::RestoreTableFromBackup,
+        OperationKind::RestoreStoredTable,
+    ];
+    let needs = kinds.map(|kind| resources.map(|it| Need::new(kind.need(None).action, it)));
+    needs.into_iter().flatten().find(|it| policy.decide(it.action, it.resource) == Decision::Denied)
 }
 
 /// Whether a caller has a permission for all keys.

@@ -106,12 +106,21 @@ async fn a_restored_cluster_has_its_last_revocations_keys_and_settings() {
 
     // The permission to restore tables neither creates keys nor deletes backups.
     let allow = json!({"Effect": "Allow", "Action": "stator:RestoreCluster", "Resource": "*"});
-    let policy = json!({"Version": "2012-10-17", "Statement": [allow]});
+    let arns = ["wages", "notes/backup/*"].map(|it| format!("arn:aws:dynamodb:*:*:table/{it}"));
+    let deny = json!({"Effect": "Deny", "Action": "dynamodb:*", "Resource": arns});
+    let policy = json!({"Version": "2012-10-17", "Statement": [allow, deny]});
     fs::write(dir.join("policy.json"), policy.to_string()).expect("written");
     let client = new.client(&key(&new, "create drill --policy policy.json"));
     client.list_stored_backups().send().await.expect("listed");
     assert!(client.restore_stored_settings().send().await.is_err_and(|it| it.is_access_denied()));
     assert!(client.delete_stored_backups().send().await.is_err_and(|it| it.is_access_denied()));
+    for (source, target) in [("wages", "copy"), ("notes", "copy"), ("music", "wages")] {
+        let request = client.restore_stored_table().source_table_name(source);
+        let refused = request.target_table_name(target).send().await;
+        assert!(refused.is_err_and(|it| it.is_access_denied()), "{source} as {target}");
+    }
+    let request = client.restore_stored_table().source_table_name("music");
+    request.target_table_name("copy").send().await.expect("allowed");
     drop(new);
 
     fs::write(secret_file, "another secret of at least 32 characters").expect("written");
