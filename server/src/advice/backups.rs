@@ -24,6 +24,10 @@ pub(super) fn findings(cluster: &DescribeClusterResponse) -> Vec<Finding> {
         if table.is_restoring {
             all.push(Level::Info.of(format!("{name} is being filled")));
         }
+        if table.is_deleting && !table.is_restoring && table.problem.is_none() {
+            let advice = deletion_advice(name);
+            all.push(Level::Info.of(format!("{name} is deleted after its last backup. {advice}")));
+        }
         if backups > 0 {
             all.push(Level::Info.of(format!("{name} has backups in progress: {backups}")));
         }
@@ -71,6 +75,15 @@ pub(super) fn space_advice<'a>(nodes: impl IntoIterator<Item = &'a NodeDescripti
     bytes.and_then(DiskSpace::backup_advice).map(|text| format!(". {text}")).unwrap_or_default()
 }
 
+fn deletion_advice(name: &str) -> String {
+    format!("`stator table update {name} --recovery off` deletes it without one")
+}
+
+/// The warning about a table whose last backup makes no progress.
+pub(crate) fn delayed_deletion(name: &str, why: &str) -> String {
+    format!("the deletion of {name} waits for its last backup: {why}. {}", deletion_advice(name))
+}
+
 /// Why a table cannot be restored as far as it should.
 pub fn backup_warnings(table: &TableBackups) -> impl Iterator<Item = String> {
     let name = &table.table_name;
@@ -78,10 +91,7 @@ pub fn backup_warnings(table: &TableBackups) -> impl Iterator<Item = String> {
         format!("the last {} s of {name} cannot be restored yet", table.age_ms.div_ceil(1000))
     });
     let problem = table.problem.as_ref().map(|why| match table.is_deleting {
-        true => format!(
-            "the deletion of {name} waits for its last backup: {why}. `stator table update {name} \
-             --recovery off` deletes it without one"
-        ),
+        true => delayed_deletion(name, why),
         false => format!("{name} waits for the backup store: {why}"),
     });
     let gap = gap(table)

@@ -19,6 +19,7 @@ use std::fmt;
 use stator_consensus::GroupId;
 use stator_proto::v1::{DescribeClusterResponse, PartitionDescription};
 
+pub(crate) use self::backups::delayed_deletion;
 pub use self::backups::{backup_warnings, gap, settings_warning, urgent_backup_risk};
 pub use self::copies::{
     ADD_NODE, is_under_replicated, missing_copies, solution_in, upgrade_advice,

@@ -97,6 +97,12 @@ async fn exports_and_logs_of_a_local_cluster_stop_before_its_writes() {
         .run(&["item", "put", "music", "--item", r#"{"id":0}"#])
         .err
         .contains(advice)));
+
+    run(&database, "table delete music --yes");
+    let way_out = "table update music --recovery off";
+    assert!(eventually(|| database.run(&["status"]).out.contains(way_out)));
+    run(&database, way_out);
+    assert!(eventually(|| run(&database, "table list").is_empty()));
 }
 
 #[test]

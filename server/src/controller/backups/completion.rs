@@ -15,6 +15,7 @@ use stator_model::{Error, Result};
 use tokio::task::JoinSet;
 
 use super::BackupTask;
+use crate::advice::delayed_deletion;
 use crate::backups::Planned;
 use crate::backups::checks::{Depth, ObjectCheck};
 use crate::backups::records::{
@@ -218,8 +219,7 @@ impl BackupTask {
         if depends_on_backups(table)
             && self.backups.service.records(&cx).failure(&id).await?.is_none()
         {
-            let text = format!("the deletion of {name} waits for its last backup: {why}");
-            self.backups.report(&id, text, &cx).await?;
+            self.backups.report(&id, delayed_deletion(name, why), &cx).await?;
         }
         self.fail_backups(table, archive, why).await.map(drop)
     }
