@@ -72,20 +72,27 @@ async fn lose_and_restore(store: &str) {
     run(&database, "backup create notes");
 
     let mut load = tokio::task::JoinSet::new();
+    let committed = std::sync::Arc::new(tokio::sync::Notify::new());
     for first in 1..5 {
-        let client = client.clone();
+        let (client, committed) = (client.clone(), committed.clone());
         load.spawn(async move {
             for number in (first..).step_by(5) {
-                drop(transfer(&client, number).await);
+                if transfer(&client, number).await.is_ok() {
+                    committed.notify_one();
+                }
             }
         });
     }
+    tokio::time::timeout(PATIENCE, committed.notified()).await.expect("a transfer commits");
     // Several tables come back at one moment, even if the store does not have it yet.
     tokio::time::sleep(Duration::from_millis(300)).await;
     run(&database, "restore checking savings --to now --as old-c,old-s");
     let earlier = audit(&client, ["old-c", "old-s"]).await;
     assert!(!earlier.is_empty());
-    assert!(run(&database, "status --check").contains("recovery of 2 tables"));
+    // A restore needs only a quorum, so the third copies may still be catching up.
+    let check = || database.run(&["status", "--check"]);
+    assert!(eventually(|| check().code == Some(0)), "{:?}", check());
+    assert!(run(&database, "status").contains("recovery of 2 tables"));
 
     for pid in supervisor.ready["pids"].as_array().expect("a list") {
         signal(pid.as_u64().expect("a number"), Signal::KILL);

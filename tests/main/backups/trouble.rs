@@ -244,7 +244,18 @@ fn a_store_that_has_lost_its_contents_can_be_used_for_a_new_recovery() {
     assert!(eventually(|| fs::remove_dir_all(dir.path().join("store/stator")).is_ok()));
     // The backup fails, unless the new copy has begun before it.
     let created = database.run(&["backup", "create", "music", "--name", "next"]);
-    assert_eq!(created.code, database.run(&["backup", "verify", "next"]).code);
+    let has_state = |name: &str, state: &str| {
+        let listed = database.run(&["backup", "list", "-o", "json"]).lines();
+        listed.iter().any(|it| it["name"] == name && it["state"] == state)
+    };
+    let is_available = has_state("next", "available");
+    assert_eq!(created.code == Some(0), is_available, "{created:?}");
+    let restored = database.run(&["restore", "--backup", "next", "--as", "next"]);
+    assert_eq!(restored.code == Some(0), is_available, "{restored:?}");
+    if is_available {
+        assert_eq!(database.run(&["scan", "next"]).lines(), [serde_json::json!({"id": 1})]);
+    }
+    assert!(eventually(|| has_state("lost", "damaged")));
     let days = || database.run(&["table", "describe", "music", "-o", "json"]).json();
     recovery("off");
     assert!(days()["recovery_days"].is_null());
