@@ -13,10 +13,18 @@ const ACCOUNTS: i64 = 8;
 const TABLES: [&str; 2] = ["checking", "savings"];
 
 pub(super) async fn start(dir: &Path, store: &str) -> (Running, Database, Client) {
+    start_with(dir, store, &[]).await
+}
+
+pub(super) async fn start_with(
+    dir: &Path,
+    store: &str,
+    variables: &[(&str, &str)],
+) -> (Running, Database, Client) {
     let arguments = ["--base-port", "0", "--no-restart", "--backup-store", store];
     let mut command = crate::cluster::cluster(dir, &arguments);
     command.env("STATOR_BACKUP_INTERVAL", "1s").env("AWS_EC2_METADATA_DISABLED", "true");
-    command.env("STATOR_REQUEST_TIMEOUT", "60s");
+    command.env("STATOR_REQUEST_TIMEOUT", "60s").envs(variables.iter().copied());
     command.env("AWS_ACCESS_KEY_ID", "dummy").env("AWS_SECRET_ACCESS_KEY", "dummy");
     let supervisor = Running::start(command);
     let endpoints = texts(&supervisor.ready["endpoints"]);

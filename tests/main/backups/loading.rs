@@ -3,14 +3,16 @@
 use stator_test_support::process::directory;
 
 use super::bucket::Bucket;
-use super::disaster::{run, start};
+use super::disaster::{run, start, start_with};
 use super::*;
 
 /// In any other order, the engines rewrite the items several times.
 #[tokio::test(flavor = "multi_thread")]
 async fn partitions_are_restored_in_the_order_of_their_keys() {
     let (dir, Bucket { url, reads, root: _root, .. }) = (directory(), Bucket::start().await);
-    let (_supervisor, database, client) = start(dir.path(), &url).await;
+    // The background scans would read the same objects, in another order.
+    let no_scans = [("STATOR_SCRUB_RATE", "0")];
+    let (_supervisor, database, client) = start_with(dir.path(), &url, &no_scans).await;
     run(&database, "table create notes --key id:N --partitions 9 --wait");
     for id in 0..100 {
         client.put_item().table_name("notes").item("id", id).send().await.expect("written");
