@@ -348,6 +348,7 @@ impl Peer for PeerService {
         let mut report = self.node.status.report_here(&wanted).await;
         if self.node.catalog.written_format() < crate::formats::WITH_CHECKED_BACKUPS {
             report.health = report.health.map(crate::health::during_upgrade);
+            (report.store_check, report.backup_bytes) = (None, 0);
         }
         Ok(Response::new(report))
     }
