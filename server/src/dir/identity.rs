@@ -202,7 +202,7 @@ pub(super) fn read(file: &Path) -> Result<Option<Identity>, DirError> {
             let format = u64::try_from(format).unwrap_or(u64::MAX);
             return Err(DirError::Newer { file: file.to_owned(), format });
         }
-        Some(1..=3) => {}
+        Some(1..) => {}
         Some(other) => return Err(damaged(format!("unknown format {other}"))),
         None => return Err(damaged("the format is missing".into())),
     }
