@@ -28,6 +28,8 @@ use crate::config::is_name;
 use crate::context::CallContext;
 
 const WRITES_AT_ONCE: usize = 64;
+/// The recorded revision of a restored key that the store has in another version. No key has it.
+const IN_CONFLICT: u64 = u64::MAX;
 
 /// The catalog's record of the settings and keys that this cluster has restored.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -60,12 +62,13 @@ impl RestoredSettings {
         for key in stored {
             let (name, version) = (key.name.clone(), (key.access_key_id.clone(), key.revision));
             match (current.get(&name), before.remove(&name)) {
-                (None, None) => new.push(key),
+                (None, None | Some((_, IN_CONFLICT))) => new.push(key),
                 (Some(own), restored) if **own != key && restored.as_ref() != Some(&version) => {
                     problems.push(format!(
                         "this cluster has another key {name}: to get the stored one, delete it and \
                          restore again"
                     ));
+                    self.keys.extend(restored.map(|(id, _)| (name, (id, IN_CONFLICT))));
                     continue;
                 }
                 // It is equal, or this cluster has changed or deleted it.
@@ -91,12 +94,19 @@ impl AccessControl {
         let folder = self.backups.folder_at(&request.store_url, cx).await?;
         self.backups.await_sources(cx).await?;
         let read = self.backups.stored_settings(folder.store(), &folder.name);
-        let (settings, is_own) = self.backups.in_time_at(folder.store().url(), cx, read).await?;
+        let read = self.backups.in_time_at(folder.store().url(), cx, read).await;
         let mut answer = Answer::default();
+        if read.is_err() && self.security.is_some() {
+            // The tables come back without these settings, so other folders' revocations must too.
+            let restored = self.restore_revocations(&folder, &[], &mut answer, cx).await;
+            self.publish_records(cx).await;
+            restored?;
+        }
+        let (settings, is_own) = read?;
         answer.keeps_secrets = is_own;
         let restore = async {
             if self.security.is_some() {
-                self.restore_revocations(&folder, &settings, &mut answer, cx).await?;
+                self.restore_revocations(&folder, &settings.revoked, &mut answer, cx).await?;
             } else if settings.keys.len() + settings.revoked.len() > 0 {
                 let why = "the other cluster had certificates: its keys and revocations need \
                            nodes with --certs-dir and its cluster.secret";
@@ -104,7 +114,12 @@ impl AccessControl {
             }
             if answer.keeps_secrets || request.trusts_store {
                 return self.restore_trusted(&folder.name, &settings, &mut answer, cx).await;
-            } else if !settings.need_trust() {
+            }
+            if settings.requires_tls && self.security.as_ref().is_none_or(|it| !it.is_required()) {
+                let why = "the other cluster required TLS, but this one accepts anonymous callers";
+                answer.problems.push(why.to_owned());
+            }
+            if !settings.need_trust() {
                 return Ok(());
             }
             answer.problems.push(format!(
@@ -146,7 +161,7 @@ impl AccessControl {
     async fn restore_revocations(
         &self,
         folder: &ClusterFolder,
-        settings: &ClusterSettings,
+        revoked: &[String],
         answer: &mut Answer,
         cx: &CallContext,
     ) -> Result<()> {
@@ -154,7 +169,7 @@ impl AccessControl {
         let others = self.revoked_in_store(folder, &mut answer.problems);
         let others = self.backups.in_time_at(folder.store().url(), cx, others).await?;
         let known = BTreeSet::from_iter(records.revoked().await?);
-        let all = settings.revoked.iter().chain(&others);
+        let all = revoked.iter().chain(&others);
         let mut new: BTreeSet<_> = all.filter_map(|it| Certificate::parse_serial(it)).collect();
         new.retain(|serial| !known.contains(serial));
         if known.len() + new.len() > REVOKED_MAX {
@@ -278,6 +293,7 @@ mod tests {
             (Some(1), None, (0, 0), "deleted here"),
             (None, Some(1), (0, 1), "deleted there"),
             (Some(2), Some(1), (0, 1), "changed there"),
+            (None, Some(1), (0, 1), "deleted there after that change"),
             (Some(2), None, (1, 0), "deleted as advised"),
         ] {
             let [stored, current] = [stored, current].map(|it| Vec::from_iter(it.map(key)));

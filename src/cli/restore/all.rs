@@ -35,15 +35,19 @@ impl StoredRestore<'_> {
             ));
             Ok(())
         };
+        if options.no_settings {
+            return Ok(());
+        } else if self.has_older_nodes() {
+            return without("an older node restores no settings");
+        }
+        // Without usable settings the request fails, but applies the revocations of other folders.
+        let request = connection.client.restore_stored_settings().store_url(&cluster.url);
+        let restored = request.trusts_store(options.trust_store).send().await;
         let saved_ms = match (cluster.settings_ms, &cluster.problem) {
-            _ if options.no_settings => return Ok(()),
-            _ if self.has_older_nodes() => return without("an older node restores no settings"),
             (_, Some(why)) => return Err(Failure::refused(why)),
             (None, None) => return without("the folder has no settings"),
             (Some(saved_ms), None) => saved_ms,
         };
-        let request = connection.client.restore_stored_settings().store_url(&cluster.url);
-        let restored = request.trusts_store(options.trust_store).send().await;
         let restored = restored.map_err(|error| connection.backup_failure(error))?;
         let keys = counted(restored.keys, "access key");
         let revocations = counted(restored.revocations, "revocation");

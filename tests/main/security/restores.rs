@@ -150,10 +150,20 @@ async fn revocations_alone_need_no_secret() {
     until("the revocation is uploaded", async || read().contains(r#"revoked\":[\""#)).await;
     drop(old);
 
+    // A folder without usable settings still gets the revocations of the others.
+    let damaged = "store/stator/0123456789abcdef";
+    fs::create_dir(dir.join(damaged)).expect("created");
+    fs::write(dir.join(damaged).join("settings.json"), "cut").expect("written");
+    let same = Node::start(dir, "same");
+    let refused = same.run(&format!("restore --all --from {damaged}")).refused(1);
+    assert!(!same.admits_bob(), "{refused}");
+    drop(same);
+    fs::remove_dir_all(dir.join(damaged)).expect("removed");
+
     let secret = "another secret of at least 32 characters";
     fs::write(dir.join("certs/cluster.secret"), secret).expect("written");
     let new = Node::start(dir, "new");
-    let restored = new.run("restore --all");
+    let restored = new.run(&format!("restore --all --from {}", folder.display()));
     assert!(restored.code == Some(0) && restored.err.contains("not authenticated"), "{restored:?}");
     assert!(!new.admits_bob());
 }
