@@ -133,7 +133,7 @@ impl Router {
         // Without that flag, a follower would serve a read that is meant for the leader.
         let is_unmarked = leader_time.is_some() && !needs_leader;
         let to = if to.is_guess && (effect == Effect::Write || is_unmarked) {
-            match Box::pin(self.find_leader(peers, partition, cx)).await {
+            match Box::pin(self.find_leader(peers, partition, leader_time, cx)).await {
                 Ok(leader) => leader,
                 Err(attempt) => return attempt.then(|never| match never {}),
             }
@@ -318,9 +318,11 @@ impl Router {
         &self,
         peers: &Peers,
         partition: &PartitionRecord,
+        leader_time: Option<Duration>,
         cx: &CallContext,
     ) -> Result<NodeId, Attempt<Infallible>> {
         let timeout = LEADER_TIMEOUT.min(cx.left(self.clock.monotonic_ns()) / 2);
+        let timeout = timeout.min(leader_time.unwrap_or(Duration::MAX));
         let others = partition.members.iter().map(|member| member.node);
         let others = others.filter(|node| *node != self.own);
         let calls = others.map(|node| async move {
