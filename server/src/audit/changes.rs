@@ -29,6 +29,7 @@ pub(super) struct Change {
 #[derive(Default)]
 pub(super) struct Shortage {
     total: u64,
+    warned_ms: u64,
     used: BTreeMap<String, u64>,
 }
 
@@ -41,7 +42,12 @@ impl Shortage {
         }
         let room = SHORTAGE_BYTES - self.total;
         let is_admitted = take_share(&mut self.used, &change.kind, bytes, room);
-        self.total += if is_admitted { bytes } else { 0 };
+        if is_admitted {
+            self.total += bytes;
+        } else if change.at_ms.abs_diff(self.warned_ms) >= WARNING_PAUSE_MS {
+            self.warned_ms = change.at_ms;
+            tracing::warn!(kind = change.kind, "the audit log omits changes: free disk space");
+        }
         is_admitted
     }
 }

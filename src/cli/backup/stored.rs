@@ -227,11 +227,12 @@ pub(super) async fn verify_tables(
     for table in &tables {
         let (folder, name) = (cluster.url.as_str(), table.table_name.as_str());
         let mut is_intact = true;
-        if let Err(why) = verify_last_moment(connection, folder, table).await {
+        let own = Vec::from_iter(kept.iter().filter(|it| it.backup.table_name == name));
+        if let Err(why) = verify_last_moment(connection, folder, table, &own).await {
             print_error(&format!("{name}: {why}"));
             is_intact = false;
         }
-        for Located { backup, .. } in kept.iter().filter(|it| it.backup.table_name == name) {
+        for Located { backup, .. } in own {
             let title = format!("the backup of {name} from {}", time(backup.created_ms));
             if let Err(why) = verify_backup(connection, folder, backup, &title).await {
                 print_error(&format!("{title}: {why}"));
@@ -272,6 +273,7 @@ async fn verify_last_moment(
     connection: &Connection,
     folder: &str,
     table: &StoredTable,
+    backups: &[&Located],
 ) -> Result<(), Failure> {
     if let Some(why) = &table.problem {
         return Err(Failure::refused(why));
@@ -280,7 +282,10 @@ async fn verify_last_moment(
     let title = format!("{name} as of {}", time(table.latest_ms));
     if table.earliest_ms.is_none() {
         // It has only backups.
-        return Ok(());
+        return match backups {
+            [] => Err(Failure::refused("its backup was just deleted")),
+            _ => Ok(()),
+        };
     }
     let request = connection.client.verify_stored_table().store_url(folder);
     let request = request.table_name(name).moment_ms(table.latest_ms);

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use rustix::fs::{Access, access};
 use rustix::io::Errno;
-use stator_backup::{Result, Store as _, names};
+use stator_backup::{Error, Result, Store as _, names};
 use stator_proto::peer::v1::StoreCheck;
 
 use super::{BackupStore, CALL_TIMEOUT, SAME_USER};
@@ -53,7 +53,11 @@ impl BackupStore {
         // A read would create a missing folder.
         if may_exist && let Some(id) = cluster_id {
             let name = names::settings(&names::cluster(&id));
-            check.settings_header = self.get(&name, 0..HEADER_BYTES).await.unwrap_or_default();
+            match self.get(&name, 0..HEADER_BYTES).await {
+                Ok(header) => check.settings_header = header,
+                Err(Error::Missing(_)) => {}
+                Err(error) => check.warnings.push(error.to_string()),
+            }
         }
         // A read does not distinguish a missing bucket from a missing object.
         if self.folder.is_none() && check.settings_header.is_empty() {
