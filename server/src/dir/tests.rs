@@ -185,7 +185,7 @@ fn a_newer_format_is_refused_whatever_else_it_holds() {
     drop(open(dir.path()).expect("made"));
     let newer = format!("format = {}\nflux = 'capacitor'\n", FORMAT + 1);
     fs::write(dir.path().join("node.toml"), newer).expect("written");
-    assert_refused(dir.path(), Fjall, Mode::Cluster, "has format 4, which a newer version");
+    assert_refused(dir.path(), Fjall, Mode::Cluster, "has format 5, which a newer version");
 }
 
 #[test]
