@@ -14,6 +14,8 @@ if ! [ -x "$tools/bin/cargo-semver-checks" ]; then
 fi
 if (($# == 0)); then set -- tests/released/*; fi
 log=$tools/compat.log
+# Otherwise the tool compiles the dependencies again for each package and version.
+export CARGO_BUILD_BUILD_DIR=$PWD/target/semver-build
 
 # Two messages between nodes have a list or a string in 0.1.2, so they cannot be `Copy` as in older versions. The tool cannot exempt single types.
 only_known_failures() {
