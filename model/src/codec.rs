@@ -18,7 +18,7 @@
 //! Names and sets are sorted, names by their UTF-8 bytes. Sets are not empty. Numbers have
 //! canonical text. A map entry contains its key and then its value, even if they are empty. Varints
 //! have the minimal length. There is nothing else. [`EncodedItem::encode`] writes this form, and
-//! nodes store it.
+//! nodes store it. `stored` reads it in place, and `writer` builds it without a tree.
 //!
 //! # Accepted input
 //! Fields can be in any order, numbers can have any notation, and varints can be padded to ten
@@ -37,14 +37,18 @@
 //!   [`limits::NESTING_LEVELS_MAX`](crate::limits::NESTING_LEVELS_MAX), whatever the bytes are.
 //!   Encoding recurses as deep as the value is nested.
 
+mod attributes;
 mod decode;
 mod encode;
 mod scan;
+#[doc(hidden)]
+pub mod stored;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 #[doc(hidden)]
 pub mod view;
 mod wire;
+mod writer;
 
 use bytes::Bytes;
 
@@ -56,7 +60,9 @@ use crate::size::item_size;
 use crate::value::{AttributeValue, Item};
 
 pub(crate) use decode::{check_name, check_name_length};
-pub(crate) use encode::put_entries;
+pub(crate) use encode::{put_entries, put_entry, put_list, put_list_element, put_map};
+#[doc(hidden)]
+pub use writer::ItemWriter;
 
 /// The tags and lengths of a typical attribute, in bytes.
 const ATTRIBUTE_FRAMING_BYTES: usize = 11;
@@ -116,9 +122,14 @@ impl EncodedItem {
     /// Encodes an item in canonical form.
     #[must_use]
     pub fn encode(item: &Item) -> Self {
-        let mut out = Vec::with_capacity(item_size(item) + item.len() * ATTRIBUTE_FRAMING_BYTES);
+        let mut out = Vec::with_capacity(Self::estimate(item));
         encode::put_entries(&mut out, item);
         Self(Bytes::from(out))
+    }
+
+    /// The likely length of an item's encoding.
+    fn estimate(item: &Item) -> usize {
+        item_size(item) + item.len() * ATTRIBUTE_FRAMING_BYTES
     }
 
     /// Decodes the item. The names may be in any order. Binaries are slices of the encoded bytes.
@@ -132,7 +143,7 @@ impl EncodedItem {
     }
 
     /// Checks everything that [`decode`](Self::decode) checks, and returns the item's size. For
-    /// canonical bytes, this takes one pass and allocates nothing.
+    /// canonical bytes, this allocates nothing.
     ///
     /// # Errors
     /// The errors of `decode`.
@@ -161,14 +172,10 @@ impl EncodedItem {
         self.decode().map_err(corrupt_item_error)
     }
 
-    /// Returns the size of a stored item.
-    pub(crate) fn stored_size(&self) -> Result<usize> {
-        self.check().map(|checked| checked.size).map_err(corrupt_item_error)
-    }
-
     /// The item's size in bytes, as DynamoDB counts it. `None` if the bytes are not canonical.
     fn scan(&self) -> Option<usize> {
-        scan::entries(&self.0, TOP_LEVEL).map(|(size, _)| size)
+        scan::check_entries(self.as_stored(), TOP_LEVEL).ok()?;
+        self.stored_size().ok()
     }
 
     /// Returns the value of a top-level attribute, without decoding the others.
@@ -176,14 +183,11 @@ impl EncodedItem {
     /// # Errors
     /// The errors of [`decode`](Self::decode), for the part of the bytes that was read.
     pub fn attribute(&self, name: &str) -> Result<Option<AttributeValue>> {
-        let mut reader = wire::Reader::new(&self.0);
-        while !reader.is_empty() {
-            let (found, value) = decode::entry(reader.only_field(u64::from(field::ENTRIES))?)?;
-            if found == name {
-                return decode::Decoder::new(&self.0).value(value, TOP_LEVEL).map(Some);
-            }
-        }
-        Ok(None)
+        let Ok(found) = self.as_stored().find(name.as_bytes()) else {
+            // The bytes are not canonical, but may be valid.
+            return Ok(self.attributes(&[name])?.remove(name));
+        };
+        found.map(|value| decode::Decoder::new(&self.0).value(value, TOP_LEVEL)).transpose()
     }
 
     /// Returns the top-level attributes with these names, without decoding the others.

@@ -6,6 +6,7 @@
 //! another magnitude are refused, never rounded. Sums and differences are exact, or an error.
 //!
 //! - `text`: parsing, and the canonical text.
+//! - `canonical`: works on the canonical text without parsing it.
 //! - `bytes`: the encoding in keys, which preserves order.
 //!
 //! # Invariants
@@ -20,6 +21,7 @@
 //! digits after the point as the magnitude.
 
 mod bytes;
+pub(crate) mod canonical;
 mod text;
 
 #[cfg(test)]

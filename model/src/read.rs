@@ -9,6 +9,7 @@
 //!   items. `index_filter`: DynamoDB's rules for the filters of indexes.
 //!
 //! # Invariants
+//! - Items must be in canonical form, as nodes store them. They are not checked again.
 //! - Without a filter and projection, an item is returned as the stored bytes.
 //! - A page reads at most `Limit` items, and ends with the item at which the items read exceed 1
 //!   MB, before the filter. It then returns a `LastEvaluatedKey`, even if no items follow, as
@@ -37,6 +38,6 @@ use crate::expr::Projection;
 fn project(projection: Option<&Projection>, item: EncodedItem) -> Result<EncodedItem> {
     match projection {
         None => Ok(item),
-        Some(projection) => Ok(EncodedItem::encode(&projection.project(&item.decode_stored()?))),
+        Some(projection) => projection.project_stored(&item),
     }
 }

@@ -10,11 +10,35 @@ use crate::value::{AttributeValue, Item};
 /// Appends the entries of an item or a map, which are both in field 1.
 pub(crate) fn put_entries(out: &mut Vec<u8>, entries: &Item) {
     for (name, value) in entries {
-        put_nested(out, delimited_tag(field::ENTRIES), |out| {
-            put_delimited(out, delimited_tag(field::KEY), name.as_bytes());
-            put_nested(out, delimited_tag(field::VALUE), |out| put_value(out, value));
-        });
+        put_entry(out, name.as_bytes(), |out| put_value(out, value));
     }
+}
+
+/// Appends an entry of an item or a map, whose value `value` appends.
+pub(crate) fn put_entry<T>(
+    out: &mut Vec<u8>,
+    name: &[u8],
+    value: impl FnOnce(&mut Vec<u8>) -> T,
+) -> T {
+    put_nested(out, delimited_tag(field::ENTRIES), |out| {
+        put_delimited(out, delimited_tag(field::KEY), name);
+        put_nested(out, delimited_tag(field::VALUE), value)
+    })
+}
+
+/// Appends a value that is a map.
+pub(crate) fn put_map<T>(out: &mut Vec<u8>, entries: impl FnOnce(&mut Vec<u8>) -> T) -> T {
+    put_nested(out, delimited_tag(field::M), entries)
+}
+
+/// Appends a value that is a list.
+pub(crate) fn put_list<T>(out: &mut Vec<u8>, elements: impl FnOnce(&mut Vec<u8>) -> T) -> T {
+    put_nested(out, delimited_tag(field::L), elements)
+}
+
+/// Appends an element of a list, whose value `value` appends.
+pub(crate) fn put_list_element<T>(out: &mut Vec<u8>, value: impl FnOnce(&mut Vec<u8>) -> T) -> T {
+    put_nested(out, delimited_tag(field::VALUES), value)
 }
 
 /// Appends an attribute value, which has exactly one field.
@@ -42,14 +66,12 @@ pub(super) fn put_value(out: &mut Vec<u8>, value: &AttributeValue) {
                 put_delimited(out, delimited_tag(field::VALUES), bytes);
             }
         }),
-        AttributeValue::L(list) => put_nested(out, delimited_tag(field::L), |out| {
+        AttributeValue::L(list) => put_list(out, |out| {
             for value in list {
-                put_nested(out, delimited_tag(field::VALUES), |out| put_value(out, value));
+                put_list_element(out, |out| put_value(out, value));
             }
         }),
-        AttributeValue::M(map) => {
-            put_nested(out, delimited_tag(field::M), |out| put_entries(out, map));
-        }
+        AttributeValue::M(map) => put_map(out, |out| put_entries(out, map)),
     }
 }
 

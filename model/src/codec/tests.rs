@@ -12,6 +12,12 @@ use crate::error::ErrorKind;
 use crate::limits::{ATTRIBUTE_NAME_BYTES_MAX, NESTING_LEVELS_MAX};
 use crate::number::Number;
 
+/// Runs the same cases each time.
+pub(crate) fn seeded(cases: u32) -> ProptestConfig {
+    let rng_seed = proptest::test_runner::RngSeed::Fixed(1);
+    ProptestConfig { cases, rng_seed, ..ProptestConfig::default() }
+}
+
 fn arb_number() -> impl Strategy<Value = Number> {
     (any::<i64>(), -100i16..100)
         .prop_map(|(digits, exponent)| format!("{digits}e{exponent}").parse().unwrap())

@@ -1,4 +1,4 @@
-//! Reads an encoded item in place, so that it can be written in another format without a copy.
+//! Reads an encoded item in place, with checked texts, for a serializer. `stored` is faster.
 //!
 //! A view checks the structure and the nesting, but not the contents. Use it for items that were
 //! checked before, such as stored ones.

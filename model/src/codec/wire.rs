@@ -1,5 +1,6 @@
 //! The parts of protobuf's wire format that items use: varints, tags and length-delimited fields.
 
+use super::field;
 use crate::error::{Error, Result};
 
 /// Wire type 0: a varint.
@@ -96,29 +97,40 @@ impl<'a> Reader<'a> {
         }
         self.delimited()
     }
+}
 
-    /// Consumes the next byte if it equals `byte`. Otherwise returns `None`.
-    pub(super) fn expect_byte(&mut self, byte: u8) -> Option<()> {
-        self.rest = self.rest.strip_prefix(&[byte])?;
-        Some(())
-    }
+/// Splits off a length-delimited field with this tag, and returns its content and the rest. `None`
+/// if it has another tag, or if its length has more bytes than necessary.
+#[inline(always)]
+pub(super) fn split_field(message: &[u8], tag: u8) -> Option<(&[u8], &[u8])> {
+    let (length, rest) = match *message {
+        [first, ..] if first != tag => return None,
+        [_, length @ ..0x80, ref rest @ ..] => (length.into(), rest),
+        [_, low, high @ 1..0x80, ref rest @ ..] => {
+            (usize::from(low & 0x7f) | usize::from(high) << 7, rest)
+        }
+        _ => {
+            let length = long_length(message.get(1..)?)?;
+            (length, message.get(1 + varint_len(length)..)?)
+        }
+    };
+    rest.split_at_checked(length)
+}
 
-    /// Reads the next byte.
-    pub(super) fn byte(&mut self) -> Option<u8> {
-        let (&byte, rest) = self.rest.split_first()?;
-        self.rest = rest;
-        Some(byte)
-    }
+/// Reads a length of three bytes or more, unless it has more than necessary.
+#[cold]
+fn long_length(bytes: &[u8]) -> Option<usize> {
+    let mut reader = Reader::new(bytes);
+    let length = usize::try_from(reader.varint().ok()?).ok()?;
+    (bytes.len() - reader.rest.len() == varint_len(length)).then_some(length)
+}
 
-    /// Reads a length-delimited field with this tag. `None` if it has another tag, or if its length
-    /// is encoded in more bytes than necessary.
-    pub(super) fn minimal_delimited(&mut self, tag: u8) -> Option<&'a [u8]> {
-        self.expect_byte(tag)?;
-        let before = self.rest.len();
-        let field = self.delimited().ok()?;
-        let length_bytes = before - self.rest.len() - field.len();
-        (length_bytes == varint_len(field.len())).then_some(field)
-    }
+/// Returns the name and the encoded value of a canonical map entry.
+#[inline(always)]
+pub(super) fn split_entry(entry: &[u8]) -> Option<(&[u8], &[u8])> {
+    let (name, rest) = split_field(entry, delimited_tag(field::KEY))?;
+    let (value, rest) = split_field(rest, delimited_tag(field::VALUE))?;
+    rest.is_empty().then_some((name, value))
 }
 
 /// The minimal length of a varint, in bytes.
@@ -128,6 +140,7 @@ const fn varint_len(value: usize) -> usize {
 }
 
 /// Appends a varint of minimal length.
+#[inline]
 pub(super) fn put_varint(out: &mut Vec<u8>, mut value: usize) {
     while value >= 0x80 {
         out.push((value as u8 & 0x7f) | 0x80);
@@ -137,6 +150,7 @@ pub(super) fn put_varint(out: &mut Vec<u8>, mut value: usize) {
 }
 
 /// Appends a length-delimited field.
+#[inline]
 pub(super) fn put_delimited(out: &mut Vec<u8>, tag: u8, field: &[u8]) {
     out.push(tag);
     put_varint(out, field.len());
@@ -144,23 +158,41 @@ pub(super) fn put_delimited(out: &mut Vec<u8>, tag: u8, field: &[u8]) {
 }
 
 /// Appends a length-delimited field whose content `write` appends.
+pub(super) fn put_nested<T>(
+    out: &mut Vec<u8>,
+    tag: u8,
+    write: impl FnOnce(&mut Vec<u8>) -> T,
+) -> T {
+    let start = begin_nested(out, tag);
+    let result = write(out);
+    end_nested(out, start);
+    result
+}
+
+/// Begins a length-delimited field, and returns where its content starts.
 ///
 /// The length is not known in advance, so one byte is reserved for it. This is enough for most
 /// fields. If the length needs more bytes, the content is moved. This is simpler and faster than
 /// measuring every nested message first.
-pub(super) fn put_nested(out: &mut Vec<u8>, tag: u8, write: impl FnOnce(&mut Vec<u8>)) {
-    out.push(tag);
-    let length_at = out.len();
-    out.push(0);
-    let start = out.len();
-    write(out);
-    let length = out.len() - start;
-    let length_bytes = varint_len(length);
-    if length_bytes > 1 {
-        let end = out.len();
-        out.resize(end + length_bytes - 1, 0);
-        out.copy_within(start..end, start + length_bytes - 1);
+#[inline]
+pub(super) fn begin_nested(out: &mut Vec<u8>, tag: u8) -> usize {
+    out.extend_from_slice(&[tag, 0]);
+    out.len()
+}
+
+/// Ends the field whose content begins at `start`.
+#[inline]
+pub(super) fn end_nested(out: &mut Vec<u8>, start: usize) {
+    match out.len() - start {
+        length @ ..0x80 => out[start - 1] = length as u8,
+        length => insert_long_length(out, start, length),
     }
+}
+
+fn insert_long_length(out: &mut Vec<u8>, start: usize, length: usize) {
+    let (length_at, length_bytes, end) = (start - 1, varint_len(length), out.len());
+    out.resize(end + length_bytes - 1, 0);
+    out.copy_within(start..end, length_at + length_bytes);
     let mut value = length;
     for (i, byte) in out[length_at..length_at + length_bytes].iter_mut().enumerate() {
         let more = if i + 1 < length_bytes { 0x80 } else { 0 };

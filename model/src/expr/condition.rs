@@ -31,15 +31,30 @@
 mod check;
 mod eval;
 mod parse;
+#[cfg(test)]
+pub(super) mod reference;
 
+use std::cmp::Ordering;
+
+use self::eval::Evaluation;
 use super::path::Path;
 use super::substitutions::Substitutions;
 use super::{ExpressionKind, resolve::Resolver, words};
+use crate::codec::EncodedItem;
 use crate::error::Result;
-use crate::value::{AttributeType, Item};
+use crate::value::{AttributeType, AttributeValue, Item};
 
 pub(super) use super::resolve::Source;
-pub(crate) use eval::order;
+
+/// The order of two values of a request. `None` if their types differ or have no order.
+pub(crate) fn order(a: &AttributeValue, b: &AttributeValue) -> Option<Ordering> {
+    match (a, b) {
+        (AttributeValue::S(a), AttributeValue::S(b)) => Some(a.cmp(b)),
+        (AttributeValue::N(a), AttributeValue::N(b)) => Some(a.cmp(b)),
+        (AttributeValue::B(a), AttributeValue::B(b)) => Some(a.cmp(b)),
+        _ => None,
+    }
+}
 
 /// A condition or filter.
 #[derive(Clone, Debug, PartialEq)]
@@ -125,14 +140,24 @@ impl Condition {
     /// them.
     #[must_use]
     pub fn holds(&self, item: &Item) -> bool {
-        eval::holds(&self.steps, item, &eval::ResultCache::default())
+        self.holds_stored(&EncodedItem::encode(item)) == Ok(true)
+    }
+
+    /// Like [`holds`](Self::holds), for a stored item.
+    ///
+    /// # Errors
+    /// `InternalServerError` if the item is malformed.
+    #[doc(hidden)]
+    pub fn holds_stored(&self, item: &EncodedItem) -> Result<bool> {
+        Ok(Evaluation::new(item).run(&self.steps)?)
     }
 
     /// Returns whether the condition is true, and how many results were cached.
     #[cfg(test)]
     pub(super) fn holds_with_cache_len(&self, item: &Item) -> (bool, usize) {
-        let cache = eval::ResultCache::default();
-        (eval::holds(&self.steps, item, &cache), cache.len())
+        let item = EncodedItem::encode(item);
+        let mut evaluation = Evaluation::new(&item);
+        (evaluation.run(&self.steps) == Ok(true), evaluation.cache_len())
     }
 
     /// Whether the condition uses this top-level attribute or a part of it. Filters may not use key

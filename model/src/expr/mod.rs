@@ -12,7 +12,8 @@
 //!   still contains the placeholders.
 //! - `words` checks the parts of the raw form that need no placeholders: reserved words and list
 //!   indexes. `resolve` replaces the placeholders, and checks the operands and functions.
-//! - `eval`, `apply` and `project`: evaluate the expression for an item.
+//! - `eval`, `apply` and `project`: evaluate the expression on the bytes of a stored item, in which
+//!   `lookup` finds the paths. An update decodes only the attributes that it names.
 //!
 //! # Order of errors
 //! If a text has several errors, DynamoDB always reports the same one. It checks in this order: too
@@ -38,7 +39,9 @@ pub mod projection;
 pub mod substitutions;
 pub mod update;
 
+mod constant;
 mod lexer;
+pub(crate) mod lookup;
 mod reserved;
 mod resolve;
 pub(crate) mod scalars;

@@ -6,6 +6,7 @@ use super::substitutions::Substitutions;
 use super::syntax::Syntax;
 use super::tree::PathTree;
 use super::{ExpressionKind, words};
+use crate::codec::EncodedItem;
 use crate::error::Result;
 use crate::value::Item;
 
@@ -62,6 +63,15 @@ impl Projection {
     #[must_use]
     pub fn project(&self, item: &Item) -> Item {
         self.tree.project(item)
+    }
+
+    /// Like [`project`](Self::project), for a stored item.
+    ///
+    /// # Errors
+    /// `InternalServerError` if the item is malformed.
+    #[doc(hidden)]
+    pub fn project_stored(&self, item: &EncodedItem) -> Result<EncodedItem> {
+        self.tree.project_stored(item)
     }
 
     /// Returns the top-level attributes that the projection selects, completely or in part.

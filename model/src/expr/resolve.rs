@@ -9,6 +9,7 @@ use super::substitutions::Substitutions;
 use super::syntax::{RawCall, RawElement, RawPath, Term};
 use super::words::{self, Function, index};
 use crate::error::{Error, ErrorCode, Result};
+use crate::expr::constant::Constant;
 use crate::limits::{EXPRESSION_OPERATORS_MAX, NESTING_LEVELS_MAX};
 use crate::value::{AttributeValue, Item};
 
@@ -16,7 +17,7 @@ use crate::value::{AttributeValue, Item};
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Source {
     Path(Path),
-    Value(Arc<AttributeValue>),
+    Value(Constant),
 }
 
 impl Source {
@@ -95,7 +96,7 @@ impl<'s, 'a> Resolver<'s, 'a> {
     }
 
     /// Returns the value of a placeholder.
-    pub(super) fn value(&mut self, key: &str) -> Result<Arc<AttributeValue>> {
+    pub(super) fn value(&mut self, key: &str) -> Result<Constant> {
         self.substitutions.value(key).ok_or_else(|| {
             let error = self.kind.invalid(format_args!(
                 "An expression attribute value used in expression is not defined; attribute value: {key}"

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use super::constant::Constant;
 use super::lexer::is_name_byte;
 use crate::api::{Names, Values};
 use crate::codec::check_name_length;
@@ -30,7 +31,7 @@ use crate::value::AttributeValue;
 #[derive(Debug)]
 pub struct Substitutions<'a> {
     names: BTreeMap<&'a str, Slot<&'a str, Arc<str>>>,
-    values: BTreeMap<&'a str, Slot<&'a AttributeValue, Arc<AttributeValue>>>,
+    values: BTreeMap<&'a str, Slot<&'a AttributeValue, Constant>>,
 }
 
 /// The name or value of a placeholder, and its shared copy after the first use.
@@ -88,9 +89,9 @@ impl<'a> Substitutions<'a> {
     }
 
     /// Returns the value for `:value`, and marks the placeholder as used.
-    pub(super) fn value(&mut self, key: &str) -> Option<Arc<AttributeValue>> {
+    pub(super) fn value(&mut self, key: &str) -> Option<Constant> {
         let slot = self.values.get_mut(key)?;
-        Some(Arc::clone(slot.used.get_or_insert_with(|| Arc::new(slot.given.clone()))))
+        Some(slot.used.get_or_insert_with(|| Constant::new(slot.given.clone())).clone())
     }
 }
 

@@ -8,6 +8,7 @@ mod golden;
 mod laws;
 mod limits;
 pub(crate) mod notation;
+mod stored;
 
 use crate::api::{Names, Values};
 use crate::error::Result;

@@ -5,9 +5,11 @@ use std::sync::Arc;
 
 use super::ExpressionKind;
 use super::path::{Element, Path};
+use crate::codec::stored::{Malformed, StoredValue};
+use crate::codec::{EncodedItem, put_entry, put_list, put_list_element, put_map};
 use crate::error::{Error, Result};
 use crate::limits::NESTING_LEVELS_MAX;
-use crate::value::{AttributeValue, Item};
+use crate::value::{AttributeType, AttributeValue, Item};
 
 /// Document paths that neither overlap nor conflict.
 #[derive(Clone, Debug, PartialEq)]
@@ -68,9 +70,69 @@ impl PathTree {
         });
         found.collect()
     }
+
+    /// Like [`project`](Self::project), but copies the bytes of a stored item. Nodes use only this.
+    pub(super) fn project_stored(&self, item: &EncodedItem) -> Result<EncodedItem> {
+        let mut out = Vec::with_capacity(item.as_bytes().len().min(64));
+        copy_entries(&self.roots, item.as_stored(), &mut out)?;
+        Ok(EncodedItem::from_bytes(out.into()))
+    }
+}
+
+/// Whether a value has any of the selected parts.
+type HasParts = Result<bool, Malformed>;
+
+fn copy_entries(
+    nodes: &BTreeMap<Arc<str>, Node>,
+    map: StoredValue<'_>,
+    out: &mut Vec<u8>,
+) -> HasParts {
+    let (start, mut entries) = (out.len(), map.entries());
+    for (name, node) in nodes {
+        let Some(value) = entries.seek(name.as_bytes())? else { continue };
+        let before = out.len();
+        if !put_entry(out, name.as_bytes(), |out| node.copy(value, out))? {
+            out.truncate(before);
+        }
+    }
+    Ok(out.len() > start)
+}
+
+fn copy_elements(
+    nodes: &BTreeMap<u32, Node>,
+    list: StoredValue<'_>,
+    out: &mut Vec<u8>,
+) -> HasParts {
+    let (start, mut elements) = (out.len(), list.elements().zip(0..));
+    for (index, node) in nodes {
+        let Some((value, _)) = elements.find(|(it, at)| at == index || it.is_err()) else { break };
+        let before = out.len();
+        if !put_list_element(out, |out| node.copy(value?, out))? {
+            out.truncate(before);
+        }
+    }
+    Ok(out.len() > start)
 }
 
 impl Node {
+    /// Appends the selected parts of an encoded value.
+    fn copy(&self, encoded: &[u8], out: &mut Vec<u8>) -> HasParts {
+        let value = StoredValue::parse(encoded)?;
+        match (self, value.kind) {
+            (Self::Whole, _) => {
+                out.extend_from_slice(encoded);
+                Ok(true)
+            }
+            (Self::Map(nodes), AttributeType::M) => {
+                put_map(out, |out| copy_entries(nodes, value, out))
+            }
+            (Self::List(nodes), AttributeType::L) => {
+                put_list(out, |out| copy_elements(nodes, value, out))
+            }
+            _ => Ok(false),
+        }
+    }
+
     fn project(&self, value: &AttributeValue) -> Option<AttributeValue> {
         match (self, value) {
             (Self::Whole, _) => Some(value.clone()),

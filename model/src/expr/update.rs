@@ -13,14 +13,14 @@ mod apply;
 mod check;
 mod parse;
 
-use std::sync::Arc;
-
 use super::path::Path;
 use super::resolve::{Resolver, Source};
 use super::substitutions::Substitutions;
 use super::tree::PathTree;
 use super::{ExpressionKind, words};
+use crate::codec::EncodedItem;
 use crate::error::Result;
+use crate::expr::constant::Constant;
 use crate::value::{AttributeValue, Item};
 
 /// A parsed update expression: its `SET`, `REMOVE`, `ADD` and `DELETE` actions.
@@ -42,9 +42,9 @@ enum Change {
     Set(SetValue),
     Remove,
     /// Adds a number, or elements to a set.
-    Add(Arc<AttributeValue>),
+    Add(Constant),
     /// Removes elements from a set.
-    Delete(Arc<AttributeValue>),
+    Delete(Constant),
 }
 
 /// The value of a `SET` action.
@@ -152,6 +152,21 @@ impl Update {
     /// item. The caller checks the size of the whole item.
     pub fn apply(&self, old: &Item) -> Result<Item> {
         apply::apply(&self.actions, old)
+    }
+
+    /// Like [`apply`](Self::apply), for a stored item.
+    ///
+    /// # Errors
+    /// The errors of `apply`. `InternalServerError` if the item is malformed.
+    #[doc(hidden)]
+    pub fn apply_stored(&self, old: &EncodedItem) -> Result<EncodedItem> {
+        let names = self.paths().chain(self.operands()).map(|path| &**path.root()).collect();
+        old.replace(&names, &self.apply(&old.select(&names)?.decode_stored()?)?)
+    }
+
+    /// Like [`touched`](Self::touched), for a stored item. `None` if it has no such parts.
+    pub(crate) fn touched_stored(&self, image: &EncodedItem) -> Result<Option<EncodedItem>> {
+        Ok(Some(self.tree.project_stored(image)?).filter(|it| !it.as_bytes().is_empty()))
     }
 
     /// Returns the parts of an item that the update's paths select: from the old item for

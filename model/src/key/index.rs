@@ -165,6 +165,15 @@ impl LocalIndex {
         item.attributes(&names.into_iter().collect::<Vec<_>>()).map(Some)
     }
 
+    /// Like [`attributes_of`](Self::attributes_of), for a stored item.
+    pub(crate) fn entry_of(
+        &self,
+        table: &KeySchema,
+        item: &EncodedItem,
+    ) -> Result<Option<EncodedItem>> {
+        self.projected(table).map(|names| item.select(&names)).transpose()
+    }
+
     /// The names of the attributes that the index contains. `None` means all.
     pub(crate) fn projected<'a>(&'a self, table: &'a KeySchema) -> Option<BTreeSet<&'a str>> {
         let included = match &self.projection {

@@ -4,11 +4,13 @@
 //! nested values (`SELECT a.b` returns an attribute `b`), and applies conditions on key attributes,
 //! which a Query's filter does not allow.
 
-use crate::codec::EncodedItem;
+use std::collections::BTreeMap;
+
+use crate::codec::{EncodedItem, put_entry};
 use crate::error::Result;
 use crate::expr::Condition;
+use crate::expr::lookup::Lookup;
 use crate::expr::path::{Element, Path};
-use crate::value::Item;
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Selection {
@@ -21,20 +23,23 @@ pub(super) struct Selection {
 impl Selection {
     /// Returns the selected parts of an item. `None` if the item does not meet the condition.
     pub(super) fn apply(&self, item: EncodedItem) -> Result<Option<EncodedItem>> {
-        if self.columns.is_empty() && self.filter.is_none() {
-            return Ok(Some(item));
-        }
-        let decoded = item.decode_stored()?;
-        if self.filter.as_ref().is_some_and(|filter| !filter.holds(&decoded)) {
+        if let Some(filter) = &self.filter
+            && !filter.holds_stored(&item)?
+        {
             return Ok(None);
         }
         if self.columns.is_empty() {
             return Ok(Some(item));
         }
-        let columns = self.columns.iter();
-        let found = columns.filter_map(|(name, path)| Some((name.clone(), path.get(&decoded)?)));
-        let found: Item = found.map(|(name, value)| (name, value.clone())).collect();
-        Ok(Some(EncodedItem::encode(&found)))
+        let (mut lookup, mut found) = (Lookup::new(&item), BTreeMap::new());
+        for (name, path) in &self.columns {
+            found.extend(lookup.get(path)?.map(|value| (name, value)));
+        }
+        let mut out = Vec::new();
+        for (name, value) in found {
+            put_entry(&mut out, name.as_bytes(), |out| out.extend_from_slice(value));
+        }
+        Ok(Some(EncodedItem::from_bytes(out.into())))
     }
 }
 

@@ -105,8 +105,8 @@ impl IndexScan {
         let (Some(index), Some(filter)) = (index, filter) else { return Ok(Answer::Scan(page)) };
         let mut items = Vec::new();
         for item in page.items {
-            let entry = index.attributes_of(schema, &item)?;
-            if entry.is_none_or(|entry| filter.holds(&entry)) {
+            let entry = index.entry_of(schema, &item)?;
+            if entry.map_or(Ok(true), |entry| filter.holds_stored(&entry))? {
                 items.push(project(projection.as_ref(), item)?);
             }
         }

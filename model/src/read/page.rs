@@ -13,7 +13,6 @@ use crate::expr::{Condition, Projection};
 use crate::key::{Key, LocalIndexKey};
 use crate::limits::PAGE_BYTES_MAX;
 use crate::schema::{KeySchema, LocalIndex};
-use crate::size::item_size;
 use crate::value::Item;
 
 /// The filter, projection and limit that a Query or Scan applies to the items it reads.
@@ -41,8 +40,7 @@ impl Selection {
         let Some(index) = self.index.as_ref().filter(|_| !self.whole_items) else {
             return Ok(item);
         };
-        let has = index.attributes_of(&self.schema, &item)?;
-        Ok(has.map_or(item, |attributes| EncodedItem::encode(&attributes)))
+        Ok(index.entry_of(&self.schema, &item)?.unwrap_or(item))
     }
 
     /// Whether a read of a local index also reads the items, because it returns attributes that the
@@ -153,11 +151,11 @@ impl<'a> PageBuilder<'a> {
     fn count_usage(&mut self, item: &EncodedItem, size: usize) -> Result<()> {
         let Selection { index, schema, .. } = self.selection;
         let entry = match index {
-            Some(index) => index.attributes_of(schema, item)?,
+            Some(index) => index.entry_of(schema, item)?,
             None => None,
         };
         if let Some(usage) = &mut self.usage {
-            usage.bytes += entry.map_or(size, |attributes| item_size(&attributes)) as u64;
+            usage.bytes += entry.map_or(Ok(size), |entry| entry.stored_size())? as u64;
             if self.fetches_items {
                 usage.fetched_units += read_units(size as u64);
             }
@@ -173,20 +171,15 @@ impl<'a> PageBuilder<'a> {
         {
             return Ok(());
         }
-        let tree = if filter.is_some() || projection.is_some() {
-            item.decode_stored()?
-        } else {
-            Item::new()
-        };
         if let Some(filter) = filter
-            && !filter.holds(&tree)
+            && !filter.holds_stored(&item)?
         {
             return Ok(());
         }
         self.count += 1;
         if !count_only {
             self.items.push(match projection {
-                Some(projection) => EncodedItem::encode(&projection.project(&tree)),
+                Some(projection) => projection.project_stored(&item)?,
                 None => self.selection.apply_index_projection(item)?,
             });
         }

@@ -7,10 +7,9 @@ use crate::error::{Error, ErrorCode, Result};
 use crate::expr::Update;
 use crate::limits::{ITEM_BYTES_MAX, LOGGED_WRITE_BYTES_MAX};
 use crate::schema::KeySchema;
-use crate::value::Item;
 
 impl PreparedWrite {
-    /// Decides how the write changes its item. `old` is the existing item. If it is absent,
+    /// Decides how the write changes its item. `old` is the stored item. If it is absent,
     /// conditions see an item without attributes. `schema` is the key schema with which the write
     /// was prepared.
     ///
@@ -19,13 +18,8 @@ impl PreparedWrite {
     /// new item would be too large or nested too deeply. Nothing changes then.
     /// `InternalServerError` if `old` is malformed.
     pub fn evaluate(&self, schema: &KeySchema, old: Option<&EncodedItem>) -> Result<Decision> {
-        let tree = if self.needs_old_attributes() {
-            old.map(EncodedItem::decode_stored).transpose()?.unwrap_or_default()
-        } else {
-            Item::new()
-        };
         if let Some(condition) = &self.condition
-            && !condition.holds(&tree)
+            && !condition.holds_stored(old.unwrap_or(&EncodedItem::default()))?
         {
             let item = if self.return_old_on_condition_failure { old.cloned() } else { None };
             return Ok(Decision::ConditionFailed { item });
@@ -33,7 +27,7 @@ impl PreparedWrite {
         match &self.action {
             Action::Put(image) => Ok(self.put(old, image)),
             Action::Delete => Ok(self.delete(old)),
-            Action::Update(update) => self.update(schema, old, tree, update.as_ref()),
+            Action::Update(update) => self.update(schema, old, update.as_ref()),
         }
     }
 
@@ -50,11 +44,6 @@ impl PreparedWrite {
             Action::Delete => Some(None),
             Action::Update(_) => None,
         }
-    }
-
-    /// Whether the evaluation needs the attributes of the old item.
-    const fn needs_old_attributes(&self) -> bool {
-        self.condition.is_some() || matches!(self.action, Action::Update(Some(_)))
     }
 
     fn put(&self, old: Option<&EncodedItem>, image: &EncodedItem) -> Decision {
@@ -86,27 +75,26 @@ impl PreparedWrite {
         &self,
         schema: &KeySchema,
         old: Option<&EncodedItem>,
-        old_tree: Item,
         update: Option<&Update>,
     ) -> Result<Decision> {
+        let only_key = || EncodedItem::encode(&self.key.to_attributes(schema));
         let (image, touched) = match (update, old) {
             (None, Some(old)) => (old.clone(), None),
-            (None, None) => (EncodedItem::encode(&self.key.to_attributes(schema)), None),
+            (None, None) => (only_key(), None),
             (Some(update), None) if !update.makes_item() => {
                 return Ok(Decision::Unchanged { attributes: None });
             }
             (Some(update), _) => {
-                let before = if old.is_some() { old_tree } else { self.key.to_attributes(schema) };
-                let after = update.apply(&before)?;
+                let before = old.cloned().unwrap_or_else(only_key);
+                let after = update.apply_stored(&before)?;
                 let touched = match self.return_values {
                     // For a new item, `before` has only key attributes. An update cannot change
                     // them, so no attributes are returned.
-                    ReturnValues::UpdatedOld => update.touched(&before),
-                    ReturnValues::UpdatedNew => update.touched(&after),
-                    _ => Item::new(),
+                    ReturnValues::UpdatedOld => update.touched_stored(&before)?,
+                    ReturnValues::UpdatedNew => update.touched_stored(&after)?,
+                    _ => None,
                 };
-                let touched = (!touched.is_empty()).then(|| EncodedItem::encode(&touched));
-                (EncodedItem::encode(&after), touched)
+                (after, touched)
             }
         };
         let is_too_long = image.as_bytes().len() > LOGGED_WRITE_BYTES_MAX;

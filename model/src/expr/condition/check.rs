@@ -3,9 +3,8 @@
 use std::cmp::Ordering;
 use std::fmt;
 
-use super::eval::order;
 use super::parse::{RawCondition, RawStep, RawTest};
-use super::{Comparator, Condition, Operand, Predicate, Source, Step};
+use super::{Comparator, Condition, Operand, Predicate, Source, Step, order};
 use crate::error::{Error, Result};
 use crate::expr::path::Path;
 use crate::expr::resolve::Resolver;

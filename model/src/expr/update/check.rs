@@ -1,10 +1,9 @@
 //! Converts a raw update to an [`Update`]: resolves placeholders, and checks paths and operands.
 
-use std::sync::Arc;
-
 use super::parse::{Operator, RawAction, RawSection, Section};
 use super::{Action, Change, Operand, SetValue, Update};
 use crate::error::{Error, Result};
+use crate::expr::constant::Constant;
 use crate::expr::path::Path;
 use crate::expr::resolve::{Resolver, Source};
 use crate::expr::syntax::Term;
@@ -70,7 +69,7 @@ fn addend<'t>(
     resolver: &mut Resolver<'_, '_>,
     section: Section,
     terms: &mut impl Iterator<Item = Term<'t>>,
-) -> Result<Arc<AttributeValue>> {
+) -> Result<Constant> {
     let Some(Term::Value(key)) = terms.next() else {
         return Err(Error::internal("an operand is missing"));
     };

@@ -279,8 +279,8 @@ impl PartitionEvaluator {
 }
 
 pub(super) fn size_of(item: &EncodedItem, key: &Bytes) -> Result<u64> {
-    match item.check() {
-        Ok(checked) => Ok(checked.size as u64),
+    match item.stored_size() {
+        Ok(size) => Ok(size as u64),
         Err(error) => {
             Err(Error::corruption(format!("item {}", hex(key)), 0, error.message().to_owned()))
         }
