@@ -28,13 +28,20 @@ use stator_model::{AttributeValue, EncodedItem, Item, Number};
 use self::typed::Typed;
 use crate::v1::{self, attribute_value::Value as Wire};
 
+mod escapes;
 mod keys;
+mod read;
 mod stored;
 mod typed;
+mod write;
 
+#[doc(hidden)]
+pub use read::read_item;
 #[doc(hidden)]
 pub use stored::Encoded;
 pub use typed::TypedItem;
+#[doc(hidden)]
+pub use write::{Stored, write_answer};
 
 #[cfg(test)]
 mod tests;

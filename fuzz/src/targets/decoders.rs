@@ -11,6 +11,7 @@ use stator_model::partiql::{Diagnosis, ReadOptions, Statement, TransactStatement
 use stator_model::schema::{KeyAttribute, KeySchema, KeyType};
 use stator_model::{Answer, AttributeValue, EncodedItem, Item, Number, Request};
 use stator_proto::json as as_json;
+use stator_proto::json;
 use stator_proto::operation::{decode_answer, decode_request, encode_answer, encode_request};
 use stator_proto::peer::v1::Operation;
 use stator_storage::configuration::{Configuration, Role};
@@ -22,17 +23,42 @@ use stator_storage::partition::entry::Write;
 
 use super::planted;
 
+/// Reads any bytes as a stored item. If they are the canonical form of `tree`, the results agree.
+fn read_as_stored(stored: &EncodedItem, tree: Option<&Item>) {
+    let filter = b"contains(l, m.x) OR size(s) > a OR contains(ns, :n) OR l[1] BETWEEN n AND a";
+    let filter = parsed(filter, |text, with| Condition::parse(ExpressionKind::Filter, text, with));
+    let projection = parsed(b"a, l[0].x, l[2], m.x, s", Projection::parse).expect("valid");
+    let update = parsed(b"SET b = if_not_exists(l[0], :n) REMOVE m", Update::parse).expect("valid");
+    let holds = filter.expect("valid").holds_stored(stored);
+    let (part, after) = (projection.project_stored(stored), update.apply_stored(stored));
+    let (size, mut json) = (stored.stored_size(), Vec::new());
+    let written = json::write_answer(&mut json, &json::Stored(stored));
+    let Some(tree) = tree else { return };
+    assert!(holds.is_ok() && written.is_ok());
+    assert_eq!(size, Ok(stator_model::size::item_size(tree)));
+    assert_eq!(part, Ok(EncodedItem::encode(&projection.project(tree))));
+    assert_eq!(after, update.apply(tree).map(|it| EncodedItem::encode(&it)));
+    let mut plain = Vec::new();
+    json::write_answer(&mut plain, &json::TypedItem(tree)).expect("valid");
+    assert_eq!(json, plain);
+    let (text, mut values_left) = (std::str::from_utf8(&json).expect("text"), usize::MAX);
+    let again = json::read_item(text, &mut Default::default(), &mut values_left);
+    assert_eq!(again.as_ref(), Some(stored));
+}
+
 /// Encoded items: every item that decodes has a canonical form, which decodes to the same item.
 pub fn items(data: &[u8]) {
     let given = EncodedItem::from_bytes(Bytes::copy_from_slice(data));
     let decoded = given.decode();
     let checked = given.check();
     assert_eq!(decoded.is_ok(), checked.is_ok(), "{decoded:?} {checked:?}");
+    read_as_stored(&given, decoded.as_ref().ok().filter(|it| EncodedItem::encode(it) == given));
     let Ok(item) = decoded else { return };
     let canonical = EncodedItem::encode(&item);
     assert_eq!(canonical.decode().as_ref(), Ok(&item));
     let (made, size) = given.canonicalize().expect("a valid item has a canonical form");
     assert_eq!(made, canonical);
+    read_as_stored(&canonical, Some(&item));
     assert_eq!(size, stator_model::size::item_size(&item));
     for name in item.keys() {
         assert_eq!(canonical.attribute(name).as_ref().map(Option::as_ref), Ok(item.get(name)));
@@ -179,6 +205,7 @@ pub fn updates(data: &[u8]) {
         if let Ok(after) = update.apply(&before) {
             let encoded = EncodedItem::encode(&after);
             assert_eq!(encoded.decode().as_ref(), Ok(&after));
+            assert_eq!(update.apply_stored(&EncodedItem::encode(&before)), Ok(encoded));
             let touched = update.touched(&after);
             assert!(touched.keys().all(|name| after.contains_key(name)));
             let list = || after.get("l").and_then(|list| list.as_l()).map_or(0, <[_]>::len);
@@ -195,6 +222,8 @@ pub fn projections(data: &[u8]) {
     let whole = sample();
     let cut = projection.project(&whole);
     assert!(cut.keys().all(|name| whole.contains_key(name)));
+    let stored = projection.project_stored(&EncodedItem::encode(&whole));
+    assert_eq!(stored, Ok(EncodedItem::encode(&cut)));
     assert_eq!(projection.project(&Item::new()), Item::new());
     planted::bug(&[&|| cut.len() > 4, &|| cut.len() > 5, &|| cut.len() > 6]);
 }

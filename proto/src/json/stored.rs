@@ -1,4 +1,4 @@
-//! Serializes an encoded item as DynamoDB JSON, without decoding it first.
+//! Serializes an encoded item as DynamoDB JSON, with any serializer. `write` is faster for answers.
 
 use base64::display::Base64Display;
 use base64::engine::general_purpose::STANDARD as BASE64;

@@ -2,13 +2,31 @@
 
 use std::collections::BTreeMap;
 
-use serde::Serialize;
+use serde::{Serialize, Serializer};
 use stator_model::api::{
     BatchGetItemAnswer, BatchWriteItemAnswer, ConsumedCapacity, GetItemAnswer,
     ItemCollectionMetrics, KeysAndAttributes, Names, Request, Select, WriteRequest,
 };
 use stator_model::{EncodedItem, Item};
-use stator_proto::json::{Encoded, TypedItem};
+use stator_proto::json::{Stored, TypedItem, write_answer};
+
+use crate::runtime::give_way;
+
+/// Writes an answer that can contain stored items.
+pub(super) fn to_json(answer: &impl Serialize) -> serde_json::Result<Vec<u8>> {
+    to_json_with([], answer)
+}
+
+/// Like [`to_json`], into a buffer that is likely to fit these items.
+fn to_json_with<'a>(
+    items: impl IntoIterator<Item = &'a EncodedItem>,
+    answer: &impl Serialize,
+) -> serde_json::Result<Vec<u8>> {
+    // Binaries grow by a third, and short attributes by about a quarter.
+    let bytes: usize = items.into_iter().map(|item| item.as_bytes().len() * 11 / 8 + 8).sum();
+    let mut json = Vec::with_capacity(128 + bytes);
+    write_answer(&mut json, answer).map(|()| json)
+}
 
 /// Writes the answer of GetItem.
 pub(super) fn write_got(
@@ -16,11 +34,8 @@ pub(super) fn write_got(
     consumed: &[ConsumedCapacity],
 ) -> serde_json::Result<Vec<u8>> {
     let item = answer.item.as_ref();
-    // Binaries grow by a third.
-    let mut json = Vec::with_capacity(64 + item.map_or(0, |item| item.as_bytes().len() * 3 / 2));
     let consumed_capacity = consumed.first().map(Consumed::new);
-    serde_json::to_writer(&mut json, &GetItemBody { item: item.map(Encoded), consumed_capacity })?;
-    Ok(json)
+    to_json_with(item, &GetItemBody { item: item.map(Stored), consumed_capacity })
 }
 
 pub(super) fn write_batch_get(
@@ -29,13 +44,16 @@ pub(super) fn write_batch_get(
 ) -> serde_json::Result<Vec<u8>> {
     let responses = answer.responses.iter();
     let unprocessed = answer.unprocessed_keys.iter();
-    serde_json::to_vec(&BatchGetBody {
-        responses: responses.map(|(name, items)| (name, encoded(items))).collect(),
-        unprocessed_keys: unprocessed
-            .map(|(name, get)| (name, UnprocessedKeys::new(get)))
-            .collect(),
-        consumed_capacity: consumed.iter().map(Consumed::new).collect(),
-    })
+    to_json_with(
+        answer.responses.values().flatten(),
+        &BatchGetBody {
+            responses: responses.map(|(name, items)| (name, Items(items))).collect(),
+            unprocessed_keys: unprocessed
+                .map(|(name, get)| (name, UnprocessedKeys::new(get)))
+                .collect(),
+            consumed_capacity: consumed.iter().map(Consumed::new).collect(),
+        },
+    )
 }
 
 pub(super) fn write_batch_write(
@@ -43,7 +61,7 @@ pub(super) fn write_batch_write(
     consumed: &[ConsumedCapacity],
 ) -> serde_json::Result<Vec<u8>> {
     let unprocessed = answer.unprocessed_items.iter();
-    serde_json::to_vec(&BatchWriteBody {
+    to_json(&BatchWriteBody {
         unprocessed_items: unprocessed
             .map(|(name, writes)| (name, writes.iter().map(UnprocessedWrite::new).collect()))
             .collect(),
@@ -59,8 +77,8 @@ pub(super) fn write_item(
     consumed: &[ConsumedCapacity],
 ) -> serde_json::Result<Vec<u8>> {
     let consumed_capacity = consumed.first().map(Consumed::new);
-    serde_json::to_vec(&WriteItemBody {
-        attributes: attributes.map(Encoded),
+    to_json(&WriteItemBody {
+        attributes: attributes.map(Stored),
         item_collection_metrics: metrics.map(Metrics::new),
         consumed_capacity,
     })
@@ -80,10 +98,10 @@ pub(super) fn write_page(
         Request::Scan(scan) => scan.select,
         _ => None,
     };
-    let items = (select != Some(Select::Count)).then(|| encoded(items));
+    let shown = (select != Some(Select::Count)).then(|| Items(items));
     let last_evaluated_key = last_evaluated_key.map(TypedItem);
-    let page = Page { items, count, scanned_count, last_evaluated_key, consumed_capacity };
-    serde_json::to_vec(&page)
+    let page = Page { items: shown, count, scanned_count, last_evaluated_key, consumed_capacity };
+    to_json_with(items, &page)
 }
 
 pub(super) fn metrics_by_table(
@@ -92,15 +110,20 @@ pub(super) fn metrics_by_table(
     tables.iter().map(|(name, all)| (name, all.iter().map(Metrics::new).collect())).collect()
 }
 
-pub(super) fn encoded(items: &[EncodedItem]) -> Vec<Encoded<'_>> {
-    items.iter().map(Encoded).collect()
+/// A list of stored items in an answer.
+pub(super) struct Items<'a>(pub(super) &'a [EncodedItem]);
+
+impl Serialize for Items<'_> {
+    fn serialize<S: Serializer>(&self, json: S) -> Result<S::Ok, S::Error> {
+        json.collect_seq(self.0.iter().inspect(|_| give_way()).map(Stored))
+    }
 }
 
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
 struct GetItemBody<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
-    item: Option<Encoded<'a>>,
+    item: Option<Stored<'a>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     consumed_capacity: Option<Consumed<'a>>,
 }
@@ -109,7 +132,7 @@ struct GetItemBody<'a> {
 #[serde(rename_all = "PascalCase")]
 struct WriteItemBody<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
-    attributes: Option<Encoded<'a>>,
+    attributes: Option<Stored<'a>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     item_collection_metrics: Option<Metrics<'a>>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -194,7 +217,7 @@ impl<'a> Consumed<'a> {
 #[serde(rename_all = "PascalCase")]
 struct Page<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
-    items: Option<Vec<Encoded<'a>>>,
+    items: Option<Items<'a>>,
     count: u32,
     scanned_count: u32,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -206,7 +229,7 @@ struct Page<'a> {
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
 struct BatchGetBody<'a> {
-    responses: BTreeMap<&'a String, Vec<Encoded<'a>>>,
+    responses: BTreeMap<&'a String, Items<'a>>,
     unprocessed_keys: BTreeMap<&'a String, UnprocessedKeys<'a>>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     consumed_capacity: Vec<Consumed<'a>>,
@@ -251,7 +274,7 @@ enum UnprocessedWrite<'a> {
     #[serde(rename = "PutRequest")]
     Put {
         #[serde(rename = "Item")]
-        item: Encoded<'a>,
+        item: Stored<'a>,
     },
     #[serde(rename = "DeleteRequest")]
     Delete {
@@ -263,7 +286,7 @@ enum UnprocessedWrite<'a> {
 impl<'a> UnprocessedWrite<'a> {
     const fn new(write: &'a WriteRequest) -> Self {
         match write {
-            WriteRequest::Put(item) => Self::Put { item: Encoded(item) },
+            WriteRequest::Put(item) => Self::Put { item: Stored(item) },
             WriteRequest::Delete(key) => Self::Delete { key: TypedItem(key) },
         }
     }

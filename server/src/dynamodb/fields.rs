@@ -3,10 +3,12 @@
 
 use stator_model::api::{Names, Values};
 use stator_model::shape::{Document, Field};
-use stator_model::{AttributeValue, Error, Item, Result};
+use stator_model::{AttributeValue, EncodedItem, Error, Item, Result};
 
 use super::value::{is_unreadable, unreadable};
 
+/// The member with the item of a put.
+pub(super) const ITEM: &str = "Item";
 pub(super) const NAMES: &str = "ExpressionAttributeNames";
 pub(super) const VALUES: &str = "ExpressionAttributeValues";
 
@@ -125,6 +127,15 @@ impl<'a> Fields<'a> {
         match self.take(name) {
             Some(Document::Item(item)) => item.map(Some).map_err(|invalid| invalid.error),
             _ => Ok(None),
+        }
+    }
+
+    /// Removes and returns the item of a put. The reader has usually translated it.
+    pub(super) fn item_to_put(&mut self) -> Result<EncodedItem> {
+        match self.take(ITEM) {
+            Some(Document::Value(Ok(AttributeValue::B(item)))) => Ok(EncodedItem::from_bytes(item)),
+            Some(Document::Item(item)) => Ok(EncodedItem::encode(&item.map_err(|it| it.error)?)),
+            _ => Ok(EncodedItem::default()),
         }
     }
 

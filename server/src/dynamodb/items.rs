@@ -7,7 +7,7 @@ use stator_model::api::{
     ReturnValues, Scan, Segment, Select, UpdateItem, WriteRequest,
 };
 use stator_model::shape::Document;
-use stator_model::{EncodedItem, Error, Result};
+use stator_model::{Error, Result};
 
 use super::fields::Fields;
 use super::legacy;
@@ -17,7 +17,7 @@ use super::value::unreadable;
 pub(super) fn put_item(mut fields: Fields<'_>) -> Result<PutItem> {
     Ok(PutItem {
         table_name: fields.table_name(),
-        item: EncodedItem::encode(&fields.item("Item")?.unwrap_or_default()),
+        item: fields.item_to_put()?,
         condition_expression: fields.text("ConditionExpression"),
         expression_attribute_names: fields.names()?,
         expression_attribute_values: fields.values()?,
@@ -148,10 +148,7 @@ pub(super) fn batch_write_item(mut fields: Fields<'_>) -> Result<BatchWriteItem>
 
 fn write_request(mut fields: Fields<'_>) -> Result<WriteRequest> {
     match (fields.structure("PutRequest"), fields.structure("DeleteRequest")) {
-        (Some(mut put), None) => {
-            let item = put.item("Item")?.unwrap_or_default();
-            Ok(WriteRequest::Put(EncodedItem::encode(&item)))
-        }
+        (Some(mut put), None) => put.item_to_put().map(WriteRequest::Put),
         (None, Some(mut delete)) => {
             Ok(WriteRequest::Delete(delete.item("Key")?.unwrap_or_default()))
         }

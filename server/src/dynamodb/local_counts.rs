@@ -50,7 +50,7 @@ async fn count(node: &NodeParts, table_name: &str, index_name: String) -> Option
         let page = node.service.scan(&scan, &cx).await.ok()?;
         items += page.scanned_count;
         for item in &page.items {
-            bytes += item.check().ok()?.size;
+            bytes += item.stored_size().ok()?;
         }
         let Some(key) = page.last_evaluated_key else { return Some((items, bytes)) };
         if items > ITEMS_MAX || bytes > PAGE_BYTES_MAX || is_late() {

@@ -58,6 +58,7 @@ mod tables;
 mod tags;
 #[cfg(test)]
 mod tests;
+mod tokens;
 mod transactions;
 mod transfers;
 mod typed;
@@ -294,6 +295,9 @@ impl Call {
         let mut consumed = cx.consumed_capacity();
         self.arns.restore(&mut answer);
         self.arns.restore_consumed(&mut consumed);
+        if typed::is_large(&answer) {
+            return Box::pin(typed::write_large(request.clone(), answer, consumed)).await;
+        }
         typed::write(request, &answer, &consumed)
     }
 }

@@ -17,11 +17,11 @@ use stator_model::limits::PAGE_BYTES_MAX;
 use stator_model::partiql::{Plan, ReadOptions, Statement};
 use stator_model::policy::Need;
 use stator_model::{EncodedItem, Result};
-use stator_proto::json::{Encoded, TypedItem};
+use stator_proto::json::TypedItem;
 
 pub(crate) use self::batch::Batch;
 pub(crate) use self::transaction::Transaction;
-use super::answer::{Consumed, encoded};
+use super::answer::{Consumed, Items, to_json};
 use super::fields::Fields;
 use super::items::returns_old;
 use super::unwritable;
@@ -118,12 +118,12 @@ impl Execution {
         let consumed = cx.consumed_capacity();
         let last_evaluated_key = end.as_ref().and_then(|(end, _)| end.exclusive_start_key.as_ref());
         let executed = Executed {
-            items: encoded(&items),
+            items: Items(&items),
             next_token: end.as_ref().map(|(end, is_split)| token::write(self.hash, end, *is_split)),
             last_evaluated_key: last_evaluated_key.map(TypedItem),
             consumed_capacity: consumed.first().map(Consumed::new),
         };
-        serde_json::to_vec(&executed).map_err(unwritable)
+        to_json(&executed).map_err(unwritable)
     }
 
     /// Runs the statement's requests one by one until a page is full. Returns the items, and the
@@ -172,7 +172,7 @@ impl Execution {
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
 struct Executed<'a> {
-    items: Vec<Encoded<'a>>,
+    items: Items<'a>,
     #[serde(skip_serializing_if = "Option::is_none")]
     next_token: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]

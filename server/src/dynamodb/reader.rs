@@ -4,6 +4,9 @@
 //! of the wrong JSON type ends the request at once. An invalid attribute value, such as a malformed
 //! number, is kept for later, because violations of the shape are reported first.
 //!
+//! The item of a put is translated directly to its stored form, and the document has it as a binary
+//! value. If anything fails, the request is read again with items as trees, which decides the error.
+//!
 //! `serde_json` refuses more than 128 nested arrays and objects, so the recursion here is bounded.
 
 use std::borrow::Cow;
@@ -11,18 +14,21 @@ use std::cell::{Cell, RefCell};
 use std::fmt;
 
 use serde::de::{DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
+use serde_json::value::RawValue;
+use stator_model::AttributeValue;
+use stator_model::codec::ItemWriter;
 use stator_model::limits::TOP_LEVEL;
 use stator_model::shape::{Document, Field, Kind, Shape};
+use stator_proto::json::read_item;
 
 use super::arns::TableArns;
 use super::error::Refusal;
+use super::fields::ITEM;
+use super::tokens::{Parent, SILENT, Token};
 use super::value;
 
 /// The key under which `serde_json` returns the text of a number that is not a 64-bit integer.
-const NUMBER: &str = "$serde_json::private::Number";
-
-/// The empty error message that DynamoDB sends for an unexpected array or invalid JSON.
-const SILENT: &str = "";
+pub(super) const NUMBER: &str = "$serde_json::private::Number";
 
 /// Reads a request with this shape. Returns its members, and the ARNs by which it names tables.
 ///
@@ -33,8 +39,32 @@ pub(super) fn read<'a>(
     shape: &'static Shape,
     body: &'a [u8],
 ) -> Result<(Vec<Field<'a>>, TableArns), Refusal> {
-    let state = ReadState::default();
-    let mut json = serde_json::Deserializer::from_slice(body);
+    read_direct(shape, body).map_or_else(|| read_plain(shape, body), Ok)
+}
+
+/// Reads a usual, valid request, and translates its items directly.
+pub(super) fn read_direct<'a>(
+    shape: &'static Shape,
+    body: &'a [u8],
+) -> Option<(Vec<Field<'a>>, TableArns)> {
+    let json = serde_json::Deserializer::from_str(simdutf8::basic::from_utf8(body).ok()?);
+    read_with(shape, json, Some(RefCell::default())).ok()
+}
+
+/// Reads any request, with its items as trees.
+pub(super) fn read_plain<'a>(
+    shape: &'static Shape,
+    body: &'a [u8],
+) -> Result<(Vec<Field<'a>>, TableArns), Refusal> {
+    read_with(shape, serde_json::Deserializer::from_slice(body), None)
+}
+
+fn read_with<'a>(
+    shape: &'static Shape,
+    mut json: serde_json::Deserializer<impl serde_json::de::Read<'a>>,
+    writer: Option<RefCell<ItemWriter>>,
+) -> Result<(Vec<Field<'a>>, TableArns), Refusal> {
+    let state = ReadState { writer, ..ReadState::default() };
     let seed = Seed { shape, parent: Parent::Structure, level: TOP_LEVEL, state: &state };
     let document = seed.deserialize(&mut json);
     match document.and_then(|document| json.end().map(|()| document)) {
@@ -69,9 +99,24 @@ pub(super) struct ReadState {
     arns: RefCell<TableArns>,
     elements: Cell<usize>,
     values: Cell<usize>,
+    /// Translates the items of puts. Without it, they become trees.
+    writer: Option<RefCell<ItemWriter>>,
 }
 
 impl ReadState {
+    fn translate<'a, E: serde::de::Error>(
+        &self,
+        json: &RawValue,
+        writer: &mut ItemWriter,
+    ) -> Result<Document<'a>, E> {
+        let mut left = VALUES_MAX.saturating_sub(self.values.get());
+        let Some(item) = read_item(json.get(), writer, &mut left) else {
+            return self.raise(SILENT);
+        };
+        self.values.set(VALUES_MAX - left);
+        Ok(Document::Value(Ok(AttributeValue::B(item.into_bytes()))))
+    }
+
     /// Counts an object field or list element against `ELEMENTS_MAX`.
     fn count<E: serde::de::Error>(&self) -> Result<(), E> {
         self.count_in(&self.elements, ELEMENTS_MAX)
@@ -97,75 +142,6 @@ impl ReadState {
     ) -> Result<T, E> {
         self.text.set(text.into());
         Err(E::custom(""))
-    }
-}
-
-/// The container of a value. DynamoDB's error texts depend on it.
-#[derive(Clone, Copy, PartialEq)]
-pub(super) enum Parent {
-    /// A structure.
-    Structure,
-    /// A list or map.
-    Collection,
-}
-
-/// The type of an unexpected JSON token.
-#[derive(Clone, Copy)]
-enum Token {
-    True,
-    False,
-    Number,
-    Decimal,
-    Text,
-    Array,
-    Object,
-}
-
-impl Token {
-    /// DynamoDB's name for the token. Arrays and objects have none.
-    const fn name(self) -> &'static str {
-        match self {
-            Self::True => "TRUE_VALUE",
-            Self::False => "FALSE_VALUE",
-            Self::Number => "NUMBER_VALUE",
-            Self::Decimal => "DECIMAL_VALUE",
-            Self::Text => "STRING_VALUE",
-            Self::Array | Self::Object => "",
-        }
-    }
-
-    /// The token for the text of a number.
-    fn of_number(text: &str) -> Self {
-        if text.contains(['.', 'e', 'E']) { Self::Decimal } else { Self::Number }
-    }
-
-    /// The error for this token if the shape expects another type.
-    fn unexpected(self, expected: &Kind, parent: Parent) -> Cow<'static, str> {
-        let scalar = match expected {
-            Kind::Boolean => "Boolean",
-            Kind::Integer => "Integer",
-            Kind::Long => "Long",
-            Kind::Time => "Date",
-            Kind::Text | Kind::Name | Kind::TableName | Kind::Enum(_) => "String",
-            _ => "",
-        };
-        match (self, parent) {
-            (Self::Array, _) => SILENT.into(),
-            (Self::Object, _) => "Start of structure or map found where not expected".into(),
-            _ if matches!(expected, Kind::Binary) => {
-                "only base-64-encoded strings are convertible to bytes".into()
-            }
-            (token, _) if !scalar.is_empty() => {
-                format!("{} cannot be converted to {scalar}", token.name()).into()
-            }
-            (_, Parent::Structure) => "Unexpected field type".into(),
-            // Inside a list or map, DynamoDB sends a message if it expected a structure, but not if
-            // it expected another list or map.
-            _ if matches!(expected, Kind::Value | Kind::Structure(_)) => {
-                "Unexpected value type in payload".into()
-            }
-            _ => SILENT.into(),
-        }
     }
 }
 
@@ -315,7 +291,13 @@ impl Seed<'_> {
             let is_table =
                 matches!(self.shape.kind, Kind::Map(Shape { kind: Kind::TableName, .. }, _));
             let name = if is_table { self.table_name(name) } else { name };
-            fields.push((name, members.json.next_value_seed(Seed { shape, parent, ..self })?));
+            let value = match (&self.state.writer, &shape.kind) {
+                (Some(writer), Kind::Item) if name == ITEM => {
+                    self.state.translate(members.json.next_value()?, &mut writer.borrow_mut())?
+                }
+                _ => members.json.next_value_seed(Seed { shape, parent, ..self })?,
+            };
+            fields.push((name, value));
         }
         let mut names: Vec<&str> = fields.iter().map(|(name, _)| name.as_ref()).collect();
         names.sort_unstable();

@@ -13,8 +13,9 @@ use stator_model::api::{
 use stator_model::schema::StreamView;
 use stator_model::shape::{Document, Field};
 use stator_model::stream::{ShardId, StartTime, StreamArn};
-use stator_proto::json::Encoded;
+use stator_proto::json::Stored;
 
+use super::answer::to_json;
 use super::description::key_schema;
 use super::fields::Fields;
 use super::schema::invalid;
@@ -169,7 +170,7 @@ pub(super) fn write_records(
     region: &str,
 ) -> serde_json::Result<Vec<u8>> {
     let records = answer.records.iter().filter(|it| it.event_name != EventName::Conflict);
-    serde_json::to_vec(&Records {
+    to_json(&Records {
         records: records.map(|record| Event::new(record, view, region)).collect(),
         next_shard_iterator: answer.next_shard_iterator.as_deref(),
     })
@@ -202,11 +203,11 @@ struct Event<'a> {
 struct Change<'a> {
     /// The time of the change, in whole seconds since the Unix epoch.
     approximate_creation_date_time: u64,
-    keys: Encoded<'a>,
+    keys: Stored<'a>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    new_image: Option<Encoded<'a>>,
+    new_image: Option<Stored<'a>>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    old_image: Option<Encoded<'a>>,
+    old_image: Option<Stored<'a>>,
     sequence_number: &'a str,
     size_bytes: u64,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -223,7 +224,7 @@ struct Identity {
 
 impl<'a> Event<'a> {
     fn new(record: &'a Record, view: Option<StreamView>, region: &'a str) -> Self {
-        let image = |image: &'a Option<EncodedItem>| image.as_ref().map(Encoded);
+        let image = |image: &'a Option<EncodedItem>| image.as_ref().map(Stored);
         let identity = Identity { principal_id: "dynamodb.amazonaws.com", r#type: "Service" };
         Self {
             event_id: &record.event_id,
@@ -233,7 +234,7 @@ impl<'a> Event<'a> {
             aws_region: region,
             dynamodb: Change {
                 approximate_creation_date_time: record.created_ms / 1000,
-                keys: Encoded(&record.keys),
+                keys: Stored(&record.keys),
                 new_image: image(&record.new_image),
                 old_image: image(&record.old_image),
                 sequence_number: &record.sequence_number,

@@ -13,6 +13,7 @@ mod regions;
 mod streams;
 pub(super) mod tables;
 mod transactions;
+mod translation;
 
 use serde_json::{Value, json};
 use stator_model::Item;

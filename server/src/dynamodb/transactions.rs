@@ -8,7 +8,7 @@ use stator_model::api::{
     TransactWriteItems, TransactWriteItemsAnswer,
 };
 use stator_model::{EncodedItem, Error, Result};
-use stator_proto::json::Encoded;
+use stator_proto::json::Stored;
 
 use super::answer::{Consumed, Metrics, UnitKind, metrics_by_table};
 use super::fields::Fields;
@@ -93,7 +93,7 @@ pub(super) struct TransactionBody<'a> {
 #[serde(rename_all = "PascalCase")]
 struct Response<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
-    item: Option<Encoded<'a>>,
+    item: Option<Stored<'a>>,
 }
 
 impl<'a> TransactionBody<'a> {
@@ -114,7 +114,7 @@ impl<'a> TransactionBody<'a> {
         items: impl Iterator<Item = Option<&'a EncodedItem>>,
         consumed: &'a [ConsumedCapacity],
     ) -> Self {
-        let responses = items.map(|item| Response { item: item.map(Encoded) });
+        let responses = items.map(|item| Response { item: item.map(Stored) });
         Self {
             responses: Some(responses.collect()),
             ..Self::with_capacity(UnitKind::Read, consumed)

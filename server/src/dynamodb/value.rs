@@ -15,7 +15,8 @@ use stator_model::shape::{Document, InvalidAttribute, Shape};
 use stator_model::{AttributeValue, Error, Item, Result};
 use stator_proto::v1::{self, attribute_value::Value as Wire};
 
-use super::reader::{DUPLICATE, Members, Parent, ReadState, Seed};
+use super::reader::{DUPLICATE, Members, ReadState, Seed};
+use super::tokens::Parent;
 
 const TYPES: [&str; 10] = ["S", "N", "B", "BOOL", "NULL", "SS", "NS", "BS", "L", "M"];
 

@@ -120,8 +120,5 @@ impl Service {
 
 /// The size of a stored item, as DynamoDB counts it.
 pub(super) fn stored_size(item: &EncodedItem) -> Result<u64> {
-    let size = item.check().map(|checked| checked.size as u64);
-    size.map_err(|error| {
-        Error::internal(format!("A stored item cannot be read: {}", error.message()))
-    })
+    item.stored_size().map(|size| size as u64)
 }

@@ -362,7 +362,7 @@ fn record(
     let new_image = change.new.filter(|_| view.has_new());
     let mut size_bytes = 0;
     for item in [Some(&keys), old_image.as_ref(), new_image.as_ref()].into_iter().flatten() {
-        size_bytes += item.check().map_err(|error| corrupt(error.message()))?.size as u64;
+        size_bytes += item.stored_size().map_err(|error| corrupt(error.message()))? as u64;
     }
     Ok(Record {
         event_id: format!("{:016x}{:016x}{:08x}", spec.group.0, at.index, at.ordinal),

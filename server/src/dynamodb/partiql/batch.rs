@@ -13,12 +13,12 @@ use stator_model::partiql::Plan;
 use stator_model::policy::Need;
 use stator_model::schema::KeySchema;
 use stator_model::{EncodedItem, Error, ErrorKind, Result};
-use stator_proto::json::Encoded;
+use stator_proto::json::Stored;
 
 use super::Execution;
 use crate::admission::{AnswerSpace, overloaded};
 use crate::context::CallContext;
-use crate::dynamodb::answer::Consumed;
+use crate::dynamodb::answer::{Consumed, to_json};
 use crate::dynamodb::fields::Fields;
 use crate::dynamodb::unwritable;
 use crate::limits::throughput_exceeded;
@@ -76,7 +76,7 @@ impl Batch {
         let counted = outcomes.iter().filter(|outcome| tables.contains(&outcome.table_name));
         let consumed = counted.flat_map(|outcome| &outcome.consumed);
         let consumed_capacity = consumed.map(Consumed::new).collect();
-        serde_json::to_vec(&Executed { responses, consumed_capacity }).map_err(unwritable)
+        to_json(&Executed { responses, consumed_capacity }).map_err(unwritable)
     }
 
     /// Plans the statements. Refuses the whole batch if two of them access the same item.
@@ -193,7 +193,7 @@ struct Response<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     error: Option<StatementError<'a>>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    item: Option<Encoded<'a>>,
+    item: Option<Stored<'a>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     table_name: Option<&'a str>,
 }
@@ -204,7 +204,7 @@ struct StatementError<'a> {
     code: &'static str,
     message: &'a str,
     #[serde(skip_serializing_if = "Option::is_none")]
-    item: Option<Encoded<'a>>,
+    item: Option<Stored<'a>>,
 }
 
 impl<'a> Response<'a> {
@@ -213,9 +213,9 @@ impl<'a> Response<'a> {
             // A batch has the same codes as a cancelled transaction.
             code: CancellationReason::from(error.clone()).code.name(),
             message: error.message(),
-            item: error.item().map(Encoded),
+            item: error.item().map(Stored),
         });
         let item = outcome.item.as_ref().ok().and_then(Option::as_ref);
-        Self { error, item: item.map(Encoded), table_name: outcome.table_name }
+        Self { error, item: item.map(Stored), table_name: outcome.table_name }
     }
 }

@@ -8,6 +8,7 @@ use stator_model::{AttributeValue, Error, ErrorKind, Result};
 
 use crate::catalog::table::Table;
 use crate::context::CallContext;
+use crate::dynamodb::answer::to_json;
 use crate::dynamodb::fields::Fields;
 use crate::dynamodb::items::returns_old;
 use crate::dynamodb::transactions::TransactionBody;
@@ -74,7 +75,7 @@ impl Transaction {
             }
             _ => return Err(Error::internal("A transaction has the answer of another operation")),
         };
-        serde_json::to_vec(&body).map_err(unwritable)
+        to_json(&body).map_err(unwritable)
     }
 
     /// Turns the statements into one request.
