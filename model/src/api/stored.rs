@@ -103,6 +103,8 @@ pub struct DeleteStoredBackupsAnswer {
 }
 
 /// Restores the settings, revocations, keys and policies of another cluster.
+///
+/// Absent settings count as empty. Unreadable ones do too, and are a problem in the answer.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct RestoreStoredSettings {

@@ -3,6 +3,7 @@
 //! # Invariants
 //! - A record grants rights only if this cluster's secret has signed it, or the caller vouches for it.
 //! - A revocation grants nothing, so it also comes back with another secret.
+//! - Absent or unreadable settings count as empty, so the revocations of other folders still apply.
 //! - A repeated restore undoes no change that this cluster has made since the first one.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -93,26 +94,25 @@ impl AccessControl {
     ) -> Result<Answer> {
         let folder = self.backups.folder_at(&request.store_url, cx).await?;
         self.backups.await_sources(cx).await?;
-        let read = self.backups.stored_settings(folder.store(), &folder.name);
-        let read = self.backups.in_time_at(folder.store().url(), cx, read).await;
         let mut answer = Answer::default();
-        if read.is_err() && self.security.is_some() {
-            // The tables come back without these settings, so other folders' revocations must too.
-            let restored = self.restore_revocations(&folder, &[], &mut answer, cx).await;
-            self.publish_records(cx).await;
-            restored?;
-        }
-        let (settings, is_own) = read?;
+        let stored = self.read_settings(&folder, cx).await.unwrap_or_else(|error| {
+            answer.problems.push(error.message().to_owned());
+            None
+        });
+        let (has_settings, mut has_revocations) = (stored.is_some(), false);
+        let (settings, is_own) = stored.unwrap_or_default();
         answer.keeps_secrets = is_own;
         let restore = async {
             if self.security.is_some() {
-                self.restore_revocations(&folder, &settings.revoked, &mut answer, cx).await?;
+                has_revocations =
+                    self.restore_revocations(&folder, &settings.revoked, &mut answer, cx).await?;
             } else if settings.keys.len() + settings.revoked.len() > 0 {
                 let why = "the other cluster had certificates: its keys and revocations need \
                            nodes with --certs-dir and its cluster.secret";
                 answer.problems.push(why.to_owned());
             }
-            if answer.keeps_secrets || request.trusts_store {
+            // A folder without settings must not become the only source of this cluster's keys.
+            if has_settings && (is_own || request.trusts_store) {
                 return self.restore_trusted(&folder.name, &settings, &mut answer, cx).await;
             }
             if settings.requires_tls && self.security.as_ref().is_none_or(|it| !it.is_required()) {
@@ -133,19 +133,38 @@ impl AccessControl {
         // The nodes must also adopt the records from before a failure.
         let (restored, late) = (restore.await, self.publish_records(cx).await);
         let unconfirmed = |node| format!("node {node} has not confirmed the keys and revocations");
-        answer.problems.extend(late.iter().map(unconfirmed));
+        if has_settings || has_revocations {
+            answer.problems.extend(late.iter().map(unconfirmed));
+        }
         restored.map(|()| answer)
     }
 
-    /// The revocations of all clusters in a store that have this cluster's secret. So an older folder
-    /// brings back no certificate that its successor has revoked.
+    /// The settings in a folder, if it has any, and whether this cluster's secret has signed them.
+    async fn read_settings(
+        &self,
+        folder: &ClusterFolder,
+        cx: &CallContext,
+    ) -> Result<Option<(ClusterSettings, bool)>> {
+        let read = async {
+            match self.backups.stored_settings(folder.store(), &folder.name).await {
+                Err(StoreError::Missing(_)) => Ok(None),
+                read => read.map(Some),
+            }
+        };
+        self.backups.in_time_at(folder.store().url(), cx, read).await
+    }
+
+    /// The revocations in the store's other folders that have this cluster's secret. So an older
+    /// folder brings back no certificate that its successor has revoked.
     async fn revoked_in_store(
         &self,
         folder: &ClusterFolder,
         problems: &mut Vec<String>,
     ) -> stator_backup::Result<Vec<String>> {
         let mut all = Vec::new();
-        for cluster in folder.store().folders(names::ROOT).await? {
+        let mut others = folder.store().folders(names::ROOT).await?;
+        others.retain(|cluster| *cluster != folder.name);
+        for cluster in others {
             match self.backups.stored_settings(folder.store(), &cluster).await {
                 Ok((settings, true)) => all.extend(settings.revoked),
                 Ok((_, false)) | Err(StoreError::Missing(_)) => {}
@@ -158,13 +177,14 @@ impl AccessControl {
         Ok(all)
     }
 
+    /// Returns whether the store has any revocation for this cluster, new or not.
     async fn restore_revocations(
         &self,
         folder: &ClusterFolder,
         revoked: &[String],
         answer: &mut Answer,
         cx: &CallContext,
-    ) -> Result<()> {
+    ) -> Result<bool> {
         let records = self.service.records(cx);
         let others = self.revoked_in_store(folder, &mut answer.problems);
         let others = self.backups.in_time_at(folder.store().url(), cx, others).await?;
@@ -190,7 +210,7 @@ impl AccessControl {
         for some in Vec::from_iter(new).chunks(WRITES_AT_ONCE) {
             try_join_all(some.iter().map(|serial| records.revoke(serial))).await?;
         }
-        Ok(())
+        Ok(!revoked.is_empty() || !others.is_empty())
     }
 
     /// Restores all but the revocations. A cluster takes these from one other cluster only, because

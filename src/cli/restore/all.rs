@@ -3,7 +3,7 @@
 
 use std::sync::{Mutex, PoisonError};
 
-use stator_client::api::{RecordedTable, StoredTable};
+use stator_client::api::{RecordedTable, RestoreStoredSettingsAnswer, StoredTable};
 
 use super::for_each_table;
 use super::stored::StoredRestore;
@@ -28,34 +28,53 @@ impl StoredRestore<'_> {
 
     async fn settings(&self) -> Result<(), Failure> {
         let Self { connection, options, cluster, .. } = self;
-        let without = |why: &str| {
+        let warn = |why: &str| {
             note(format_args!(
                 "WARNING: {why}. Revoke certificates, create access keys, and set copies and \
                  throughput again."
             ));
-            Ok(())
         };
         if options.no_settings {
             return Ok(());
         } else if self.has_older_nodes() {
-            return without("an older node restores no settings");
+            warn("an older node restores no settings");
+            return Ok(());
         }
-        // Without usable settings the request fails, but applies the revocations of other folders.
+        let are_absent = cluster.settings_ms.is_none() && cluster.problem.is_none();
+        if are_absent {
+            warn("the folder has no settings");
+        }
         let request = connection.client.restore_stored_settings().store_url(&cluster.url);
-        let restored = request.trusts_store(options.trust_store).send().await;
-        let saved_ms = match (cluster.settings_ms, &cluster.problem) {
-            (_, Some(why)) => return Err(Failure::refused(why)),
-            (None, None) => return without("the folder has no settings"),
-            (Some(saved_ms), None) => saved_ms,
+        let restored = match request.trusts_store(options.trust_store).send().await {
+            // A folder of version 0.1.2 needs only the permission to restore tables.
+            Err(error)
+                if are_absent && (error.is_access_denied() || error.is_unrecognized_client()) =>
+            {
+                note(format_args!("WARNING: cannot apply other folders' revocations: {error}"));
+                return Ok(());
+            }
+            restored => restored.map_err(|error| connection.backup_failure(error))?,
         };
-        let restored = restored.map_err(|error| connection.backup_failure(error))?;
+        if let Some(saved_ms) = cluster.settings_ms {
+            self.note_settings(&restored, saved_ms);
+        } else if restored.revocations > 0 {
+            let revocations = counted(restored.revocations, "revocation");
+            note(format_args!("restored {revocations} from other folders"));
+        }
+        match restored.problems.is_empty() {
+            true => Ok(()),
+            false => Err(Failure::refused(restored.problems.join("\n"))),
+        }
+    }
+
+    fn note_settings(&self, restored: &RestoreStoredSettingsAnswer, saved_ms: u64) {
         let keys = counted(restored.keys, "access key");
         let revocations = counted(restored.revocations, "revocation");
-        let is_trusted = restored.keeps_secrets || options.trust_store;
+        let is_trusted = restored.keeps_secrets || self.options.trust_store;
         let settings =
             if is_trusted && restored.problems.is_empty() { "the settings, " } else { "" };
         note(format_args!("restored {settings}{keys} and {revocations} as of {}", time(saved_ms)));
-        if !restored.keeps_secrets {
+        if self.cluster.has_other_secret {
             note(
                 "WARNING: this cluster does not have the other one's cluster.secret, so no access \
                  key keeps its secret. `stator key rotate` gives a restored key a new one.",
@@ -64,10 +83,6 @@ impl StoredRestore<'_> {
                 "WARNING: the stored revocations are not authenticated. Nodes with certificates \
                  apply them anyway, but a writer of the store may have added or removed some.",
             );
-        }
-        match restored.problems.is_empty() {
-            true => Ok(()),
-            false => Err(Failure::refused(restored.problems.join("\n"))),
         }
     }
 

@@ -134,21 +134,30 @@ async fn a_restored_cluster_has_its_last_revocations_keys_and_settings() {
     assert!(!other.can_read(&shop).await && other.can_read(&key(&other, "rotate shop")).await);
 }
 
+/// Starts a cluster that backs up a table with its own name, runs `commands` and revokes Bob's
+/// certificate. Then kills it, and returns its folder.
+async fn lose_cluster(dir: &Path, name: &str, commands: &[&str]) -> String {
+    let node = Node::start(dir, name);
+    node.run(&format!("table create {name} --key id:S --partitions 1 --wait")).ok();
+    node.run(&format!("backup create {name}")).ok();
+    for line in commands {
+        node.run(line).ok();
+    }
+    node.run("cert revoke certs/admin-bob/admin.crt").ok();
+    let status = node.run("status -o json").json();
+    let folder = format!("store/stator/{}", status["cluster_id"].as_str().expect("an id"));
+    let read = || fs::read_to_string(dir.join(&folder).join("settings.json")).unwrap_or_default();
+    until("the revocation is uploaded", async || read().contains(r#"revoked\":[\""#)).await;
+    folder
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn revocations_alone_need_no_secret() {
     let temporary = directory();
     let dir = temporary.path();
     run(dir, "cert create").ok();
     run(dir, "cert create --admin bob").ok();
-    let old = Node::start(dir, "old");
-    old.run("table create music --key id:S --partitions 1 --wait").ok();
-    old.run("backup create music").ok();
-    old.run("cert revoke certs/admin-bob/admin.crt").ok();
-    let status = old.run("status -o json").json();
-    let folder = dir.join("store/stator").join(status["cluster_id"].as_str().expect("an id"));
-    let read = || fs::read_to_string(folder.join("settings.json")).unwrap_or_default();
-    until("the revocation is uploaded", async || read().contains(r#"revoked\":[\""#)).await;
-    drop(old);
+    let folder = lose_cluster(dir, "old", &[]).await;
 
     // A folder without usable settings still gets the revocations of the others.
     let damaged = "store/stator/0123456789abcdef";
@@ -163,7 +172,45 @@ async fn revocations_alone_need_no_secret() {
     let secret = "another secret of at least 32 characters";
     fs::write(dir.join("certs/cluster.secret"), secret).expect("written");
     let new = Node::start(dir, "new");
-    let restored = new.run(&format!("restore --all --from {}", folder.display()));
+    let restored = new.run(&format!("restore --all --from {folder}"));
     assert!(restored.code == Some(0) && restored.err.contains("not authenticated"), "{restored:?}");
     assert!(!new.admits_bob());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_folder_without_settings_gets_the_revocations_of_others_or_fails() {
+    let temporary = directory();
+    let dir = temporary.path();
+    run(dir, "cert create").ok();
+    run(dir, "cert create --admin bob").ok();
+    let bare = lose_cluster(dir, "bare", &[]).await;
+    fs::remove_file(dir.join(&bare).join("settings.json")).expect("removed");
+    let later = lose_cluster(dir, "later", &["admin throughput enforce"]).await;
+    let object = dir.join(&later).join("settings.json");
+    let stored = fs::read(&object).expect("read");
+
+    let new = Node::start(dir, "new");
+    let restore = format!("restore --all --from {bare} --trust-store --no-backups");
+    fs::write(&object, "cut").expect("written");
+    let refused = new.run(&restore).refused(1);
+    assert!(refused.contains("further revocations") && new.admits_bob(), "{refused}");
+    fs::write(&object, stored).expect("written");
+
+    // Version 0.1.2 stores no settings, and restores with such a key.
+    let actions = ["stator:RestoreCluster", "dynamodb:*"];
+    let allow = json!({"Effect": "Allow", "Action": actions, "Resource": "*"});
+    let policy = json!({"Version": "2012-10-17", "Statement": [allow]});
+    fs::write(dir.join("policy.json"), policy.to_string()).expect("written");
+    new.run("key create drill --policy policy.json --save drill.key").ok();
+    let warned = new.run(&format!("{restore} --key-file drill.key"));
+    assert!(warned.code == Some(0) && warned.err.contains("cannot apply"), "{warned:?}");
+    assert!(new.admits_bob());
+
+    let restored = new.run(&restore);
+    assert!(restored.code == Some(0) && restored.err.contains("1 revocation"), "{restored:?}");
+    assert!(!restored.err.contains("cluster.secret") && !new.admits_bob(), "{restored:?}");
+
+    // The settings can still come from another folder.
+    new.run(&format!("restore --all --from {later} --no-backups")).ok();
+    assert_eq!(new.run("status -o json").json()["enforces_throughput"], true);
 }
