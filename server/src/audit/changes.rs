@@ -25,12 +25,35 @@ pub(super) struct Change {
     pub(super) is_disk_short: bool,
 }
 
+/// Divides the room that is left among the kinds of lines.
+#[derive(Default)]
+struct Shares {
+    /// The bytes of each kind.
+    used: BTreeMap<String, u64>,
+    warned_ms: u64,
+}
+
+impl Shares {
+    /// Counts a line. If its kind has used its share of the `room`, returns false instead, and logs
+    /// the `warning` at most once a minute.
+    fn take(&mut self, change: &Change, bytes: u64, room: u64, warning: &str) -> bool {
+        let fits =
+            bytes <= room && self.used.get(&change.kind).is_none_or(|used| *used < room / SHARE);
+        if fits {
+            *self.used.entry(change.kind.clone()).or_default() += bytes;
+        } else if change.at_ms.abs_diff(self.warned_ms) >= WARNING_PAUSE_MS {
+            self.warned_ms = change.at_ms;
+            tracing::warn!(kind = change.kind, "{warning}");
+        }
+        fits
+    }
+}
+
 /// The bytes of changes since the disk became nearly full, in all and of each kind.
 #[derive(Default)]
 pub(super) struct Shortage {
     total: u64,
-    warned_ms: u64,
-    used: BTreeMap<String, u64>,
+    shares: Shares,
 }
 
 impl Shortage {
@@ -40,63 +63,35 @@ impl Shortage {
             *self = Self::default();
             return true;
         }
-        let room = SHORTAGE_BYTES - self.total;
-        let is_admitted = take_share(&mut self.used, &change.kind, bytes, room);
+        let warning = "the audit log omits changes: free disk space";
+        let is_admitted = self.shares.take(change, bytes, SHORTAGE_BYTES - self.total, warning);
         if is_admitted {
             self.total += bytes;
-        } else if change.at_ms.abs_diff(self.warned_ms) >= WARNING_PAUSE_MS {
-            self.warned_ms = change.at_ms;
-            tracing::warn!(kind = change.kind, "the audit log omits changes: free disk space");
         }
         is_admitted
     }
-}
-
-/// Counts a line, or returns false if its kind has used its share of the `room`.
-fn take_share(used: &mut BTreeMap<String, u64>, kind: &str, bytes: u64, room: u64) -> bool {
-    let fits = bytes <= room && used.get(kind).is_none_or(|used| *used < room / SHARE);
-    if fits {
-        *used.entry(kind.to_owned()).or_default() += bytes;
-    }
-    fits
 }
 
 pub(super) struct Changes {
     file: RotatedFile,
     budget: u64,
     /// The bytes of each kind, since half of the copy is full.
-    used: BTreeMap<String, u64>,
-    warned_ms: u64,
+    shares: Shares,
 }
 
 impl Changes {
     pub(super) fn open(path: &Path, budget: u64) -> io::Result<Self> {
-        Ok(Self {
-            file: RotatedFile::open(path, budget)?,
-            budget,
-            used: BTreeMap::new(),
-            warned_ms: 0,
-        })
+        Ok(Self { file: RotatedFile::open(path, budget)?, budget, shares: Shares::default() })
     }
 
     /// Returns false if the copy has no room for the line.
-    pub(super) fn append(
-        &mut self,
-        Change { kind, at_ms, .. }: Change,
-        line: &[u8],
-    ) -> io::Result<bool> {
-        let (room, bytes) = (self.file.room(at_ms.saturating_sub(KEPT_MS)), line.len() as u64);
+    pub(super) fn append(&mut self, change: &Change, line: &[u8]) -> io::Result<bool> {
+        let warning = "the audit log's copy of changes has no room for more lines of this kind: \
+                       stop their caller, or raise --audit-budget";
+        let room = self.file.room(change.at_ms.saturating_sub(KEPT_MS));
         if room >= self.budget / 2 {
-            self.used.clear();
-        } else if !take_share(&mut self.used, &kind, bytes, room) {
-            if at_ms.abs_diff(self.warned_ms) >= WARNING_PAUSE_MS {
-                self.warned_ms = at_ms;
-                tracing::warn!(
-                    kind,
-                    "the audit log's copy of changes has no room for more lines of this kind: stop \
-                     their caller, or raise --audit-budget"
-                );
-            }
+            self.shares.used.clear();
+        } else if !self.shares.take(change, line.len() as u64, room, warning) {
             return Ok(false);
         }
         self.file.append(line).map(|()| true)
@@ -136,7 +131,7 @@ mod tests {
         let append = |copy: &mut Changes, kind: &str, later_ms| {
             let at_ms = stator_machine::wall_ms() + later_ms;
             let change = Change { kind: kind.into(), at_ms, is_disk_short: false };
-            copy.append(change, format!("{kind:90}\n").as_bytes()).expect("written")
+            copy.append(&change, format!("{kind:90}\n").as_bytes()).expect("written")
         };
         let mut copy = open();
         assert!(append(&mut copy, "before", 0));

@@ -219,7 +219,7 @@ fn write_lines(
                 counts.lose();
                 continue;
             }
-            let copied = changes.as_mut().zip(change).map(|(copy, it)| copy.append(it, &line));
+            let copied = changes.as_mut().zip(change).map(|(copy, it)| copy.append(&it, &line));
             match copied {
                 Some(Ok(false)) => _ = metrics.lost_audit_lines.inc(),
                 Some(Ok(true)) => needs_sync = true,

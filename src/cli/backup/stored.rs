@@ -228,7 +228,7 @@ pub(super) async fn verify_tables(
         let (folder, name) = (cluster.url.as_str(), table.table_name.as_str());
         let mut is_intact = true;
         let own = Vec::from_iter(kept.iter().filter(|it| it.backup.table_name == name));
-        if let Err(why) = verify_last_moment(connection, folder, table, &own).await {
+        if let Err(why) = verify_last_moment(connection, folder, table, !own.is_empty()).await {
             print_error(&format!("{name}: {why}"));
             is_intact = false;
         }
@@ -273,7 +273,7 @@ async fn verify_last_moment(
     connection: &Connection,
     folder: &str,
     table: &StoredTable,
-    backups: &[&Located],
+    has_backups: bool,
 ) -> Result<(), Failure> {
     if let Some(why) = &table.problem {
         return Err(Failure::refused(why));
@@ -282,9 +282,9 @@ async fn verify_last_moment(
     let title = format!("{name} as of {}", time(table.latest_ms));
     if table.earliest_ms.is_none() {
         // It has only backups.
-        return match backups {
-            [] => Err(Failure::refused("its backup was just deleted")),
-            _ => Ok(()),
+        return match has_backups {
+            true => Ok(()),
+            false => Err(Failure::refused("its backup was just deleted")),
         };
     }
     let request = connection.client.verify_stored_table().store_url(folder);

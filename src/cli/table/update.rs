@@ -204,12 +204,11 @@ async fn wait_for_copies(connection: &Connection, table_id: u32) -> Result<Table
         let counted = connection.describe_cluster().await?.copies.unwrap_or_default();
         match counted.tables.into_iter().find(|table| table.table_id == table_id) {
             Some(table) => {
+                let checked = copies::check_table(&table);
                 if !copies::is_settled(&table) {
                     last_move = Instant::now();
-                } else if table.copies >= table.copies_wanted
-                    || last_move.elapsed() > CATCH_UP_TIMEOUT
-                {
-                    return copies::check_table(&table).map(|()| table);
+                } else if checked.is_ok() || last_move.elapsed() > CATCH_UP_TIMEOUT {
+                    return checked.map(|()| table);
                 }
                 if !is_note_printed && started.elapsed() > NOTE_AFTER {
                     is_note_printed = true;
