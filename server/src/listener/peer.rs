@@ -2,6 +2,8 @@
 //! faulty.
 
 mod forwarded;
+#[cfg(test)]
+mod tests;
 
 use std::pin::Pin;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Revokes the certificates of running nodes.
+//! Revokes the certificates of running nodes, and reports the nodes that miss a change.
 
 use stator_test_support::process::{Running, directory, eventually, http_get, serve};
 
@@ -43,4 +43,30 @@ fn a_running_node_is_shut_out_and_returns_with_a_new_certificate() {
 
     run(dir, "cert create one two --renew").ok();
     assert!(eventually(|| at(&one, "key list").out.contains("app")));
+}
+
+#[test]
+fn require_tls_exits_with_4_while_a_node_cannot_store_its_rules() {
+    let temporary = directory();
+    let dir = temporary.path();
+    run(dir, "cert create").ok();
+    run(dir, "cert create --admin bob").ok();
+    let mut command = serve(dir, "data");
+    command.args(["--certs-dir=certs", "--request-timeout=60s"]);
+    let node = Running::start(command);
+    let endpoint = node.ready["endpoint"].as_str().expect("a URL");
+    let cert =
+        |line: &str| run(dir, &format!("cert {line} --certs-dir certs --endpoints {endpoint}"));
+    cert("require-tls").ok();
+
+    // This folder stops all changes of `node.toml`. The first step of the switch is stored already,
+    // so only the last one fails: it must also store the revocation.
+    let obstacle = dir.join("data/node.toml.new");
+    assert!(eventually(|| std::fs::create_dir(&obstacle).is_ok()));
+    cert("revoke certs/admin-bob/admin.crt").refused(4);
+    let error = cert("require-tls").refused(4);
+    assert!(error.contains("the switch is stored, but not confirmed by node 1"), "{error}");
+
+    std::fs::remove_dir(obstacle).expect("removed");
+    cert("require-tls").ok();
 }
