@@ -15,6 +15,8 @@
 //! entry without evaluating it again. The client gets the *outcome*.
 
 mod clock;
+#[doc(hidden)]
+pub mod compression;
 pub mod configuration;
 pub mod disk;
 pub mod engine;

@@ -48,7 +48,7 @@ pub struct Start {
 /// The size of the changes since a base began.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Backlog {
-    /// What a restore has to read, in bytes.
+    /// What a restore has to read, in bytes before compression.
     pub bytes: u64,
     /// The memory that a restore needs to merge them, in bytes.
     pub merge_bytes: u64,
@@ -65,7 +65,7 @@ pub struct Archive {
     pub mark: Mark,
     /// No change after `mark` has this time or an earlier one (R57).
     pub closed_ms: u64,
-    /// The size of the last base, in bytes.
+    /// The size of the last base, in bytes before compression.
     pub base_bytes: u64,
     /// The changes since the last base began.
     pub backlog: Backlog,

@@ -232,6 +232,7 @@ impl SnapshotFooter {
 /// # Panics
 /// If a decoded header encodes to different bytes, or a chunk's pairs are miscounted.
 pub fn fuzz_frames(data: &[u8]) -> Option<Vec<(Bytes, Bytes)>> {
+    crate::compression::fuzz_compression(data);
     let _ = SnapshotHeader::decode(&Bytes::copy_from_slice(data));
     let frame = cursor::close(&[], data.to_vec());
     if let Ok(header) = SnapshotHeader::decode(&frame) {
