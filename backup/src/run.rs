@@ -3,24 +3,28 @@
 //!
 //! ```text
 //! run     block…
-//! block   length of the records 4 · their crc32 4 · version 1 · record…
+//! block   length of the rest 4 · its crc32 4 · version 1 · record…, compressed in version 2
 //! record  length 4 · key · flags 1 · [commit time 8] · [length 4 · new item] · [length 4 · old item]
 //! flags   1 a time follows · 2 a new item follows · 4 an old item follows · 8 there was no old item
 //!         · 16 the old item is lost
 //! ```
 
 use bytes::{Buf as _, BufMut as _, Bytes};
+use stator_storage::compression::{Compression, decompress};
 use xxhash_rust::xxh3::{Xxh3, xxh3_64_with_seed};
 
-use crate::document::VERSION;
 use crate::names::Name;
 use crate::{Error, Object, Result, Store};
 
-/// A block ends after the record with which it reaches this size.
+/// A block ends after the record with which it reaches this size, before compression.
 const BLOCK_BYTES: usize = 16 << 10;
-/// More than a block with the largest old and new item.
+/// More than a block with the largest old and new item. It limits both forms.
 const BLOCK_BYTES_MAX: usize = 8 << 20;
 const HEADER_BYTES: usize = 4 + 4;
+
+/// The versions of a block. A run can contain both.
+const PLAIN: u8 = 1;
+const COMPRESSED: u8 = 2;
 
 const WITH_TIME: u8 = 1;
 const WITH_NEW: u8 = 2;
@@ -57,7 +61,13 @@ pub struct Writer {
     out: Vec<u8>,
     /// Where the open block begins.
     block: usize,
-    block_bytes_max: usize,
+    compression: Compression,
+    /// The bytes that compression has saved.
+    saved_bytes: usize,
+    /// The size of the largest block, as it is stored.
+    stored_bytes_max: usize,
+    /// The plain size of the largest compressed block.
+    decompressed_bytes_max: usize,
 }
 
 /// An encoded run.
@@ -65,20 +75,22 @@ pub struct Encoded {
     pub bytes: Bytes,
     /// The checksum for its name.
     pub sum: u64,
-    /// The size of its largest block.
-    pub block_bytes_max: usize,
+    /// Its size without compression.
+    pub plain_bytes: usize,
+    /// The memory that a reader needs for it.
+    pub reader_bytes: usize,
 }
 
 impl Writer {
     #[must_use]
-    pub fn with_capacity(bytes: usize) -> Self {
-        Self { out: Vec::with_capacity(bytes), ..Self::default() }
+    pub fn new(compression: Compression, capacity: usize) -> Self {
+        Self { out: Vec::with_capacity(capacity), compression, ..Self::default() }
     }
 
-    /// The size of the run so far.
+    /// The size of the run so far, without compression.
     #[must_use]
-    pub const fn bytes(&self) -> usize {
-        self.out.len()
+    pub const fn plain_bytes(&self) -> usize {
+        self.out.len() + self.saved_bytes
     }
 
     /// Adds a record whose key is not before the last one.
@@ -86,7 +98,7 @@ impl Writer {
         let out = &mut self.out;
         if out.len() == self.block {
             out.put_bytes(0, HEADER_BYTES);
-            out.put_u8(VERSION);
+            out.put_u8(PLAIN);
         }
         let (old_flag, old) = match old {
             Old::NotNeeded => (0, None),
@@ -105,14 +117,26 @@ impl Writer {
         }
     }
 
+    fn compress_block(&mut self) {
+        let version_at = self.block + HEADER_BYTES;
+        let Some(records) = self.out.get(version_at + 1..) else { return };
+        let Some(compressed) = self.compression.compress(records) else { return };
+        self.saved_bytes += records.len() - compressed.len();
+        self.decompressed_bytes_max = self.decompressed_bytes_max.max(records.len());
+        self.out.truncate(version_at);
+        self.out.put_u8(COMPRESSED);
+        self.out.put_slice(&compressed);
+    }
+
     fn end_block(&mut self) {
+        self.compress_block();
         if let Some((mut header, records)) =
             self.out[self.block..].split_at_mut_checked(HEADER_BYTES)
         {
             header.put_u32(u32::try_from(records.len()).unwrap_or(u32::MAX));
             header.put_u32(crc32fast::hash(records));
         }
-        self.block_bytes_max = self.block_bytes_max.max(self.out.len() - self.block);
+        self.stored_bytes_max = self.stored_bytes_max.max(self.out.len() - self.block);
         self.block = self.out.len();
     }
 
@@ -121,7 +145,13 @@ impl Writer {
     pub fn finish(mut self, seed: u64) -> Encoded {
         self.end_block();
         let sum = xxh3_64_with_seed(&self.out, seed);
-        Encoded { bytes: self.out.into(), sum, block_bytes_max: self.block_bytes_max }
+        // A reader keeps the bytes of its last request beside the block that it has decompressed.
+        let request_bytes = self.stored_bytes_max.max(BLOCK_BYTES).min(self.out.len());
+        let reader_bytes = request_bytes + self.decompressed_bytes_max;
+        let plain_bytes = self.plain_bytes();
+        // A store in memory would keep the unused capacity.
+        self.out.shrink_to_fit();
+        Encoded { bytes: self.out.into(), sum, plain_bytes, reader_bytes }
     }
 }
 
@@ -144,6 +174,7 @@ pub struct Reader<'a> {
     last_key: Bytes,
     hasher: Xxh3,
     sum: u64,
+    saved_bytes: usize,
 }
 
 impl<'a> Reader<'a> {
@@ -160,7 +191,24 @@ impl<'a> Reader<'a> {
         };
         let (read_bytes, hasher) = (read_bytes.max(BLOCK_BYTES as u64), Xxh3::with_seed(seed));
         let [unread, block, last_key] = Default::default();
-        Ok(Self { store, object, read_bytes, offset: 0, unread, block, last_key, hasher, sum })
+        Ok(Self {
+            store,
+            object,
+            read_bytes,
+            offset: 0,
+            unread,
+            block,
+            last_key,
+            hasher,
+            sum,
+            saved_bytes: 0,
+        })
+    }
+
+    /// The bytes that compression has saved in the blocks that were read.
+    #[must_use]
+    pub const fn saved_bytes(&self) -> usize {
+        self.saved_bytes
     }
 
     /// The error for this object.
@@ -207,10 +255,17 @@ impl<'a> Reader<'a> {
         if crc32fast::hash(&block) != crc {
             return Err(self.damaged("a checksum does not match"));
         }
-        if block.try_get_u8() != Ok(VERSION) {
-            return Err(self.damaged("its version is unknown"));
-        }
-        self.block = block;
+        self.block = match block.try_get_u8() {
+            Ok(PLAIN) => block,
+            Ok(COMPRESSED) => {
+                let records = decompress(&block, BLOCK_BYTES_MAX)
+                    .ok_or_else(|| self.damaged("a compressed block is invalid"))?;
+                let saved_bytes = records.len().saturating_sub(block.len());
+                self.saved_bytes = self.saved_bytes.saturating_add(saved_bytes);
+                records
+            }
+            _ => return Err(self.damaged("its version is unknown")),
+        };
         Ok(())
     }
 

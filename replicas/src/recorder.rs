@@ -58,6 +58,9 @@ pub trait Recorder: Send + Sync + 'static {
     /// The host has ended a transfer that had not failed.
     fn snapshot_cancelled(&self) {}
 
+    /// A frame of a snapshot was sent, which compression has shrunk by `saved_bytes`.
+    fn snapshot_frame(&self, _sent_bytes: usize, _saved_bytes: usize) {}
+
     /// A replica cannot install its snapshot, and requests another one.
     fn snapshot_lost(&self, _group: GroupId, _why: &str) {
         self.snapshot(SnapshotStep::Failed);

@@ -1,5 +1,6 @@
 //! Uploads a model's changes as a leader does, and compares what is read with the model.
 
+mod compression;
 mod formats;
 mod histories;
 
@@ -8,6 +9,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use futures::FutureExt as _;
 use proptest::prelude::*;
+use stator_storage::compression::Compression;
 use stator_storage::partition::archive::end_of;
 
 use crate::names::Name;
@@ -41,6 +43,11 @@ fn put(store: &MemoryStore, name: Name, bytes: Bytes) -> Object {
     object
 }
 
+/// Every second run is compressed, so that histories mix both forms.
+fn run_writer(number: u64) -> Writer {
+    Writer::new(if number.is_multiple_of(2) { Compression::Off } else { Compression::Lz4 }, 0)
+}
+
 /// Uploads the changes after a mark, and returns the next mark.
 fn put_changes(store: &MemoryStore, from: Mark, mut changes: Vec<Record>, closed_ms: u64) -> Mark {
     if changes.is_empty() {
@@ -48,7 +55,7 @@ fn put_changes(store: &MemoryStore, from: Mark, mut changes: Vec<Record>, closed
         return from;
     }
     changes.sort_by(|a, b| a.key.cmp(&b.key));
-    let mut writer = Writer::default();
+    let mut writer = run_writer(from.index);
     changes.iter().for_each(|change| writer.push(change));
     let run = writer.finish(from.sum);
     let to = Mark { index: from.index + 1, sum: run.sum };
@@ -58,8 +65,8 @@ fn put_changes(store: &MemoryStore, from: Mark, mut changes: Vec<Record>, closed
 
 /// Uploads a base with three items in each run.
 fn put_base(store: &MemoryStore, [from, through]: [Mark; 2], valid_ms: u64, items: &Items) {
-    let chunk = |items: &[(&Bytes, &Bytes)]| {
-        let mut writer = Writer::default();
+    let chunk = |(number, items): (u64, &[(&Bytes, &Bytes)])| {
+        let mut writer = run_writer(number);
         for (key, item) in items {
             let (key, item) = (Bytes::clone(key), Some(Bytes::clone(item)));
             writer.push(&Record { key, time: None, item, old: Old::NotNeeded });
@@ -69,7 +76,7 @@ fn put_base(store: &MemoryStore, [from, through]: [Mark; 2], valid_ms: u64, item
         let last_hash = Chunk::hash_of(items[items.len() - 1].0);
         Chunk { object, items: items.len() as u64, last_hash }
     };
-    let base = Base { chunks: Vec::from_iter(items).chunks(3).map(chunk).collect() };
+    let base = Base { chunks: (0..).zip(Vec::from_iter(items).chunks(3)).map(chunk).collect() };
     put(store, Name::Base { from, through, valid_ms }, document::encode(&base).expect("JSON"));
 }
 

@@ -42,7 +42,7 @@ pub struct ArchiveOptions {
     pub interval: Duration,
     /// The bytes of items that a node copies per second.
     pub copy_rate: u64,
-    /// The approximate size of an object.
+    /// The approximate size of an object, before compression.
     pub object_bytes: usize,
     /// A partition gets a new base when its changes exceed both the last base and this size.
     pub rebase_bytes: u64,
@@ -63,6 +63,8 @@ impl ArchiveOptions {
 pub enum ArchiveEvent {
     /// An object of so many bytes was uploaded.
     Uploaded(u64),
+    /// Compression has saved so many bytes of an uploaded object.
+    Compressed(u64),
     StoreFailed,
     /// Unused.
     Slowed,

@@ -7,6 +7,7 @@ use stator_backup::Mark;
 use stator_backup::run::{Encoded, Old, Record, Writer};
 use stator_model::EncodedItem;
 use stator_storage::Result;
+use stator_storage::compression::Compression;
 use stator_storage::engine::{Direction, KeyRange, Reader};
 use stator_storage::item::StoredItem;
 use stator_storage::mutation::{Mutation, planted};
@@ -36,6 +37,7 @@ pub(super) fn changes(
     spec: &PartitionSpec,
     (from, through): (Mark, u64),
     bytes: usize,
+    compression: Compression,
 ) -> Result<NextChanges> {
     let read =
         |first, last, bytes| change_log::read(reader, spec.group, first, last, usize::MAX, bytes);
@@ -64,7 +66,7 @@ pub(super) fn changes(
     }
     // The sort is stable, so the changes of an item keep their order.
     records.sort_by(|a, b| a.key.cmp(&b.key));
-    let mut writer = Writer::default();
+    let mut writer = Writer::new(compression, 0);
     records.iter().for_each(|record| writer.push(record));
     // Even a run without records moves the mark, so that the change log can be trimmed.
     Ok(NextChanges::Run { run: writer.finish(from.sum), index })
@@ -92,11 +94,16 @@ pub(super) struct Items {
 }
 
 /// Reads the first items of a range.
-pub(super) fn items(reader: &dyn Reader, range: &KeyRange, bytes: usize) -> Result<Items> {
-    let (mut writer, mut count) = (Writer::with_capacity(bytes + bytes / 8), 0);
+pub(super) fn items(
+    reader: &dyn Reader,
+    range: &KeyRange,
+    bytes: usize,
+    compression: Compression,
+) -> Result<Items> {
+    let (mut writer, mut count) = (Writer::new(compression, bytes + bytes / 8), 0);
     let (mut last_key, mut rest) = (Bytes::new(), None);
     reader.scan(range, Direction::Forward, &mut |key, value| {
-        if writer.bytes() >= bytes {
+        if writer.plain_bytes() >= bytes {
             rest = Some(KeyRange { start: key, end: range.end.clone() });
             return Ok(ControlFlow::Break(()));
         }

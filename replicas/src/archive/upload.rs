@@ -5,12 +5,15 @@
 //! - A run closes a time only if it ends at the entry that has closed that time (R57).
 //! - A base needs all changes up to the end of its copy. Only the first base of a history can undo
 //!   them, so a later one contains no moment before that end (R58).
+//! - Rates and thresholds count bytes before compression, because the work of an upload and of a
+//!   restore depends on those.
 
 use std::sync::Mutex;
 use std::time::Duration;
 
 use bytes::Bytes;
 use stator_backup::names::{self, Name};
+use stator_backup::run::Encoded;
 use stator_backup::{Base, Chunk, Error, History, Mark, Object, document};
 use stator_storage::engine::{KeyRange, Reader};
 use stator_storage::mutation::{Mutation, planted};
@@ -60,6 +63,7 @@ struct Copy {
     /// The time at which it began, and the backlog of that moment.
     began: (u64, Backlog),
     base: Base,
+    plain_bytes: u64,
     rest: Option<KeyRange>,
 }
 
@@ -143,8 +147,15 @@ impl Uploader {
         let (mut is_complete, mut runs) = (false, 0);
         while !is_complete {
             let (from, mut after) = (archive.mark, archive.clone());
+            let compression = leader.upkeep.service.compression();
             let read = move |reader: &dyn Reader, spec: &PartitionSpec| {
-                reading::changes(reader, spec, (from, closed.index), options.object_bytes)
+                reading::changes(
+                    reader,
+                    spec,
+                    (from, closed.index),
+                    options.object_bytes,
+                    compression,
+                )
             };
             match leader.read(read).await? {
                 NextChanges::Lost => return Err(leader.restart(&archive, archive.clone()).await),
@@ -157,16 +168,16 @@ impl Uploader {
                     after.mark = Mark { index, sum: run.sum };
                     after.closed_ms = if is_complete { closed_ms } else { archive.closed_ms };
                     let least = options.rebase_bytes / RUNS_PER_BASE;
-                    after.backlog.bytes += least.max(run.bytes.len() as u64);
-                    after.backlog.merge_bytes += RUN_BYTES + run.block_bytes_max as u64;
+                    after.backlog.bytes += least.max(run.plain_bytes as u64);
+                    after.backlog.merge_bytes += RUN_BYTES + run.reader_bytes as u64;
                     let name = Name::Changes { from, to: after.mark, closed_ms: after.closed_ms };
                     runs += 1;
                     if runs <= PACED_RUNS {
                         leader
-                            .await_pace(&archives.change_pace, run.bytes.len(), RUN_WAIT_MAX)
+                            .await_pace(&archives.change_pace, run.plain_bytes, RUN_WAIT_MAX)
                             .await;
                     }
-                    leader.put(name, &folder, run.bytes).await?;
+                    leader.put_run(name, &folder, run).await?;
                 }
             }
             let (before_ms, has_moved) = (archive.closed_ms, after.mark != from);
@@ -198,18 +209,20 @@ impl Uploader {
                 archive.start.map_or(archive.backlog, |_| Backlog::default()),
             ),
             base: Base::default(),
+            plain_bytes: 0,
             rest: Some(range.clone()),
         });
+        let compression = leader.upkeep.service.compression();
         let read = move |reader: &dyn Reader, _: &PartitionSpec| {
-            bulk::run(bytes as u64, || reading::items(reader, &range, bytes))
+            bulk::run(bytes as u64, || reading::items(reader, &range, bytes, compression))
         };
         let items = leader.read(read).await?;
         if items.count > 0 {
-            leader
-                .await_pace(&leader.archives.copy_pace, items.run.bytes.len(), Duration::MAX)
-                .await;
+            let plain_bytes = items.run.plain_bytes;
+            leader.await_pace(&leader.archives.copy_pace, plain_bytes, Duration::MAX).await;
             let name = Name::Items { index: copy.from.index, sum: items.run.sum };
-            let object = leader.put(name, &folder, items.run.bytes).await?;
+            let object = leader.put_run(name, &folder, items.run).await?;
+            copy.plain_bytes += plain_bytes as u64;
             let last_hash = Chunk::hash_of(&items.last_key);
             copy.base.chunks.push(Chunk { object, items: items.count, last_hash });
         }
@@ -219,7 +232,8 @@ impl Uploader {
 
     async fn complete_base(&mut self, leader: &Leader, archive: Archive) -> Result<(), Failure> {
         let (archive, closed) = self.upload_changes(leader, archive).await?;
-        let Some(Copy { from, began: (began_ms, before), base, .. }) = &self.copy else {
+        let Some(Copy { from, began: (began_ms, before), base, plain_bytes, .. }) = &self.copy
+        else {
             return Ok(());
         };
         let valid_ms = match archive.start {
@@ -233,8 +247,7 @@ impl Uploader {
             bytes: archive.backlog.bytes.saturating_sub(before.bytes),
             merge_bytes: archive.backlog.merge_bytes.saturating_sub(before.merge_bytes),
         };
-        let base_bytes = base.chunks.iter().map(|chunk| chunk.object.bytes).sum();
-        let after = Archive { start: None, backlog, base_bytes, ..archive.clone() };
+        let after = Archive { start: None, backlog, base_bytes: *plain_bytes, ..archive.clone() };
         // After an uncertain write the copy may belong to the state before or after it.
         self.copy = None;
         leader.advance(archive, after).await.map(drop)
@@ -309,6 +322,13 @@ impl Leader {
         self.upkeep.node.recorder.archive(ArchiveEvent::Uploaded(bytes));
         self.succeeded();
         Ok(Object { name: name.to_string(), bytes })
+    }
+
+    async fn put_run(&self, name: Name, folder: &str, run: Encoded) -> Result<Object, Error> {
+        let saved_bytes = run.plain_bytes - run.bytes.len();
+        let object = self.put(name, folder, run.bytes).await?;
+        self.upkeep.node.recorder.archive(ArchiveEvent::Compressed(saved_bytes as u64));
+        Ok(object)
     }
 
     /// Stores the next state, and returns it. Fails if the state has changed meanwhile.

@@ -4,13 +4,14 @@ use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
+use stator_storage::compression::decompress;
 use stator_storage::disk::{Disk, DiskFile};
 use stator_storage::partition::SnapshotReader;
 use stator_storage::partition::snapshot::SnapshotFooter;
 
-use super::Name;
 use super::chain::Chain;
 use super::files::{Announced, PART, Rejected, SnapshotFiles, WHOLE};
+use super::{FRAME_BYTES_MAX, Name};
 
 /// The file is synced in pieces of this size, because the log's syncs would wait for one large
 /// sync.
@@ -120,6 +121,15 @@ impl Incoming {
         taken
             .and_then(|()| part.append(frame))
             .map_err(|why| self.files.give_up(self.announced.name, why))
+    }
+
+    /// Decompresses the next frame, and adds it. The file contains only plain frames.
+    ///
+    /// # Errors
+    /// As for [`Incoming::put`], or the frame cannot be decompressed, which leaves the file intact.
+    pub fn put_compressed(&self, number: u64, compressed: &[u8]) -> Result<(), Rejected> {
+        let invalid = || Rejected::Wrong("a compressed frame is invalid or too long".into());
+        self.put(number, &decompress(compressed, FRAME_BYTES_MAX).ok_or_else(invalid)?)
     }
 
     /// Syncs the received frames, and returns their number. Blocks on the disk.

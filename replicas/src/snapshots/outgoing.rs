@@ -12,7 +12,7 @@ use futures::future::BoxFuture;
 use stator_consensus::{Event, GroupId, NodeId, PeerMessage, ReplicaId};
 use tokio::sync::{mpsc, oneshot};
 
-use super::source::Source;
+use super::source::{OutgoingFrame, Source};
 use crate::runtime::OwnedTask;
 use crate::{ApplyMailbox, Resources, SnapshotStep};
 
@@ -169,7 +169,8 @@ impl Transfer {
 
     /// Call this after sending each frame. Every `FRAMES_PER_REPORT` frames, it extends the
     /// transfer's timeout. Resent frames do not extend it.
-    pub fn frame_sent(&self, number: u64) {
+    pub fn frame_sent(&self, number: u64, frame: &OutgoingFrame) {
+        self.node.recorder.snapshot_frame(frame.data.len(), frame.plain_bytes - frame.data.len());
         let is_due = number.is_multiple_of(FRAMES_PER_REPORT);
         if is_due && self.reported.fetch_max(number, Relaxed) < number {
             self.extend_timeout();

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use stator_consensus::GroupId;
+use stator_storage::compression::Compression;
 use stator_storage::partition::snapshot::SnapshotFooter;
 use stator_storage::partition::{
     PartitionApplier, SnapshotHeader, SnapshotPosition, SnapshotWriter,
@@ -37,9 +38,29 @@ pub struct Source {
 /// The next part of a snapshot.
 pub enum Next {
     /// An encoded frame: the snapshot's header or a chunk of data.
-    Frame(Bytes),
+    Frame(OutgoingFrame),
     /// There are no more frames. Contains the sender's applied index after it read the last chunk.
     End(u64),
+}
+
+/// A frame in the form in which it is sent. Each one is compressed alone, so a transfer can resume
+/// at any frame, and in either form.
+pub struct OutgoingFrame {
+    pub data: Bytes,
+    /// Its size without compression.
+    pub plain_bytes: usize,
+}
+
+impl OutgoingFrame {
+    fn new(plain: Bytes, compression: Compression) -> Self {
+        let plain_bytes = plain.len();
+        Self { data: compression.compress(&plain).unwrap_or(plain), plain_bytes }
+    }
+
+    #[must_use]
+    pub fn is_compressed(&self) -> bool {
+        self.data.len() < self.plain_bytes
+    }
 }
 
 type Read<T> = Result<T, String>;
@@ -63,16 +84,19 @@ impl Source {
 
     /// Reads the frame with this number. The header is number 0. Frames are read in order, but an
     /// earlier one can be read again.
-    pub async fn frame(&mut self, number: u64) -> Read<Next> {
+    pub async fn frame(&mut self, number: u64, compression: Compression) -> Read<Next> {
         let Some(chunk) = number.checked_sub(1) else {
-            return Ok(Next::Frame(self.header.encode()));
+            return Ok(Next::Frame(OutgoingFrame::new(self.header.encode(), Compression::Off)));
         };
         let chunk = usize::try_from(chunk).map_err(|_| "no such frame")?;
         let (mut writer, opened) = self.writer_at(chunk).await?;
         let chunk_bytes = self.chunk_bytes;
         let bytes = self.header.counters.size_bytes.min(chunk_bytes as u64);
         let read = self.runtime.run_blocking(move || {
-            let read = bulk::run(bytes, || writer.next_chunk(chunk_bytes));
+            let read = bulk::run(bytes, || {
+                let chunk = writer.next_chunk(chunk_bytes);
+                chunk.map(|chunk| chunk.map(|plain| OutgoingFrame::new(plain, compression)))
+            });
             read.map(|frame| (writer, frame))
         });
         let (writer, frame) = read

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
+use stator_storage::compression::Compression;
 use stator_storage::partition::{PartitionOutcome, PartitionRequest};
 
 use self::changes::ChangeRetention;
@@ -33,6 +34,8 @@ pub trait UpkeepService: Send + Sync + 'static {
     /// Returns a wall time that is at least `age` ago, even if the clocks have jumped. `None` while
     /// the nodes' clocks disagree.
     fn older_than(&self, age: Duration) -> Option<u64>;
+    /// The compression that all nodes can read.
+    fn compression(&self) -> Compression;
 }
 
 /// Maintains the partitions that this node leads.

@@ -102,8 +102,9 @@ impl Backups {
                     answer.next_position = Some(at);
                     break;
                 }
-                answer.records +=
-                    count_records(store, &part.folder, run, Some((&part, moment_ms))).await?;
+                answer.records += count_records(store, &part.folder, run, Some((&part, moment_ms)))
+                    .await?
+                    .records;
                 answer.verified_bytes += run.bytes;
             }
             Ok(Some(answer))

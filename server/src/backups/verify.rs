@@ -61,11 +61,18 @@ async fn verify(
                 return Ok(answer);
             }
             answer.records +=
-                count_records(store, &part.folder, run, Some((part, moment_ms))).await?;
+                count_records(store, &part.folder, run, Some((part, moment_ms))).await?.records;
             answer.verified_bytes += run.bytes;
         }
     }
     Ok(answer)
+}
+
+/// The result of reading a whole run.
+pub(super) struct RunCounts {
+    pub(super) records: u64,
+    /// Its size without compression.
+    pub(super) plain_bytes: usize,
 }
 
 /// Reads a run. With a moment, it also checks that no old item of that moment is lost.
@@ -74,7 +81,7 @@ pub(super) async fn count_records(
     folder: &str,
     run: &Object,
     moment: Option<(&Part, u64)>,
-) -> stator_backup::Result<u64> {
+) -> stator_backup::Result<RunCounts> {
     let (mut reader, mut records) = (Reader::new(store, folder, run, READ_BYTES)?, 0);
     while let Some(record) = reader.next().await? {
         if let Some((part, moment_ms)) = moment {
@@ -85,5 +92,5 @@ pub(super) async fn count_records(
         }
         records += 1;
     }
-    Ok(records)
+    Ok(RunCounts { records, plain_bytes: reader.saved_bytes().saturating_add(run.bytes as usize) })
 }

@@ -6,6 +6,7 @@ use std::sync::{Arc, PoisonError, RwLock};
 
 use stator_consensus::{Configuration, NodeId};
 use stator_model::Result;
+use stator_storage::compression::Compression;
 use tokio::sync::Notify;
 
 use super::table::Table;
@@ -69,6 +70,14 @@ impl Catalog {
     /// The format that the cluster writes; 0 before this node has read it.
     pub(crate) fn written_format(&self) -> u32 {
         self.written_format.load(Ordering::Relaxed)
+    }
+
+    /// The compression of backups and snapshots that all nodes can read.
+    pub(crate) fn compression(&self) -> Compression {
+        match self.written_format() {
+            crate::formats::WITH_CHECKED_BACKUPS.. => Compression::Lz4,
+            _ => Compression::Off,
+        }
     }
 
     /// The format that a program must support to start in this cluster; 0 before this node has read

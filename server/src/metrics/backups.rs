@@ -10,6 +10,7 @@ use super::registration::Registration;
 pub(crate) struct BackupMetrics {
     age: Level,
     uploaded: Counter,
+    saved: Counter,
     store_failures: Counter,
     gaps: Counter,
     pub(crate) damaged: Level,
@@ -32,6 +33,7 @@ impl BackupMetrics {
             ),
             uploaded: t
                 .byte_counter("backup_uploaded", "Items and changes sent to the backup store"),
+            saved: t.byte_counter("backup_compression_saved", "The amount by which compression has shrunk the uploads to the backup store"),
             store_failures: t.counter("backup_store_failures", "Failed uses of the backup store"),
             gaps: t.counter("backup_gaps", "Gaps in point-in-time recovery"),
             damaged: t.level("backup_damaged_archives", "Copies of tables in the backup store that are damaged or unreadable. Only the catalog's leader counts them"),
@@ -57,6 +59,7 @@ impl BackupMetrics {
     pub(crate) fn record(&self, event: ArchiveEvent) {
         match event {
             ArchiveEvent::Uploaded(bytes) => _ = self.uploaded.inc_by(bytes),
+            ArchiveEvent::Compressed(bytes) => _ = self.saved.inc_by(bytes),
             ArchiveEvent::StoreFailed => _ = self.store_failures.inc(),
             ArchiveEvent::Slowed => {}
             ArchiveEvent::Gap => _ = self.gaps.inc(),

@@ -112,6 +112,8 @@ pub struct Metrics {
     index_waits: Counter,
     failed_index_waits: Counter,
     cancelled_snapshots: Counter,
+    snapshot_sent: Counter,
+    snapshot_saved: Counter,
     snapshots: [Counter; SnapshotStep::ALL.len()],
 
     log_syncs: Counter,
@@ -225,6 +227,8 @@ impl Metrics {
                 "Reads that stopped waiting for a global index, and may have missed writes",
             ),
             cancelled_snapshots: t.counter("raft_snapshots_cancelled", "Snapshots that a leader has stopped sending, for example because another node leads"),
+            snapshot_sent: t.byte_counter("raft_snapshot_sent", "Snapshot data sent to other nodes, after compression"),
+            snapshot_saved: t.byte_counter("raft_snapshot_compression_saved", "The amount by which compression has shrunk the snapshots sent to other nodes"),
             snapshots: t.labelled(
                 "raft_snapshots",
                 "Snapshots of partitions",

@@ -32,6 +32,11 @@ impl Recorder for Metrics {
         Self::snapshot(self, step);
     }
 
+    fn snapshot_frame(&self, sent_bytes: usize, saved_bytes: usize) {
+        self.snapshot_sent.inc_by(sent_bytes as u64);
+        self.snapshot_saved.inc_by(saved_bytes as u64);
+    }
+
     fn snapshot_cancelled(&self) {
         self.cancelled_snapshots.inc();
     }

@@ -50,7 +50,8 @@ impl Node {
     pub(super) fn begin_tasks(&mut self, snapshot_orders: UnboundedReceiver<Order>) {
         let node = &*self.inner;
         let NodeParts { config, state, peers, service, status, loops, resources, dir, .. } = node;
-        let sender = SnapshotSender::new(peers.clone(), config.snapshot_rate.bytes());
+        let sender =
+            SnapshotSender::new(peers.clone(), node.catalog.clone(), config.snapshot_rate.bytes());
         let applier = loops.applier.clone();
         let snapshots =
             outgoing::run(resources.clone(), applier, Arc::new(sender), snapshot_orders);

@@ -6,6 +6,7 @@ use futures::future::BoxFuture;
 use stator_model::limits::LOGGED_WRITE_BYTES_MAX;
 use stator_replicas::Replica;
 use stator_replicas::upkeep::UpkeepService;
+use stator_storage::compression::Compression;
 use stator_storage::engine::Reader;
 use stator_storage::partition::{Due, PartitionOutcome, PartitionRequest, Settings};
 
@@ -30,6 +31,10 @@ impl UpkeepService for Service {
             let written = self.write_here(replica, request, &cx).await;
             if let Attempt::Done(outcome) = written { outcome.ok() } else { None }
         })
+    }
+
+    fn compression(&self) -> Compression {
+        self.catalog.compression()
     }
 
     fn agreed_ms(&self) -> Option<u64> {

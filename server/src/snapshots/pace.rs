@@ -24,14 +24,16 @@ impl Pace {
 
     /// Waits until the rate limit allows `bytes` more. Idle time earns no credit for later bursts.
     pub(crate) async fn take(&self, bytes: usize) {
+        tokio::time::sleep_until(self.reserve(bytes)).await;
+    }
+
+    /// Makes later users wait for `bytes` more, and returns when these may begin.
+    pub(crate) fn reserve(&self, bytes: usize) -> Instant {
         let micros = (bytes as u64).saturating_mul(1_000_000) / self.bytes_per_second;
-        let at = {
-            let mut next = self.next.lock().unwrap_or_else(PoisonError::into_inner);
-            let at = (*next).max(Instant::now());
-            *next = at + Duration::from_micros(micros);
-            at
-        };
-        tokio::time::sleep_until(at).await;
+        let mut next = self.next.lock().unwrap_or_else(PoisonError::into_inner);
+        let at = (*next).max(Instant::now());
+        *next = at + Duration::from_micros(micros);
+        at
     }
 }
 

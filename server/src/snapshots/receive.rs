@@ -16,6 +16,7 @@ use stator_consensus::{Class, Event, GroupId, PeerMessage, ReplicaId};
 use stator_proto::peer::v1 as wire;
 use stator_proto::peer::v1::snapshot_frame::Frame;
 use stator_replicas::bulk;
+use stator_storage::compression::plain_length;
 use stator_storage::partition::PartitionSpec;
 use tokio_stream::{Stream, StreamExt};
 use tonic::Status;
@@ -127,6 +128,14 @@ where
                 let data = checked(&chunk)?;
                 let put = move |incoming: &Incoming| {
                     bulk::run(data.len() as u64, || incoming.put(chunk.number, &data))
+                };
+                on(&incoming, put).await?;
+            }
+            Frame::CompressedChunk(chunk) => {
+                let data = checked(&chunk)?;
+                let bytes = plain_length(&data).unwrap_or(0) as u64;
+                let put = move |incoming: &Incoming| {
+                    bulk::run(bytes, || incoming.put_compressed(chunk.number, &data))
                 };
                 on(&incoming, put).await?;
             }

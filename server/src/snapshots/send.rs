@@ -14,7 +14,7 @@ use stator_machine::random;
 use stator_proto::peer::v1 as wire;
 use stator_proto::peer::v1::snapshot_frame::Frame;
 use stator_replicas::snapshots::outgoing::{SnapshotTransport, Transfer};
-use stator_replicas::snapshots::source::{Next, Source};
+use stator_replicas::snapshots::source::{Next, OutgoingFrame, Source};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout};
 use tokio_stream::wrappers::ReceiverStream;
@@ -22,6 +22,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use super::pace::Pace;
 use super::turns::{Turn, Turns};
 use super::{FORMAT, Name};
+use crate::catalog::state::Catalog;
 use crate::peers::grpc::{Client, connect};
 use crate::peers::{Failed, Peers};
 
@@ -49,14 +50,21 @@ const RESUME_PAUSE: Duration = Duration::from_millis(200);
 /// Sends the snapshots of a node.
 pub(crate) struct SnapshotSender {
     peers: Option<Arc<Peers>>,
+    catalog: Arc<Catalog>,
     turns: Turns,
     pace: Pace,
 }
 
 impl SnapshotSender {
-    /// `rate` limits all transfers together, in bytes per second.
-    pub(crate) fn new(peers: Option<Arc<Peers>>, rate: u64) -> Self {
-        Self { peers, turns: Turns::new(TRANSFERS_MAX, SLOW_TURN_MAX), pace: Pace::new(rate) }
+    /// `rate` limits all transfers together, in bytes per second. It counts them before
+    /// compression, because it also protects the disks of both nodes.
+    pub(crate) fn new(peers: Option<Arc<Peers>>, catalog: Arc<Catalog>, rate: u64) -> Self {
+        Self {
+            peers,
+            catalog,
+            turns: Turns::new(TRANSFERS_MAX, SLOW_TURN_MAX),
+            pace: Pace::new(rate),
+        }
     }
 }
 
@@ -191,14 +199,13 @@ impl SnapshotStream<'_> {
         };
         put(header.clone()).await?;
         for number in from.. {
-            match source.frame(number).await? {
-                Next::Frame(data) => {
-                    self.sender.pace.take(data.len()).await;
-                    let crc32 = crc32fast::hash(&data);
-                    let chunk = frame(Frame::Chunk(wire::SnapshotChunk { number, data, crc32 }));
+            match source.frame(number, self.sender.catalog.compression()).await? {
+                Next::Frame(outgoing) => {
+                    self.sender.pace.take(outgoing.plain_bytes).await;
+                    let chunk = chunk_frame(number, &outgoing);
                     let begun = Instant::now();
                     put(chunk).await?;
-                    self.transfer.frame_sent(number);
+                    self.transfer.frame_sent(number, &outgoing);
                     turn.taken(begun.elapsed());
                     if turn.is_given_up() {
                         self.transfer.extend_timeout();
@@ -219,6 +226,16 @@ impl SnapshotStream<'_> {
 
 const fn frame(frame: Frame) -> wire::SnapshotFrame {
     wire::SnapshotFrame { frame: Some(frame) }
+}
+
+fn chunk_frame(number: u64, outgoing: &OutgoingFrame) -> wire::SnapshotFrame {
+    let (data, crc32) = (outgoing.data.clone(), crc32fast::hash(&outgoing.data));
+    let chunk = wire::SnapshotChunk { number, data, crc32 };
+    frame(if outgoing.is_compressed() {
+        Frame::CompressedChunk(chunk)
+    } else {
+        Frame::Chunk(chunk)
+    })
 }
 
 type Answered = Result<wire::SnapshotReceipt, Failed>;

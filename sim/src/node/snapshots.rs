@@ -3,13 +3,13 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use futures::future::BoxFuture;
 use stator_consensus::{Event, PeerMessage};
 use stator_replicas::snapshots::Name;
 use stator_replicas::snapshots::files::{Announced, Begun, Rejected};
 use stator_replicas::snapshots::outgoing::{SnapshotTransport, Transfer};
-use stator_replicas::snapshots::source::Next;
+use stator_replicas::snapshots::source::{Next, OutgoingFrame};
+use stator_replicas::upkeep::UpkeepService as _;
 use stator_storage::partition::SnapshotHeader;
 
 use crate::node::endpoint::Endpoint;
@@ -20,7 +20,7 @@ use crate::world::time::{MS, SECOND};
 struct SnapshotInFlight {
     message: PeerMessage,
     header: SnapshotHeader,
-    frames: Vec<Bytes>,
+    frames: Vec<OutgoingFrame>,
     end_index: u64,
 }
 
@@ -34,11 +34,12 @@ impl SnapshotTransport for Endpoint {
             let mut frames = Vec::new();
             let end_index = loop {
                 let number = frames.len() as u64;
-                match source.frame(number).await? {
-                    Next::Frame(frame) => frames.push(frame),
+                let frame = match source.frame(number, self.compression()).await? {
+                    Next::Frame(frame) => frame,
                     Next::End(end_index) => break end_index,
-                }
-                transfer.frame_sent(number);
+                };
+                transfer.frame_sent(number, &frame);
+                frames.push(frame);
                 // Occasionally simulate a resumed transfer, which reads the remaining frames from a
                 // newer view of the engine.
                 if self.world.with(|world| world.rng.chance(20)).await {
@@ -85,7 +86,12 @@ impl Endpoint {
         };
         if let Begun::Part(incoming) = files.begin(Announced { name, spec, mark }).map_err(text)? {
             for (number, frame) in (0..).zip(&frames) {
-                incoming.put(number, frame).map_err(text)?;
+                if frame.is_compressed() {
+                    incoming.put_compressed(number, &frame.data).map_err(text)?;
+                    self.world.count("compressed snapshot frames");
+                } else {
+                    incoming.put(number, &frame.data).map_err(text)?;
+                }
             }
             incoming.finish(frames.len() as u64, end_index).map_err(text)?;
         }

@@ -40,6 +40,7 @@ pub const REQUIRED: &[&str] = &[
     "snapshots requested",
     "snapshots lost",
     "snapshots resumed",
+    "compressed snapshot frames",
     "snapshots installed",
     "snapshots reinstalled after a crash",
     "received snapshots lost",

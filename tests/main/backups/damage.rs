@@ -224,10 +224,7 @@ fn the_scans_keep_to_their_rate() {
     let node = Running::start(command);
     let database = Database::at(Port::of(&node, "endpoint").0);
     run(&database, "table create music --key id:N --partitions 1 --wait");
-    run(
-        &database,
-        &format!("item put music --item {}", json!({"id": 1, "a": "x".repeat(100_000)})),
-    );
+    run(&database, &format!("item put music --item {}", json!({"id": 1, "a": noise(100_000)})));
     run(&database, "backup create music");
     let scanned = || metric(&node, "stator_backup_scanned_bytes_total");
     assert!(eventually(|| scanned() > 100_000));

@@ -33,6 +33,11 @@ async fn moment() -> u64 {
     now_ms
 }
 
+/// A text that LZ4 cannot compress.
+fn noise(bytes: usize) -> String {
+    Vec::from_iter((0..bytes / 16).map(|_| format!("{:016x}", stator_machine::random()))).concat()
+}
+
 fn number(item: &Item, name: &str) -> i64 {
     item[name].as_n().and_then(stator::Number::to_i64).expect("an integer")
 }

@@ -17,8 +17,7 @@ async fn load(client: &Client, count: i64) {
     let create = client.create_table().table_name("music").partition_key("id", KeyType::N);
     create.partitions(1).timeout(PATIENCE).send().await.expect("created");
     client.wait_until_active("music").await.expect("active");
-    let noise = Vec::from_iter((0..16 << 10).map(|_| format!("{:016x}", stator_machine::random())))
-        .concat();
+    let noise = noise(256 << 10);
     for id in 0..count {
         let put = client.put_item().table_name("music").item("id", id).item("noise", &*noise);
         put.timeout(PATIENCE).send().await.expect("written");

@@ -52,12 +52,16 @@ pub(super) async fn read_run(
     run: &Object,
     moment: Option<(&Part, u64)>,
 ) -> Result<()> {
-    let mut attempts = 1;
+    let (mut attempts, paced_bytes) = (1, REQUEST_BYTES.max(run.bytes as usize));
     loop {
-        pace.take(REQUEST_BYTES.max(run.bytes as usize)).await;
+        pace.take(paced_bytes).await;
         match count_records(store, folder, run, moment).await {
             Err(error) if error.is_temporary() && attempts < ATTEMPTS => attempts += 1,
-            read => return read.map(drop),
+            read => {
+                // The work depends on the plain size, which a listing does not show.
+                pace.reserve(read?.plain_bytes.saturating_sub(paced_bytes));
+                return Ok(());
+            }
         }
     }
 }
@@ -168,5 +172,30 @@ impl<'a> ObjectCheck<'a> {
         let left =
             self.suspects.iter().filter(|(name, read)| **read != Some(Ok(())) && !is_deleted(name));
         left.map(|(name, _)| name).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use stator_backup::MemoryStore;
+    use stator_backup::names::Name;
+    use stator_backup::run::{Old, Record, Writer};
+    use stator_storage::compression::Compression;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_check_is_paced_by_the_plain_size() {
+        let (mut writer, key) = (Writer::new(Compression::Lz4, 0), Bytes::from(vec![0_u8; 1000]));
+        let record = Record { key, time: None, item: None, old: Old::NotNeeded };
+        (0..100).for_each(|_| writer.push(&record));
+        let (run, store, pace) = (writer.finish(0), MemoryStore::default(), Pace::new(10_000));
+        let name = Name::Items { index: 0, sum: run.sum };
+        let object = Object { name: name.to_string(), bytes: run.bytes.len() as u64 };
+        store.objects().insert(name.below("p"), run.bytes);
+        let begun = tokio::time::Instant::now();
+        read_run(&store, &pace, "p", &object, None).await.expect("intact");
+        assert_eq!((pace.reserve(0) - begun).as_secs(), 10);
     }
 }

@@ -5,6 +5,7 @@ use stator_model::api::PutItem;
 use stator_model::{AttributeValue, EncodedItem, Item};
 use stator_replicas::HostEvent;
 use stator_replicas::snapshots::outgoing::FRAMES_PER_REPORT;
+use stator_storage::compression::decompress;
 
 use super::*;
 use crate::config::NodeConfig;
@@ -69,7 +70,8 @@ async fn begin(node: &Node, group: GroupId) -> (SnapshotSender, Transfer, Source
     let source =
         Source::begin(&node.inner.resources, applier.clone(), group, 1).await.expect("begun");
     let (transfer, _) = Transfer::new(node.inner.resources.clone(), applier.clone(), group, TO);
-    (SnapshotSender::new(None, u64::MAX), transfer, source)
+    let catalog = Arc::new(Catalog::new(&[NodeId(1)]));
+    (SnapshotSender::new(None, catalog, u64::MAX), transfer, source)
 }
 
 #[tokio::test]
@@ -158,4 +160,35 @@ async fn a_slow_receiver_lets_others_have_a_turn() {
     drop(other);
     turn.take(NEXT_TURN_TIMEOUT).await.expect("its next turn");
     assert_eq!((turn.frames, turn.stalled), (0, Duration::ZERO));
+}
+
+#[tokio::test]
+async fn frames_are_compressed_from_format_7_and_paced_by_their_plain_size() {
+    let (node, group) = node(1).await;
+    let (mut sender, transfer, mut source) = begin(&node, group).await;
+    let header = frame(Frame::Header(wire::SnapshotHeader::default()));
+    let turns = Turns::new(1, Duration::MAX);
+    let (mut turn, mut chunks) = (turns.turn(), Vec::new());
+    for format in [6, 7] {
+        sender.catalog.set_formats(format, 7);
+        sender.pace = Pace::new(2 << 20);
+        let (stream, begun) =
+            (SnapshotStream { sender: &sender, transfer: &transfer }, Instant::now());
+        let (frames, mut sent) = mpsc::channel(100);
+        stream.feed(&mut source, &mut turn, frames, &header, 1).await.expect("sent");
+        assert!(sender.pace.reserve(0) - begun >= Duration::from_millis(499));
+        sent.recv().await.expect("the header");
+        chunks.extend(sent.recv().await.and_then(|sent| sent.frame));
+    }
+    let [Frame::Chunk(plain), Frame::CompressedChunk(compressed)] = &chunks[..] else {
+        panic!("only format 7 should compress");
+    };
+    assert!(compressed.data.len() < plain.data.len() / 10);
+    assert!(decompress(&compressed.data, plain.data.len()).is_some_and(|it| it == plain.data));
+    let metrics = node.metrics().encode();
+    for name in ["sent", "compression_saved"] {
+        let series = format!("stator_raft_snapshot_{name}_bytes_total ");
+        let value = metrics.lines().find_map(|line| line.strip_prefix(series.as_str()));
+        assert!(value.is_some_and(|value| value != "0"), "{series}{value:?}");
+    }
 }

@@ -4,6 +4,7 @@ use bytes::Bytes;
 use stator_proto::peer::v1 as wire;
 use stator_proto::peer::v1::snapshot_frame::Frame;
 use stator_server::Node;
+use stator_storage::compression::Compression;
 use stator_storage::machine::{AppliedMark, GroupId};
 use stator_storage::partition::{Counters, SnapshotHeader};
 use tonic::Code;
@@ -27,6 +28,11 @@ fn chunk(number: u64, data: impl Into<Bytes>) -> Frame {
     let data = data.into();
     let crc32 = crc32fast::hash(&data);
     Frame::Chunk(wire::SnapshotChunk { number, data, crc32 })
+}
+
+fn compressed_chunk(number: u64, data: Bytes) -> Frame {
+    let crc32 = crc32fast::hash(&data);
+    Frame::CompressedChunk(wire::SnapshotChunk { number, data, crc32 })
 }
 
 /// A valid header and first chunk for a snapshot of the table's only partition.
@@ -122,6 +128,13 @@ async fn invalid_snapshot_frames_are_refused() {
     }
     let long = chunk(0, vec![0; 3 << 20]);
     assert_eq!(send(to, vec![head(), long]).await, Err(Code::InvalidArgument));
+
+    // These are refused before they reach the file, so it keeps its first frame.
+    let long = Compression::Lz4.compress(&vec![0; 3 << 20]).expect("shorter");
+    for data in [Bytes::new(), Bytes::from_static(b"\0\0\0\x20nothing"), long] {
+        let frames = vec![head(), compressed_chunk(1, data)];
+        assert_eq!(send(to, frames).await, Err(Code::InvalidArgument));
+    }
 
     // A header alone queries the progress. Received chunks are kept between streams.
     let receipt = send(to, vec![head()]).await.expect("a receipt");

@@ -1,6 +1,7 @@
 //! Creating, joining and stopping nodes, and how they identify each other.
 
 mod accepted_loss;
+mod backup_formats;
 mod founding;
 mod healing;
 pub(crate) mod joining;
