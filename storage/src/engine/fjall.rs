@@ -35,8 +35,10 @@
 //!   descriptors. fjall also blocks reads while it frees a memtable: see `memtables.rs`.
 //! - *Merges.* The index of a new file refers to the last key of each block, and that key keeps its
 //!   whole block in memory until the index is written. With an index in one part, this is all data
-//!   of the file, up to 64 MiB. So merged files have partitioned indexes. fjall stores this option
-//!   when the keyspace is created, too.
+//!   of the file, before compression. So merged files have partitioned indexes.
+//! - *Compression.* By default, fjall compresses deep levels and large values in the journal, which
+//!   versions up to 0.1.2 cannot read. This engine never compresses the journal, and compresses all
+//!   sorted files on request: see `compression.rs`, `stored_options.rs` and `layout.rs`.
 //! - *Versions of items.* A scan visits every version of an item that is still in a memtable, so a
 //!   hundred items that are written all the time would take milliseconds. After a flush, only one
 //!   version of each is left. So slow scans cause a rotation of the memtable now and then: see
@@ -51,12 +53,14 @@
 //!   memtable.
 
 mod check;
+mod compression;
 mod database;
 mod early_sync;
 mod faults;
 mod hidden;
 mod journal;
 mod journal_files;
+mod layout;
 mod memtables;
 mod merge_pace;
 mod merge_plan;
@@ -65,6 +69,7 @@ mod merger;
 mod reclaim;
 mod slow_removal;
 mod slow_scans;
+mod stored_options;
 mod versions;
 
 use std::collections::BTreeSet;
@@ -76,6 +81,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use fjall::{AbstractTree, Readable};
 
+use self::compression::CompressionSwitch;
 use self::database::OpenDatabase;
 use self::faults::{fault, read_fault};
 use self::reclaim::Reclaim;
@@ -83,8 +89,8 @@ use self::slow_scans::thread_cpu_time;
 use super::open::{DAMAGED, remove, write_file};
 use super::slot::Slot;
 use super::{
-    Batch, Bounds, Change, Damage, Direction, Engine, EngineOptions, EngineSize, Isolation,
-    KeyRange, Opened, Reader, Visitor, bounds, check, is_key, last_changes,
+    Batch, Bounds, Change, Compression, Damage, Direction, Engine, EngineOptions, EngineSize,
+    Isolation, KeyRange, Opened, Reader, Visitor, bounds, check, is_key, last_changes,
 };
 use crate::error::{Error, Result};
 
@@ -100,6 +106,7 @@ pub struct FjallEngine {
     journal_synced_bytes: AtomicU64,
     tables: Mutex<FileCounter>,
     reclaim: Reclaim,
+    switch: CompressionSwitch,
     /// How long merges had paused when the database was last closed.
     earlier_pauses: Mutex<Duration>,
 }
@@ -130,7 +137,8 @@ impl FjallEngine {
     }
 
     fn new(dir: &Path, options: &EngineOptions) -> Result<(Self, u64)> {
-        let (open, cut_bytes) = OpenDatabase::new(dir, options)?;
+        let switch = CompressionSwitch::new(dir);
+        let (open, cut_bytes) = compression::open_and_switch(dir, options)?;
         let mut tables = FileCounter::default();
         tables.count_new(&open);
         // Files from before the engine was opened do not count as written.
@@ -143,6 +151,7 @@ impl FjallEngine {
             journal_synced_bytes: AtomicU64::new(0),
             tables: Mutex::new(tables),
             reclaim: Reclaim::default(),
+            switch,
             earlier_pauses: Mutex::default(),
         };
         Ok((engine, cut_bytes))
@@ -216,7 +225,7 @@ impl Engine for FjallEngine {
     }
 
     fn has_room(&self) -> bool {
-        self.slot.get().is_ok_and(|open| open.has_room())
+        self.slot.try_get().is_some_and(|open| open.has_room())
     }
 
     fn flush_ahead(&self) {
@@ -260,6 +269,14 @@ impl Engine for FjallEngine {
     fn merge_pauses(&self) -> Duration {
         let current = self.slot.get().map(|open| open.merger.pace().paused());
         *self.earlier_pauses() + current.unwrap_or_default()
+    }
+
+    fn compression(&self) -> Compression {
+        self.compression_state()
+    }
+
+    fn start_compression(&self) -> Result<bool> {
+        self.try_switch()
     }
 
     fn bytes_to_merge(&self) -> u64 {

@@ -122,6 +122,21 @@ pub struct EngineSize {
     pub tables_written_bytes: u64,
 }
 
+/// Whether an engine compresses the files that it writes.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Compression {
+    /// The engine cannot compress.
+    Unsupported,
+    /// It does not compress yet.
+    Off,
+    /// It compresses after it is opened again.
+    AtNextStart,
+    /// It compresses. Older files stay as they are until a merge rewrites them.
+    On,
+}
+
 /// A damaged file of an engine.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Damage {
@@ -193,6 +208,20 @@ pub trait Engine: Reader + 'static {
     /// How long merges have paused so far, to keep writes fast.
     fn merge_pauses(&self) -> Duration {
         Duration::ZERO
+    }
+    /// Whether the engine compresses its new files.
+    #[doc(hidden)]
+    fn compression(&self) -> Compression {
+        Compression::Unsupported
+    }
+    /// Enables compression for good: now, or from the next start if the engine is large. Other calls
+    /// may wait meanwhile. Returns false if the engine is busy, and the call should be repeated.
+    ///
+    /// # Errors
+    /// A fault of the engine, which may need [`Engine::reopen`].
+    #[doc(hidden)]
+    fn start_compression(&self) -> Result<bool> {
+        Ok(true)
     }
     /// A snapshot of the engine's current state, if the engine supports snapshots.
     fn snapshot(&self) -> Option<Box<dyn Reader>>;

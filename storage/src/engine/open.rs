@@ -81,6 +81,10 @@ pub struct EngineOptions {
     pub buffer_bytes: u64,
     /// Threads for background work, if the engine supports this setting.
     pub threads: usize,
+    /// Whether to compress sorted files, if the engine can. This is permanent, and versions up to
+    /// 0.1.2 cannot open the engine afterwards.
+    #[doc(hidden)]
+    pub compresses: bool,
 }
 
 impl EngineOptions {
@@ -94,7 +98,7 @@ impl EngineOptions {
         let budget = budget_bytes.max(Self::MIN_BUDGET_BYTES);
         // With three, two merges can run beside a flush. If fjall's own threads merge, and there are
         // only two, the flushing one busy-waits during every merge.
-        Self { cache_bytes: budget / 2, buffer_bytes: budget / 4, threads: 3 }
+        Self { cache_bytes: budget / 2, buffer_bytes: budget / 4, threads: 3, compresses: false }
     }
 }
 

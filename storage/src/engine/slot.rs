@@ -1,6 +1,7 @@
 //! Contains the open database of an engine on disk, so that it can be closed and opened again in
 //! place (R11).
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, PoisonError, RwLock, TryLockError};
 use std::thread::sleep;
 use std::time::Duration;
@@ -13,20 +14,26 @@ const WAITS: u32 = 5_000;
 const WAIT: Duration = Duration::from_millis(2);
 
 /// An open database that each call borrows. Empty after a failed attempt to open it again.
-pub(super) struct Slot<T>(RwLock<Option<Arc<T>>>);
+pub(super) struct Slot<T> {
+    open: RwLock<Option<Arc<T>>>,
+    /// Whether the last writer of `open` is a reopening, and not a replacement that calls wait for.
+    refuses_calls: AtomicBool,
+}
 
 impl<T> Slot<T> {
     pub(super) fn new(open: T) -> Self {
-        Self(RwLock::new(Some(Arc::new(open))))
+        Self { open: RwLock::new(Some(Arc::new(open))), refuses_calls: AtomicBool::new(false) }
     }
 
     /// Borrows the database for one call. Fails at once during a reopening, which may take seconds
     /// and must not block a host or runtime thread.
     pub(super) fn get(&self) -> Result<Arc<T>> {
-        let slot = match self.0.try_read() {
+        let slot = match self.open.try_read() {
             Ok(slot) => slot,
             Err(TryLockError::Poisoned(poisoned)) => poisoned.into_inner(),
-            // Only a reopening takes the write lock.
+            Err(TryLockError::WouldBlock) if !self.refuses_calls.load(Ordering::SeqCst) => {
+                self.open.read().unwrap_or_else(PoisonError::into_inner)
+            }
             Err(TryLockError::WouldBlock) => {
                 return Err(Error::Engine("it is being reopened".into()));
             }
@@ -38,7 +45,8 @@ impl<T> Slot<T> {
     /// Waits until no call uses the database, closes it, and replaces it by the result of `open`.
     /// If it is in use for too long, it stays as it was.
     pub(super) fn reopen(&self, open: impl FnOnce() -> Result<T>) -> Result<()> {
-        let mut slot = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        self.refuses_calls.store(true, Ordering::SeqCst);
+        let mut slot = self.open.write().unwrap_or_else(PoisonError::into_inner);
         if let Some(mut shared) = slot.take() {
             for waited in 0.. {
                 match Arc::try_unwrap(shared) {
@@ -59,6 +67,38 @@ impl<T> Slot<T> {
         }
         *slot = Some(Arc::new(open()?));
         Ok(())
+    }
+}
+
+#[cfg(feature = "engine-fjall")]
+impl<T> Slot<T> {
+    /// A replacement holds up new calls for this many `WAIT`s at most, until running ones finish.
+    const IDLE_WAITS: u32 = 25;
+
+    /// Borrows the database, if that needs no wait.
+    pub(super) fn try_get(&self) -> Option<Arc<T>> {
+        self.open.try_read().ok()?.clone()
+    }
+
+    /// Calls `prepare`, closes the database, and replaces it by the result of `open`. New calls wait
+    /// meanwhile. Returns false and changes nothing if any reference remains, even a weak one.
+    pub(super) fn replace_when_idle(
+        &self,
+        prepare: impl FnOnce(&T) -> Result<()>,
+        open: impl FnOnce() -> Result<T>,
+    ) -> Result<bool> {
+        self.refuses_calls.store(false, Ordering::SeqCst);
+        let mut slot = self.open.write().unwrap_or_else(PoisonError::into_inner);
+        for _ in 0..Self::IDLE_WAITS {
+            if let Some(idle) = slot.as_mut().and_then(Arc::get_mut) {
+                prepare(idle)?;
+                drop(slot.take());
+                *slot = Some(Arc::new(open()?));
+                return Ok(true);
+            }
+            sleep(WAIT);
+        }
+        Ok(false)
     }
 }
 

@@ -9,18 +9,19 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 use std::thread::sleep;
 use std::time::Duration;
 
-use fjall::config::PartitioningPolicy;
-use fjall::{AbstractTree, Database, Keyspace, KeyspaceCreateOptions, PersistMode};
+use fjall::{AbstractTree, CompressionType, Database, Keyspace, PersistMode};
 
+use super::compression::data_bytes;
 use super::faults::fault;
 use super::journal;
 use super::journal_files::JournalFiles;
 use super::memtables::SealedMemtables;
 use super::merge_pace::PausingFilters;
-use super::merge_plan::{FILES_MAX, last_resort};
+use super::merge_plan::FILES_MAX;
 use super::merger::Merger;
 use super::slow_removal::SlowRemoval;
 use super::slow_scans::SlowScans;
+use super::stored_options::{compressed, plain};
 use super::versions::ReadSnapshots;
 use crate::engine::first_failure::FirstFailure;
 use crate::engine::{Change, EngineOptions};
@@ -29,10 +30,6 @@ use crate::error::{Error, Result};
 /// The name of the only keyspace. fjall stores the keyspace's options with it. This file ignores
 /// the stored memtable size.
 const KEYSPACE: &str = "node";
-
-/// Whether the files of each level have a partitioned index, which saves memory during merges (see
-/// `fjall.rs`). The last entry applies to all further levels.
-const PARTITIONED_INDEXES: [bool; 2] = [false, true];
 
 /// The smallest journal limit that fjall accepts.
 const MIN_JOURNAL_BYTES: u64 = 64 << 20;
@@ -109,14 +106,9 @@ impl OpenDatabase {
         }
     }
 
-    fn attempt(data: &Path, options: &EngineOptions) -> Result<Self> {
+    pub(super) fn attempt(data: &Path, options: &EngineOptions) -> Result<Self> {
         let db = open_database(data, options)?;
-        let create = || {
-            KeyspaceCreateOptions::default()
-                .max_memtable_size(u64::MAX)
-                .compaction_strategy(Arc::new(last_resort()))
-                .index_block_partitioning_policy(PartitioningPolicy::new(PARTITIONED_INDEXES))
-        };
+        let create = || if options.compresses { compressed() } else { plain() };
         let keyspace = db.keyspace(KEYSPACE, create).map_err(|e| fault("opening", e))?;
         let view = RwLock::new(Arc::new(db.snapshot()));
         let (in_use_snapshots, commits, slow_scans, failed) = Default::default();
@@ -181,7 +173,7 @@ impl OpenDatabase {
         // An early rotation during a flush would stall the writes.
         let is_full = bytes > self.memtable_bytes
             || (!is_flushing
-                && self.slow_scans.needs_rotation(bytes, || self.keyspace.tree.disk_space()));
+                && self.slow_scans.needs_rotation(bytes, || data_bytes(&self.keyspace)));
         let has_room = !is_flushing
             && bytes < self.memtable_bytes / 64 * 63
             && self.keyspace.tree.l0_run_count() < usize::from(FILES_MAX);
@@ -307,6 +299,7 @@ pub(super) fn open_database(data: &Path, options: &EngineOptions) -> Result<Data
         Database::builder(data)
             .cache_size(options.cache_bytes / 5 * 3)
             .max_journaling_size(MIN_JOURNAL_BYTES.max(options.buffer_bytes.saturating_mul(4)))
+            .journal_compression(CompressionType::None)
             .worker_threads(options.threads.max(1))
             .with_compaction_filter_factories(Arc::new(|_| Some(Arc::new(PausingFilters))))
             .open()

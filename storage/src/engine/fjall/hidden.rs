@@ -10,6 +10,7 @@
 //! | `AbstractTree::get_version_history_lock`, `Snapshot::seqno` | `versions.rs` |
 //! | `Keyspace::rotate_memtable` | memtables of the configured size |
 //! | `Database::{write_buffer_size, active_compactions}` | memory, and disk space for merges |
+//! | `Keyspace::{config, id}`, the fields of `KeyspaceCreateOptions`, its `data_block_hash_ratio_policy` | `stored_options.rs` |
 //! | `Database::supervisor` | the functions below |
 //! | `lsm_tree::compaction`, `InternalValue` | `merge_pace.rs`, counting tombstones |
 //!
@@ -19,6 +20,8 @@
 //! |---|---|
 //! | the format and the names of journals | `tests.rs` |
 //! | the directory and the names of sorted files | `sorted_files_are_in_the_expected_directory` |
+//! | the directory, keys and values of the meta tree, which an open database does not write | `every_option_of_the_layout_can_be_replaced` |
+//! | the meta tree is not compressed | `only_sorted_files_are_compressed_and_only_on_request` |
 //! | the oldest snapshot is recomputed after 10,000 closed ones | `old_versions_are_not_written_to_the_disk` |
 //! | recovery skips the batches that sorted files contain: see [`ANCHOR`] | `v0_1_2_killed_in_a_gap_of_the_journal` |
 

@@ -23,6 +23,7 @@ use fjall::{AbstractTree, Keyspace};
 use lsm_tree::compaction::CompactionStrategy;
 use lsm_tree::compaction::filter::{CompactionFilter, Context, Factory, ItemAccessor, Verdict};
 
+use super::compression::data_bytes;
 use super::merge_plan::FILES_MAX;
 use super::merge_space::{LEVEL_BYTES, free_bytes};
 use crate::clock::now;
@@ -116,7 +117,7 @@ impl MergePace {
         let written = Some(self.writes().rate(now())).filter(|it| MODERATE.contains(it))?;
         let version = self.keyspace.tree.current_version();
         let files = version.l0().table_count() as u64;
-        let tree_bytes = version.iter_levels().map(|level| level.size()).sum();
+        let tree_bytes = data_bytes(&self.keyspace);
         (files < FILES_URGENT && self.has_space()).then(|| {
             RATE_MIN.max(tree_bytes / TREE_SECONDS) + written * rewrites(files, tree_bytes)
         })

@@ -2,7 +2,8 @@
 //!
 //! fjall writes the merged files first and then removes the old ones. It does not check whether
 //! there is enough space, and fails without it. So the node keeps [`OpenDatabase::bytes_to_merge`]
-//! free.
+//! free. The estimate assumes that merged files compress as well as their inputs, and that
+//! memtables do not compress at all.
 
 use std::collections::BTreeSet;
 use std::fs;

@@ -52,7 +52,7 @@ impl SlowScans {
     }
 
     /// Whether slow scans justify rotating the memtable now. `sorted_bytes` returns the size of the
-    /// sorted files.
+    /// sorted files before compression.
     pub(super) fn needs_rotation(
         &self,
         memtable_bytes: u64,

@@ -1,0 +1,180 @@
+use std::fs::{self, File};
+use std::io::Read as _;
+use std::ops::Range;
+use std::sync::atomic::AtomicBool;
+use std::thread::{scope, sleep};
+use std::time::Duration;
+
+use fjall::CompressionType::{Lz4, None as Plain};
+use fjall::config::{
+    BlockSizePolicy, CompressionPolicy, HashRatioPolicy, PinningPolicy, RestartIntervalPolicy,
+};
+use tempfile::TempDir;
+
+use super::*;
+use crate::engine::Reader;
+use crate::engine::conformance::puts;
+
+const ITEM_BYTES: usize = 100_000;
+
+fn start(dir: &Path, compresses: bool) -> FjallEngine {
+    FjallEngine::new(dir, &EngineOptions { compresses, ..EngineOptions::default() }).unwrap().0
+}
+
+fn write(engine: &FjallEngine, items: Range<u8>) {
+    engine.write(&puts(items.map(|n| (vec![b'k', n], vec![b'a' + n; ITEM_BYTES])))).unwrap();
+}
+
+#[track_caller]
+fn assert_has(reader: &dyn Reader, items: Range<u8>) {
+    for n in items {
+        assert!(reader.get(&[b'k', n]).unwrap().unwrap() == vec![b'a' + n; ITEM_BYTES], "{n}");
+    }
+}
+
+/// The compression of each sorted file, oldest first.
+fn files(open: &OpenDatabase) -> Vec<CompressionType> {
+    let version = open.keyspace.tree.current_version();
+    let mut tables = Vec::from_iter(version.iter_tables());
+    tables.sort_by_key(|table| table.id());
+    tables.iter().map(|table| table.metadata.data_block_compression).collect()
+}
+
+fn flush(engine: &FjallEngine) -> Vec<CompressionType> {
+    let open = engine.slot.get().unwrap();
+    open.keyspace.rotate_memtable_and_wait().unwrap();
+    files(&open)
+}
+
+fn merge(engine: &FjallEngine) -> Vec<CompressionType> {
+    let open = engine.slot.get().unwrap();
+    open.keyspace.tree.major_compact(u64::MAX, 0).unwrap();
+    files(&open)
+}
+
+fn switch(engine: &FjallEngine) -> bool {
+    (0..6_000).any(|_| {
+        sleep(Duration::from_millis(10));
+        engine.start_compression() == Ok(true)
+    })
+}
+
+#[test]
+fn only_sorted_files_are_compressed_and_only_on_request() {
+    for (compresses, expected) in [(false, Plain), (true, Lz4)] {
+        let dir = TempDir::new().unwrap();
+        // fjall configures a new journal and a recovered one in different places.
+        write(&start(dir.path(), compresses), 0..1);
+        let engine = start(dir.path(), compresses);
+        write(&engine, 1..2);
+        let mut journal = Vec::new();
+        let file = File::open(dir.path().join("data/0.jnl")).unwrap();
+        file.take(1 << 20).read_to_end(&mut journal).unwrap();
+        for filler in *b"ab" {
+            assert!(journal.split(|byte| *byte != filler).any(|run| run.len() >= ITEM_BYTES));
+        }
+        assert_eq!([flush(&engine), merge(&engine)], [[expected]; 2]);
+        assert_has(&engine, 0..2);
+
+        // Released versions cannot decode a stored policy that names LZ4 for any level.
+        let open = engine.slot.get().unwrap();
+        let stored = &open.keyspace.config;
+        assert_eq!(stored.data_block_compression_policy, CompressionPolicy::all(expected));
+        assert_eq!(stored.index_block_compression_policy, CompressionPolicy::disabled());
+        assert_eq!(open.keyspace.tree.disk_space() < 10_000, compresses);
+        let path = dir.path().join("data/keyspaces/0");
+        let meta = lsm_tree::Config::new(path, Default::default(), Default::default());
+        let meta = meta.open().unwrap().current_version();
+        assert!(meta.table_count() > 0);
+        assert!(meta.iter_tables().all(|it| it.metadata.data_block_compression == Plain));
+    }
+}
+
+#[test]
+fn an_existing_engine_compresses_new_and_merged_files() {
+    let dir = TempDir::new().unwrap();
+    let engine = start(dir.path(), false);
+    write(&engine, 0..2);
+    flush(&engine);
+    write(&engine, 2..4);
+    drop(engine);
+    // A crash during an earlier switch has left this file.
+    fs::write(dir.path().join("data/keyspaces/0/tables/7"), "incomplete").unwrap();
+    let engine = start(dir.path(), true);
+    assert_eq!(flush(&engine), [Plain, Lz4]);
+    assert_eq!(merge(&engine), [Lz4]);
+    engine.reopen().unwrap();
+    assert_eq!(engine.compression(), Compression::On);
+    assert_has(&engine, 0..4);
+}
+
+#[test]
+fn every_option_of_the_layout_can_be_replaced() {
+    let dir = TempDir::new().unwrap();
+    let flags = |levels| PinningPolicy::new(vec![true; levels]);
+    let other = compressed()
+        .data_block_hash_ratio_policy(HashRatioPolicy::new([0.25, 3.5]))
+        .data_block_restart_interval_policy(RestartIntervalPolicy::new([3, 5, 7]))
+        .data_block_size_policy(BlockSizePolicy::new([5_000, 70_000]))
+        .filter_block_partitioning_policy(flags(4))
+        .filter_block_pinning_policy(flags(5))
+        .index_block_partitioning_policy(flags(6))
+        .index_block_pinning_policy(flags(7));
+    let db = fjall::Database::builder(dir.path().join("data")).open().unwrap();
+    drop(db.keyspace("node", || other.clone()).unwrap());
+    drop(db);
+    for _ in 0..2 {
+        assert_eq!(start(dir.path(), false).compression(), Compression::Off);
+        let engine = start(dir.path(), true);
+        assert_eq!(engine.compression(), Compression::On);
+        replace(&engine.slot.get().unwrap().keyspace, &other).unwrap();
+    }
+}
+
+#[test]
+fn a_switch_in_place_fails_no_call_and_loses_no_write() {
+    let dir = TempDir::new().unwrap();
+    let (engine, is_over) = (start(dir.path(), false), AtomicBool::new(false));
+    write(&engine, 0..2);
+    let snapshot = engine.snapshot().unwrap();
+    assert_eq!(engine.start_compression(), Ok(false));
+    assert_has(&*snapshot, 0..2);
+    drop(snapshot);
+    scope(|scope| {
+        scope.spawn(|| {
+            for n in (0..u32::MAX).take_while(|_| !is_over.load(Ordering::Relaxed)) {
+                let value = n.to_be_bytes().to_vec();
+                engine.write(&puts([(b"count".to_vec(), value.clone())])).unwrap();
+                sleep(Duration::from_millis(1));
+                assert_eq!(engine.snapshot().unwrap().get(b"count").unwrap().unwrap(), value);
+            }
+        });
+        switch(&engine);
+        is_over.store(true, Ordering::Relaxed);
+    });
+    assert_eq!(engine.compression(), Compression::On);
+    assert_eq!(flush(&engine), [Lz4]);
+    assert_has(&engine, 0..2);
+}
+
+#[test]
+fn a_large_engine_switches_at_its_next_start() {
+    let dir = TempDir::new().unwrap();
+    let mut engine = start(dir.path(), false);
+    engine.switch.is_in_place = false;
+    assert_eq!(engine.compression(), Compression::Off);
+    assert!(switch(&engine));
+    assert_eq!(engine.compression(), Compression::AtNextStart);
+    drop(engine);
+    assert_eq!(start(dir.path(), false).compression(), Compression::On);
+}
+
+#[test]
+fn merges_are_paced_by_the_size_before_compression() {
+    let dir = TempDir::new().unwrap();
+    let engine = start(dir.path(), true);
+    engine.write(&puts((0..2_000_u32).map(|n| (n.to_be_bytes().to_vec(), vec![7; 500])))).unwrap();
+    flush(&engine);
+    let bytes = data_bytes(&engine.slot.get().unwrap().keyspace);
+    assert!((750_000..1_250_000).contains(&bytes), "{bytes}");
+}

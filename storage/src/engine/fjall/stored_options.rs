@@ -1,0 +1,94 @@
+//! The options that fjall stores with a keyspace, and how to replace them.
+//!
+//! fjall writes them to its meta tree when it creates the keyspace, reads them when it opens the
+//! database, and offers no way to change them. So this file adds a sorted file with newer values to
+//! that tree. The tree's manifest is replaced atomically: a crash leaves all old values or all new
+//! ones. Each sorted file names its own compression and layout, so old files stay readable.
+//!
+//! ```text
+//! key = 'c' · id of the keyspace 8 (big endian) · name      value = levels 1 · entry* (little endian)
+//! ```
+
+use std::sync::Arc;
+
+use fjall::config::{
+    BlockSizePolicy, CompressionPolicy, HashRatioPolicy, PartitioningPolicy, PinningPolicy,
+    RestartIntervalPolicy,
+};
+use fjall::{AbstractTree, CompressionType, Keyspace, KeyspaceCreateOptions};
+use lsm_tree::SequenceNumberCounter;
+
+use super::faults::fault;
+use super::layout;
+use super::merge_plan::last_resort;
+use crate::error::Result;
+
+/// The options that every released version reads. They must not change.
+pub(super) fn plain() -> KeyspaceCreateOptions {
+    KeyspaceCreateOptions::default()
+        .max_memtable_size(u64::MAX)
+        .compaction_strategy(Arc::new(last_resort()))
+        .index_block_partitioning_policy(PartitioningPolicy::new([false, true]))
+        // The default names LZ4 for deep levels, and a build without LZ4 cannot even open that.
+        .data_block_compression_policy(CompressionPolicy::disabled())
+}
+
+/// The options with LZ4 and `layout.rs`. [`encode`] must list each option that is set here.
+pub(super) fn compressed() -> KeyspaceCreateOptions {
+    plain()
+        .data_block_compression_policy(CompressionPolicy::all(CompressionType::Lz4))
+        .data_block_hash_ratio_policy(HashRatioPolicy::new(layout::HASH_RATIOS))
+        .data_block_restart_interval_policy(RestartIntervalPolicy::new(layout::RESTART_INTERVALS))
+        .data_block_size_policy(BlockSizePolicy::all(layout::BLOCK_BYTES))
+        .filter_block_partitioning_policy(PartitioningPolicy::new(layout::PARTITIONED_FILTERS))
+        .filter_block_pinning_policy(PinningPolicy::new(layout::PINNED_FILTERS))
+        .index_block_partitioning_policy(PartitioningPolicy::new(layout::PARTITIONED_INDEXES))
+        .index_block_pinning_policy(PinningPolicy::new(layout::PINNED_INDEXES))
+}
+
+/// Whether the keyspace was opened with the options of [`compressed`].
+pub(super) fn is_compressed(keyspace: &Keyspace) -> bool {
+    encode(&keyspace.config) == encode(&compressed())
+}
+
+/// Stores the options for the next opening. The open keyspace keeps other processes out, and fjall
+/// writes its meta tree only to create or delete a keyspace.
+pub(super) fn replace(keyspace: &Keyspace, options: &KeyspaceCreateOptions) -> Result<()> {
+    let store = || -> lsm_tree::Result<()> {
+        let (path, seqno) = (keyspace.path().with_file_name("0"), SequenceNumberCounter::default());
+        let meta = lsm_tree::Config::new(path, seqno.clone(), SequenceNumberCounter::default())
+            .data_block_compression_policy(CompressionPolicy::disabled())
+            .open()?;
+        seqno.set(meta.get_highest_persisted_seqno().map_or(0, |highest| highest + 1));
+        let mut file = meta.ingestion()?;
+        for (name, value) in encode(options) {
+            let key = [&b"c"[..], &keyspace.id().to_be_bytes(), name.as_bytes()].concat();
+            file.write(key, value)?;
+        }
+        file.finish()
+    };
+    store().map_err(|e| fault("storing the options", e.into()))
+}
+
+/// The names and stored values of the replaceable options, in the order of their names.
+fn encode(options: &KeyspaceCreateOptions) -> [(&'static str, Vec<u8>); 8] {
+    macro_rules! policy {
+        ($name:ident, $entry:expr) => {{
+            let entries = options.$name.iter().copied().flat_map($entry);
+            let levels = options.$name.len() as u8;
+            (stringify!($name), std::iter::once(levels).chain(entries).collect())
+        }};
+    }
+    let flag = |is_set: bool| [u8::from(is_set)];
+    let compression = |kind: CompressionType| flag(kind == CompressionType::Lz4);
+    [
+        policy!(data_block_compression_policy, compression),
+        policy!(data_block_hash_ratio_policy, f32::to_le_bytes),
+        policy!(data_block_restart_interval_policy, u8::to_le_bytes),
+        policy!(data_block_size_policy, u32::to_le_bytes),
+        policy!(filter_block_partitioning_policy, flag),
+        policy!(filter_block_pinning_policy, flag),
+        policy!(index_block_partitioning_policy, flag),
+        policy!(index_block_pinning_policy, flag),
+    ]
+}
