@@ -132,6 +132,7 @@ fn json(cluster: &DescribeClusterResponse, polled: &[serde_json::Value]) -> Resu
             "lost_audit_lines": node.lost_audit_lines,
             "unreachable_regions": node.unreachable_regions,
             "trace_problem": node.trace_problem,
+            "compression_pending": node.compression_pending,
         })
     });
     let problems = findings(cluster, stator_machine::wall_ms()).into_iter();

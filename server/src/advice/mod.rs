@@ -4,6 +4,7 @@
 #[cfg(test)]
 mod alerts;
 mod backups;
+mod compression;
 mod copies;
 mod nodes;
 mod requests;
@@ -81,6 +82,7 @@ pub fn findings(cluster: &DescribeClusterResponse, now_ms: u64) -> Vec<Finding> 
     let mut all = tables::findings(cluster);
     all.extend(missing_copies(counted));
     all.extend(upgrade_advice(cluster).map(|text| Level::Note.of(text)));
+    all.extend(compression::pending(cluster));
     all.extend(copies::full_disk_warning(cluster));
     all.extend(nodes::findings(cluster));
     all.extend(requests::findings(cluster));

@@ -13,6 +13,8 @@ use crate::config::{EngineKind, engine_name};
 /// The newest format of `node.toml` and its directory that this version reads. A directory gets it
 /// with its cluster's format 7.
 pub const FORMAT: u64 = 4;
+/// The format from which the engine's files may be compressed.
+pub(crate) const COMPRESSION_FORMAT: u64 = 4;
 /// The format that a directory gets when its cluster switches to TLS, and when it may contain
 /// transactions, which older programs would report as damage.
 pub(crate) const TLS_AND_TRANSACTIONS_FORMAT: u64 = 3;

@@ -36,8 +36,10 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 pub use stator_replicas::disk_space::free_bytes;
 
 pub use self::error::DirError;
+pub(crate) use self::identity::{
+    COMPRESSION_FORMAT, MEMBER_CHANGES_FORMAT, TLS_AND_TRANSACTIONS_FORMAT,
+};
 pub use self::identity::{CatalogMember, FORMAT, Identity, Lengths, Mode, TlsMode};
-pub(crate) use self::identity::{MEMBER_CHANGES_FORMAT, TLS_AND_TRANSACTIONS_FORMAT};
 use self::lock::DirLock;
 pub(crate) use self::rebuild::ASIDE;
 use crate::config::EngineKind;
@@ -169,6 +171,11 @@ impl DataDir {
     /// A disk error.
     pub(crate) fn require_format(&self, format: u64) -> Result<(), DirError> {
         self.remember(|identity| identity.format = identity.format.max(format))
+    }
+
+    /// Whether all programs that accept this directory can read a compressed engine.
+    pub(crate) fn allows_compression(&self) -> bool {
+        self.stored().format >= COMPRESSION_FORMAT
     }
 
     fn stored(&self) -> MutexGuard<'_, Identity> {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use stator_storage::Result;
 use stator_storage::engine::{
-    Batch, Damage, Direction, Engine, EngineSize, Isolation, KeyRange, Reader, Visitor,
+    Batch, Compression, Damage, Direction, Engine, EngineSize, Isolation, KeyRange, Reader, Visitor,
 };
 
 use super::InjectedFaults;
@@ -66,6 +66,8 @@ impl Engine for SlowReads {
         reclaim(is_disk_short: bool) -> Result<bool>;
         bytes_to_merge() -> u64;
         merge_pauses() -> Duration;
+        compression() -> Compression;
+        start_compression() -> Result<bool>;
         snapshot() -> Option<Box<dyn Reader>>;
         hold_writes() -> Option<RwLockReadGuard<'_, ()>>;
         isolation() -> Isolation;

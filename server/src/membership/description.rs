@@ -208,6 +208,7 @@ fn describe_node(
         security: report.and_then(|report| report.security.clone()),
         lost_audit_lines: report.map_or(0, |it| it.lost_audit_lines),
         unreachable_regions: report.map(|it| it.unreachable_regions.clone()).unwrap_or_default(),
+        compression_pending: report.is_some_and(|report| report.compression_pending),
         trace_problem: report.and_then(|report| report.trace_problem.clone()),
         log_sync_us: replicas.iter().map(|status| status.log_sync_us).max().unwrap_or(0),
         ..v1::NodeDescription::default()

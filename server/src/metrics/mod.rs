@@ -130,6 +130,7 @@ pub struct Metrics {
 
     engine_disk_bytes: Level,
     engine_buffer_bytes: Level,
+    engine_compresses: Level,
     engine_journal_written_bytes: Counter,
     engine_tables_written_bytes: Counter,
     engine_merge_paused_seconds: Counter<f64, AtomicU64>,
@@ -254,6 +255,7 @@ impl Metrics {
 
             engine_disk_bytes: t.bytes("engine_disk", "Size of the engine's files"),
             engine_buffer_bytes: t.bytes("engine_buffer", "Size of the engine's unwritten buffers"),
+            engine_compresses: t.level("engine_compresses", "Whether the engine compresses its new sorted files"),
             engine_journal_written_bytes: t
                 .byte_counter("engine_journal_written", "Bytes written to the engine's journal"),
             engine_tables_written_bytes: t.byte_counter(

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use prometheus_client::metrics::counter::Counter;
 use stator_model::api::OperationKind;
-use stator_storage::engine::EngineSize;
+use stator_storage::engine::{Compression, EngineSize};
 use stator_storage::log::LogStats;
 
 use super::{GroupCounts, Metrics, RequestGuard, RequestKind, SnapshotStep};
@@ -213,6 +213,11 @@ impl Metrics {
         self.engine_buffer_bytes.set(size.buffer_bytes);
         raise(&self.engine_journal_written_bytes, size.journal_written_bytes);
         raise(&self.engine_tables_written_bytes, size.tables_written_bytes);
+    }
+
+    /// Sets whether the engine compresses its new files.
+    pub(crate) fn engine_compression(&self, state: Compression) {
+        self.engine_compresses.set((state == Compression::On).into());
     }
 
     /// Records how long the engine's merges have paused so far.

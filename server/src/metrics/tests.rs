@@ -116,6 +116,7 @@ fn each_function_has_its_metric() {
     });
     metrics.engine_flush(Duration::from_millis(3));
     metrics.merge_pauses(Duration::from_millis(1500));
+    metrics.engine_compression(stator_storage::engine::Compression::On);
     metrics.disk_free(9);
     metrics.mailbox(0, 11);
     metrics.mailbox(1, 12);
@@ -151,6 +152,7 @@ fn each_function_has_its_metric() {
         ("disk_slow", "1"),
         ("engine_disk_bytes", "1"),
         ("engine_buffer_bytes", "2"),
+        ("engine_compresses", "1"),
         ("engine_journal_written_bytes_total", "3"),
         ("engine_merge_paused_seconds_total", "1.5"),
         ("engine_tables_written_bytes_total", "4"),

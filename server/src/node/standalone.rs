@@ -12,8 +12,9 @@ use super::start::Network;
 use super::storage::{FileStorage, Storage};
 use super::{Node, Sockets};
 use crate::config::{ByteSize, EngineKind, LOG_SEGMENT_MIN, NodeConfig};
-use crate::dir::{CatalogMember, DataDir, Mode};
+use crate::dir::{COMPRESSION_FORMAT, CatalogMember, DataDir, DirError, Mode};
 use crate::errors::{StartError, refused};
+use crate::formats::WITH_CHECKED_BACKUPS;
 use crate::membership::identity::NodeIdentity;
 use crate::recovery::rebuild;
 
@@ -60,7 +61,7 @@ impl Node {
             config.log_budget = config.log_budget.min(MEMORY_LOG_BUDGET);
             None
         } else {
-            Some(DataDir::open(&config.data_dir, config.engine, Mode::Embedded).map_err(refused)?)
+            Some(open_dir(&config).map_err(refused)?)
         };
         let address = match &sockets {
             Some(sockets) => config.advertised(sockets.address()?),
@@ -81,6 +82,18 @@ impl Node {
         let network = Network { sockets, has_peers: false, security: None };
         Self::start(config, (storage, dir), (false, None), identity, address, network).await
     }
+}
+
+/// Opens the data directory. A new one has no older program to go back to, so it compresses at once.
+fn open_dir(config: &NodeConfig) -> Result<DataDir, DirError> {
+    let dir = DataDir::open(&config.data_dir, config.engine, Mode::Embedded)?;
+    let is_empty = |path: &Path| path.read_dir().is_ok_and(|mut files| files.next().is_none());
+    let is_new = is_empty(&dir.log()) && is_empty(&dir.engine());
+    if is_new && config.engine == EngineKind::Fjall && config.newest_format >= WITH_CHECKED_BACKUPS
+    {
+        dir.require_format(COMPRESSION_FORMAT)?;
+    }
+    Ok(dir)
 }
 
 /// Files like those of [`FileStorage`], which take space only as they are written.

@@ -9,6 +9,7 @@ use stator_replicas::snapshots::outgoing::{self, Order};
 use stator_replicas::transactions::Transactions;
 use stator_replicas::upkeep::Upkeep;
 use stator_replicas::upkeep::changes::ChangeRetention;
+use stator_storage::engine::Compression;
 use tokio::sync::mpsc::UnboundedReceiver;
 
 use super::Node;
@@ -30,6 +31,7 @@ use crate::runtime::fatal_on_panic;
 use crate::snapshots::send::SnapshotSender;
 use crate::upkeep::balance::Balancer;
 use crate::upkeep::catch_up;
+use crate::upkeep::compression;
 use crate::upkeep::disk_pace::DiskWatch;
 use crate::upkeep::events::EventWatch;
 use crate::upkeep::reclaim::Reclaimer;
@@ -146,6 +148,12 @@ impl Node {
         #[cfg(feature = "server")]
         if let Some(store) = node.backups.store.clone().filter(|_| config.backup_store.is_some()) {
             tasks.push(("the check of the backup store", store.watch(status.clone()).boxed()));
+        }
+        if let Some(dir) = dir
+            && resources.engine.compression() == Compression::Off
+        {
+            let task = compression::run(dir.clone(), resources.clone(), loops.applier.clone());
+            tasks.push(("the switch to compression", task.boxed()));
         }
         if config.scrub_rate.bytes() > 0 {
             let scans = RoundTask::scans(node.backups.clone(), config.scrub_rate.bytes());

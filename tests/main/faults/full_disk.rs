@@ -119,9 +119,10 @@ fn writes_are_refused_at_the_reserve_and_reads_continue() {
 /// Puts items of 64 KB until the disk is nearly full. Returns how many.
 fn fill_with_items(node: &Node, runtime: &Runtime) -> usize {
     let client = node.client();
+    let value = stator_test_support::noise(64_000);
     for n in 0..10_000 {
         let put = client.put_item().table_name("music").item("id", format!("large {n}"));
-        let put = put.item("value", "x".repeat(64_000)).timeout(PATIENCE);
+        let put = put.item("value", &*value).timeout(PATIENCE);
         match runtime.block_on(put.send()) {
             Ok(_) => {}
             Err(error) => {

@@ -18,7 +18,7 @@ use tokio::task::JoinHandle;
 
 use super::ports::RecordedPorts;
 use stator_test_support::process::{
-    Database, Running, directory, eventually, finish, program, program_at,
+    Database, PATIENCE, Running, directory, eventually, finish, program, program_at,
 };
 
 const ADDRESSES: [&str; 3] = ["127.0.0.1:7600", "127.0.0.1:7610", "127.0.0.1:7620"];
@@ -204,7 +204,52 @@ async fn rolling_upgrade_and_downgrade_under_load() {
     let mut old = program_at(&released, dir.path());
     old.args(["serve", "--admin-listen", "off", "--listen", ADDRESSES[1], "--data-dir", "node-1"]);
     let error = finish(old, "").refused(1);
-    assert!(error.contains("a newer version"), "{error}");
+    assert!(error.contains("a newer version") && error.contains("format 4"), "{error}");
+}
+
+/// The current program creates the first node's directory, and takes over the second one's.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the released program: run scripts/upgrade.sh"]
+async fn nodes_go_back_after_writing_large_compressible_items() {
+    /// Enough for fifteen memtables and a second journal.
+    const ITEMS: i64 = 1000;
+    let released = std::env::var("STATOR_RELEASED").expect("STATOR_RELEASED: a program's path");
+    let Some(_ports) = RecordedPorts::take() else { return };
+    let dir = directory();
+    let mut nodes = start_all(dir.path(), [None, Some(&released), Some(&released)]);
+    let mut restart = |index: usize, program: Option<&str>| {
+        let (code, stderr) = nodes.remove(index).terminate();
+        // A node cuts a journal that it cannot read, and then recovers from its log.
+        let is_clean = !stderr.contains("ERROR") && !stderr.contains("damaged");
+        assert!(code == Some(0) && is_clean, "{stderr}");
+        nodes.insert(index, start(dir.path(), index, program));
+    };
+    restart(1, None);
+    let endpoints = ADDRESSES.map(|address| format!("http://{address}"));
+    let database = Database::at(endpoints.join(","));
+    let client = Client::connect(endpoints).expect("endpoints");
+    let create = client.create_table().table_name("large").partition_key("id", KeyType::N);
+    create.send().await.expect("created");
+    client.wait_until_active("large").await.expect("active");
+    let text = |id: i64| format!("item {id:04} ").repeat(10_000);
+    for id in 0..ITEMS {
+        let put = client.put_item().table_name("large").item("id", id).item("text", text(id));
+        put.timeout(PATIENCE).send().await.expect("written");
+    }
+    for index in 0..2 {
+        let files = dir.path().join(format!("node-{index}/engine/data/keyspaces/1/tables"));
+        assert!(files.read_dir().expect("sorted files").next().is_some());
+        assert!(eventually(|| !files.join("2").exists()), "no merge has replaced an early file");
+        restart(index, Some(released.as_str()));
+    }
+    for id in 0..ITEMS {
+        let get = client.get_item().table_name("large").key("id", id).consistent_read(true);
+        let item = get.timeout(PATIENCE).send().await.expect("read").item.expect("an item");
+        assert!(item["text"].as_s() == Some(text(id).as_str()), "item {id}");
+    }
+    let compare = || database.run(&["admin", "verify"]);
+    assert!(eventually(|| compare().code == Some(0)), "{:?}", compare());
+    (0..2).for_each(|index| restart(index, None));
 }
 
 #[test]

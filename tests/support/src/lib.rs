@@ -8,6 +8,8 @@
 //! - `workload`: clients whose answers are checked. It is a feature, so that the tests of lower
 //!   crates need not build the client and the simulator.
 
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
+
 pub mod keys;
 pub mod process;
 pub mod relay;
@@ -15,3 +17,11 @@ pub mod secure;
 pub mod small_disk;
 #[cfg(feature = "workload")]
 pub mod workload;
+
+/// A fixed text that the engine cannot compress, for tests that depend on the size of its files.
+#[must_use]
+pub fn noise(bytes: usize) -> String {
+    let hasher = BuildHasherDefault::<DefaultHasher>::default();
+    let random = (0..bytes).flat_map(|n| hasher.hash_one(n).to_le_bytes());
+    random.take(bytes).map(|byte| char::from(b'0' + byte % 64)).collect()
+}

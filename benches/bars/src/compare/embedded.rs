@@ -165,7 +165,8 @@ struct Bare {
 impl Bare {
     fn open(dir: &Path, records: u64) -> Self {
         // The memtables and the cache are as large as those of the database.
-        let options = NodeConfig::default().memory_plan().engine_options();
+        let mut options = NodeConfig::default().memory_plan().engine_options();
+        options.compresses = true;
         let opened = engine::open(&dir.join("engine"), EngineKind::Fjall, &options);
         let engine = opened.expect("an engine").engine;
         for first in (0..records).step_by(100) {

@@ -59,9 +59,10 @@ async fn fill(cluster: &Cluster, bytes: usize) {
         put(&node, SHORT, &n.to_string(), &format!("short {n}")).await;
     }
     let before = metric(&cluster.node(2), "raft_truncations_total");
+    let noise = stator_test_support::noise(bytes);
     for round in 0..4 {
         for n in 0..25 {
-            put(&node, LONG, &n.to_string(), &format!("{n} {round} {}", "x".repeat(bytes))).await;
+            put(&node, LONG, &n.to_string(), &format!("{n} {round} {noise}")).await;
         }
     }
     let last = cluster.node(2);
@@ -86,7 +87,10 @@ async fn check(cluster: &Cluster, bytes: usize) {
     cluster.wait_equal().await;
     let node = cluster.node(2);
     assert_eq!(get(&node, SHORT, "4").await.as_deref(), Some("short 4"));
-    assert_eq!(get(&node, LONG, "24").await, Some(format!("24 3 {}", "x".repeat(bytes))));
+    assert_eq!(
+        get(&node, LONG, "24").await,
+        Some(format!("24 3 {}", stator_test_support::noise(bytes)))
+    );
 }
 
 async fn check_rebuilt(cluster: &Cluster, bytes: usize) {

@@ -1,0 +1,88 @@
+//! Makes the engine compress its files once the data directory's format keeps older programs out.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use stator_replicas::Resources;
+use stator_replicas::applier::{ApplyEvent, ApplyMailbox};
+use stator_storage::engine::Compression;
+use tokio::time::sleep;
+
+use crate::dir::DataDir;
+use crate::runtime::run_on_storage;
+
+const INTERVAL: Duration = Duration::from_millis(250);
+const INTERVAL_AFTER_FAILURE: Duration = Duration::from_secs(30);
+
+/// Runs until the engine compresses, or needs a restart for that.
+pub(crate) async fn run(dir: Arc<DataDir>, resources: Arc<Resources>, applier: ApplyMailbox) {
+    loop {
+        sleep(INTERVAL).await;
+        if !dir.allows_compression() || resources.disk_space.is_short() {
+            continue;
+        }
+        match run_on_storage(&resources, |resources| resources.engine.start_compression()).await {
+            Ok(Ok(true)) => break,
+            Ok(Ok(false)) => continue,
+            Ok(Err(error)) => {
+                tracing::warn!(%error, "cannot enable the compression of the engine's files");
+            }
+            Err(_) => {}
+        }
+        // The engine may be closed. The applier checks that, and reopens it.
+        applier.0.push(ApplyEvent::EngineFailed { reopened: None });
+        sleep(INTERVAL_AFTER_FAILURE).await;
+    }
+    if resources.engine.compression() == Compression::AtNextStart {
+        tracing::info!("the engine compresses its new files after the next start of this node");
+    }
+}
+
+#[cfg(all(test, feature = "server"))]
+mod tests {
+    use super::*;
+    use crate::Node;
+    use crate::config::NodeConfig;
+    use crate::formats::{NEWEST, WITH_TRANSACTIONS};
+    use crate::testing::{start_cluster_with, wait_until};
+
+    /// The engine's compression, and the directory's format. Version 0.1.2 reads up to format 3.
+    fn state(node: &Node) -> (Compression, u64) {
+        let dir = node.inner.dir.as_ref().expect("on disk");
+        (node.inner.resources.engine.compression(), dir.identity().format)
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn a_new_cluster_compresses_without_a_restart_once_it_has_the_format() {
+        for (newest_format, expected) in
+            [(WITH_TRANSACTIONS, (Compression::Off, 3)), (NEWEST, (Compression::On, 4))]
+        {
+            let dir = tempfile::tempdir().expect("a directory");
+            let config = NodeConfig { newest_format, ..NodeConfig::default() };
+            let nodes = start_cluster_with(dir.path(), config).await;
+            let is_expected = || nodes.iter().all(|node| state(node) == expected);
+            wait_until("the format", is_expected).await;
+            sleep(2 * INTERVAL).await;
+            assert!(is_expected());
+        }
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn an_embedded_database_compresses_if_it_is_new_or_its_format_rises() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let open = async |name: &str, newest_format: u32| {
+            let data_dir = dir.path().join(name);
+            let config = NodeConfig { data_dir, newest_format, ..NodeConfig::default() };
+            let node = Node::embedded(config, false).await.expect("opened");
+            node.wait_ready(Duration::from_secs(60)).await.expect("ready");
+            node
+        };
+        assert_eq!(state(&open("new", NEWEST).await), (Compression::On, 4));
+
+        open("old", WITH_TRANSACTIONS).await.shutdown().await;
+        let node = open("old", NEWEST).await;
+        assert_eq!(state(&node), (Compression::Off, 1));
+        node.inner.catalog.want_newest_format();
+        wait_until("the compression", || state(&node) == (Compression::On, 4)).await;
+    }
+}
