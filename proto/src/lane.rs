@@ -18,8 +18,9 @@
 //! Calls without an answer were not processed, and can be sent to another node. A call without an
 //! operation is a ping, which is answered at once.
 //!
-//! A node forwards requests for single items over such a lane, too. It starts with `FORWARD_HELLO`.
-//! Its calls contain a `ForwardRequest`, and its answers a `ForwardResponse` of any size.
+//! A node forwards requests for single items and small batches over such a lane, too. It starts
+//! with `FORWARD_HELLO`. Its calls contain a `ForwardRequest`, and its answers a `ForwardResponse`
+//! of any size.
 
 #[cfg(feature = "grpc")]
 #[doc(hidden)]

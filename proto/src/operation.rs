@@ -105,6 +105,8 @@ macro_rules! operations {
                 match operation {
                     $($(Operation::$id => Self::of_access(OperationKind::$name.access()),)?)*
                     Operation::Unspecified | Operation::Transaction | Operation::CloseTime => Self::Write,
+                    Operation::ReadBundle => Self::Read,
+                    Operation::WriteBundle => Self::Write,
                 }
             }
         }
@@ -152,7 +154,8 @@ macro_rules! operations {
                     let message = v1::$request::decode(bytes).map_err(|e| malformed(&e))?;
                     Ok(api::$name::try_from(message)?.into())
                 })?)*
-                Operation::Unspecified | Operation::Transaction | Operation::CloseTime => {
+                Operation::Unspecified | Operation::Transaction | Operation::CloseTime
+                | Operation::ReadBundle | Operation::WriteBundle => {
                     Err(unknown(operation.as_str_name()))
                 }
             }
@@ -191,7 +194,8 @@ macro_rules! operations {
                     })?;
                     Ok(Answer::$name(message.try_into()?))
                 })?)*
-                Operation::Unspecified | Operation::Transaction | Operation::CloseTime => {
+                Operation::Unspecified | Operation::Transaction | Operation::CloseTime
+                | Operation::ReadBundle | Operation::WriteBundle => {
                     Err(unknown(operation.as_str_name()))
                 }
             }

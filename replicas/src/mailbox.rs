@@ -153,6 +153,28 @@ impl<T> Mailbox<T> {
         true
     }
 
+    /// Like [`Mailbox::leave`], for events that the consumer must take together.
+    #[doc(hidden)]
+    pub fn leave_all(&self, mut events: Vec<T>) {
+        if let Some(mut state) = self.shared.open() {
+            state.waiting.append(&mut events);
+        }
+    }
+
+    /// Whether [`Mailbox::try_push`] would accept a request at this moment.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn accepts_requests(&self) -> bool {
+        self.shared.open().is_some_and(|state| state.waiting.len() < self.shared.waiting_max)
+    }
+
+    /// Whether both have the same consumer.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_same(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.shared, &other.shared)
+    }
+
     /// Wakes the consumer, if it sleeps and events are waiting.
     pub fn ring(&self) {
         let mut state = self.shared.lock();

@@ -108,10 +108,11 @@ impl WriteRequest {
     /// too large.
     pub fn prepare(&self, schema: &KeySchema) -> Result<PreparedWrite> {
         match self {
-            // Use `of_key_attributes` instead of `of_item`: in a batch, DynamoDB reports an invalid
-            // key with a different message than in PutItem.
             Self::Put(item) => prepare_put(item, schema, |schema, item| {
-                Key::of_key_attributes(schema, &key_attributes_of_encoded(schema, item)?)
+                // In a batch, DynamoDB reports an invalid key with another message than in PutItem.
+                key_of_encoded(schema, item).or_else(|_| {
+                    Key::of_key_attributes(schema, &key_attributes_of_encoded(schema, item)?)
+                })
             }),
             Self::Delete(key) => Ok(PreparedWrite::unconditional(
                 Key::of_key_attributes(schema, key)?,

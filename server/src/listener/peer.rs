@@ -1,6 +1,7 @@
 //! The gRPC service for other nodes. It validates their messages, because another node may be
 //! faulty.
 
+mod bundles;
 mod forwarded;
 #[cfg(test)]
 mod tests;

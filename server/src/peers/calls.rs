@@ -65,7 +65,7 @@ impl Failed {
     }
 
     /// Creates the failure of a call whose answer was lost.
-    pub(super) fn lost(why: &str) -> Self {
+    pub(crate) fn lost(why: &str) -> Self {
         Self::without_answer("Unavailable", why)
     }
 

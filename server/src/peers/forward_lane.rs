@@ -1,4 +1,4 @@
-//! The lane on which this node forwards requests for single items to another node.
+//! The lane on which this node forwards requests for single items and small batches to another node.
 //!
 //! Requests that arrive together share one write, and need no task of their own. A request uses
 //! gRPC if the other node has no such lanes, or if the lane cannot take it.
@@ -55,8 +55,10 @@ impl ForwardLane {
         request: &wire::ForwardRequest,
         limit: Duration,
     ) -> Result<Option<wire::ForwardResponse>, Failed> {
+        use wire::Operation::{ReadBundle, Transaction, WriteBundle};
         let operation = request.operation();
-        let is_served = lane::serves(operation) || operation == wire::Operation::Transaction;
+        let is_served =
+            lane::serves(operation) || matches!(operation, Transaction | ReadBundle | WriteBundle);
         let Some(lane) = self.get().filter(|_| is_served) else { return Ok(None) };
         match timeout(limit, lane.forward(request)).await.map_err(|_| Failed::silence())? {
             Ok(Some(reply)) => {

@@ -27,6 +27,7 @@ use stator_proto::peer::v1 as wire;
 use tokio::time::Instant;
 
 use super::attempts::Candidate;
+use super::bundles;
 use super::leader_reads::forgive_leader;
 use crate::context::{CallContext, REQUEST_TIME_MAX};
 use crate::formats::WITH_LEADER_PROGRESS;
@@ -84,7 +85,7 @@ impl Forwarded for Request {
 
 /// Returns the timeout to send with a forwarded request: the time `left`, minus a margin for the
 /// answer to travel back.
-fn deadline_ms(left: Duration) -> u32 {
+pub(super) fn deadline_ms(left: Duration) -> u32 {
     let given = left - TRAVEL_TIME.min(left / 10);
     u32::try_from(given.as_millis()).unwrap_or(u32::MAX)
 }
@@ -176,7 +177,6 @@ impl Router {
             trace_parent: span.as_ref().map(|span| span.as_parent()).unwrap_or_default(),
             needs_leader,
         };
-        self.metrics.forwarded();
         let sent = self.send_to_leader(peers, to, message, left);
         let answer = match effect {
             Effect::Read => sent.await,
@@ -235,9 +235,16 @@ impl Router {
     ) -> Result<wire::ForwardResponse, CallFailure> {
         let deadline = Instant::now() + left;
         let why = if self.is_unreachable(leader) {
+            self.metrics.forwarded();
             format!("node {leader} does not answer")
         } else {
-            match peers.forward(leader, &message, left).await {
+            let sent = if let Some(bundled) = bundles::add(leader, &message, left) {
+                bundled.await
+            } else {
+                self.metrics.forwarded();
+                peers.forward(leader, &message, left).await
+            };
+            match sent {
                 Err(CallFailure::NotSent(why)) => why,
                 sent => return sent,
             }

@@ -14,7 +14,9 @@
 //!   request, which passes it on once, to that leader only.
 
 mod attempts;
+pub(crate) mod bundles;
 mod forward;
+mod gather;
 mod leader_reads;
 mod leaders;
 mod own_writes;
@@ -33,6 +35,7 @@ use stator_replicas::{Replica, Replicas};
 pub(crate) use self::attempts::Backoff;
 use self::attempts::{Attempts, Candidate};
 pub(crate) use self::forward::Forwarded;
+pub(crate) use self::gather::gather;
 #[cfg(feature = "server")]
 pub(crate) use self::leader_reads::leader_progress;
 use self::leaders::KnownLeaders;

@@ -1,5 +1,8 @@
 //! BatchGetItem and BatchWriteItem. Each partition gets its share of the batch as one request. The
 //! answer lists what was not done, and the client sends it again.
+//!
+//! A batch is prepared once. The shares for another node travel in one call (`routing::bundles`),
+//! and the writes on a node share a turn of its host (`serve::one_turn`).
 
 mod get;
 mod write;
@@ -20,7 +23,10 @@ struct Share<T> {
     table: Arc<Table>,
     /// The index of the partition in the table.
     index: usize,
+    /// The prepared keys or writes.
     part: T,
+    /// Their positions in the request's list for the table.
+    positions: Vec<usize>,
     /// The hashes of the part's partition keys.
     hashes: Vec<u64>,
 }
@@ -33,20 +39,27 @@ impl<T> Share<T> {
         elements: impl Iterator<Item = (u64, E)>,
         to_part: impl Fn(Vec<E>) -> T,
     ) -> Vec<Self> {
-        let mut by_partition: BTreeMap<usize, (Vec<u64>, Vec<E>)> = BTreeMap::new();
-        for (hash, element) in elements {
-            let (hashes, part) = by_partition.entry(table.index_of(hash)).or_default();
+        let mut by_partition: BTreeMap<usize, (Vec<usize>, Vec<u64>, Vec<E>)> = BTreeMap::new();
+        for (position, (hash, element)) in elements.enumerate() {
+            let (positions, hashes, part) = by_partition.entry(table.index_of(hash)).or_default();
+            positions.push(position);
             hashes.push(hash);
             part.push(element);
         }
-        let shares = by_partition.into_iter().map(|(index, (hashes, part))| Self {
+        let shares = by_partition.into_iter().map(|(index, (positions, hashes, part))| Self {
             name: name.to_owned(),
             table: table.clone(),
             index,
             part: to_part(part),
+            positions,
             hashes,
         });
         shares.collect()
+    }
+
+    /// Copies the share's elements, except the first `skipped`, from the list that was divided.
+    fn pick<E: Clone>(&self, all: &[E], skipped: usize) -> Vec<E> {
+        self.positions.iter().skip(skipped).map(|position| all[*position].clone()).collect()
     }
 
     fn group(&self) -> GroupId {

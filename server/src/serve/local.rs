@@ -25,8 +25,8 @@ use crate::admission::{Limit, RETRY_AFTER, overloaded};
 use crate::context::{CallContext, Freshness};
 use crate::routing::{Attempt, not_here};
 use crate::runtime::may_block;
-use crate::serve::Service;
 use crate::serve::stages::TracedStages;
+use crate::serve::{Service, one_turn};
 
 /// How long a read waits before it checks whether a full disk keeps the engine from applying
 /// entries. If so, the read fails.
@@ -238,6 +238,9 @@ impl Service {
                 let dropped = |_| HostReply::Dropped { has_begun: !claim.take() };
                 return answer.map_or_else(dropped, HostReply::Answer);
             }
+        } else if one_turn::is_collecting() && replica.host.accepts_requests() {
+            replica.release_deferred();
+            one_turn::collect(&replica.host, event);
         } else {
             replica.release_deferred();
             match replica.host.try_leave(event) {
@@ -261,7 +264,7 @@ impl Service {
 }
 
 /// Wakes a host when it is dropped.
-struct RingOnDrop<'a>(&'a HostMailbox);
+pub(super) struct RingOnDrop<'a>(pub(super) &'a HostMailbox);
 
 impl Drop for RingOnDrop<'_> {
     fn drop(&mut self) {

@@ -12,6 +12,7 @@ mod index_waits;
 mod item;
 pub(crate) mod local;
 mod merge;
+mod one_turn;
 mod pages;
 mod recent_writes;
 pub(crate) mod records;
@@ -39,6 +40,7 @@ use stator_storage::engine::Engine;
 use tokio::sync::Notify;
 
 use self::disk_reads::DiskReads;
+pub(crate) use self::one_turn::in_one_turn;
 use self::recent_writes::RecentWrites;
 use self::records::Mirror;
 use self::remote_clocks::RemoteClocks;

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
+use futures::FutureExt as _;
 use prost::Message as _;
 use stator_consensus::{GroupId, NodeId};
 use stator_machine::socket::Socket;
@@ -50,6 +51,20 @@ impl PeerService {
         if ![0, self.node.id().0].contains(&message.leader_node_id) {
             return Box::pin(self.relay(message)).await;
         }
+        match message.operation() {
+            wire::Operation::ReadBundle | wire::Operation::WriteBundle => {
+                self.answer_bundle(from, &message).boxed().await
+            }
+            _ => self.answer_here(from, &message).await,
+        }
+    }
+
+    /// Answers a request for one partition.
+    pub(super) async fn answer_here(
+        &self,
+        from: NodeId,
+        message: &wire::ForwardRequest,
+    ) -> wire::ForwardResponse {
         let request_id = self.node.request_ids.given_or_made(Some(&message.request_id));
         let timeout = Duration::from_millis(message.deadline_ms.into());
         let mut cx = self.entry.context(Caller::Node(from), request_id, Some(timeout));
@@ -65,7 +80,7 @@ impl PeerService {
         let needs_leader = message.needs_leader;
         cx.target = message.target.map(|it| Target { group: GroupId(it.group), needs_leader });
         let room = cx.page_room();
-        let result = self.serve_here(&message, &cx).await;
+        let result = self.serve_here(message, &cx).await;
         let scanned_bytes = room.saturating_sub(cx.page_room());
         let asked = cx.target.filter(|_| needs_leader && matches!(result, Answered::Answer(_)));
         let replica = asked.and_then(|target| self.node.resources.replicas.get(target.group));
@@ -128,7 +143,7 @@ impl PeerService {
     }
 }
 
-fn response(result: Answered) -> wire::ForwardResponse {
+pub(super) fn response(result: Answered) -> wire::ForwardResponse {
     wire::ForwardResponse { result: Some(result), forwards: true, ..Default::default() }
 }
 

@@ -1,20 +1,20 @@
 //! BatchGetItem.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::future::ready;
 use std::sync::Arc;
 
 use futures::future::join_all;
-use prost::Message as _;
 use stator_model::api::{BatchGetItem, BatchGetItemAnswer, KeysAndAttributes};
 use stator_model::capacity::Usage;
 use stator_model::key::Key;
 use stator_model::limits::{BATCH_BYTES_MAX, BATCH_GET_PARTITION_BYTES_MAX};
 use stator_model::read::PreparedGets;
 use stator_model::schema::KeySchema;
+use stator_model::size::item_size;
 use stator_model::{EncodedItem, Item, Result};
-use stator_proto::v1;
 use stator_replicas::Replica;
 use stator_storage::partition::get;
 use stator_storage::partition::read::ReadError;
@@ -31,7 +31,7 @@ use crate::serve::pages::bytes_of;
 
 /// Up to this many items are read directly on the caller's task. Larger reads use a blocking
 /// thread.
-const INLINE_MAX: usize = 8;
+const INLINE_MAX: usize = 25;
 /// Reading from one partition stops at this many encoded bytes. Even with one item over the limit,
 /// the result fits into the smallest answer that a client accepts.
 const SHARE_BYTES_MAX: usize = 2 << 20;
@@ -46,11 +46,11 @@ impl Service {
         let mut answer = BatchGetItemAnswer::default();
         let (mut failure, mut done, mut bytes) = (None, 0, 0);
         // Leave space in the answer for unprocessed keys, which can be as large as the request.
-        let around = v1::BatchGetItemRequest::from(request.clone()).encoded_len();
+        let around = request_bytes(request);
         let bytes_max = cx.answer_bytes_max().saturating_sub(around).min(BATCH_BYTES_MAX);
         // Holds the memory reservations of the items until the answer is complete.
         let mut spaces = Vec::new();
-        let mut waiting = request.request_items.clone();
+        let mut waiting = Cow::Borrowed(&request.request_items);
         let mut backoff = Backoff::new(cx);
         while !waiting.is_empty() {
             let shares = async {
@@ -61,20 +61,21 @@ impl Service {
                 Ok(shares) => shares,
                 Err(error) if is_temporary(&error) => {
                     failure.get_or_insert(error);
-                    for (name, wanted) in waiting {
+                    for (name, wanted) in waiting.into_owned() {
                         add_keys(&mut answer.unprocessed_keys, name, wanted);
                     }
                     break;
                 }
                 Err(error) => return Err(error),
             };
-            waiting.clear();
+            let mut outdated = BTreeMap::new();
             let reads = shares.iter().map(|share| async {
                 let cx = cx.for_a_part();
-                (self.get_share(share, &cx).await, cx)
+                (self.get_share(share, &waiting[&share.name], &cx).await, cx)
             });
-            let results = join_all(reads).await;
-            for (Share { name, part, .. }, (result, part_cx)) in shares.into_iter().zip(results) {
+            let results = self.router.bundled(join_all(reads)).await;
+            for (share, (result, part_cx)) in shares.iter().zip(results) {
+                let (name, wanted) = (&share.name, &waiting[&share.name]);
                 let (items, mut left) = match result {
                     Ok(Some(found)) => {
                         if found.is_short {
@@ -82,15 +83,16 @@ impl Service {
                             failure.get_or_insert(refusal);
                         }
                         spaces.push(found.space);
-                        (found.items, found.left.keys(&part.keys))
+                        (found.items, found.left)
                     }
                     Ok(None) => {
-                        add_keys(&mut waiting, name, part);
+                        let keys = share.pick(&wanted.keys, 0);
+                        add_keys(&mut outdated, name.clone(), with_keys(wanted, keys));
                         continue;
                     }
                     Err(error) if is_temporary(&error) => {
                         failure.get_or_insert(error);
-                        (Vec::new(), part.keys.clone())
+                        (Vec::new(), Left::From(0))
                     }
                     Err(error) => return Err(error),
                 };
@@ -105,15 +107,18 @@ impl Service {
                 } else {
                     // The items do not fit. Return all keys of this partition as unprocessed,
                     // because it is not known here which item belongs to which key.
-                    left.clone_from(&part.keys);
+                    left = Left::From(0);
                 }
-                done += part.keys.len().saturating_sub(left.len());
-                add_keys(
-                    &mut answer.unprocessed_keys,
-                    name,
-                    KeysAndAttributes { keys: left, ..part },
-                );
+                let left = match left {
+                    Left::From(first) => share.pick(&wanted.keys, first),
+                    Left::Keys(keys) => keys,
+                };
+                done += share.part.keys.len().saturating_sub(left.len());
+                if !left.is_empty() {
+                    add_keys(&mut answer.unprocessed_keys, name.clone(), with_keys(wanted, left));
+                }
             }
+            waiting = Cow::Owned(outdated);
         }
         match failure {
             // As in DynamoDB, an error only if nothing was read.
@@ -127,13 +132,14 @@ impl Service {
         &self,
         request_items: &BTreeMap<String, KeysAndAttributes>,
         cx: &CallContext,
-    ) -> Result<Vec<Share<KeysAndAttributes>>> {
+    ) -> Result<Vec<Share<Arc<PreparedGets>>>> {
         let mut shares = Vec::new();
         for (name, wanted) in request_items {
             let prepare = |schema: &KeySchema| wanted.prepare(schema);
-            let (table, prepared) = self.prepare_for_schema(name, cx, prepare).await?;
-            let keys = prepared.keys.iter().map(Key::hash).zip(wanted.keys.iter().cloned());
-            let to_part = |keys| KeysAndAttributes { keys, ..wanted.clone() };
+            let (table, mut prepared) = self.prepare_for_schema(name, cx, prepare).await?;
+            prepared.hidden = table.hidden(self.time.agreed_ms());
+            let keys = std::mem::take(&mut prepared.keys).into_iter().map(|key| (key.hash(), key));
+            let to_part = |keys| Arc::new(PreparedGets { keys, ..prepared.clone() });
             shares.extend(Share::divide(name, &table, keys, to_part));
         }
         Ok(shares)
@@ -142,20 +148,22 @@ impl Service {
     /// Reads one partition's share of a batch. `None` if the table has changed meanwhile.
     async fn get_share(
         &self,
-        share: &Share<KeysAndAttributes>,
+        share: &Share<Arc<PreparedGets>>,
+        wanted: &KeysAndAttributes,
         cx: &CallContext,
     ) -> Result<Option<ShareItems>> {
-        let Share { name, table, part, .. } = share;
+        let Share { name, part, .. } = share;
         let freshness = Freshness::of(part.consistent_read);
-        let hidden = table.hidden(self.time.agreed_ms());
-        let prepared = Arc::new(PreparedGets { hidden, ..part.prepare(table.schema())? });
         let serve = |replica: Arc<Replica>, prepared: Arc<PreparedGets>| async move {
             self.fetch(&replica, || prepared.keys.iter().collect(), cx).await;
             let read = || {
                 let (engine, spec) = (self.engine.clone(), replica.spec.clone());
                 let (prepared, space) = (prepared.clone(), self.admission.answer_space());
+                let is_metered = cx.is_metered();
                 let gets = move || {
-                    ShareItems::read(&prepared, space, |key| get(engine.as_ref(), &spec, key))
+                    ShareItems::read(&prepared, space, is_metered, |key| {
+                        get(engine.as_ref(), &spec, key)
+                    })
                 };
                 self.read_many(part.keys.len(), gets, cx)
             };
@@ -171,7 +179,8 @@ impl Service {
             prefers_leader: false,
             serve,
             request: || {
-                let request_items = [(name.clone(), part.clone())].into();
+                let keys = share.pick(&wanted.keys, 0);
+                let request_items = [(name.clone(), with_keys(wanted, keys))].into();
                 BatchGetItem { request_items }.into()
             },
             answer: |answer| {
@@ -187,7 +196,7 @@ impl Service {
             if_outdated: || Some(None),
         };
         let hash = self.router.last_written(share.group(), share.hashes.iter().copied());
-        let locate = || ready(Ok(Located { hash, ..share.located(prepared.clone()) }));
+        let locate = || ready(Ok(Located { hash, ..share.located(part.clone()) }));
         self.router.route(cx, locate, call).await
     }
 
@@ -199,6 +208,29 @@ impl Service {
         cx: &CallContext,
     ) -> Result<T, ReadError> {
         if count <= INLINE_MAX { read() } else { self.pooled(cx, read).await }
+    }
+}
+
+/// The size of a request's keys and texts. The context reserves space for the tags of keys.
+fn request_bytes(request: &BatchGetItem) -> usize {
+    /// The tags and lengths of a placeholder and its name.
+    const NAME_FRAMING_BYTES: usize = 12;
+    let tables = request.request_items.iter().map(|(table, wanted)| {
+        let names = wanted.expression_attribute_names.iter();
+        let names = names.map(|(short, name)| short.len() + name.len() + NAME_FRAMING_BYTES);
+        let lists: usize = wanted.keys.iter().map(item_size).chain(names).sum();
+        table.len() + wanted.projection_expression.as_ref().map_or(0, String::len) + lists
+    });
+    tables.sum()
+}
+
+/// The same read for other keys.
+fn with_keys(wanted: &KeysAndAttributes, keys: Vec<Item>) -> KeysAndAttributes {
+    KeysAndAttributes {
+        keys,
+        projection_expression: wanted.projection_expression.clone(),
+        expression_attribute_names: wanted.expression_attribute_names.clone(),
+        consistent_read: wanted.consistent_read,
     }
 }
 
@@ -236,12 +268,34 @@ pub(super) enum Left {
     Keys(Vec<Item>),
 }
 
-impl Left {
-    fn keys(self, of: &[Item]) -> Vec<Item> {
-        match self {
-            Self::From(first) => of.get(first..).unwrap_or_default().to_vec(),
-            Self::Keys(keys) => keys,
+/// The size of the items that a share has read. An item is no larger than its encoding, so items
+/// are measured only once their encodings reach the limit.
+#[derive(Default)]
+struct ReadSize {
+    measured: u64,
+    unmeasured: Vec<EncodedItem>,
+    unmeasured_bytes: u64,
+}
+
+impl ReadSize {
+    fn add(&mut self, item: &EncodedItem, size: Option<u64>) {
+        if let Some(size) = size {
+            self.measured += size;
+        } else {
+            self.unmeasured_bytes += item.as_bytes().len() as u64;
+            self.unmeasured.push(item.clone());
         }
+    }
+
+    fn is_at_limit(&mut self) -> Result<bool> {
+        let limit = BATCH_GET_PARTITION_BYTES_MAX as u64;
+        if self.measured + self.unmeasured_bytes >= limit {
+            self.unmeasured_bytes = 0;
+            for item in self.unmeasured.drain(..) {
+                self.measured += stored_size(&item)?;
+            }
+        }
+        Ok(self.measured >= limit)
     }
 }
 
@@ -251,20 +305,24 @@ impl ShareItems {
     pub(super) fn read(
         prepared: &PreparedGets,
         space: AnswerSpace,
+        is_metered: bool,
         get: impl Fn(&Key) -> Result<Option<EncodedItem>, ReadError>,
     ) -> Result<Self, ReadError> {
         let usage = Usage::default();
         let mut found =
             Self { items: Vec::new(), left: Left::From(0), is_short: false, usage, space };
-        let (mut bytes, mut encoded_bytes) = (0u64, 0);
+        let (mut read, mut encoded_bytes) = (ReadSize::default(), 0);
         for (at, key) in prepared.keys.iter().enumerate() {
             found.left = Left::From(at);
-            if bytes >= BATCH_GET_PARTITION_BYTES_MAX as u64 || encoded_bytes >= SHARE_BYTES_MAX {
+            if read.is_at_limit().map_err(ReadError::Refused)? || encoded_bytes >= SHARE_BYTES_MAX {
                 return Ok(found);
             }
             let item = get(key)?;
-            let size = item.as_ref().map(stored_size).transpose().map_err(ReadError::Refused)?;
-            bytes += size.unwrap_or(0);
+            let size = item.as_ref().filter(|_| is_metered).map(stored_size);
+            let size = size.transpose().map_err(ReadError::Refused)?;
+            if let Some(item) = &item {
+                read.add(item, size);
+            }
             let item = item.map_or(Ok(None), |item| prepared.answer(item));
             if let Some(item) = item.map_err(ReadError::Refused)? {
                 if !found.space.reserve(item.as_bytes().len()) {
@@ -274,7 +332,9 @@ impl ShareItems {
                 encoded_bytes += item.as_bytes().len();
                 found.items.push(item);
             }
-            found.usage.add(Usage::of_read(size, prepared.consistent_read));
+            if is_metered {
+                found.usage.add(Usage::of_read(size, prepared.consistent_read));
+            }
         }
         found.left = Left::From(prepared.keys.len());
         Ok(found)

@@ -82,7 +82,7 @@ fn read_all(
     };
     let looked = std::cell::Cell::new(0);
     let prepared = wanted.prepare(&schema).expect("sound");
-    let found = ShareItems::read(&prepared, capacity.answer_space(), |_| {
+    let found = ShareItems::read(&prepared, capacity.answer_space(), false, |_| {
         looked.set(looked.get() + 1);
         Ok(Some(item.clone()))
     });

@@ -1,5 +1,6 @@
 //! BatchWriteItem.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::future::ready;
 use std::sync::Arc;
@@ -21,8 +22,8 @@ use super::{Share, is_temporary};
 use crate::catalog::table::Table;
 use crate::context::{CallContext, Freshness};
 use crate::routing::{Attempt, Backoff, PartitionCall, answer_of, other_answer};
-use crate::serve::Service;
 use crate::serve::local::write_outcome;
+use crate::serve::{Service, in_one_turn};
 
 /// The result of writing one partition's part of a batch.
 #[derive(Default)]
@@ -53,7 +54,7 @@ impl Service {
             true => error,
             false => error.with_applied(Applied::Unknown),
         };
-        let mut waiting = request.request_items.clone();
+        let mut waiting = Cow::Borrowed(&request.request_items);
         let mut backoff = Backoff::new(cx);
         while !waiting.is_empty() {
             let shares = async {
@@ -64,17 +65,20 @@ impl Service {
                 Ok(shares) => shares,
                 Err(error) if is_temporary(&error) => {
                     failure.get_or_insert(error);
-                    for (name, writes) in waiting {
+                    for (name, writes) in waiting.into_owned() {
                         add_writes(&mut answer.unprocessed_items, name, writes);
                     }
                     break;
                 }
                 Err(error) => return Err(for_all(none_applied, error)),
             };
-            waiting.clear();
+            let mut outdated = BTreeMap::new();
             let with_collections = request.return_item_collection_metrics;
-            let writes = shares.iter().map(|share| self.write_share(share, with_collections, cx));
-            let results = join_all(writes).await;
+            let writes =
+                join_all(shares.iter().map(|share| {
+                    self.write_share(share, &waiting[&share.name], with_collections, cx)
+                }));
+            let results = in_one_turn(self.router.bundled(writes)).await;
             none_applied &= results.iter().zip(&shares).all(|(result, share)| match result {
                 Ok(written) => written.as_ref().is_none_or(|it| it.left.len() == share.part.len()),
                 Err(error) => error.applied() == Applied::No,
@@ -86,15 +90,20 @@ impl Service {
                         add_collections(&mut answer, &share.name, collections);
                         add_writes(&mut answer.unprocessed_items, share.name, left);
                     }
-                    Ok(None) => add_writes(&mut waiting, share.name, share.part),
+                    Ok(None) => {
+                        let writes = share.pick(&waiting[&share.name], 0);
+                        add_writes(&mut outdated, share.name, writes);
+                    }
                     // Writes that may have been applied are not returned as unprocessed.
                     Err(error) if is_temporary(&error) && error.applied() == Applied::No => {
                         failure.get_or_insert(error);
-                        add_writes(&mut answer.unprocessed_items, share.name, share.part);
+                        let writes = share.pick(&waiting[&share.name], 0);
+                        add_writes(&mut answer.unprocessed_items, share.name, writes);
                     }
                     Err(error) => return Err(for_all(none_applied, error)),
                 }
             }
+            waiting = Cow::Owned(outdated);
         }
         match failure {
             Some(error) if done == 0 => Err(error),
@@ -113,7 +122,7 @@ impl Service {
         &self,
         request_items: &BTreeMap<String, Vec<WriteRequest>>,
         cx: &CallContext,
-    ) -> Result<Vec<Share<Vec<WriteRequest>>>> {
+    ) -> Result<Vec<Share<Vec<PreparedWrite>>>> {
         let mut shares = Vec::new();
         for (name, writes) in request_items {
             let prepare = |schema: &KeySchema| prepare_batch(writes, schema);
@@ -123,7 +132,7 @@ impl Service {
                 let current = self.current_table(table.clone(), cx).await?;
                 self.check_indexes(name, &current, &prepared, cx).await?;
             }
-            let writes = prepared.iter().map(|it| it.key.hash()).zip(writes.iter().cloned());
+            let writes = prepared.into_iter().map(|it| (it.key.hash(), it));
             shares.extend(Share::divide(name, &table, writes, |part| part));
         }
         Ok(shares)
@@ -163,17 +172,18 @@ impl Service {
 
     /// Writes one partition's share of a batch. With `with_collections`, also returns the metrics
     /// of the items' collections. `None` if the table has changed meanwhile: nothing was written
-    /// then.
+    /// then. `all` has the batch's writes to the table.
     async fn write_share(
         &self,
-        share: &Share<Vec<WriteRequest>>,
+        share: &Share<Vec<PreparedWrite>>,
+        all: &[WriteRequest],
         with_collections: bool,
         cx: &CallContext,
     ) -> Result<Option<Written>> {
-        let Share { name, part: writes, .. } = share;
+        let name = &share.name;
         let _pending = self.begin_write(&share.table, share.index, cx);
         let serve = |replica: Arc<Replica>, ()| async move {
-            let written = self.write_share_here(&replica, share, with_collections, cx).await;
+            let written = self.write_share_here(&replica, share, all, with_collections, cx).await;
             written.then(|written| Ok(Some(written)))
         };
         let call = PartitionCall {
@@ -182,7 +192,7 @@ impl Service {
             serve,
             request: || {
                 let request = BatchWriteItem {
-                    request_items: [(name.clone(), writes.clone())].into(),
+                    request_items: [(name.clone(), share.pick(all, 0))].into(),
                     return_item_collection_metrics: with_collections,
                 };
                 request.into()
@@ -205,20 +215,18 @@ impl Service {
     async fn write_share_here(
         &self,
         replica: &Replica,
-        share: &Share<Vec<WriteRequest>>,
+        share: &Share<Vec<PreparedWrite>>,
+        all: &[WriteRequest],
         with_collections: bool,
         cx: &CallContext,
     ) -> Attempt<Written> {
-        let Share { name, table, part: writes, .. } = share;
+        let Share { name, part: writes, .. } = share;
         let bytes_max = self.config.entry_bytes_max();
         let (mut written, mut rest) = (Written::default(), &writes[..]);
         while !rest.is_empty() {
             let is_first = rest.len() == writes.len();
             let piece = &rest[..piece_len(rest, bytes_max)];
-            let mut prepared: Vec<PreparedWrite> = match prepare_batch(piece, table.schema()) {
-                Ok(prepared) => prepared,
-                Err(error) => return Attempt::Done(Err(error)),
-            };
+            let mut prepared = piece.to_vec();
             prepared
                 .iter_mut()
                 .for_each(|write| write.return_item_collection_metrics = with_collections);
@@ -244,7 +252,7 @@ impl Service {
                 refused if is_first => return refused.then(|_| Ok(Written::default())),
                 // The first pieces were written. The client sends the others again.
                 _ => {
-                    written.left.extend_from_slice(rest);
+                    written.left = share.pick(all, writes.len() - rest.len());
                     break;
                 }
             }
@@ -284,10 +292,13 @@ fn add_collections(to: &mut BatchWriteItemAnswer, name: &str, new: Vec<ItemColle
 }
 
 /// How many writes fit into one entry; at least one.
-fn piece_len(writes: &[WriteRequest], bytes_max: usize) -> usize {
+fn piece_len(writes: &[PreparedWrite], bytes_max: usize) -> usize {
     let mut bytes = 0usize;
     let fits = writes.iter().take_while(|write| {
-        bytes = bytes.saturating_add(write_bytes(write));
+        bytes = bytes.saturating_add(match &write.action {
+            Action::Put(item) => item.as_bytes().len(),
+            Action::Update(_) | Action::Delete => KEY_BYTES_MAX,
+        });
         bytes <= bytes_max
     });
     fits.count().max(1)
