@@ -27,6 +27,7 @@ mod routes;
 mod security;
 mod send;
 mod statements;
+mod tags;
 
 #[cfg(test)]
 mod tests;

@@ -163,8 +163,8 @@ macro_rules! setters {
     };
     (@consistent_read) => {
         /// Sets whether the read must include all earlier acknowledged writes. The default is true,
-        /// unlike in DynamoDB's clients, except for global indexes, whose reads are always
-        /// eventually consistent. Any replica can serve an eventually consistent read.
+        /// unlike in DynamoDB's clients, except for global indexes, where such a read asks every
+        /// partition of the table. Any replica can serve an eventually consistent read.
         pub fn consistent_read(mut self, consistent: bool) -> Self {
             self.request.consistent_read = consistent.into();
             self

@@ -30,6 +30,8 @@ pub mod codec;
 pub mod error;
 pub mod expiry;
 pub mod expr;
+#[doc(hidden)]
+pub mod index_tags;
 pub mod key;
 pub mod legacy;
 pub mod limits;

@@ -105,7 +105,7 @@ macro_rules! operations {
                 match operation {
                     $($(Operation::$id => Self::of_access(OperationKind::$name.access()),)?)*
                     Operation::Unspecified | Operation::Transaction | Operation::CloseTime => Self::Write,
-                    Operation::ReadBundle => Self::Read,
+                    Operation::ConfirmIndex | Operation::ReadBundle => Self::Read,
                     Operation::WriteBundle => Self::Write,
                 }
             }
@@ -155,7 +155,7 @@ macro_rules! operations {
                     Ok(api::$name::try_from(message)?.into())
                 })?)*
                 Operation::Unspecified | Operation::Transaction | Operation::CloseTime
-                | Operation::ReadBundle | Operation::WriteBundle => {
+                | Operation::ReadBundle | Operation::WriteBundle | Operation::ConfirmIndex => {
                     Err(unknown(operation.as_str_name()))
                 }
             }
@@ -195,7 +195,7 @@ macro_rules! operations {
                     Ok(Answer::$name(message.try_into()?))
                 })?)*
                 Operation::Unspecified | Operation::Transaction | Operation::CloseTime
-                | Operation::ReadBundle | Operation::WriteBundle => {
+                | Operation::ReadBundle | Operation::WriteBundle | Operation::ConfirmIndex => {
                     Err(unknown(operation.as_str_name()))
                 }
             }

@@ -10,6 +10,8 @@ pub(crate) const WITH_CHECKED_BACKUPS: u32 = 7;
 pub(crate) const WITH_LEADER_PROGRESS: u32 = 7;
 /// The format from which one call can forward several shares of a batch.
 pub(crate) const WITH_BUNDLES: u32 = 7;
+/// The format from which leaders confirm that a global index has their writes (R83).
+pub(crate) const WITH_STRONG_INDEX_READS: u32 = 7;
 /// The format from which partitions may have locks, commit records and tokens (R47).
 pub(crate) const WITH_TRANSACTIONS: u32 = 6;
 /// The format from which the members of groups may change (R36).

@@ -84,10 +84,14 @@ struct Read {
     #[arg(long, value_name = "JSON|@FILE|-")]
     start_key: Option<String>,
 
-    /// Use eventually consistent reads, which may miss the latest writes; reads of global indexes
-    /// always are
+    /// Use eventually consistent reads, which may miss the latest writes; this is the default for
+    /// global indexes
     #[arg(long)]
     eventual: bool,
+
+    /// Use strongly consistent reads, also for a global index
+    #[arg(long, conflicts_with = "eventual")]
+    consistent: bool,
 
     #[command(flatten)]
     dialect: Dialect,
@@ -109,8 +113,8 @@ macro_rules! with_read {
             .set_expression_attribute_names(read.substitutions.names()?)
             .set_expression_attribute_values(read.substitutions.values(read.dialect)?)
             .set_exclusive_start_key(read.start_key()?);
-        if read.eventual {
-            request = request.consistent_read(false);
+        if read.eventual || read.consistent {
+            request = request.consistent_read(read.consistent);
         }
         if let Some(index) = &read.index {
             request = request.index_name(index);

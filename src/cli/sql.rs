@@ -26,10 +26,14 @@ pub(crate) struct Sql {
     /// The statements [default: standard input, or a shell if that is a terminal]
     statements: Option<String>,
 
-    /// Use eventually consistent reads, which may miss the latest writes; reads of global indexes
-    /// always are
+    /// Use eventually consistent reads, which may miss the latest writes; this is the default for
+    /// global indexes
     #[arg(long)]
     eventual: bool,
+
+    /// Use strongly consistent reads, also for a global index
+    #[arg(long, conflicts_with = "eventual")]
+    consistent: bool,
 
     /// Print how long each statement takes, as the shell does
     #[arg(long)]

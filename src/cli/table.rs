@@ -19,6 +19,7 @@ use super::output::{Failure, Format, Output, note, print};
 use super::{copies, number};
 
 mod arguments;
+mod consistent;
 mod delete;
 mod show;
 #[cfg(test)]
@@ -245,7 +246,8 @@ pub(super) async fn print_description(
     // A key may lack the permissions for these.
     let expiry = connection.client.describe_time_to_live().table_name(name).send().await;
     let recovery = connection.client.describe_continuous_backups().table_name(name).send().await;
-    show_in_full(&table, copies.as_ref(), expiry.ok(), recovery.ok(), output)
+    let consistent = consistent::read(connection, &table).await;
+    show_in_full(&table, copies.as_ref(), expiry.ok(), recovery.ok(), &consistent, output)
 }
 
 /// Reads the names of all tables.

@@ -119,6 +119,31 @@ fn items_that_do_not_fit_an_index_are_kept_and_reloaded() {
 }
 
 #[test]
+fn a_global_index_is_read_consistently_and_opts_in() {
+    let node = music();
+    let database = &node.database;
+    let update =
+        |flags: &[&str]| database.run(&[&["table", "update", "music"][..], flags].concat());
+    let opted_in = || {
+        database.run(&["table", "describe", "music", "-o", "json"]).json()["consistent_indexes"]
+            .clone()
+    };
+    update(&["--add-index", "by-year=year:N", "--wait"]).ok();
+    put(database, &json!({ "artist": "a", "song": "x", "year": 1999 }));
+    let scan = ["scan", "music", "--index", "by-year", "--consistent"];
+    assert!(database.run(&scan).ok().contains("1999"));
+    let select = ["sql", "--consistent", r#"SELECT * FROM "music"."by-year""#];
+    assert!(database.run(&select).ok().contains("1999"));
+
+    assert_eq!(opted_in(), Value::Null);
+    update(&["--consistent-index", "by-year=true"]).ok();
+    assert_eq!(opted_in(), json!(["by-year"]));
+    update(&["--consistent-index", "by-year=false"]).ok();
+    assert_eq!(opted_in(), Value::Null);
+    assert!(update(&["--consistent-index", "other=true"]).refused(1).contains("no global index"));
+}
+
+#[test]
 fn printing_items_and_changes_can_be_continued() {
     let node = music();
     let database = &node.database;

@@ -43,8 +43,8 @@ pub struct Query {
     pub exclusive_start_key: Option<Item>,
     /// Whether to read in ascending order of the sort key, as DynamoDB does by default.
     pub scan_index_forward: bool,
-    /// Whether the read is strongly consistent. Defaults to true, except for global indexes, which
-    /// support only eventually consistent reads.
+    /// Whether the read is strongly consistent. Defaults to true, except for global indexes, where
+    /// such a read asks every partition of the table.
     pub consistent_read: Option<bool>,
 }
 
@@ -104,8 +104,8 @@ pub struct Scan {
     pub exclusive_start_key: Option<Item>,
     /// The segment of a parallel scan.
     pub segment: Option<Segment>,
-    /// Whether the read is strongly consistent. Defaults to true, except for global indexes, which
-    /// support only eventually consistent reads.
+    /// Whether the read is strongly consistent. Defaults to true, except for global indexes, where
+    /// such a read asks every partition of the table.
     pub consistent_read: Option<bool>,
 }
 

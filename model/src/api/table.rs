@@ -438,7 +438,7 @@ macro_rules! with_operations {
                 // gRPC passes these to DynamoDB's API.
                 ExecuteStatement: WriteItems,
                 ExecuteTransaction: WriteItems,
-                // Only DynamoDB's API over HTTP has these.
+                // Only DynamoDB's API over HTTP has these, but gRPC can also set and list tags.
                 BatchExecuteStatement: WriteItems,
                 TagResource: ChangeTables,
                 UntagResource: ChangeTables,

@@ -2,6 +2,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 
+use stator_storage::partition::TableIndex;
 use tokio::sync::Notify;
 
 use super::FeedProgress;
@@ -26,15 +27,40 @@ pub struct FeedSignals {
     pub(super) advanced: Notify,
 }
 
+impl FeedSignals {
+    /// Makes the feeds to indexes send all entries up to `applied` at once.
+    fn hurry_until(&self, applied: u64) {
+        self.awaited.fetch_max(applied, SeqCst);
+        self.hurry.notify_waiters();
+    }
+}
+
 impl FeedProgress {
+    /// Waits until each partition of a global index has the entries of `replica` up to `applied`,
+    /// however long it lags (R83). The caller must limit the time.
+    #[doc(hidden)]
+    pub async fn wait_for_delivery(&self, replica: &Replica, index: &TableIndex, applied: u64) {
+        let (signals, group) = (&replica.feeds, replica.spec.group);
+        signals.hurry_until(applied);
+        loop {
+            let advanced = signals.advanced.notified();
+            match self.index_progress(group, index).delivered {
+                // This node may have just become the leader.
+                0 => self.reconfigure(group),
+                delivered if delivered >= applied => return,
+                _ => {}
+            }
+            advanced.await;
+        }
+    }
+
     /// Waits until a global index has received all entries that `replica` has applied so far. This
     /// node must lead the partition, and the caller must limit the time.
     ///
     /// Returns false if the index has a backlog, without waiting for it.
     pub async fn wait_for_index(&self, replica: &Replica, index: &str, clock: &dyn Clock) -> bool {
         let (signals, applied) = (&replica.feeds, replica.view.applied());
-        signals.awaited.fetch_max(applied, SeqCst);
-        signals.hurry.notify_waiters();
+        signals.hurry_until(applied);
         let name = (replica.spec.group, Receiver::Index(index.to_owned()));
         loop {
             let advanced = signals.advanced.notified();

@@ -1,11 +1,15 @@
 //! A table as this node knows it from the catalog.
 
+use std::collections::BTreeMap;
+
+use serde::Deserialize;
 use stator_catalog::records::{
     CATALOG_GROUP, CATALOG_NAME, CATALOG_TABLE, PartitionRecord, TableRecord, catalog_schema,
 };
 use stator_catalog::settings::SettingsRecord;
 use stator_consensus::{Member, NodeId, ReplicaId};
 use stator_model::expiry::Hidden;
+use stator_model::index_tags;
 use stator_model::schema::{GlobalIndex, KeySchema, TableStatus};
 
 /// A table's catalog record, with helpers to find its partitions, key schema and indexes.
@@ -25,6 +29,17 @@ impl Table {
 
     pub(crate) fn global_indexes(&self) -> Vec<GlobalIndex> {
         self.record.settings.indexes.iter().map(|record| record.index.clone()).collect()
+    }
+
+    /// Whether the table's tags allow strong reads of a global index over HTTP.
+    pub(crate) fn has_opted_in(&self, index_name: &str) -> bool {
+        #[derive(Deserialize)]
+        struct Options {
+            tags: BTreeMap<String, String>,
+        }
+        let options = self.record.options.as_deref();
+        let options = options.and_then(|json| serde_json::from_str::<Options>(json).ok());
+        options.is_some_and(|options| index_tags::has_opted_in(&options.tags, index_name))
     }
 
     /// Returns the filter that hides expired items from reads. `None` if the table does not hide

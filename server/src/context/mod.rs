@@ -51,6 +51,8 @@ pub(crate) struct CallContext {
     pub(crate) caller_retries: bool,
     /// Whether the console has sent the request for a visitor.
     pub(crate) is_from_console: bool,
+    /// Whether a global index refuses strong reads unless it has opted in, as over HTTP.
+    pub(crate) needs_index_opt_in: bool,
     /// The span of the request, if it is traced.
     pub(crate) trace: Option<Arc<Trace>>,
     /// The node that served the request, if it was forwarded; otherwise 0.
@@ -97,6 +99,7 @@ impl CallContext {
             of_catalog: false,
             caller_retries: false,
             is_from_console: false,
+            needs_index_opt_in: false,
             trace: None,
             forwarded: Arc::default(),
             page_room: None,

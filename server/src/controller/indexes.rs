@@ -3,7 +3,7 @@
 //! The entries of an index are a table of their own, see [`stator_catalog::indexes`]. Its
 //! partitions receive the items from the leaders of the table's partitions, in the same way as
 //! other regions: [`stator_replicas::feeds`]. So an index is slightly behind its table, and reads
-//! of it are eventually consistent.
+//! of it are eventually consistent by default.
 //!
 //! ```text
 //! 1. The table's record names the index as `CREATING`, and the table's partitions start to log the old keys of items.

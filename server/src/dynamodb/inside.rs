@@ -1,13 +1,17 @@
 //! Calls DynamoDB's API from inside the node, for the operations that have no typed request. gRPC
-//! and the console run PartiQL in this way.
+//! and the console run PartiQL in this way, and gRPC sets and lists tags.
+
+use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
-use stator_model::api::OperationKind;
+use stator_model::api::{DescribeTable, OperationKind};
+use stator_model::stream::table_arn;
 use stator_model::{EncodedItem, Error, Item, Result};
 use stator_proto::json::{item_from_dynamodb_json, parse};
 use stator_proto::operation::Effect;
 use stator_proto::v1::{ExecuteStatementRequest, ExecuteTransactionRequest, StatementResponse};
 
+use super::tags::TAGS_MAX;
 use super::{Call, ClientInfo, Region, operations};
 use crate::context::CallContext;
 use crate::entry::Entry;
@@ -29,7 +33,33 @@ pub(crate) async fn call(
     };
     let client = ClientInfo { host: "", region: Region::new(None) };
     let answer = Box::pin(call.answer(entry, client, body.len(), cx)).await?;
-    Ok((parse(&answer)?, call.effect()))
+    let answer = if answer.is_empty() { Value::Null } else { parse(&answer)? };
+    Ok((answer, call.effect()))
+}
+
+/// Sets the `new` tags of a table. Without them, returns the table's tags.
+///
+/// # Errors
+/// Those of `TagResource` or `ListTagsOfResource`.
+pub(crate) async fn set_or_list_tags(
+    entry: &Entry,
+    table_name: String,
+    new: Option<BTreeMap<String, String>>,
+    cx: &CallContext,
+) -> Result<BTreeMap<String, String>> {
+    let mut body = json!({"ResourceArn": table_arn(&table_name)});
+    DescribeTable { table_name }.validate()?;
+    let mut kind = OperationKind::ListTagsOfResource;
+    if let Some(new) = new {
+        kind = OperationKind::TagResource;
+        // One tag beyond the limit is enough to get the error.
+        let new = new.iter().take(TAGS_MAX + 1);
+        body["Tags"] = new.map(|(key, value)| json!({"Key": key, "Value": value})).collect();
+    }
+    let (answer, _) = call(entry, kind, &body, cx).await?;
+    let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
+    let tags = answer["Tags"].as_array().into_iter().flatten();
+    Ok(tags.map(|tag| (text(&tag["Key"]), text(&tag["Value"]))).collect())
 }
 
 /// A request with statements of PartiQL.

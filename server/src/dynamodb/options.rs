@@ -1,5 +1,6 @@
 //! The settings of a table that Stator stores and returns: billing, capacity, table class,
-//! encryption, tags and insights. Only provisioned capacity can have an effect, see `limits`.
+//! encryption, tags and insights. Only provisioned capacity (see `limits`) and [`index_tags`] can
+//! have an effect.
 //!
 //! The settings are stored as JSON in the table's catalog record (`TableRecord::options`), which
 //! only this module writes. Unknown fields are kept in `rest`, and missing ones get defaults, so
@@ -13,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use stator_catalog::records::TableRecord;
-use stator_model::{Error, ErrorKind, Result};
+use stator_model::{Error, ErrorKind, Result, index_tags};
 
 pub(super) use self::change::OptionsChange;
 use super::capacity::{Capacity, CapacityChange, CapacityOwner, seconds};
@@ -278,6 +279,9 @@ impl Options {
         for index in indexes.into_iter().flatten() {
             let name = index["IndexName"].as_str().unwrap_or_default().to_owned();
             self.index(&name).describe(index, now_ms);
+            if index_tags::has_opted_in(&self.tags, &name) {
+                index["StatorConsistentRead"] = true.into();
+            }
         }
     }
 }

@@ -15,7 +15,7 @@ use serde::Serialize;
 use stator_model::api::{Memory, Request};
 use stator_model::limits::PAGE_BYTES_MAX;
 use stator_model::partiql::{Plan, ReadOptions, Statement};
-use stator_model::policy::Need;
+use stator_model::policy::{Need, Resource};
 use stator_model::{EncodedItem, Result};
 use stator_proto::json::TypedItem;
 
@@ -93,7 +93,13 @@ impl Execution {
         cx: &CallContext,
     ) -> Result<(Arc<Table>, Plan)> {
         let plan = |table: &Table| {
-            self.statement.plan(table.schema(), &table.global_indexes(), options.clone())
+            // The planner refuses strong reads of global indexes, as DynamoDB does.
+            let is_exempt = options.consistent_read
+                && matches!(self.need().resource, Resource::Index(_, index)
+                    if !cx.needs_index_opt_in || table.has_opted_in(index));
+            let consistent_read = options.consistent_read && !is_exempt;
+            let options = ReadOptions { consistent_read, ..options.clone() };
+            self.statement.plan(table.schema(), &table.global_indexes(), options)
         };
         let name = self.statement.table_name();
         let (table, mut plan) = node.service.prepare_for_table(name, cx, plan).await?;
@@ -101,6 +107,8 @@ impl Execution {
             return Err(token::mismatch());
         }
         match &mut plan.request {
+            Request::Query(query) => query.consistent_read = Some(options.consistent_read),
+            Request::Scan(scan) => scan.consistent_read = Some(options.consistent_read),
             Request::UpdateItem(update) => {
                 update.return_old_on_condition_failure = self.returns_old;
             }

@@ -8,7 +8,7 @@ use stator_model::{Error, ErrorKind, Result};
 use super::fields::Fields;
 
 /// The maximum number of tags of a table.
-const TAGS_MAX: usize = 50;
+pub(super) const TAGS_MAX: usize = 50;
 const KEY_CHARS_MAX: usize = 128;
 const VALUE_CHARS_MAX: usize = 256;
 

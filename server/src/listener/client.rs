@@ -1,6 +1,7 @@
 //! The gRPC service for clients. It decodes requests, passes them to the node, and encodes the
 //! answers.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -23,7 +24,7 @@ use super::answers::{Outgoing, Reservation};
 use super::connections::ConnectionState;
 use crate::admission::Limit;
 use crate::context::{CallContext, Caller};
-use crate::dynamodb::inside::{Statements, execute};
+use crate::dynamodb::inside::{Statements, execute, set_or_list_tags};
 use crate::entry::{Action, Entry, Scope, Subject};
 use crate::parts::NodeParts;
 
@@ -159,6 +160,17 @@ impl ClientService {
             Ok(response(answer, reserve_answer(&self.entry, extensions.get(), effect, bytes)?))
         };
         result.await.map_err(|error| refusal(&error, &cx, &metadata))
+    }
+
+    /// Sets tags of the named table, or lists them. The request enters as one of DynamoDB's API.
+    async fn answer_tags(
+        &self,
+        request: tonic::Request<(String, Option<BTreeMap<String, String>>)>,
+    ) -> Result<BTreeMap<String, String>, Status> {
+        let (metadata, extensions, (table_name, new)) = request.into_parts();
+        let cx = self.traced(self.context(&extensions, &metadata)?, &metadata);
+        let tags = set_or_list_tags(&self.entry, table_name, new, &cx).await;
+        tags.map_err(|error| refusal(&error, &cx, &metadata))
     }
 
     fn traced(&self, cx: CallContext, metadata: &MetadataMap) -> CallContext {

@@ -165,6 +165,17 @@ impl Metrics {
         self.reads_without_leader.inc();
     }
 
+    /// Counts a strong read of a global index.
+    pub(crate) fn strong_index_read(&self, is_confirmed: bool) {
+        self.strong_index_reads.inc();
+        self.failed_strong_index_reads.inc_by((!is_confirmed).into());
+    }
+
+    /// Counts a round of calls that strong reads of a global index share.
+    pub(crate) fn strong_index_round(&self) {
+        self.strong_index_rounds.inc();
+    }
+
     /// Counts a read that has waited for a global index.
     pub(crate) fn index_awaited(&self, is_current: bool) {
         self.index_waits.inc();

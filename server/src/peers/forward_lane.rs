@@ -55,10 +55,10 @@ impl ForwardLane {
         request: &wire::ForwardRequest,
         limit: Duration,
     ) -> Result<Option<wire::ForwardResponse>, Failed> {
-        use wire::Operation::{ReadBundle, Transaction, WriteBundle};
+        use wire::Operation::{ConfirmIndex, ReadBundle, Transaction, WriteBundle};
         let operation = request.operation();
-        let is_served =
-            lane::serves(operation) || matches!(operation, Transaction | ReadBundle | WriteBundle);
+        let is_served = lane::serves(operation)
+            || matches!(operation, Transaction | ConfirmIndex | ReadBundle | WriteBundle);
         let Some(lane) = self.get().filter(|_| is_served) else { return Ok(None) };
         match timeout(limit, lane.forward(request)).await.map_err(|_| Failed::silence())? {
             Ok(Some(reply)) => {

@@ -1,18 +1,23 @@
 //! Finds the table from which a Query or Scan reads: the table itself, or the entries of a global
 //! index.
 
-use stator_catalog::indexes::{IndexRecord, entries_of};
+use std::sync::Arc;
+
+use stator_catalog::indexes::{IndexOf, IndexRecord, entries_of};
 use stator_model::api::{Names, Query, Scan, Select, Values};
 use stator_model::error::ErrorCode;
 use stator_model::expiry::Hidden;
 use stator_model::expr::{Projection, Substitutions};
-use stator_model::schema::{IndexProjection, IndexStatus};
+use stator_model::schema::{IndexProjection, IndexStatus, KeySchema};
 use stator_model::{Error, Result};
 
 use crate::catalog::table::Table;
 use crate::clock::Clock as _;
 use crate::context::{CallContext, Freshness};
+use crate::errors::unavailable;
+use crate::routing::Backoff;
 use crate::serve::Service;
+use crate::serve::records::lookup::no_table;
 
 impl Service {
     /// Returns the table from which a read takes its items: the table that it names, or the entries
@@ -20,6 +25,7 @@ impl Service {
     ///
     /// # Errors
     /// `ValidationException` if the index does not support this read, or is not active yet.
+    /// `Unavailable` if a strong read cannot confirm that a global index is current.
     pub(crate) async fn read_source(
         &self,
         read: &ReadTarget<'_>,
@@ -27,49 +33,90 @@ impl Service {
     ) -> Result<ReadSource> {
         let ReadTarget { table_name, index_name, consistent_read, .. } = *read;
         let freshness = Freshness::of(consistent_read.unwrap_or(true));
-        let of_table = || {
-            Ok(ReadSource {
-                name: table_name.to_owned(),
-                freshness,
-                prefers_leader: false,
-                hidden: None,
-            })
+        let of_table = || ReadSource {
+            name: table_name.to_owned(),
+            freshness,
+            prefers_leader: false,
+            hidden: None,
+            confirmed: None,
         };
-        let Some(index_name) = index_name else { return of_table() };
-        let entries = |table: &Table, prefers_leader| ReadSource {
+        let Some(index_name) = index_name else { return Ok(of_table()) };
+        let is_strong = consistent_read == Some(true);
+        let entries = |table: &Table, prefers_leader, confirmed| ReadSource {
             name: entries_of(table_name, index_name),
-            freshness: Freshness::Eventual,
+            freshness: Freshness::of(is_strong),
             prefers_leader,
             hidden: table.hidden(self.time.agreed_ms()),
+            confirmed,
         };
         let mut table = self.table(table_name, cx).await?;
-        // Skip the checks for a forwarded read of an index: the sender saw the index as active, and
+        // Skip the checks and waits for a forwarded read of an index: the sender has done them, and
         // this node's cached record may be older.
         let forwarded_to = cx.target.and_then(|target| self.replicas.get(target.group));
         if forwarded_to.is_some_and(|replica| replica.spec.is_index()) {
-            return Ok(entries(&table, false));
+            return Ok(entries(&table, false, None));
         }
-        let is_active = |index: &IndexRecord| index.status == IndexStatus::Active;
-        let is_readable = table.schema().local_index(index_name).is_some()
-            || global_index(&table, index_name).is_some_and(is_active)
-                && consistent_read != Some(true);
-        if !is_readable {
+        let needs_opt_in = is_strong && cx.needs_index_opt_in;
+        if table.schema().local_index(index_name).is_some() {
+            return Ok(of_table());
+        }
+        if !matches!(readable_index(&table, index_name, needs_opt_in), Ok(Some(_))) {
+            table = self.current_table(table, cx).await?;
+            // An unknown index is read from its table: preparing the read then reports the error.
+            if readable_index(&table, index_name, needs_opt_in)?.is_none() {
+                return Ok(of_table());
+            }
+        }
+        if is_strong {
+            let confirmed = Box::pin(self.confirm_entries(table, index_name, cx)).await?;
+            return Ok(
+                confirmed.map_or_else(of_table, |(table, of)| entries(&table, false, Some(of)))
+            );
+        }
+        Ok(entries(&table, Box::pin(self.await_index(&table, index_name, cx)).await, None))
+    }
+
+    /// Waits until a global index has every answered write, and follows changes of the table
+    /// meanwhile. Returns `None` if the index is deleted.
+    async fn confirm_entries(
+        &self,
+        mut table: Arc<Table>,
+        index_name: &str,
+        cx: &CallContext,
+    ) -> Result<Option<(Arc<Table>, IndexOf)>> {
+        // Leave time to read the page, or to send the error.
+        let now_ns = self.clock.monotonic_ns();
+        let wait = cx.for_at_most(cx.left(now_ns) / 10 * 9, now_ns);
+        let mut backoff = Backoff::new(&wait);
+        while backoff.next_attempt(self.clock.as_ref()).await.is_ok() {
+            let Some(index) = readable_index(&table, index_name, false)? else { return Ok(None) };
+            let of = IndexOf { table_id: table.record.id, begun_ms: index.begun_ms };
+            if self.confirm_index(&table, index, &wait).await? {
+                self.metrics.strong_index_read(true);
+                return Ok(Some((table, of)));
+            }
             table = self.current_table(table, cx).await?;
         }
-        // A local index is read from its table. So is an unknown one: preparing the read then
-        // reports that it does not exist.
-        let Some(index) = global_index(&table, index_name) else { return of_table() };
-        if index.status != IndexStatus::Active {
-            return Err(Error::validation(format!(
-                "Cannot read from backfilling global secondary index: {index_name}"
-            ))
-            .with_code(ErrorCode::IndexNotReady));
-        }
-        if consistent_read == Some(true) {
-            let what = "Consistent reads are not supported on global secondary indexes";
-            return Err(Error::validation(what));
-        }
-        Ok(entries(&table, Box::pin(self.await_index(&table, index_name, cx)).await))
+        self.metrics.strong_index_read(false);
+        Err(unavailable(&format!(
+            "Cannot confirm in time that the index {index_name} has all writes. Try again: \
+             `stator status` shows whether the index lags or a partition has lost its majority"
+        )))
+    }
+
+    /// Like [`Service::prepare_for_schema`]. An index counts as deleted if it was rebuilt after its
+    /// confirmation, because the new entries may be incomplete.
+    pub(super) async fn prepare_for_source<T>(
+        &self,
+        source: &ReadSource,
+        cx: &CallContext,
+        prepare: impl Fn(&KeySchema) -> Result<T>,
+    ) -> Result<(Arc<Table>, T)> {
+        let if_confirmed = |table: &Table| match source.confirmed {
+            Some(of) if table.record.settings.index_of != Some(of) => Err(no_table()),
+            _ => prepare(table.schema()),
+        };
+        self.prepare_for_table(&source.name, cx, if_confirmed).await
     }
 
     /// Turns the error of a read whose index has just been deleted into `None`, so that the read
@@ -128,6 +175,8 @@ pub(crate) struct ReadSource {
     /// For a global index, the filter that hides expired items, from the base table's settings.
     /// `None` for other reads.
     pub(crate) hidden: Option<Hidden>,
+    /// For a strong read of a global index, the version of the index that has all answered writes.
+    confirmed: Option<IndexOf>,
 }
 
 /// The parameters of a Query or Scan that decide where it reads.
@@ -166,4 +215,22 @@ reading! { Query Scan }
 fn global_index<'a>(table: &'a Table, name: &str) -> Option<&'a IndexRecord> {
     let index = table.record.settings.indexes.iter().find(|index| index.index.name == name);
     index.filter(|index| index.status != IndexStatus::Deleting)
+}
+
+/// Returns the global index of this name, or DynamoDB's error if it does not allow the read.
+fn readable_index<'a>(
+    table: &'a Table,
+    name: &str,
+    needs_opt_in: bool,
+) -> Result<Option<&'a IndexRecord>> {
+    let Some(index) = global_index(table, name) else { return Ok(None) };
+    if index.status != IndexStatus::Active {
+        let what = format!("Cannot read from backfilling global secondary index: {name}");
+        return Err(Error::validation(what).with_code(ErrorCode::IndexNotReady));
+    }
+    if needs_opt_in && !table.has_opted_in(name) {
+        let what = "Consistent reads are not supported on global secondary indexes";
+        return Err(Error::validation(what));
+    }
+    Ok(Some(index))
 }

@@ -7,7 +7,9 @@ mod batch;
 mod closing;
 mod coordination;
 mod disk_reads;
+mod index_confirmation;
 mod index_reads;
+mod index_rounds;
 mod index_waits;
 mod item;
 pub(crate) mod local;
@@ -40,6 +42,7 @@ use stator_storage::engine::Engine;
 use tokio::sync::Notify;
 
 use self::disk_reads::DiskReads;
+use self::index_rounds::IndexRounds;
 pub(crate) use self::one_turn::in_one_turn;
 use self::recent_writes::RecentWrites;
 use self::records::Mirror;
@@ -76,6 +79,7 @@ pub(crate) struct Service {
     remote_clocks: RemoteClocks,
     feeds: Arc<FeedProgress>,
     archives: Arc<Archives>,
+    index_rounds: IndexRounds,
     recent_writes: RecentWrites,
     recent_tokens: RecentTokens,
     disk_reads: Arc<DiskReads>,
@@ -129,6 +133,7 @@ impl Service {
             remote_clocks: RemoteClocks::default(),
             feeds: context.feeds,
             archives: context.archives,
+            index_rounds: IndexRounds::default(),
             recent_writes: RecentWrites::default(),
             recent_tokens: RecentTokens::default(),
             disk_reads: DiskReads::new(resources.runtime.clock.clone(), context.metrics.clone()),

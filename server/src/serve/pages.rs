@@ -65,7 +65,7 @@ impl Service {
         let is_single_item = &AtomicBool::new(false);
         let locate = || async move {
             let prepare = |schema: &KeySchema| request.prepare(schema);
-            let (table, prepared) = self.prepare_for_schema(&source.name, cx, prepare).await?;
+            let (table, prepared) = self.prepare_for_source(source, cx, prepare).await?;
             // Check the selected attributes after the key condition, so that errors come in the
             // same order as in DynamoDB.
             self.check_selection(&request.into(), cx).await?;
@@ -139,7 +139,7 @@ impl Service {
     ) -> Result<Option<ScanAnswer>> {
         self.check_selection(&request.into(), cx).await?;
         let prepare = |schema: &KeySchema| request.prepare(schema);
-        let (table, prepared) = self.prepare_for_schema(&from.name, cx, prepare).await?;
+        let (table, prepared) = self.prepare_for_source(from, cx, prepare).await?;
         if let Some(target) = cx.target {
             let index = table.partitions().iter().position(|known| known.group == target.group);
             let Some(index) = index else {

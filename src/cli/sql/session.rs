@@ -145,7 +145,7 @@ impl<'a> Session<'a> {
                 let request = ExecuteStatementRequest {
                     consistent_read: is_read
                         && !self.options.eventual
-                        && !self.reads_global_index(&parsed).await,
+                        && (self.options.consistent || !self.reads_global_index(&parsed).await),
                     limit: (is_read && self.is_shell).then_some(SHELL_ITEMS as u32),
                     next_token: None,
                     statement: text,

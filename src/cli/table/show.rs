@@ -48,6 +48,7 @@ pub(super) fn show_in_full(
     copies: Option<&TableCopies>,
     expiry: Option<DescribeTimeToLiveAnswer>,
     recovery: Option<ContinuousBackupsAnswer>,
+    consistent_indexes: &[String],
     output: Output,
 ) -> Result<(), Failure> {
     let mut fields = copies::with_numbers(to_json(table), copies);
@@ -56,6 +57,9 @@ pub(super) fn show_in_full(
     }
     if let Some(recovery) = recovery {
         fields["recovery_days"] = recovery.recovery_days.into();
+    }
+    if !consistent_indexes.is_empty() {
+        fields["consistent_indexes"] = json!(consistent_indexes);
     }
     // Scripts may read this line of `stator table describe`.
     print_fields(&fields, Some("created_ms"), output)?;
@@ -127,6 +131,7 @@ fn print_fields(
     let rest = [
         "local_indexes",
         "global_indexes",
+        "consistent_indexes",
         "regions",
         "stream",
         "expires_by",

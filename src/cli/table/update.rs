@@ -10,7 +10,7 @@ use stator_proto::v1::TableCopies;
 
 use super::arguments::{global_index, switch};
 use super::show::{show, show_in_full};
-use super::{NOTE_AFTER, POLL_EVERY, describe, note_regions};
+use super::{NOTE_AFTER, POLL_EVERY, consistent, describe, note_regions};
 use crate::cli::backup::note_shared_disk;
 use crate::cli::copies::{self, TableSetting};
 use crate::cli::endpoints::{Connection, Endpoints};
@@ -55,6 +55,10 @@ pub(super) struct Update {
     #[arg(long, value_name = "INDEX", group = "settings", conflicts_with = "add_index")]
     remove_index: Option<String>,
 
+    /// Allow or refuse strongly consistent reads of a global index in DynamoDB's API over HTTP
+    #[arg(long, value_name = "INDEX=true|false", value_parser = consistent::setting, group = "settings")]
+    consistent_index: Option<(String, bool)>,
+
     /// Replicate the table to this region, one of those in `stator region list`
     #[arg(long, value_name = "REGION", group = "settings", conflicts_with = "remove_region")]
     add_region: Option<String>,
@@ -90,6 +94,9 @@ impl Update {
     pub(super) async fn run(self) -> Result<(), Failure> {
         let connection = self.endpoints.connect()?.about(&self.table);
         let mut table = self.update_settings(&connection).await?;
+        if let Some(setting) = &self.consistent_index {
+            consistent::set(&connection, &table, setting).await?;
+        }
         if let Some(Recovery(days)) = self.recovery {
             self.update_recovery(&connection, days).await?;
         }
@@ -100,14 +107,15 @@ impl Update {
         if self.wait {
             table = wait_until_settled(&connection, &self.table).await?;
         }
-        if self.copies.is_none() {
+        if self.copies.is_none() && self.consistent_index.is_none() {
             return show(&table, self.output);
         }
-        let copies = match self.wait {
+        let copies = match self.wait && self.copies.is_some() {
             true => Some(wait_for_copies(&connection, table.table_id).await?),
             false => copies::read(&connection, table.table_id).await,
         };
-        show_in_full(&table, copies.as_ref(), None, None, self.output)
+        let consistent = consistent::read(&connection, &table).await;
+        show_in_full(&table, copies.as_ref(), None, None, &consistent, self.output)
     }
 
     async fn update_recovery(
@@ -131,7 +139,7 @@ impl Update {
         Ok(())
     }
 
-    /// Changes everything but the copies and the recovery, which have requests of their own.
+    /// Changes everything but the copies, recovery and tags, which have requests of their own.
     async fn update_settings(&self, connection: &Connection) -> Result<TableDescription, Failure> {
         let has_others = self.deletion_protection.is_some()
             || self.stream.is_some()

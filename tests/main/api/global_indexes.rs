@@ -219,18 +219,26 @@ pub(crate) async fn the_keys_of_an_index_may_have_several_attributes(deployment:
     );
 }
 
+pub(crate) async fn a_strong_read_of_an_index_shows_each_write(deployment: Deployment) {
+    let (client, table) = songs(deployment).await;
+    for label in ["Road", "Sky", "Sea", "Road"] {
+        put(&client, &table, "Anvil", Some(label), 1987).await;
+        let query = client.query().table_name(&table).index_name("by-label").consistent_read(true);
+        let query = query.key_condition_expression("label = :l");
+        let found = query.expression_attribute_values(":l", label).send().await.expect("read");
+        assert_eq!(names(&found.items), ["Anvil"]);
+        put(&client, &table, "Anvil", None, 1987).await;
+        let scan = client.scan().table_name(&table).index_name("by-label").consistent_read(true);
+        assert!(scan.send().await.expect("read").items.is_empty());
+    }
+}
+
 pub(crate) async fn invalid_global_indexes_are_refused(deployment: Deployment) {
     let (client, table) = songs(deployment).await;
     let query = || {
         let query = client.query().table_name(&table).index_name("by-label");
         query.key_condition_expression("label = :l").expression_attribute_values(":l", "Road")
     };
-    let strongly = query().consistent_read(true).send().await;
-    assert_refused(
-        strongly,
-        ErrorKind::Validation,
-        "Consistent reads are not supported on global secondary indexes",
-    );
     let unknown_index = query().index_name("by-labour").consistent_read(false).send().await;
     assert_refused(
         unknown_index,

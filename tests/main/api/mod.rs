@@ -94,6 +94,7 @@ api_tests! {
         a_global_index_finds_items_by_other_keys
         an_index_is_added_and_removed_while_the_table_is_used
         the_keys_of_an_index_may_have_several_attributes
+        a_strong_read_of_an_index_shows_each_write
         invalid_global_indexes_are_refused;
     indexes:
         an_index_orders_items_by_another_key

@@ -56,7 +56,8 @@ impl Feeder {
     ) {
         let mut feeds = lock(&self.feeds.progress);
         let name = (self.replica.spec.group, self.to.name.clone());
-        let feed = feeds.entry(name).or_default();
+        // A cancelled feed must not list only some of its targets: readers would take them for all.
+        let Some(feed) = feeds.get_mut(&name) else { return };
         let before = feed.get(&target.group).copied().unwrap_or_default();
         let oldest_ms = if is_all { None } else { before.oldest_ms.or(oldest_ms) };
         let is_whole = known.is_whole || is_all;

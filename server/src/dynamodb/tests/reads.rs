@@ -30,7 +30,8 @@ pub(super) async fn send_from(
     let answer = match Call::read(Some(&target), body.as_bytes()) {
         Ok(call) => {
             let client = ClientInfo { host: "localhost", region: Region::new(region) };
-            let cx = node.inner.service.background_context(LONG).with_capacity(call.capacity);
+            let mut cx = node.inner.service.background_context(LONG).with_capacity(call.capacity);
+            cx.needs_index_opt_in = true;
             call.answer(&node.entry, client, 0, &cx).await
         }
         Err(refusal) => Err(refusal),

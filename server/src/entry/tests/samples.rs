@@ -186,6 +186,13 @@ pub(super) fn message(operation: &str) -> Vec<u8> {
         (None, "SetTableCopies") => {
             v1::SetTableCopiesRequest { table_name, ..Default::default() }.encode_to_vec()
         }
+        (None, "TagResource") => {
+            let tags = [("a".to_owned(), "b".to_owned())].into();
+            v1::TagResourceRequest { table_name, tags }.encode_to_vec()
+        }
+        (None, "ListTagsOfResource") => {
+            v1::ListTagsOfResourceRequest { table_name }.encode_to_vec()
+        }
         (None, "TrackExports") => {
             v1::TrackExportsRequest { table_name, position: None }.encode_to_vec()
         }

@@ -92,6 +92,22 @@ macro_rules! methods {
                 self.answer_statements(request).await
             }
 
+            async fn tag_resource(
+                &self,
+                request: tonic::Request<v1::TagResourceRequest>,
+            ) -> Result<Response<v1::TagResourceResponse>, Status> {
+                self.answer_tags(request.map(|it| (it.table_name, Some(it.tags)))).await?;
+                Ok(Response::new(v1::TagResourceResponse {}))
+            }
+
+            async fn list_tags_of_resource(
+                &self,
+                request: tonic::Request<v1::ListTagsOfResourceRequest>,
+            ) -> Result<Response<v1::ListTagsOfResourceResponse>, Status> {
+                let tags = self.answer_tags(request.map(|it| (it.table_name, None))).await?;
+                Ok(Response::new(v1::ListTagsOfResourceResponse { tags }))
+            }
+
             async fn describe_routes(
                 &self,
                 request: tonic::Request<v1::DescribeRoutesRequest>,

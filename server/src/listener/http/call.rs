@@ -76,7 +76,8 @@ impl Exchange<'_> {
 
     pub(super) async fn run(&self, decoded: &Decoded) -> Result<Answer, Refusal> {
         let Decoded { call, caller, body_bytes } = decoded;
-        let cx = self.entry.context(caller.clone(), self.id.clone(), None);
+        let mut cx = self.entry.context(caller.clone(), self.id.clone(), None);
+        cx.needs_index_opt_in = true;
         let cx = self.entry.traced(cx, |name| self.head.text(name));
         // An answer grows as JSON, and must fit into memory. SDKs ask for the remaining items.
         let cx = cx.with_message_bytes_max(ANSWER_BYTES_DEFAULT).with_capacity(call.capacity);

@@ -115,6 +115,10 @@ impl PeerService {
                     self.node.service.serve_forwarded_call(&replica, message.request.clone(), cx);
                 return Box::pin(call).await;
             }
+            if message.operation() == wire::Operation::ConfirmIndex {
+                let (service, request) = (&self.node.service, message.request.clone());
+                return Box::pin(service.serve_forwarded_confirmation(&replica, request, cx)).await;
+            }
             if message.operation() == wire::Operation::CloseTime {
                 let close =
                     self.node.service.serve_forwarded_close(&replica, message.request.clone(), cx);

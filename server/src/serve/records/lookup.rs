@@ -29,7 +29,7 @@ const REFRESH_TIMEOUT: Duration = Duration::from_millis(250);
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The error for a table that does not exist or does not accept requests.
-fn no_table() -> Error {
+pub(in crate::serve) fn no_table() -> Error {
     let error = Error::new(ErrorKind::ResourceNotFound, "Requested resource not found");
     error.with_code(ErrorCode::TableNotFound)
 }

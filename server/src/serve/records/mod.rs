@@ -3,7 +3,7 @@
 //! [`lookup`] finds the table for a request, [`mirror`] keeps a copy of all table records, and
 //! [`polling`] waits for a change.
 
-mod lookup;
+pub(super) mod lookup;
 mod mirror;
 mod polling;
 mod table_ids;

@@ -159,7 +159,8 @@ impl AppliedRecord {
     }
 
     /// Reads the applied record, and reports a missing one as corruption.
-    pub(in crate::partition) fn expect(reader: &dyn Reader, group: GroupId) -> Result<Self> {
+    #[doc(hidden)]
+    pub fn expect(reader: &dyn Reader, group: GroupId) -> Result<Self> {
         Self::read(reader, group)?.ok_or_else(|| {
             Error::corruption(
                 format!("the applied record of group {}", group.0),
