@@ -1,5 +1,6 @@
 //! The load phase, in which a few clients write all records in batches.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -10,6 +11,7 @@ use super::options::Settings;
 use super::progress::Progress;
 use super::records::{Layout, Values};
 use super::rng::Rng;
+use super::shop::{self, OrderKey};
 use super::target::{Caller, OperationError, Success, Target};
 use super::workload::Operation;
 use crate::cli::output::{Failure, counted};
@@ -36,6 +38,7 @@ struct Shared {
     records: u64,
     batch_records: u64,
     layout: Layout,
+    is_shop: bool,
     values: Values,
     seed: u64,
     started: AtomicU64,
@@ -54,6 +57,7 @@ pub(super) async fn load(
         records: settings.records,
         batch_records: batch_bytes.clamp(1, BATCH_RECORDS_MAX),
         layout: settings.layout(),
+        is_shop: settings.workload.is_shop(),
         values: values.clone(),
         seed: settings.seed,
         started: AtomicU64::new(0),
@@ -98,11 +102,8 @@ async fn put_batches(
         }
         let records = first..(first + shared.batch_records).min(shared.records);
         let count = records.end - records.start;
-        let batch: Vec<_> = records
-            .map(|record| (shared.layout.key(record), shared.values.next(&mut rng)))
-            .collect();
         let mut attempt = 1;
-        while let Err(failed) = caller.put_batch(batch.clone()).await {
+        while let Err(failed) = put_batch(&mut caller, &shared, records.clone(), &mut rng).await {
             if attempt == ATTEMPTS_MAX {
                 return Err(failed);
             }
@@ -115,22 +116,44 @@ async fn put_batches(
     }
 }
 
+async fn put_batch(
+    caller: &mut Caller,
+    shared: &Shared,
+    records: Range<u64>,
+    rng: &mut Rng,
+) -> Result<(), OperationError> {
+    if shared.is_shop {
+        let batch = shop::Request::batch_put(records.map(OrderKey), &shared.values, rng);
+        return caller.perform(Operation::Shop(batch)).await.map(|_| ());
+    }
+    let batch = records.map(|it| (shared.layout.key(it), shared.values.next(rng))).collect();
+    caller.put_batch(batch).await
+}
+
 /// Checks that an earlier run has loaded the records, by reading the first and the last one.
 pub(super) async fn check(target: &Target, settings: &Settings) -> Result<(), Failure> {
+    if !settings.workload.needs_records() {
+        return Ok(());
+    }
     let mut caller = target.caller(0);
     for record in [0, settings.records - 1] {
-        match caller.perform(Operation::Read { record }).await {
-            Ok(Success::Done) => {}
-            Ok(Success::NotFound) => {
+        let read = if settings.workload.is_shop() {
+            Operation::Shop(shop::Request::Get(OrderKey(record)))
+        } else {
+            Operation::Read { record }
+        };
+        match caller.perform(read).await {
+            Ok(Success::Done | Success::Items(_)) => {}
+            Err(OperationError { kind, text }) if kind != shop::INCOMPLETE => {
+                return Err(Failure::refused(format!("{kind}: {text}")));
+            }
+            Ok(Success::NotFound) | Err(_) => {
                 let text = format!(
                     "the table {} does not have {}; leave out --no-load to load them",
                     settings.table,
                     counted(settings.records, "record")
                 );
                 return Err(Failure::refused(text));
-            }
-            Err(OperationError { kind, text }) => {
-                return Err(Failure::refused(format!("{kind}: {text}")));
             }
         }
     }

@@ -37,6 +37,8 @@ pub(super) struct Tally {
     window: Window,
     /// Operations that succeeded and ended in the window.
     pub(super) done: u64,
+    /// The items that those operations have read or written, if the workload counts them.
+    pub(super) items: u64,
     /// Operations that failed and ended in the window.
     pub(super) errors: u64,
     /// For each kind of error: its count and one example message.
@@ -56,6 +58,7 @@ impl Tally {
         Self {
             window,
             done: 0,
+            items: 0,
             errors: 0,
             error_kinds: BTreeMap::new(),
             values_written: 0,
@@ -78,6 +81,9 @@ impl Tally {
         match result {
             Ok(found) => {
                 self.done += u64::from(counts);
+                if counts && let Success::Items(items) = found {
+                    self.items += items;
+                }
                 self.values_written += u64::from(counts && kind.writes());
                 self.missing += u64::from(counts && found == Success::NotFound);
                 if self.window.contains(started) {
@@ -106,6 +112,7 @@ impl Tally {
     /// Adds the counts of other clients.
     pub(super) fn merge(&mut self, other: Self) {
         self.done += other.done;
+        self.items += other.items;
         self.errors += other.errors;
         self.values_written += other.values_written;
         self.missing += other.missing;

@@ -5,7 +5,7 @@
 //!
 //! # Map
 //! - `options`: the command line. `workload`: the operations, with `distribution`, `records`,
-//!   `transactions` and `rng` under it.
+//!   `transactions`, `shop` and `rng` under it.
 //! - `pace`: when operations start. `measure`: what is counted, and `timeline`: how that changes
 //!   over time. `cost`: CPU time and disk writes, from `process` and the nodes' metrics.
 //! - `target`: the databases. `load` and `run`: the two phases. `report` and `progress`: the
@@ -31,6 +31,7 @@ mod records;
 mod report;
 mod rng;
 mod run;
+mod shop;
 mod target;
 mod timeline;
 mod transactions;

@@ -9,12 +9,13 @@ use stator_model::limits::TABLE_PARTITIONS_MAX;
 use super::cost::MeasuredProcesses;
 use super::distribution::Distribution;
 use super::records::Layout;
+use super::shop::{BATCH_ORDERS, ORDERS_PER_CUSTOMER};
 use super::workload::Workload;
 use crate::cli::cluster::Record;
 use crate::cli::credentials::Credentials;
 use crate::cli::endpoints::{CLUSTER_DIR, Destination};
 use crate::cli::number;
-use crate::cli::output::Failure;
+use crate::cli::output::{Failure, counted};
 
 /// Where etcd listens by default.
 const ETCD_DEFAULT: &str = "http://127.0.0.1:2379";
@@ -24,7 +25,7 @@ const TRANSACTION_PARTITIONS: u32 = 12;
 pub(super) const MEMORY_ENGINE: &str = "memory";
 
 /// Measure the speed of a cluster, an embedded database, etcd or another database with DynamoDB's
-/// API, with YCSB's workloads
+/// API, with YCSB's workloads or those of a shop
 ///
 /// Loads records into a table, warms up, and then measures. Without --rate, each client starts an
 /// operation when its last one has ended. With --rate, operations start at fixed times, and latency
@@ -78,7 +79,7 @@ pub(crate) struct Bench {
     #[arg(long, value_name = "COUNT", default_value = "100000", value_parser = number::from(1..=10_000_000_000_u64))]
     records: u64,
 
-    /// Store a value of this length in each record
+    /// Store a value of this length in each record, except in a shop's orders
     #[arg(long, value_name = "BYTES", default_value = "400", value_parser = number::from(1..=400_000_u32))]
     value_bytes: u32,
 
@@ -99,7 +100,8 @@ pub(crate) struct Bench {
     no_load: bool,
 
     /// Use this table, or this prefix for the keys of etcd [default: bench; bench-ranges for
-    /// workload e; bench-transactions for transactions]
+    /// workload e; bench-transactions for transactions; bench-orders or bench-orders-indexed for a
+    /// shop]
     #[arg(long, value_name = "NAME")]
     table: Option<String>,
 
@@ -268,6 +270,9 @@ impl Bench {
                 "--expire-within and --expire-after need --target grpc or embedded",
             ));
         }
+        if self.workload.is_shop() {
+            self.check_shop(expires)?;
+        }
         writable("--json", self.json.as_deref())?;
         writable("--report", self.report.as_deref())?;
         let partitions = self.partitions()?;
@@ -288,7 +293,7 @@ impl Bench {
             value_bytes: self.value_bytes,
             expires,
             rate: self.rate,
-            load: !self.no_load && !self.target.is_echo(),
+            load: !self.no_load && !self.target.is_echo() && self.workload.needs_records(),
             table: self.table.unwrap_or_else(|| self.workload.table().to_owned()),
             partitions,
             engine: self.engine,
@@ -302,6 +307,21 @@ impl Bench {
             json: self.json,
             report: self.report,
         })
+    }
+
+    /// Refuses the options that the shop's workloads do not support.
+    fn check_shop(&self, expires: Option<Expires>) -> Result<(), Failure> {
+        let least = BATCH_ORDERS * ORDERS_PER_CUSTOMER;
+        let problem = if self.target == TargetKind::Etcd {
+            "needs --target grpc, dynamodb or embedded".to_owned()
+        } else if expires.is_some() {
+            "cannot be combined with --expire-within or --expire-after".to_owned()
+        } else if self.records < least || !self.records.is_multiple_of(ORDERS_PER_CUSTOMER) {
+            format!("needs --records {least} or more, and a multiple of {ORDERS_PER_CUSTOMER}")
+        } else {
+            return Ok(());
+        };
+        Err(Failure::usage(format!("--workload {} {problem}", self.workload.name())))
     }
 
     /// Returns the number of partitions, and checks that the workload's transactions fit the table.
@@ -368,6 +388,15 @@ impl Settings {
     /// Whether the table stays in a cluster after the run.
     pub(super) fn leaves_table(&self) -> bool {
         matches!(self.target, TargetKind::Grpc | TargetKind::Dynamodb)
+    }
+
+    /// Describes the records, after the words "records of".
+    pub(super) fn record_description(&self) -> String {
+        if self.workload.is_shop() {
+            "a shop".to_owned()
+        } else {
+            counted(self.value_bytes, "byte")
+        }
     }
 
     /// How the records are laid out.

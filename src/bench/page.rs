@@ -48,7 +48,7 @@ pub(super) fn html(report: &Report<'_>) -> String {
         "<p class=\"soft\">{}: {pace}; {} of {}; measured for {} s after {} s of warm-up</p>",
         counted(settings.clients, "client"),
         counted(figure(settings.records as f64), "record"),
-        counted(settings.value_bytes, "byte"),
+        settings.record_description(),
         settings.seconds,
         settings.warmup
     );

@@ -61,6 +61,7 @@ impl Layout {
 pub(super) struct Values {
     pool: Bytes,
     value_bytes: usize,
+    salt: u64,
 }
 
 impl Values {
@@ -72,7 +73,12 @@ impl Values {
         let mut rng = Rng::new(RandomState::new().hash_one(value_bytes), 0);
         let words = (Self::POOL_BYTES + value_bytes).div_ceil(8);
         let pool: Vec<u8> = (0..words).flat_map(|_| rng.next().to_le_bytes()).collect();
-        Self { pool: pool.into(), value_bytes }
+        Self { pool: pool.into(), value_bytes, salt: rng.next() }
+    }
+
+    /// Returns a seed for the attributes of an item. Like the values, it differs in each run.
+    pub(super) fn seed(&self, rng: &mut Rng) -> u64 {
+        self.salt ^ rng.next()
     }
 
     /// Returns one of about a million values.

@@ -31,6 +31,12 @@ impl Report<'_> {
         self.run.tally.done as f64 / f64::from(self.settings.seconds)
     }
 
+    /// The mean number of items that an operation reads or writes, if the workload counts them.
+    fn items_per_operation(&self) -> Option<f64> {
+        let tally = &self.run.tally;
+        (tally.items > 0).then(|| tally.items as f64 / tally.done as f64)
+    }
+
     /// The CPU time of this process per operation, in microseconds.
     pub(super) fn own_cpu_us(&self) -> f64 {
         self.per_operation(self.run.cost.own_cpu)
@@ -130,6 +136,9 @@ impl Report<'_> {
         });
         if let (Value::Object(all), Value::Object(rest)) = (&mut all, rest) {
             all.extend(rest);
+            if let Some(items) = self.items_per_operation() {
+                all.insert("items_per_op".to_owned(), rounded(items).into());
+            }
         }
         all
     }
@@ -157,7 +166,7 @@ impl Report<'_> {
             settings.distribution.name(),
             counted(settings.clients, "client"),
             counted(settings.records, "record"),
-            counted(settings.value_bytes, "byte"),
+            settings.record_description(),
             settings.seconds,
         );
         if let Some(loaded) = loaded {
@@ -170,6 +179,9 @@ impl Report<'_> {
                 writeln!(out, "{:.0} operations/s, of {rate:.0} started per second", self.rate())
             }
         };
+        if let Some(items) = self.items_per_operation() {
+            let _ = writeln!(out, "{:.0} items/s", items * self.rate());
+        }
         out += "\nms                     count      p50      p95      p99    p99.9      max\n";
         for kind in Kind::ALL {
             if let Some(some) = tally.by_kind().get(&kind) {

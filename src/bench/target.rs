@@ -43,6 +43,8 @@ pub(super) enum Success {
     Done,
     /// A read that found no record.
     NotFound,
+    /// A request of the shop has read or written this many items.
+    Items(u64),
 }
 
 /// The error of a failed operation.
@@ -176,6 +178,12 @@ async fn connect(endpoints: &[String], per_endpoint: usize) -> Result<Vec<Channe
         }
     }
     Ok(channels)
+}
+
+/// The error for an existing table that lacks the workload's index.
+fn missing_index(table: &str) -> Failure {
+    let text = format!("the table {table} has no global index; give another name with --table");
+    Failure::refused(text)
 }
 
 /// Converts a status to an error.

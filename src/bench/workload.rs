@@ -1,5 +1,5 @@
 //! The workloads: YCSB's core workloads, three with a single kind of operation, one that keeps
-//! the number of records constant, and three with transactions.
+//! the number of records constant, and three with transactions. The module `shop` has the others.
 //!
 //! | | operations | records |
 //! |---|---|---|
@@ -28,6 +28,7 @@ use bytes::Bytes;
 use super::distribution::{Chooser, Distribution};
 use super::records::{Frontier, Layout, Values};
 use super::rng::Rng;
+use super::shop::{self, OrderKey};
 use super::transactions::{Partitions, Spread};
 
 #[cfg(test)]
@@ -65,6 +66,26 @@ pub(super) enum Workload {
     Transfer,
     /// Transactions that put ten items in any partitions
     TransactTen,
+    /// A shop: strongly consistent reads of one order
+    ShopGet,
+    /// A shop: queries for a customer's latest 25 orders
+    ShopQuery,
+    /// A shop: queries of 50 orders, with a filter and a projection
+    ShopFilter,
+    /// A shop: pages of a scan that counts rare orders
+    ShopScan,
+    /// A shop: batches that read 25 orders
+    ShopBatchGet,
+    /// A shop: puts of one order
+    ShopPut,
+    /// A shop: batches that put 25 orders
+    ShopBatchPut,
+    /// A shop: puts into a table with a global index
+    ShopIndexedPut,
+    /// A shop: updates of one counter
+    ShopHotCounter,
+    /// A shop: transactions that update two accounts
+    ShopTransfer,
 }
 
 /// The kind of an operation. Reports use this order.
@@ -78,10 +99,13 @@ pub(super) enum Kind {
     ReadModifyWrite,
     Delete,
     Transaction,
+    Scan,
+    BatchRead,
+    BatchPut,
 }
 
 impl Kind {
-    pub(super) const ALL: [Self; 8] = [
+    pub(super) const ALL: [Self; 11] = [
         Self::Read,
         Self::Range,
         Self::Update,
@@ -90,6 +114,9 @@ impl Kind {
         Self::ReadModifyWrite,
         Self::Delete,
         Self::Transaction,
+        Self::Scan,
+        Self::BatchRead,
+        Self::BatchPut,
     ];
 
     pub(super) const fn name(self) -> &'static str {
@@ -102,12 +129,15 @@ impl Kind {
             Self::ReadModifyWrite => "read_modify_write",
             Self::Delete => "delete",
             Self::Transaction => "transaction",
+            Self::Scan => "scan",
+            Self::BatchRead => "batch_read",
+            Self::BatchPut => "batch_put",
         }
     }
 
     /// Whether this kind of operation writes a value. Deletes do not.
     pub(super) const fn writes(self) -> bool {
-        !matches!(self, Self::Read | Self::Range | Self::Delete)
+        !matches!(self, Self::Read | Self::Range | Self::Delete | Self::Scan | Self::BatchRead)
     }
 }
 
@@ -127,22 +157,46 @@ impl Workload {
             Self::TransactLocal => "transact-local",
             Self::Transfer => "transfer",
             Self::TransactTen => "transact-ten",
+            Self::ShopGet => "shop-get",
+            Self::ShopQuery => "shop-query",
+            Self::ShopFilter => "shop-filter",
+            Self::ShopScan => "shop-scan",
+            Self::ShopBatchGet => "shop-batch-get",
+            Self::ShopPut => "shop-put",
+            Self::ShopBatchPut => "shop-batch-put",
+            Self::ShopIndexedPut => "shop-indexed-put",
+            Self::ShopHotCounter => "shop-hot-counter",
+            Self::ShopTransfer => "shop-transfer",
         }
     }
 
     /// The default distribution of the workload.
     pub(super) const fn distribution(self) -> Distribution {
         match self {
-            Self::Put | Self::Get | Self::GetEventual | Self::Churn => Distribution::Uniform,
-            Self::TransactLocal | Self::Transfer | Self::TransactTen => Distribution::Uniform,
             Self::A | Self::B | Self::C | Self::E | Self::F => Distribution::Zipfian,
             Self::D => Distribution::Latest,
+            _ => Distribution::Uniform,
         }
     }
 
     /// The layout of the table. Only the workload with ranges needs a sort key.
     pub(super) fn layout(self, records: u64) -> Layout {
         if self == Self::E { Layout::ranges(records) } else { Layout::Single }
+    }
+
+    /// Whether the records are the orders of a shop.
+    pub(super) fn is_shop(self) -> bool {
+        self.name().starts_with("shop-")
+    }
+
+    /// Whether the records must be loaded first.
+    pub(super) const fn needs_records(self) -> bool {
+        !matches!(self, Self::ShopIndexedPut | Self::ShopHotCounter | Self::ShopTransfer)
+    }
+
+    /// Whether the table has a global index.
+    pub(super) const fn has_index(self) -> bool {
+        matches!(self, Self::ShopIndexedPut)
     }
 
     /// Whether reads are eventually consistent.
@@ -155,9 +209,10 @@ impl Workload {
         matches!(self, Self::Put | Self::Get | Self::GetEventual)
     }
 
-    /// The number of values that one operation sends, if it writes. A transfer only adds amounts.
-    pub(super) const fn values_per_write(self) -> u64 {
-        if matches!(self, Self::Transfer) { 0 } else { self.records_per_write() }
+    /// The number of values that one operation sends, if it writes. A transfer only adds amounts,
+    /// and an order has no value of `--value-bytes`.
+    pub(super) fn values_per_write(self) -> u64 {
+        if self == Self::Transfer || self.is_shop() { 0 } else { self.records_per_write() }
     }
 
     /// The number of records that one operation writes, if it writes.
@@ -169,15 +224,17 @@ impl Workload {
         }
     }
 
-    /// Whether the workload consists of transactions.
+    /// Whether the workload consists of transactions that choose records by their partitions.
     pub(super) const fn has_transactions(self) -> bool {
         self.records_per_write() > 1
     }
 
     /// The default name of the table.
-    pub(super) const fn table(self) -> &'static str {
+    pub(super) fn table(self) -> &'static str {
         match self {
             Self::E => "bench-ranges",
+            Self::ShopIndexedPut => "bench-orders-indexed",
+            _ if self.is_shop() => "bench-orders",
             _ if self.has_transactions() => "bench-transactions",
             _ => "bench",
         }
@@ -186,15 +243,22 @@ impl Workload {
     /// The kinds of operations, with their shares in percent.
     const fn mix(self) -> &'static [(Kind, u64)] {
         match self {
-            Self::Put => &[(Kind::Put, 100)],
-            Self::Get | Self::GetEventual | Self::C => &[(Kind::Read, 100)],
+            Self::Put | Self::ShopPut | Self::ShopIndexedPut => &[(Kind::Put, 100)],
+            Self::Get | Self::GetEventual | Self::C | Self::ShopGet => &[(Kind::Read, 100)],
             Self::A => &[(Kind::Read, 50), (Kind::Update, 50)],
             Self::B => &[(Kind::Read, 95), (Kind::Update, 5)],
             Self::D => &[(Kind::Read, 95), (Kind::Insert, 5)],
             Self::E => &[(Kind::Range, 95), (Kind::Insert, 5)],
             Self::F => &[(Kind::Read, 50), (Kind::ReadModifyWrite, 50)],
             Self::Churn => &[(Kind::Read, 40), (Kind::Put, 40), (Kind::Delete, 20)],
-            Self::TransactLocal | Self::Transfer | Self::TransactTen => &[(Kind::Transaction, 100)],
+            Self::TransactLocal | Self::Transfer | Self::TransactTen | Self::ShopTransfer => {
+                &[(Kind::Transaction, 100)]
+            }
+            Self::ShopQuery | Self::ShopFilter => &[(Kind::Range, 100)],
+            Self::ShopScan => &[(Kind::Scan, 100)],
+            Self::ShopBatchGet => &[(Kind::BatchRead, 100)],
+            Self::ShopBatchPut => &[(Kind::BatchPut, 100)],
+            Self::ShopHotCounter => &[(Kind::Update, 100)],
         }
     }
 }
@@ -221,6 +285,8 @@ pub(super) enum Operation {
     /// Move an amount from the first record to the second, if both exist. A database that cannot
     /// add to a number puts the values instead.
     Transfer { records: [(u64, Bytes); 2] },
+    /// A request of the shop.
+    Shop(shop::Request),
 }
 
 impl Operation {
@@ -234,6 +300,7 @@ impl Operation {
             Self::ReadModifyWrite { .. } => Kind::ReadModifyWrite,
             Self::Delete { .. } => Kind::Delete,
             Self::PutAll { .. } | Self::Transfer { .. } => Kind::Transaction,
+            Self::Shop(request) => request.kind(),
         }
     }
 }
@@ -270,14 +337,24 @@ impl Generator {
 
     /// Returns the next operation. When an insert finishes, the caller must call `Frontier::end`.
     pub(super) fn next(&mut self) -> Operation {
+        let records = self.frontier.settled();
+        let choose = |rng: &mut Rng| OrderKey(self.chooser.next(rng, records));
+        let request =
+            shop::Request::draw(self.workload, records, &self.values, &mut self.rng, choose);
+        if let Some(request) = request {
+            return Operation::Shop(request);
+        }
         match self.kind() {
-            Kind::Read => Operation::Read { record: self.record() },
+            // Only the shop has scans and batches.
+            Kind::Read | Kind::Scan | Kind::BatchRead => Operation::Read { record: self.record() },
             Kind::Range => {
                 let items = 1 + self.rng.below(RANGE_ITEMS_MAX) as u32;
                 Operation::Range { record: self.record(), items }
             }
             Kind::Update => Operation::Update { record: self.record(), value: self.value() },
-            Kind::Put => Operation::Put { record: self.record(), value: self.value() },
+            Kind::Put | Kind::BatchPut => {
+                Operation::Put { record: self.record(), value: self.value() }
+            }
             Kind::Insert => {
                 Operation::Insert { record: self.frontier.begin(), value: self.value() }
             }

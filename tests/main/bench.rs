@@ -18,7 +18,10 @@ fn run(arguments: &[&str]) -> Value {
 fn run_in(dir: &TempDir, arguments: &[&str]) -> Value {
     let mut command = program(dir.path());
     command.args(["bench", "--json", "figures"]);
-    command.args(["--records", "200", "--clients", "4", "--seconds", "1", "--warmup", "0"]);
+    if !arguments.contains(&"--records") {
+        command.args(["--records", "200"]);
+    }
+    command.args(["--clients", "4", "--seconds", "1", "--warmup", "0"]);
     command.args(arguments);
     let text = finish(command, "").ok();
     assert!(!text.is_empty(), "the results are also printed as text");
@@ -98,6 +101,13 @@ fn transactions_are_measured_over_http() {
     let items = finish(scan, "").ok();
     let balances: Vec<i64> = items.lines().filter_map(balance).collect();
     assert!(balances.iter().any(|it| *it > 0) && balances.iter().sum::<i64>() == 0, "{items}");
+}
+
+#[test]
+fn a_workload_of_the_shop_reports_its_items() {
+    let report = run(&["--workload", "shop-query", "--records", "1250"]);
+    assert_eq!(report["errors"], json!(0), "{report}");
+    assert_eq!(report["items_per_op"].as_f64(), Some(25.0), "{report}");
 }
 
 #[test]

@@ -117,5 +117,9 @@ fn contradictory_options_are_refused() {
     assert!(refused(&["--json", "/no/such/directory/file"]));
     assert!(refused(&["--rate", "0"]) && refused(&["--rate", "NaN"]) && refused(&["--rate", "x"]));
     assert!(refused(&["--clients", "0"]) && refused(&["--records", "0"]));
+    for flag in ["--target=etcd", "--records=1200", "--records=2001", "--expire-after=1"] {
+        assert!(refused(&["--workload=shop-get", flag]), "{flag}");
+    }
+    assert!(!refused(&["--workload=shop-get", "--records=1250"]));
     assert!(!refused(&["--target", "embedded", "--no-load", "--dir", "d"]));
 }

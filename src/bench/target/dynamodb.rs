@@ -3,30 +3,31 @@
 //!
 //! Without an access key, requests carry a dummy signature.
 
-use std::error::Error;
+use std::io::{self, Write as _};
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http_body_util::{BodyExt as _, Full};
-use hyper::client::conn::http1::{SendRequest, handshake};
-use hyper_util::rt::TokioIo;
 use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
 use serde_json::{Value, json};
-use stator::{AccessKey, AttributeValue, Item};
-use stator_machine::socket::Dialer;
+use stator::{AccessKey, AttributeValue, Item, KeyType};
+use stator_machine::socket::{Dialer, Socket};
 use stator_proto::json::TypedItem;
 use tonic::codegen::http::uri::{Authority, Uri};
-use tonic::codegen::http::{Request, StatusCode, header};
 
+use self::connection::Connection;
 use self::signature::Signer;
-use super::stator::{self as records, PARTITION_KEY, SORT_KEY, VALUE};
-use super::{OperationError, Success, TIMEOUT};
+use super::stator::{self as records, PARTITION_KEY, SORT_KEY, TableKey, VALUE};
+use super::{OperationError, Success, TIMEOUT, missing_index};
 use crate::bench::options::Settings;
 use crate::bench::records::{Layout, RecordKey};
+use crate::bench::shop::{INDEX, SKU, ScanPosition};
 use crate::bench::workload::Operation;
 use crate::cli::output::Failure;
 
+mod connection;
+mod shop;
 mod signature;
 mod transactions;
 
@@ -36,6 +37,8 @@ pub(super) const JSON: &str = "application/x-amz-json-1.0";
 /// A dummy authorization header. Emulators refuse requests without one.
 const CREDENTIALS: &str = "AWS4-HMAC-SHA256 Credential=bench/20260101/us-east-1/dynamodb/aws4_request, \
     SignedHeaders=host, Signature=0";
+/// The space that is reserved for a request's line and headers.
+const HEAD_BYTES: usize = 512;
 /// How long a new table may take to accept requests.
 const ACTIVE_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -50,6 +53,9 @@ struct Shared {
     dialer: Dialer,
     key: Option<AccessKey>,
     table_name: String,
+    /// The name as a JSON string.
+    quoted_table_name: String,
+    records: u64,
     layout: Layout,
     eventual: bool,
 }
@@ -58,7 +64,7 @@ impl Dynamodb {
     /// Creates the table, or uses an existing one.
     pub(super) async fn connect(settings: &Settings) -> Result<Self, Failure> {
         let target = Self::new(&settings.endpoints, settings)?;
-        target.create_table(settings.partitions).await?;
+        target.create_table(settings).await?;
         Ok(target)
     }
 
@@ -73,34 +79,18 @@ impl Dynamodb {
             dialer,
             key: settings.credentials.key()?,
             table_name: settings.table.clone(),
+            quoted_table_name: json!(settings.table).to_string(),
+            records: settings.records,
             layout: settings.layout(),
             eventual: settings.workload.eventual(),
         });
         Ok(Self { shared, version })
     }
 
-    async fn create_table(&self, partitions: Option<u32>) -> Result<(), Failure> {
+    async fn create_table(&self, settings: &Settings) -> Result<(), Failure> {
         let mut caller = self.caller(0);
         let table = &self.shared.table_name;
-        let mut key = vec![(PARTITION_KEY, "S", "HASH")];
-        if let Layout::Ranges { .. } = self.shared.layout {
-            key.push((SORT_KEY, "N", "RANGE"));
-        }
-        let types =
-            key.iter().map(|(name, kind, _)| json!({"AttributeName": name, "AttributeType": kind}));
-        let schema =
-            key.iter().map(|(name, _, role)| json!({"AttributeName": name, "KeyType": role}));
-        let schema: Value = schema.collect();
-        let mut create = json!({
-            "TableName": table,
-            "AttributeDefinitions": types.collect::<Value>(),
-            "KeySchema": schema,
-            "BillingMode": "PAY_PER_REQUEST",
-        });
-        // This parameter is Stator's own.
-        if let Some(partitions) = partitions {
-            create["Partitions"] = partitions.into();
-        }
+        let create = table_definition(settings);
         let describe = json!({"TableName": table});
         match caller.call("CreateTable", &create).await {
             // A key that cannot create tables may use an existing one.
@@ -121,10 +111,14 @@ impl Dynamodb {
                 let answer = answer.map_err(|error| Failure::unavailable(error.text))?;
                 let description: Value =
                     serde_json::from_slice(&answer).map_err(Failure::refused)?;
-                if description["Table"]["KeySchema"] != schema {
+                if description["Table"]["KeySchema"] != create["KeySchema"] {
                     return Err(Failure::refused(format!(
                         "the table {table} exists with another key; give another name with --table"
                     )));
+                }
+                let index = &description["Table"]["GlobalSecondaryIndexes"][0];
+                if settings.workload.has_index() && index.is_null() {
+                    return Err(missing_index(table));
                 }
                 if description["Table"]["TableStatus"] == "ACTIVE" {
                     return Ok(());
@@ -141,13 +135,37 @@ impl Dynamodb {
     }
 
     pub(super) fn caller(&self, number: usize) -> DynamodbCaller {
-        DynamodbCaller {
-            shared: self.shared.clone(),
-            number,
-            connection: None,
-            signer: Signer::default(),
-        }
+        DynamodbCaller::new(self.shared.clone(), number)
     }
+}
+
+/// Returns the body of CreateTable.
+fn table_definition(settings: &Settings) -> Value {
+    let attribute = |name: &str, kind: &str| json!({"AttributeName": name, "AttributeType": kind});
+    let element = |name: &str, role: &str| json!({"AttributeName": name, "KeyType": role});
+    let key = TableKey::of(settings);
+    let mut attributes = vec![attribute(key.partition, "S")];
+    let mut schema = vec![element(key.partition, "HASH")];
+    if let Some((name, key_type)) = key.sort {
+        attributes.push(attribute(name, if key_type == KeyType::N { "N" } else { "S" }));
+        schema.push(element(name, "RANGE"));
+    }
+    let mut create =
+        json!({"TableName": settings.table, "KeySchema": schema, "BillingMode": "PAY_PER_REQUEST"});
+    if settings.workload.has_index() {
+        attributes.push(attribute(SKU, "S"));
+        create["GlobalSecondaryIndexes"] = json!([{
+            "IndexName": INDEX,
+            "KeySchema": [element(SKU, "HASH")],
+            "Projection": {"ProjectionType": "ALL"},
+        }]);
+    }
+    create["AttributeDefinitions"] = attributes.into();
+    // This parameter is Stator's own.
+    if let Some(partitions) = settings.partitions {
+        create["Partitions"] = partitions.into();
+    }
+    create
 }
 
 fn authority(endpoint: &str) -> Result<Authority, Failure> {
@@ -166,18 +184,14 @@ fn authority(endpoint: &str) -> Result<Authority, Failure> {
 pub(in crate::bench) struct DynamodbCaller {
     shared: Arc<Shared>,
     number: usize,
-    connection: Option<SendRequest<Full<Bytes>>>,
+    connection: Option<Box<Connection<Socket>>>,
+    scan: ScanPosition<Box<RawValue>>,
     signer: Signer,
 }
 
 impl Clone for DynamodbCaller {
     fn clone(&self) -> Self {
-        Self {
-            shared: self.shared.clone(),
-            number: self.number,
-            connection: None,
-            signer: Signer::default(),
-        }
+        Self::new(self.shared.clone(), self.number)
     }
 }
 
@@ -205,6 +219,11 @@ struct Body<'a> {
 }
 
 impl DynamodbCaller {
+    fn new(shared: Arc<Shared>, number: usize) -> Self {
+        let (scan, signer) = (ScanPosition::default(), Signer::default());
+        Self { shared, number, connection: None, scan, signer }
+    }
+
     pub(super) async fn perform(
         &mut self,
         operation: Operation,
@@ -230,6 +249,7 @@ impl DynamodbCaller {
             }
             Operation::PutAll { records } => self.put_all(records).await,
             Operation::Transfer { records } => self.transfer(records.map(|it| it.0)).await,
+            Operation::Shop(request) => self.shop(&request).await,
         }
     }
 
@@ -314,58 +334,47 @@ impl DynamodbCaller {
         body: &impl Serialize,
     ) -> Result<Bytes, OperationError> {
         let body = serde_json::to_vec(body).map_err(|error| failed("Json", &error))?;
-        let (status, answer) =
-            match tokio::time::timeout(TIMEOUT, self.send(operation, body.into())).await {
-                Ok(Ok(answered)) => answered,
-                Ok(Err(error)) => {
-                    self.connection = None;
-                    return Err(failed("Connection", &error));
-                }
-                Err(_) => {
-                    self.connection = None;
-                    return Err(failed("Timeout", &"no answer in time"));
-                }
-            };
-        if status == StatusCode::OK {
+        self.post(operation, &body).await
+    }
+
+    /// The same for a body that is JSON already.
+    async fn post(&mut self, operation: &str, body: &[u8]) -> Result<Bytes, OperationError> {
+        let (status, answer) = tokio::time::timeout(TIMEOUT, self.send(operation, body))
+            .await
+            .map_err(|_| failed("Timeout", &"no answer in time"))?
+            .map_err(|error| failed("Connection", &error))?;
+        if status == 200 {
             return Ok(answer);
         }
         let error: Value = serde_json::from_slice(&answer).unwrap_or_default();
         let kind = error["__type"].as_str().and_then(|name| name.rsplit('#').next());
         let text = error["message"].as_str().or(error["Message"].as_str()).unwrap_or_default();
+        let status = status.to_string();
         Err(failed(kind.unwrap_or(status.as_str()), &text))
     }
 
-    async fn send(
-        &mut self,
-        operation: &str,
-        body: Bytes,
-    ) -> Result<(StatusCode, Bytes), Box<dyn Error + Send + Sync>> {
-        let endpoint = &self.shared.endpoints[self.number % self.shared.endpoints.len()];
+    async fn send(&mut self, operation: &str, body: &[u8]) -> io::Result<(u16, Bytes)> {
+        let host = self.shared.endpoints[self.number % self.shared.endpoints.len()].as_str();
+        self.connection.take_if(|connection| connection.has_ended());
         let connection = match &mut self.connection {
-            Some(connection) if !connection.is_closed() => connection,
+            Some(connection) => connection,
             connection => {
-                let stream = self.shared.dialer.connect(endpoint.as_str()).await?;
-                let (sender, driver) = handshake(TokioIo::new(stream)).await?;
-                // The task ends when the sender is dropped.
-                tokio::spawn(driver);
-                connection.insert(sender)
+                let socket = self.shared.dialer.connect(host).await?;
+                connection.insert(Box::new(Connection::new(socket)))
             }
         };
         let target = format!("{TARGET}.{operation}");
         let (time, authorization) = match &self.shared.key {
-            Some(key) => self.signer.sign(key, endpoint.as_str(), &target, &body),
+            Some(key) => self.signer.sign(key, host, &target, body),
             None => ("20260101T000000Z", CREDENTIALS.into()),
         };
-        let request = Request::post("/")
-            .header(header::HOST, endpoint.as_str())
-            .header(header::CONTENT_TYPE, JSON)
-            .header("x-amz-target", target)
-            .header("x-amz-date", time)
-            .header(header::AUTHORIZATION, authorization)
-            .body(Full::new(body))?;
-        connection.ready().await?;
-        let answer = connection.send_request(request).await?;
-        Ok((answer.status(), answer.into_body().collect().await?.to_bytes()))
+        let mut request: Vec<u8> = Vec::with_capacity(HEAD_BYTES + body.len());
+        write!(request, "POST / HTTP/1.1\r\nhost: {host}\r\ncontent-type: {JSON}\r\n")?;
+        write!(request, "x-amz-target: {target}\r\nx-amz-date: {time}\r\nauthorization: ")?;
+        request.extend_from_slice(&authorization);
+        write!(request, "\r\ncontent-length: {}\r\n\r\n", body.len())?;
+        request.extend_from_slice(body);
+        connection.exchange(&request).await
     }
 }
 

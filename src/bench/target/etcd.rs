@@ -113,6 +113,8 @@ impl EtcdCaller {
                 let keys = records.iter().map(|(record, _)| self.key(&self.layout.key(*record)));
                 self.transact(keys.map(Compare::exists).collect(), records.into()).await
             }
+            // The settings refuse these workloads.
+            Operation::Shop(_) => Err(failed(&Status::unimplemented("etcd has no items"))),
         }
     }
 

@@ -4,19 +4,24 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::UNIX_EPOCH;
 
 use bytes::Bytes;
-use stator::{AttributeValue, Client, Database, EncodedItem, Item, KeyType, OpenOptions};
+use stator::{
+    AttributeValue, Client, Database, EncodedItem, GlobalIndex, Item, KeyType, OpenOptions,
+};
 use stator_model::api::{
     DeleteItem, GetItem, PutItem, Query, TransactAction, TransactWriteItems, UpdateItem,
 };
 use stator_model::schema::{KeyAttribute, KeySchema};
 use tempfile::TempDir;
 
-use super::{OperationError, Success, TIMEOUT};
+use super::{OperationError, Success, TIMEOUT, missing_index};
 use crate::bench::options::{Expires, MEMORY_ENGINE, Settings};
 use crate::bench::records::{Layout, RecordKey};
 use crate::bench::rng::mix64;
+use crate::bench::shop::{CUSTOMER, ID, INDEX, SKU, ScanPosition};
 use crate::bench::workload::Operation;
 use crate::cli::output::{Failure, counted};
+
+mod shop;
 
 /// The name of the partition key attribute.
 pub(super) const PARTITION_KEY: &str = "pk";
@@ -40,6 +45,7 @@ pub(in crate::bench) struct Stator {
     layout: Layout,
     eventual: bool,
     expires: Option<Expires>,
+    records: u64,
     version: String,
     embedded: Option<Embedded>,
 }
@@ -116,10 +122,14 @@ impl Stator {
     ) -> Result<Self, Failure> {
         let table_name = settings.table.clone();
         let layout = settings.layout();
+        let key = TableKey::of(settings);
         let mut create =
-            client.create_table().table_name(&table_name).partition_key(PARTITION_KEY, KeyType::S);
-        if let Layout::Ranges { .. } = layout {
-            create = create.sort_key(SORT_KEY, KeyType::N);
+            client.create_table().table_name(&table_name).partition_key(key.partition, KeyType::S);
+        if let Some((name, key_type)) = key.sort {
+            create = create.sort_key(name, key_type);
+        }
+        if settings.workload.has_index() {
+            create = create.global_index(GlobalIndex::new(INDEX, SKU, KeyType::S));
         }
         if let Some(partitions) = settings.partitions {
             create = create.partitions(partitions);
@@ -136,11 +146,14 @@ impl Stator {
         client.wait_until_active(&table_name).await.map_err(Failure::refused)?;
         let described = client.describe_table().table_name(&table_name).send().await;
         let table = described.map_err(Failure::refused)?.table;
-        if table.key_schema != key_schema(layout) {
+        if table.key_schema != key.schema() {
             let text = format!(
                 "the table {table_name} exists with another key; give another name with --table"
             );
             return Err(Failure::refused(text));
+        }
+        if settings.workload.has_index() && table.global_indexes.is_empty() {
+            return Err(missing_index(&table_name));
         }
         // Transactions choose their records by partition.
         if settings.workload.has_transactions() && settings.partitions != Some(table.partitions) {
@@ -157,7 +170,8 @@ impl Stator {
         if expires.is_some() {
             enable_expiry(&client, &table_name).await.map_err(Failure::refused)?;
         }
-        Ok(Self { client, table_name, layout, eventual, expires, version, embedded })
+        let records = settings.records;
+        Ok(Self { client, table_name, layout, eventual, expires, records, version, embedded })
     }
 
     pub(super) fn version(&self) -> &str {
@@ -171,6 +185,8 @@ impl Stator {
             layout: self.layout,
             eventual: self.eventual,
             expires: self.expires,
+            records: self.records,
+            scan: ScanPosition::default(),
         }
     }
 
@@ -182,14 +198,36 @@ impl Stator {
     }
 }
 
-/// The key of the table.
+/// The attributes of a table's key. The partition key is a string.
+pub(super) struct TableKey {
+    pub(super) partition: &'static str,
+    pub(super) sort: Option<(&'static str, KeyType)>,
+}
+
+impl TableKey {
+    pub(super) fn of(settings: &Settings) -> Self {
+        if settings.workload.is_shop() {
+            Self { partition: CUSTOMER, sort: Some((ID, KeyType::S)) }
+        } else {
+            Self::of_records(settings.layout())
+        }
+    }
+
+    fn of_records(layout: Layout) -> Self {
+        let sort = (layout != Layout::Single).then_some((SORT_KEY, KeyType::N));
+        Self { partition: PARTITION_KEY, sort }
+    }
+
+    fn schema(&self) -> KeySchema {
+        let attribute = |name: &str, key_type| KeyAttribute { name: name.to_owned(), key_type };
+        let sort = self.sort.map(|(name, key_type)| attribute(name, key_type));
+        KeySchema::new(attribute(self.partition, KeyType::S), sort)
+    }
+}
+
+/// The key of a table with this layout.
 pub(in crate::bench) fn key_schema(layout: Layout) -> KeySchema {
-    let attribute = |name: &str, key_type| KeyAttribute { name: name.to_owned(), key_type };
-    let sort = match layout {
-        Layout::Single => None,
-        Layout::Ranges { .. } => Some(attribute(SORT_KEY, KeyType::N)),
-    };
-    KeySchema::new(attribute(PARTITION_KEY, KeyType::S), sort)
+    TableKey::of_records(layout).schema()
 }
 
 /// Enables the expiry of items, unless it is already enabled.
@@ -210,10 +248,15 @@ pub(in crate::bench) struct StatorCaller {
     layout: Layout,
     eventual: bool,
     expires: Option<Expires>,
+    records: u64,
+    scan: ScanPosition<Item>,
 }
 
 impl StatorCaller {
-    pub(super) async fn perform(&self, operation: Operation) -> Result<Success, OperationError> {
+    pub(super) async fn perform(
+        &mut self,
+        operation: Operation,
+    ) -> Result<Success, OperationError> {
         let done = match operation {
             Operation::Read { record } => self.get(record).await,
             Operation::Range { record, items } => self.range(record, items).await,
@@ -237,6 +280,8 @@ impl StatorCaller {
                     updates.map(|((record, _), amount)| self.add_request(*record, amount));
                 self.transact(updates.map(Into::into).collect()).await
             }
+            // The box keeps the future of the other operations small.
+            Operation::Shop(request) => return Box::pin(self.shop(&request)).await,
         };
         done.map_err(failed)
     }
