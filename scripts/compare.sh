@@ -7,7 +7,7 @@
 #
 # Measures Stator as the SDKs use it, beside etcd, PostgreSQL and an older build, and prints a table of results and targets:
 #   [STATOR=PROGRAM] scripts/compare.sh --sdks [--old PROGRAM] [--quick] [--rounds N] [--seconds N] [ROW]...
-# This takes about a quarter of an hour. `scripts/compare.sh --sdks --help` lists the rows.
+# `scripts/compare.sh --sdks --help` lists the rows. The name `shop` runs queries, scans, batches and the other rows of a shop's orders on one load.
 #
 # Measures transactions on three nodes, as ratios of PutItem and beside etcd and PostgreSQL, with their targets:
 #   [STATOR=PROGRAM] scripts/compare.sh --transactions [--short] [--quick] [--rounds N] [--seconds N]

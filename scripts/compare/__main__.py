@@ -14,7 +14,7 @@ import tempfile
 import time
 from pathlib import Path
 
-from . import etcd, experiments, postgres, table
+from . import etcd, experiments, postgres, shop, table
 from .processes import Failure, run
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -33,7 +33,8 @@ def positive(text: str) -> int:
 def parse_options() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="scripts/compare.sh --sdks", description=__doc__)
     add = parser.add_argument
-    add("rows", nargs="*", metavar="ROW", help=f"run only these rows: {', '.join(table.ROWS)}")
+    rows = f"{', '.join(table.ROWS)}, or shop for those from shop-query to shop-disk"
+    add("rows", nargs="*", metavar="ROW", help=f"run only these rows: {rows}")
     add("--old", metavar="PROGRAM", help=f"compare with this build [default: {RELEASE_PROGRAM}]")
     add("--rounds", type=positive, metavar="N", help="run this many rounds [default: 3]")
     add("--seconds", type=positive, metavar="N", help="measure a turn for this long [default: 4]")
@@ -41,8 +42,9 @@ def parse_options() -> argparse.Namespace:
     add("--quick", action="store_true", help="try the rows: few records, one round of one second")
     add("--short", action="store_true", help="run two rounds with turns of two seconds")
     options = parser.parse_intermixed_args()
+    options.rows = [row for it in options.rows for row in (shop.GROUP if it == "shop" else [it])]
     for row in set(options.rows) - set(table.ROWS):
-        parser.error(f'invalid row "{row}": expected one of {", ".join(table.ROWS)}')
+        parser.error(f'invalid row "{row}": expected one of {rows}')
     for source, program in (("--old", options.old), ("STATOR", os.environ.get("STATOR"))):
         if program and not shutil.which(program):
             parser.error(f'cannot run "{program}" (from {source})')
@@ -71,6 +73,8 @@ def create_lab(options: argparse.Namespace) -> experiments.Lab:
             f" `git worktree add --detach {RELEASE_TREE} {RELEASE};"
             f" (cd {RELEASE_TREE} && cargo build --release --target-dir target)`"
         )
+    elif "transact" not in run([old, "--help"]):
+        missing[shop.OLD_TRANSACTIONS] = "the old build has no transactions: pass a later one"
     return experiments.Lab(
         program=release_build(),
         old=old,
@@ -92,6 +96,7 @@ def describe(lab: experiments.Lab) -> str:
     installed = "; ".join(versions[name]() for name in versions if name not in lab.missing)
     return (
         f"{installed}\n{len(os.sched_getaffinity(0))} cores, {lab.records:,} records,"
+        f" {shop.order_count(lab):,} orders,"
         f" rounds: {lab.rounds}, turns of {lab.seconds} s ({lab.latency_seconds} s for latency)"
     )
 
@@ -99,7 +104,7 @@ def describe(lab: experiments.Lab) -> str:
 def measure(lab: experiments.Lab, rows: set[str]) -> bool:
     """Runs the experiments for these rows, even after one has failed. Returns whether all ran."""
     succeeded = True
-    for offered, experiment in experiments.EXPERIMENTS.items():
+    for offered, experiment in (experiments.EXPERIMENTS | shop.EXPERIMENTS).items():
         if chosen := rows.intersection(offered):
             name, start = " ".join(it for it in offered if it in chosen), time.monotonic()
             print(f"== {name}", file=sys.stderr)
@@ -117,9 +122,9 @@ def main() -> int:
     options = parse_options()
     lab = create_lab(options)
     targets = [it for it in table.TARGETS if it.row in (options.rows or table.ROWS)]
-    for row, advice in dict.fromkeys((it.row, it.advice(lab)) for it in targets):
-        if advice:
-            print(f"skipping a target of the row {row}: {advice}", flush=True)
+    for advice in filter(None, dict.fromkeys(it.advice(lab) for it in targets)):
+        rows = dict.fromkeys(it.row for it in targets if it.advice(lab) == advice)
+        print(f"skipping targets of {', '.join(rows)}: {advice}", flush=True)
     description = describe(lab)
     # SIGTERM also stops the servers and deletes their data.
     signal.signal(signal.SIGTERM, signal.default_int_handler)

@@ -1,6 +1,7 @@
 """One measurement by `stator bench`."""
 
 import json
+import os
 import tempfile
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -37,6 +38,18 @@ class Sample:
     errors: int
     # One message for each kind of failure.
     messages: tuple[str, ...] = ()
+    # The items that an operation reads or writes, if the workload counts them.
+    items: float = 0
+    # The disk space of an item, if the sample measures that instead of requests.
+    item_bytes: float = 0
+
+    @property
+    def item_rate(self) -> float:
+        return self.rate * self.items
+
+    @property
+    def item_cpu_us(self) -> float:
+        return self.cpu_us / self.items if self.items else 0
 
 
 class Database(Protocol):
@@ -49,10 +62,12 @@ class Bench:
 
     program: Path
     target: Command
+    # The threads of the load generator. The default is one for each core.
+    threads: int | None = None
 
-    def fill(self, records: int) -> None:
+    def fill(self, records: int, workload: str = "get") -> None:
         """Writes the records, and reads them for a second to warm up."""
-        self._run(Load("get", records), [])
+        self._run(Load(workload, records), [])
 
     def measure(self, load: Load) -> Sample:
         return self._run(load, ["--no-load"])
@@ -62,9 +77,10 @@ class Bench:
 
     def _run(self, load: Load, flags: list[str]) -> Sample:
         flags = flags + [f"--{name}={it}" for name, it in vars(load).items() if it is not None]
+        variables = {"TOKIO_WORKER_THREADS": str(self.threads)} if self.threads else {}
         with tempfile.NamedTemporaryFile(suffix=".json") as file:
             flags += [f"--value-bytes={VALUE_BYTES}", f"--json={file.name}"]
-            run([self.program, "bench", *self.target, *flags])
+            run([self.program, "bench", *self.target, *flags], env=os.environ | variables)
             result = json.loads(Path(file.name).read_text())
         # An embedded database runs in the benchmark's process.
         is_embedded = result["target"] == "embedded"
@@ -75,6 +91,7 @@ class Bench:
             cpu_us=result["bench_cpu_us_per_op" if is_embedded else "pids_cpu_us_per_op"] or 0,
             errors=result["errors"] + result["missing"],
             messages=tuple(kind["example"] for kind in result["error_kinds"].values()),
+            items=result.get("items_per_op", 0),
         )
 
 

@@ -20,6 +20,7 @@ HTTP, GRPC, CLIENT, ETCD, POSTGRES = "HTTP", "plain gRPC", "Rust client", "etcd"
 BARE, NEW, OLD = "bare hyper", "new", "old"
 ONE_CALLER, MANY_CALLERS = "1 caller", "64 callers"
 BESIDE_SLOW, BESIDE_FAST, ALONE = "beside slow reads", "beside fast reads", "alone"
+BESIDE_FOUR_SCANS = "beside four scans"
 
 ONE_NODE_GET = "get, one node"
 STEADY_PUT = "put at half of etcd's peak"
@@ -63,6 +64,8 @@ class Lab:
     def record(self, series: Series, sample: Sample) -> None:
         self.results.setdefault(series, []).append(sample)
         figures = f"{sample.rate:,.0f}/s, p99 {sample.p99_ms:.2f} ms"
+        figures += f", {sample.item_rate:,.0f} items/s" if sample.items > 1 else ""
+        figures += "".join(f", error: {message}" for message in sample.messages)
         print(f"  {series[0]}: {series[1]}: {figures}", file=sys.stderr)
 
     def take_turns(self, name: str, turns: Mapping[str, Callable[[], Sample]]) -> None:
@@ -74,6 +77,10 @@ class Lab:
     def compare(self, name: str, load: Load, databases: Mapping[str, Database]) -> None:
         turns = {it: functools.partial(databases[it].measure, load) for it in databases}
         self.take_turns(name, turns)
+
+    def compare_callers(self, name: str, load: Load, measure: Callable[[Load], Sample]) -> None:
+        one = functools.partial(measure, replace(load, clients=1))
+        self.take_turns(name, {ONE_CALLER: one, MANY_CALLERS: functools.partial(measure, load)})
 
     def median_rate(self, series: Series) -> float:
         return statistics.median(sample.rate for sample in self.results[series])
@@ -185,15 +192,17 @@ def slow_disk(lab: Lab, rows: set[str], folder: Path) -> None:
                 return large.measure(load)
 
         gets = replace(lab.load("get"), records=records)
-        if not lab.is_quick and slowly(replace(gets, clients=1, seconds=1)).rate > SLOW_RATE_MAX:
-            raise Failure("reads are not delayed: slow_reads.c intercepts only libc's pread64")
+        check_delay(lab, slowly, gets)
         if "cached" in rows:
             _cached_gets(lab, disk, small, large, gets)
         if "slow-disk" in rows:
             for name, load in ((SLOW_GET, gets), (SLOW_A, replace(gets, workload="a"))):
-                one = functools.partial(slowly, replace(load, clients=1))
-                many = functools.partial(slowly, load)
-                lab.take_turns(name, {ONE_CALLER: one, MANY_CALLERS: many})
+                lab.compare_callers(name, load, slowly)
+
+
+def check_delay(lab: Lab, slowly: Callable[[Load], Sample], gets: Load) -> None:
+    if not lab.is_quick and slowly(replace(gets, clients=1, seconds=1)).rate > SLOW_RATE_MAX:
+        raise Failure("reads are not delayed: slow_reads.c intercepts only libc's pread64")
 
 
 def _cached_gets(lab: Lab, disk: stator.SlowDisk, small: Bench, large: Bench, gets: Load) -> None:

@@ -106,8 +106,8 @@ class Postgres:
     options: dict[str, Any]
     pids: list[int]
 
-    def sql(self, statement: str) -> str:
-        return run([_program("psql"), "-XAtc", statement], **self.options).strip()
+    def sql(self, statement: str, rows: str = "") -> str:
+        return run([_program("psql"), "-XAtc", statement], input=rows, **self.options).strip()
 
     def accepts_connections(self) -> bool:
         try:
@@ -131,13 +131,16 @@ class Postgres:
 
     def measure(self, load: Load) -> Sample:
         """Measures uniform puts, gets or transfers, as fast as the clients can send them."""
+        threads = min(len(os.sched_getaffinity(0)), load.clients)
+        return self.measure_script(SCRIPTS[load.workload], load, threads)
+
+    def measure_script(self, text: str, load: Load, threads: int) -> Sample:
         script = self.folder / f"{load.workload}.sql"
-        script.write_text(SCRIPTS[load.workload])
+        script.write_text(text)
         script.chmod(0o644)
         # pgbench has no warm-up, so only a window of its log counts. The clients connect before
         # the window, and disconnect after it.
         warmup = max(load.warmup, 1)
-        threads = min(len(os.sched_getaffinity(0)), load.clients)
         command = [_program("pgbench"), "--no-vacuum", "--protocol=prepared", f"--file={script}"]
         command += [f"--client={load.clients}", f"--jobs={threads}"]
         command += [f"--time={warmup + load.seconds + 1}", "--log", "--log-prefix=transactions"]
@@ -148,23 +151,32 @@ class Postgres:
             cpu_before, start = cpu_seconds(self.pids), time.time()
             time.sleep(load.seconds)
             cpu, end = cpu_seconds(self.pids) - cpu_before, time.time()
+            # This is the signal of pgbench's own timer: it completes the running statements.
+            pgbench.child.send_signal(signal.SIGALRM)
             # pgbench fails if any statement fails.
             if pgbench.child.wait() != 0:
                 raise Failure(f"pgbench failed:\n{pgbench.log.read_text()}")
-        latencies = sorted(self._take_latencies_ms(start, end))
+        spans = list(self._take_spans())
+        latencies = sorted((last - first) * 1000 for first, last in spans if start <= last < end)
         count = len(latencies)
         if count == 0:
             raise Failure("pgbench has completed no transaction in the measured time")
         p50_ms, p99_ms = latencies[count // 2], latencies[count * 99 // 100]
-        return Sample(count / (end - start), p50_ms, p99_ms, cpu * 1e6 / count, errors=0)
+        # A transaction counts by its share in the window, because only a few scans fit into it.
+        done = sum(
+            (min(last, end) - max(first, start)) / (last - first)
+            for first, last in spans
+            if max(first, start) < min(last, end)
+        )
+        return Sample(done / (end - start), p50_ms, p99_ms, cpu * 1e6 / done, errors=0)
 
-    def _take_latencies_ms(self, start: float, end: float) -> Iterator[float]:
-        """Yields the latencies of the transactions that ended in a window, and deletes the logs."""
+    def _take_spans(self) -> Iterator[tuple[float, float]]:
+        """Yields the start and the end of each transaction, and deletes the logs."""
         for log in list(self.folder.glob("transactions.*")):
             for line in log.read_text().splitlines():
                 _client, _number, latency_us, _script, seconds, micros = line.split()
-                if start <= int(seconds) + int(micros) / 1e6 < end:
-                    yield int(latency_us) / 1000
+                end = int(seconds) + int(micros) / 1e6
+                yield end - int(latency_us) / 1e6, end
             log.unlink()
 
 

@@ -95,13 +95,13 @@ def cpu_seconds(pids: Sequence[int]) -> float:
     return sum(map(of_tree, pids)) / os.sysconf("SC_CLK_TCK")
 
 
-def wait_until_idle() -> None:
+def wait_until_idle(seconds_max: int = IDLE_WAIT_SECONDS) -> None:
     """Waits for the servers' background work, so that a compaction does not slow the next turn."""
 
     def servers_seconds() -> float:
         return cpu_seconds([os.getpid()]) - time.process_time()
 
-    deadline = time.monotonic() + IDLE_WAIT_SECONDS
+    deadline = time.monotonic() + seconds_max
     while time.monotonic() < deadline:
         before = servers_seconds()
         time.sleep(IDLE_POLL_SECONDS)
