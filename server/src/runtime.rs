@@ -12,14 +12,37 @@ use futures::future::BoxFuture;
 use stator_replicas::runtime::{Executor, WorkFailed, until};
 use stator_replicas::{Fatal, Resources};
 use stator_storage::engine::Engine;
+use tokio::time::Instant;
 
 use crate::state::NodeState;
 
 /// The most data in memory that a thread of the runtime reads in one step.
 const SMALL_BYTES_MAX: u64 = 64 << 10;
 
+/// Long work keeps the processor for this long at a time.
+const TURN: Duration = Duration::from_micros(200);
+
 thread_local! {
     static MAY_BLOCK: Cell<bool> = const { Cell::new(false) };
+    /// Inside [`giving_way`], when the thread last got the processor.
+    static RUNS_SINCE: Cell<Option<Instant>> = const { Cell::new(None) };
+}
+
+/// Runs long work that calls [`give_way`] often.
+pub(crate) fn giving_way<T>(work: impl FnOnce() -> T) -> T {
+    RUNS_SINCE.set(Some(Instant::now()));
+    let result = work();
+    RUNS_SINCE.set(None);
+    result
+}
+
+/// Inside [`giving_way`], offers the processor to other threads after each [`TURN`]. Otherwise, a
+/// thread with a small request would wait for the system's time slices, which take milliseconds.
+pub(crate) fn give_way() {
+    if RUNS_SINCE.get().is_some_and(|since| since.elapsed() >= TURN) {
+        std::thread::yield_now();
+        RUNS_SINCE.set(Some(Instant::now()));
+    }
 }
 
 /// Calls `wait`, which blocks this thread on a future. Writes that this thread polls meanwhile may

@@ -13,7 +13,8 @@ use super::fields::Fields;
 use super::transactions::{self, TransactionBody};
 use super::{items, operations, streams, tables};
 use crate::runtime::{giving_way, run_blocking};
-use crate::serve::{SMALL_READ_BYTES, bytes_of};
+use crate::serve::page_reads::SMALL_READ_BYTES;
+use crate::serve::pages::bytes_of;
 
 /// Converts the fields of a request.
 pub(super) fn read(kind: OperationKind, mut fields: Fields<'_>) -> Result<Request> {

@@ -8,6 +8,7 @@
 //! ```toml
 //! sync_delay_ms = 80                # each sync of the log takes this much longer
 //! read_delay_ms = 5                 # the first read of each key takes this much longer
+//! page_delay_ms = 5                 # each page of a query or scan takes this much longer
 //! disk_full = true                  # the log cannot create files, and the disk reports no free space
 //! wall_clock_offset_ms = -7200000   # the wall clock is two hours behind
 //! ```
@@ -51,6 +52,7 @@ struct InjectedFaults {
 struct FaultSettings {
     sync_delay_ms: u64,
     read_delay_ms: u64,
+    page_delay_ms: u64,
     disk_full: bool,
     wall_clock_offset_ms: i64,
 }

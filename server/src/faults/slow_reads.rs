@@ -56,6 +56,11 @@ impl Engine for SlowReads {
         self.flush()
     }
 
+    fn snapshot(&self) -> Option<Box<dyn Reader>> {
+        std::thread::sleep(Duration::from_millis(self.faults.now().page_delay_ms));
+        self.engine.snapshot()
+    }
+
     delegate! {
         name() -> &'static str;
         write(batch: &Batch) -> Result<()>;
@@ -68,7 +73,6 @@ impl Engine for SlowReads {
         merge_pauses() -> Duration;
         compression() -> Compression;
         start_compression() -> Result<bool>;
-        snapshot() -> Option<Box<dyn Reader>>;
         hold_writes() -> Option<RwLockReadGuard<'_, ()>>;
         isolation() -> Isolation;
         size() -> EngineSize;

@@ -71,7 +71,7 @@ fn a_node_does_not_start_with_an_invalid_fault_file() {
 /// The runtime has one thread. So reads are in flight together only if they wait on others.
 #[tokio::test]
 async fn slow_reads_wait_for_the_disk_together() {
-    use stator_model::api::{BatchGetItem, DeleteItem, GetItem, KeysAndAttributes};
+    use stator_model::api::{BatchGetItem, DeleteItem, GetItem, KeysAndAttributes, Query};
     use stator_model::{Item, Request};
 
     use crate::testing::{metric, new_table, wait_until};
@@ -95,15 +95,23 @@ async fn slow_reads_wait_for_the_disk_together() {
         let keys = KeysAndAttributes { keys: vec![key], ..KeysAndAttributes::default() };
         BatchGetItem { request_items: [(table_name(), keys)].into() }.into()
     };
+    let query = |key: Item| {
+        Request::from(Query {
+            table_name: table_name(),
+            key_condition_expression: "id = :id".into(),
+            expression_attribute_values: [(":id".into(), key["id"].clone())].into(),
+            ..Query::default()
+        })
+    };
     let pooled = || metric(&node, "stator_disk_reads_total");
 
-    write_faults(&file, "read_delay_ms = 100");
+    write_faults(&file, "read_delay_ms = 100\npage_delay_ms = 100");
     let begun = Instant::now();
     while pooled() == 0 {
         assert!(begun.elapsed() < PATIENCE, "writes alone show that reads are slow");
         call(delete(new_key())).await;
     }
-    for request in [&get as &dyn Fn(Item) -> Request, &delete, &batch] {
+    for request in [&get as &dyn Fn(Item) -> Request, &delete, &batch, &query] {
         let load = async {
             loop {
                 futures::future::join_all((0..16).map(|_| call(request(new_key())))).await;

@@ -66,6 +66,10 @@ impl Metrics {
         self.failed_reloads.inc();
     }
 
+    pub(crate) fn large_page(&self) {
+        self.large_pages.inc();
+    }
+
     /// Counts a read of an item that starts on a thread for the disk.
     pub(crate) fn disk_read_started(&self) {
         self.disk_reads.inc();

@@ -11,6 +11,10 @@
 //! The pool's many threads interrupt each other, so their times would keep the node on the pool
 //! forever. Instead the pool is used for a fixed time, and then direct reads decide again.
 //!
+//! Small pages of queries use the same pool, by a forecast of their own. A page can also be slow
+//! because its range has many deleted items. So a range that was very slow stays on the pool until
+//! it is quick.
+//!
 //! A host evaluates the writes of many callers one after the other, and reads each old item. So
 //! while reads are slow, a write first fetches its items into the cache.
 
@@ -35,6 +39,12 @@ use crate::serve::Service;
 
 /// A read that takes longer than this has probably waited for the disk.
 const SLOW_NS: u64 = 100_000;
+/// A cached page may take this long for its start, and for each item or KiB.
+const PAGE_NS: u64 = 100_000;
+const ITEM_NS: u64 = 3_000;
+/// A page that takes longer than this is very slow.
+const STALL_NS: u64 = 5_000_000;
+const STALLED_PAGES: usize = 256;
 /// A slow read adds this to the score, and a quick one subtracts 1. So the score rises if more than
 /// 3% of the reads are slow. Fewer can be threads that were only interrupted.
 const SLOW_SCORE: u32 = 32;
@@ -122,6 +132,9 @@ fn fingerprint(spec: &PartitionSpec, key: &Key) -> u64 {
 /// Times reads, and runs the slow ones on threads.
 pub(super) struct DiskReads {
     forecast: Forecast,
+    page_forecast: Forecast,
+    /// The fingerprints of pages whose last read was very slow.
+    stalled_pages: [AtomicU64; STALLED_PAGES],
     permits: Arc<Semaphore>,
     clock: Arc<dyn Clock>,
     metrics: Arc<Metrics>,
@@ -132,7 +145,28 @@ impl DiskReads {
         let threads = Handle::try_current().map_or(0, |runtime| runtime.metrics().num_workers());
         let in_flight = (threads * IN_FLIGHT_PER_THREAD).clamp(IN_FLIGHT_MIN, IN_FLIGHT_MAX);
         let permits = Arc::new(Semaphore::new(in_flight));
-        Arc::new(Self { forecast: Forecast::new(), permits, clock, metrics })
+        let (forecast, page_forecast) = (Forecast::new(), Forecast::new());
+        let stalled_pages = [const { AtomicU64::new(u64::MAX) }; STALLED_PAGES];
+        Arc::new(Self { forecast, page_forecast, stalled_pages, permits, clock, metrics })
+    }
+
+    pub(super) fn now_ns(&self) -> u64 {
+        self.clock.monotonic_ns()
+    }
+
+    /// Records the read of a page, which has just ended.
+    pub(super) fn record_page(&self, fingerprint: u64, begun_ns: u64, items: u32, bytes: usize) {
+        let usual_ns = PAGE_NS + ITEM_NS * (u64::from(items) + (bytes as u64 >> 10));
+        let waited_ns = self.now_ns().saturating_sub(begun_ns + usual_ns);
+        self.page_forecast.record(fingerprint, begun_ns, waited_ns);
+        let (slot, is_stalled) = (self.stalled_page(fingerprint), waited_ns > STALL_NS);
+        if is_stalled != (slot.load(Ordering::Relaxed) == fingerprint) {
+            slot.store(if is_stalled { fingerprint } else { u64::MAX }, Ordering::Relaxed);
+        }
+    }
+
+    fn stalled_page(&self, fingerprint: u64) -> &AtomicU64 {
+        &self.stalled_pages[fingerprint as usize % STALLED_PAGES]
     }
 
     fn timed(&self, engine: &dyn Engine, spec: &PartitionSpec, key: &Key) -> Found {
@@ -187,6 +221,15 @@ impl Service {
         Box::pin(join_all(parts)).await;
     }
 
+    /// Whether a small page should be read on the pool. Its fingerprint does not include the sort
+    /// keys, so one quick read does not show that the next is cached.
+    pub(super) fn expects_slow_page(&self, fingerprint: u64, cx: &CallContext) -> bool {
+        let reads = &self.disk_reads;
+        let is_slow = reads.page_forecast.uses_pool(cx.arrived_ns)
+            || reads.stalled_page(fingerprint).load(Ordering::Relaxed) == fingerprint;
+        is_slow && !self.is_in_memory && !may_block()
+    }
+
     /// Whether the reads of a request are timed. A thread that may block serves only one caller.
     fn is_timed(&self, cx: &CallContext) -> bool {
         // The time of arrival picks the sample, so that threads share no counter.
@@ -194,7 +237,7 @@ impl Service {
         (is_sample || self.disk_reads.forecast.score() > 0) && !self.is_in_memory && !may_block()
     }
 
-    async fn read_on_pool<T: Send + 'static>(
+    pub(super) async fn read_on_pool<T: Send + 'static>(
         &self,
         cx: &CallContext,
         read: impl FnOnce(&DiskReads, &dyn Engine) -> Result<T, ReadError> + Send + 'static,

@@ -4,8 +4,8 @@
 //! order of their hash ranges, until it is full. Each partition's part is read on a node with a
 //! replica, which gets the remaining size of the page.
 //!
-//! The memory for pages is limited. A page that is being read holds one of the few permits for long
-//! reads until the caller takes it. Scan reserves memory for the items that it holds while it reads
+//! The memory for pages is limited. A large page holds one of the few permits for long reads until
+//! the caller takes it (`page_reads.rs`). Scan reserves memory for the items that it holds while it reads
 //! the next partition, and ends the page if none is free. A page from another node counts against
 //! that node's limit for answers.
 //!
@@ -18,26 +18,19 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use stator_model::api::{Query, QueryAnswer, Scan, ScanAnswer};
-use stator_model::capacity::PageUsage;
 use stator_model::key::Key;
 use stator_model::limits::PAGE_BYTES_MAX;
-use stator_model::read::{Page, PageBuilder, PreparedQuery, PreparedScan};
+use stator_model::read::{PreparedQuery, PreparedScan};
 use stator_model::schema::{KeySchema, KeyType};
-use stator_model::{AttributeValue, EncodedItem, Error, Item, Number, Result};
+use stator_model::{AttributeValue, EncodedItem, Item, Number, Result};
 use stator_replicas::Replica;
-use stator_storage::engine::Engine;
-use stator_storage::partition::read::{Expired, ReadError};
-use stator_storage::partition::{PartitionSpec, Stop, fill_query, scan};
-use tokio::task::JoinSet;
 
 use crate::catalog::table::Table;
-use crate::clock::Clock as _;
-use crate::context::{CallContext, Freshness};
-use crate::routing::{Attempt, Located, PartitionCall, not_here};
-use crate::runtime::{is_small, run_blocking};
+use crate::context::CallContext;
+use crate::routing::{Located, PartitionCall, not_here};
 use crate::serve::Service;
 use crate::serve::index_reads::ReadSource;
-use crate::serve::local::Items;
+use crate::serve::page_reads::PageSource;
 
 impl Service {
     /// Reads a page of items with one partition key. It fits into one answer.
@@ -76,18 +69,13 @@ impl Service {
             Ok(Located::by_hash(table, prepared.hash, prepared))
         };
         let serve = |replica: Arc<Replica>, prepared: Arc<PreparedQuery>| async move {
-            let is_metered = cx.is_metered();
-            let items = Items::Hashes(prepared.hash, prepared.hash);
-            let read =
-                move |engine: &dyn Engine, spec: &PartitionSpec, expired: &mut Expired<'_>| {
-                    let mut page = prepared.page().counting_usage(is_metered);
-                    let stop = fill_query(engine, spec, &prepared, &mut page, expired)?;
-                    PageRead::new(page, stop)
-                };
-            self.read_page_here(&replica, source.freshness, items, cx, read).await.then(|read| {
-                cx.add_page_usage(&request.table_name, read.usage);
-                Ok(Some(QueryAnswer::from(read.page)))
-            })
+            let query = PageSource::Query(prepared);
+            self.read_page_here(&replica, source.freshness, query, PAGE_BYTES_MAX, cx).await.then(
+                |read| {
+                    cx.add_page_usage(&request.table_name, read.usage);
+                    Ok(Some(QueryAnswer::from(read.page)))
+                },
+            )
         };
         let call = PartitionCall::of_part(request, source.freshness, serve);
         let call = PartitionCall { prefers_leader: source.prefers_leader, ..call };
@@ -221,16 +209,8 @@ impl Service {
         let room = usize::try_from(cx.page_room()).unwrap_or(PAGE_BYTES_MAX);
         let locate = || ready(Ok(Located::at(table.clone(), index, prepared.clone())));
         let serve = |replica: Arc<Replica>, prepared: Arc<PreparedScan>| async move {
-            let is_metered = cx.is_metered();
-            let items = Items::Hashes(prepared.start.hash, prepared.last_hash);
-            let read =
-                move |engine: &dyn Engine, spec: &PartitionSpec, expired: &mut Expired<'_>| {
-                    let page = prepared.page().with_bytes_max(room);
-                    let mut page = page.counting_usage(is_metered);
-                    let stop = scan(engine, spec, &prepared, &mut page, expired)?;
-                    PageRead::new(page, stop)
-                };
-            self.read_page_here(&replica, from.freshness, items, cx, read).await.then(|read| {
+            let scan = PageSource::Scan(prepared, request.limit);
+            self.read_page_here(&replica, from.freshness, scan, room, cx).await.then(|read| {
                 cx.took_of_page(read.bytes as u64);
                 cx.add_page_usage(&request.table_name, read.usage);
                 Ok(Some(ScanAnswer::from(read.page)))
@@ -240,82 +220,10 @@ impl Service {
         let call = PartitionCall { prefers_leader: from.prefers_leader, ..call };
         self.router.route(cx, locate, call).await
     }
-
-    /// Reads a page from a replica on this node, on a thread for long reads.
-    async fn read_page_here(
-        &self,
-        replica: &Replica,
-        freshness: Freshness,
-        items: Items<'_>,
-        cx: &CallContext,
-        read: impl Fn(&dyn Engine, &PartitionSpec, &mut Expired<'_>) -> Result<PageRead, ReadError>
-        + Clone
-        + Send
-        + Sync
-        + 'static,
-    ) -> Attempt<PageRead> {
-        let read = || {
-            let (engine, spec, read) = (self.engine.clone(), replica.spec.clone(), read.clone());
-            let mut expired = self.expiry(cx);
-            self.pooled(cx, move || read(engine.as_ref(), &spec, &mut expired))
-        };
-        self.read_items_here(replica, freshness, items, cx, read).await
-    }
-
-    /// Returns a function that tells whether half of the remaining time has passed. The page ends
-    /// then.
-    pub(crate) fn expiry(&self, cx: &CallContext) -> impl FnMut() -> bool + Send + 'static {
-        let clock = self.clock.clone();
-        let now_ns = clock.monotonic_ns();
-        let until_ns = now_ns + cx.deadline_ns.saturating_sub(now_ns) / 2;
-        move || clock.monotonic_ns() >= until_ns
-    }
-
-    /// Runs a long read on a blocking thread, unless the node has only a little data in memory. At
-    /// most `query_threads` such reads run at once, and the others wait.
-    pub(crate) async fn pooled<T: Send + 'static>(
-        &self,
-        cx: &CallContext,
-        read: impl FnOnce() -> Result<T, ReadError> + Send + 'static,
-    ) -> Result<T, ReadError> {
-        let (admission, left) = (self.admission.clone(), cx.left(self.clock.monotonic_ns()));
-        let failed = || ReadError::Refused(Error::internal("a read failed unexpectedly"));
-        // The permit belongs to a task of its own. An embedding program may stop polling this
-        // future, as a paused stream does, and must not block other reads by that.
-        let mut task = JoinSet::new();
-        let is_quick = self.is_in_memory && is_small(self.engine.as_ref());
-        task.spawn(async move {
-            let permit = admission.long_read(left).await.map_err(ReadError::Refused)?;
-            if is_quick {
-                return read();
-            }
-            // Hold the permit until this task has taken the result, so that finished pages cannot
-            // pile up in memory.
-            let (result, _permit) =
-                run_blocking(move || (read(), permit)).await.map_err(|_| failed())?;
-            result
-        });
-        task.join_next().await.and_then(Result::ok).ok_or_else(failed)?
-    }
-}
-
-/// A page that was read on this node.
-struct PageRead {
-    page: Page,
-    /// The total size of the items that were scanned for the page, before filtering.
-    bytes: usize,
-    usage: PageUsage,
-}
-
-impl PageRead {
-    fn new(page: PageBuilder<'_>, stop: Stop) -> Result<Self, ReadError> {
-        let (bytes, usage) = (page.scanned_bytes(), page.usage());
-        Ok(Self { page: page.finish(stop == Stop::Expired)?, bytes, usage })
-    }
 }
 
 /// The size of items in an answer. Each has a tag and a length of up to four bytes.
-pub(super) fn bytes_of(items: &[EncodedItem]) -> usize {
+pub(crate) fn bytes_of(items: &[EncodedItem]) -> usize {
     items.iter().map(|item| item.as_bytes().len() + 5).sum()
 }
 

@@ -241,3 +241,26 @@ async fn a_node_in_memory_reads_on_another_thread_once_it_has_much_data() {
     service.write(&put, &cx).await.expect("written");
     assert_ne!(reader().await.expect("read"), own);
 }
+
+#[tokio::test]
+async fn small_pages_do_not_wait_for_large_ones() {
+    let (node, _) = node_with(1, 100).await;
+    let threads = u32::try_from(node.inner.config.query_threads).expect("a few");
+    let threads = node.inner.admission.block_long_reads(threads).await;
+    let query = Query {
+        table_name: TABLE.into(),
+        key_condition_expression: "id = :id".into(),
+        expression_attribute_values: [(":id".into(), "id-7".into())].into(),
+        ..Query::default()
+    };
+    assert!(matches!(call(&node, query).await, Answer::Query(page) if page.count == 1));
+    let scan = |limit| Scan { table_name: TABLE.into(), limit: Some(limit), ..Scan::default() };
+    assert!(matches!(call(&node, scan(20)).await, Answer::Scan(page) if page.count == 20));
+
+    // This page has 180 KB. It waits for a thread, and is then complete.
+    let mut large = Box::pin(call(&node, scan(90)));
+    tokio::time::timeout(Duration::from_millis(50), &mut large).await.expect_err("it waits");
+    drop(threads);
+    assert!(matches!(large.await, Answer::Scan(page) if page.count == 90));
+    assert!(crate::testing::metric(&node, "stator_large_pages_total") > 0);
+}
