@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use super::EncodedItem;
 use super::encode::{put_entry, put_value};
+use super::stored::Malformed;
 use crate::error::Result;
 use crate::value::Item;
 
@@ -12,7 +13,7 @@ impl EncodedItem {
     pub(crate) fn select(&self, names: &BTreeSet<&str>) -> Result<Self> {
         let (mut out, mut entries) = (Vec::new(), self.as_stored().entries());
         for name in names {
-            if let Some(value) = entries.seek(name.as_bytes())? {
+            if let Some(value) = entries.seek(name.as_bytes()).map_err(Malformed::error)? {
                 put_entry(&mut out, name.as_bytes(), |out| out.extend_from_slice(value));
             }
         }
@@ -30,7 +31,7 @@ impl EncodedItem {
         };
         let mut names = names.iter().peekable();
         for entry in self.as_stored().entries() {
-            let (old_name, value) = entry?;
+            let (old_name, value) = entry.map_err(Malformed::error)?;
             let mut is_replaced = false;
             while let Some(name) = names.next_if(|name| name.as_bytes() <= old_name) {
                 put_new(&mut out, name);

@@ -16,9 +16,10 @@ use crate::value::AttributeType;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Malformed;
 
-impl From<Malformed> for Error {
-    fn from(_: Malformed) -> Self {
-        Self::internal("A stored item cannot be read: it is not well-formed")
+impl Malformed {
+    /// This is not a `From`: programs that infer the type of an error would stop compiling.
+    pub(crate) fn error(self) -> Error {
+        Error::internal("A stored item cannot be read: it is not well-formed")
     }
 }
 
@@ -193,6 +194,6 @@ impl EncodedItem {
     /// `InternalServerError` if the item is malformed.
     #[doc(hidden)]
     pub fn stored_size(&self) -> Result<usize, Error> {
-        Ok(self.as_stored().entries_size(0, TOP_LEVEL)?)
+        self.as_stored().entries_size(0, TOP_LEVEL).map_err(Malformed::error)
     }
 }

@@ -41,6 +41,7 @@ use super::path::Path;
 use super::substitutions::Substitutions;
 use super::{ExpressionKind, resolve::Resolver, words};
 use crate::codec::EncodedItem;
+use crate::codec::stored::Malformed;
 use crate::error::Result;
 use crate::value::{AttributeType, AttributeValue, Item};
 
@@ -149,7 +150,7 @@ impl Condition {
     /// `InternalServerError` if the item is malformed.
     #[doc(hidden)]
     pub fn holds_stored(&self, item: &EncodedItem) -> Result<bool> {
-        Ok(Evaluation::new(item).run(&self.steps)?)
+        Evaluation::new(item).run(&self.steps).map_err(Malformed::error)
     }
 
     /// Returns whether the condition is true, and how many results were cached.

@@ -74,7 +74,7 @@ impl PathTree {
     /// Like [`project`](Self::project), but copies the bytes of a stored item. Nodes use only this.
     pub(super) fn project_stored(&self, item: &EncodedItem) -> Result<EncodedItem> {
         let mut out = Vec::with_capacity(item.as_bytes().len().min(64));
-        copy_entries(&self.roots, item.as_stored(), &mut out)?;
+        copy_entries(&self.roots, item.as_stored(), &mut out).map_err(Malformed::error)?;
         Ok(EncodedItem::from_bytes(out.into()))
     }
 }

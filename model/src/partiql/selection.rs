@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 
+use crate::codec::stored::Malformed;
 use crate::codec::{EncodedItem, put_entry};
 use crate::error::Result;
 use crate::expr::Condition;
@@ -33,7 +34,7 @@ impl Selection {
         }
         let (mut lookup, mut found) = (Lookup::new(&item), BTreeMap::new());
         for (name, path) in &self.columns {
-            found.extend(lookup.get(path)?.map(|value| (name, value)));
+            found.extend(lookup.get(path).map_err(Malformed::error)?.map(|value| (name, value)));
         }
         let mut out = Vec::new();
         for (name, value) in found {

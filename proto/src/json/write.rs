@@ -54,7 +54,8 @@ fn write_map<W: Write + ?Sized>(out: &mut W, map: StoredValue<'_>, level: usize)
     let mut start = b"{\"";
     for entry in map.entries() {
         let (name, value) = entry.map_err(malformed)?;
-        out.write_all(std::mem::replace(&mut start, b",\""))?;
+        out.write_all(start)?;
+        start = b",\"";
         write_text(out, name)?;
         out.write_all(b"\":")?;
         write_value(out, value, level)?;

@@ -98,7 +98,7 @@ pub(super) fn write_page(
         Request::Scan(scan) => scan.select,
         _ => None,
     };
-    let shown = (select != Some(Select::Count)).then(|| Items(items));
+    let shown = (select != Some(Select::Count)).then_some(Items(items));
     let last_evaluated_key = last_evaluated_key.map(TypedItem);
     let page = Page { items: shown, count, scanned_count, last_evaluated_key, consumed_capacity };
     to_json_with(items, &page)

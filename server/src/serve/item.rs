@@ -10,7 +10,7 @@ use stator_model::capacity::Usage;
 use stator_model::read::PreparedGet;
 use stator_model::schema::KeySchema;
 use stator_model::write::PreparedWrite;
-use stator_model::{EncodedItem, Error, Result};
+use stator_model::{EncodedItem, Result};
 use stator_replicas::Replica;
 use stator_storage::partition::{PartitionOutcome, PartitionRequest, WriteAnswer};
 

@@ -18,7 +18,6 @@ use stator_storage::partition::{PartitionSpec, Stop, fill_query, scan};
 use tokio::task::JoinSet;
 
 use super::disk_reads::DiskReads;
-use crate::clock::Clock as _;
 use crate::context::{CallContext, Freshness};
 use crate::routing::Attempt;
 use crate::runtime::{give_way, giving_way, is_small, run_blocking};

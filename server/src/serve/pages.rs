@@ -26,6 +26,7 @@ use stator_model::{AttributeValue, EncodedItem, Item, Number, Result};
 use stator_replicas::Replica;
 
 use crate::catalog::table::Table;
+use crate::clock::Clock as _;
 use crate::context::CallContext;
 use crate::routing::{Located, PartitionCall, not_here};
 use crate::serve::Service;

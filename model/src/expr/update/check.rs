@@ -9,7 +9,7 @@ use crate::expr::resolve::{Resolver, Source};
 use crate::expr::syntax::Term;
 use crate::expr::tree::PathTree;
 use crate::expr::words::Function;
-use crate::value::{AttributeType, AttributeValue};
+use crate::value::AttributeType;
 
 /// A resolved operand or function.
 enum Resolved {

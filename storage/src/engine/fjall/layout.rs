@@ -4,9 +4,9 @@
 //! engine that compresses adopts changed values at its next start, for the files that it then writes.
 
 /// A data block ends with the item that brings it to this size, before compression.
-pub(super) const BLOCK_BYTES: u32 = 4 << 10;
+pub(super) const BLOCK_BYTES: u32 = 8 << 10;
 /// One of this many keys of a data block is stored whole. A search decodes the items after it.
-pub(super) const RESTART_INTERVALS: &[u8] = &[10, 16];
+pub(super) const RESTART_INTERVALS: &[u8] = &[4];
 /// The bytes for each item in a data block's hash index, which only gets use. Zero disables it.
 pub(super) const HASH_RATIOS: &[f32] = &[0.0];
 
