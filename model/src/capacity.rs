@@ -139,7 +139,9 @@ impl Usage {
         old: Option<&EncodedItem>,
         new: Option<&EncodedItem>,
     ) -> Result<Self> {
-        let size = |item: Option<&EncodedItem>| item.map(stored_size).transpose();
+        let size = |item: Option<&EncodedItem>| {
+            item.map(|it| stored_size(&it.clone().into_stored()?)).transpose()
+        };
         let mut usage = Self::of_sizes(size(old)?, size(new)?);
         if old == new {
             return Ok(usage);

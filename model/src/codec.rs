@@ -167,6 +167,11 @@ impl EncodedItem {
         Ok((Self::encode(&item), item_size(&item)))
     }
 
+    /// Converts an item that a program has stored, in any encoding, to the form that nodes store.
+    pub(crate) fn into_stored(self) -> Result<Self> {
+        self.canonicalize().map(|(item, _)| item).map_err(corrupt_item_error)
+    }
+
     /// Decodes a stored item. It was checked before it was stored, so an error is an internal one.
     pub(crate) fn decode_stored(&self) -> Result<Item> {
         self.decode().map_err(corrupt_item_error)

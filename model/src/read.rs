@@ -9,7 +9,8 @@
 //!   items. `index_filter`: DynamoDB's rules for the filters of indexes.
 //!
 //! # Invariants
-//! - Items must be in canonical form, as nodes store them. They are not checked again.
+//! - Nodes call the functions that end in `_stored`, which rely on the canonical form. The others
+//!   convert an item to it first.
 //! - Without a filter and projection, an item is returned as the stored bytes.
 //! - A page reads at most `Limit` items, and ends with the item at which the items read exceed 1
 //!   MB, before the filter. It then returns a `LastEvaluatedKey`, even if no items follow, as

@@ -46,6 +46,15 @@ impl PreparedGet {
     /// # Errors
     /// `InternalServerError` if the item is malformed.
     pub fn answer(&self, found: Option<EncodedItem>) -> Result<GetItemAnswer> {
+        let convert = |item: EncodedItem| {
+            if self.projection.is_some() { item.into_stored() } else { Ok(item) }
+        };
+        self.answer_stored(found.map(convert).transpose()?)
+    }
+
+    /// Like [`answer`](Self::answer), for an item in canonical form.
+    #[doc(hidden)]
+    pub fn answer_stored(&self, found: Option<EncodedItem>) -> Result<GetItemAnswer> {
         let found = found.map_or(Ok(None), |item| unless_hidden(self.hidden.as_ref(), item))?;
         let item = found.map(|item| project(self.projection.as_ref(), item)).transpose()?;
         Ok(GetItemAnswer { item })
@@ -95,6 +104,12 @@ impl PreparedGets {
     /// # Errors
     /// `InternalServerError` if the item is malformed.
     pub fn answer(&self, found: EncodedItem) -> Result<Option<EncodedItem>> {
+        self.answer_stored(if self.projection.is_some() { found.into_stored()? } else { found })
+    }
+
+    /// Like [`answer`](Self::answer), for an item in canonical form.
+    #[doc(hidden)]
+    pub fn answer_stored(&self, found: EncodedItem) -> Result<Option<EncodedItem>> {
         let found = unless_hidden(self.hidden.as_ref(), found)?;
         found.map(|item| project(self.projection.as_ref(), item)).transpose()
     }

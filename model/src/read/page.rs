@@ -131,6 +131,13 @@ impl<'a> PageBuilder<'a> {
     /// `ValidationException` if the filter does not fit the item. `InternalServerError` if the item
     /// is malformed.
     pub fn push(&mut self, key: Bytes, item: EncodedItem) -> Result<ControlFlow<()>> {
+        let item = if self.full { item } else { item.into_stored()? };
+        self.push_stored(key, item)
+    }
+
+    /// Like [`push`](Self::push), for an item in canonical form.
+    #[doc(hidden)]
+    pub fn push_stored(&mut self, key: Bytes, item: EncodedItem) -> Result<ControlFlow<()>> {
         if self.full {
             return Ok(ControlFlow::Break(()));
         }

@@ -18,6 +18,22 @@ impl PreparedWrite {
     /// new item would be too large or nested too deeply. Nothing changes then.
     /// `InternalServerError` if `old` is malformed.
     pub fn evaluate(&self, schema: &KeySchema, old: Option<&EncodedItem>) -> Result<Decision> {
+        if self.condition.is_none() && !matches!(self.action, Action::Update(Some(_))) {
+            return self.evaluate_stored(schema, old);
+        }
+        self.evaluate_stored(
+            schema,
+            old.cloned().map(EncodedItem::into_stored).transpose()?.as_ref(),
+        )
+    }
+
+    /// Like [`evaluate`](Self::evaluate), for an item in canonical form.
+    #[doc(hidden)]
+    pub fn evaluate_stored(
+        &self,
+        schema: &KeySchema,
+        old: Option<&EncodedItem>,
+    ) -> Result<Decision> {
         if let Some(condition) = &self.condition
             && !condition.holds_stored(old.unwrap_or(&EncodedItem::default()))?
         {

@@ -387,3 +387,30 @@ fn batches_refuse_duplicate_keys() {
         );
     }
 }
+
+#[test]
+fn a_program_may_store_its_items_in_any_encoding() {
+    use crate::api::{GetItem, KeysAndAttributes, Scan};
+
+    // The attribute `a` comes last, and its number is `1e1`.
+    let last = b"\x0a\x0a\x0a\x01a\x12\x05\x12\x031e1";
+    let bytes = [&EncodedItem::encode(&key()).as_bytes()[..], &last[..]].concat();
+    let old = EncodedItem::from_bytes(bytes.into());
+    let add = UpdateItem {
+        condition_expression: some("a = :ten"),
+        expression_attribute_values: values([(":ten", 10.into())]),
+        ..update("ADD a :ten")
+    };
+    assert_eq!(evaluate(add.prepare(&schema()), Some(&old)), put_decision(with("a", 20), None));
+
+    let part = Some(EncodedItem::encode(&item([("a", 10.into())])));
+    let get = GetItem { key: key(), projection_expression: some("a"), ..GetItem::default() };
+    assert_eq!(get.prepare(&schema()).unwrap().answer(Some(old.clone())).unwrap().item, part);
+    let gets = KeysAndAttributes { projection_expression: some("a"), ..Default::default() };
+    assert_eq!(gets.prepare(&schema()).unwrap().answer(old.clone()).unwrap(), part);
+    let scan = Scan { projection_expression: some("a"), ..Scan::default() };
+    let scan = scan.prepare(&schema()).unwrap();
+    let mut page = scan.page();
+    assert!(page.push(bytes::Bytes::new(), old).unwrap().is_continue());
+    assert_eq!(page.finish(false).unwrap().items.pop(), part);
+}

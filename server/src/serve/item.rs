@@ -111,7 +111,7 @@ impl Service {
                         Usage::of_read(size, request.consistent_read)
                     });
                 }
-                prepared.answer(found)
+                prepared.answer_stored(found)
             })
         };
         self.router.route(cx, locate, PartitionCall::of(request, freshness, serve))

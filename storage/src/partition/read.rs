@@ -228,7 +228,7 @@ fn fill(
         let Some((key, item)) = reading.resolve(reader, &key, &value)? else {
             return Ok(ControlFlow::Continue(()));
         };
-        match page.push(key, item) {
+        match page.push_stored(key, item) {
             Ok(ControlFlow::Continue(())) => {}
             Ok(ControlFlow::Break(())) => {
                 stop = Stop::Full;

@@ -323,7 +323,7 @@ impl ShareItems {
             if let Some(item) = &item {
                 read.add(item, size);
             }
-            let item = item.map_or(Ok(None), |item| prepared.answer(item));
+            let item = item.map_or(Ok(None), |item| prepared.answer_stored(item));
             if let Some(item) = item.map_err(ReadError::Refused)? {
                 if !found.space.reserve(item.as_bytes().len()) {
                     found.is_short = true;

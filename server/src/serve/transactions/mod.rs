@@ -188,7 +188,7 @@ impl Service {
                 let size = effect.item.as_ref().map(stored_size).transpose()?;
                 cx.add_usage(item.table_name(), || in_transaction(Usage::of_read(size, true)));
             }
-            let shown = item.prepared.answer(effect.item)?.item;
+            let shown = item.prepared.answer_stored(effect.item)?.item;
             bytes += shown.as_ref().map_or(Ok(0), stored_size)?;
             if bytes > TRANSACTION_BYTES_MAX as u64 {
                 return Err(too_much_read());

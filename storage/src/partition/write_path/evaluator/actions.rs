@@ -92,7 +92,7 @@ impl PartitionEvaluator {
         };
         let old = found.into_old_item(&key)?;
         let decision = match is_check {
-            true => write.evaluate(&self.spec.key_schema, old.image.as_ref()),
+            true => write.evaluate_stored(&self.spec.key_schema, old.image.as_ref()),
             false => self.decide(write, old.image.as_ref()),
         };
         let intent = match decision {

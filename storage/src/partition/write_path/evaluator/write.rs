@@ -198,7 +198,7 @@ impl PartitionEvaluator {
         if let Some(error) = self.early_index_error(write, old) {
             return Err(error);
         }
-        let decision = write.evaluate(&self.spec.key_schema, old)?;
+        let decision = write.evaluate_stored(&self.spec.key_schema, old)?;
         if let (Decision::Put { image, .. }, Action::Update(_)) = (&decision, &write.action) {
             let checked = self.check_index_keys(&write.key, old, image);
             checked.map_err(|error| write.word_index_error(error))?;
