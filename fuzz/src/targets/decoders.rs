@@ -11,7 +11,6 @@ use stator_model::partiql::{Diagnosis, ReadOptions, Statement, TransactStatement
 use stator_model::schema::{KeyAttribute, KeySchema, KeyType};
 use stator_model::{Answer, AttributeValue, EncodedItem, Item, Number, Request};
 use stator_proto::json as as_json;
-use stator_proto::json;
 use stator_proto::operation::{decode_answer, decode_request, encode_answer, encode_request};
 use stator_proto::peer::v1::Operation;
 use stator_storage::configuration::{Configuration, Role};
@@ -32,17 +31,17 @@ fn read_as_stored(stored: &EncodedItem, tree: Option<&Item>) {
     let holds = filter.expect("valid").holds_stored(stored);
     let (part, after) = (projection.project_stored(stored), update.apply_stored(stored));
     let (size, mut json) = (stored.stored_size(), Vec::new());
-    let written = json::write_answer(&mut json, &json::Stored(stored));
+    let written = as_json::write_answer(&mut json, &as_json::Stored(stored));
     let Some(tree) = tree else { return };
     assert!(holds.is_ok() && written.is_ok());
     assert_eq!(size, Ok(stator_model::size::item_size(tree)));
     assert_eq!(part, Ok(EncodedItem::encode(&projection.project(tree))));
     assert_eq!(after, update.apply(tree).map(|it| EncodedItem::encode(&it)));
     let mut plain = Vec::new();
-    json::write_answer(&mut plain, &json::TypedItem(tree)).expect("valid");
+    as_json::write_answer(&mut plain, &as_json::TypedItem(tree)).expect("valid");
     assert_eq!(json, plain);
     let (text, mut values_left) = (std::str::from_utf8(&json).expect("text"), usize::MAX);
-    let again = json::read_item(text, &mut Default::default(), &mut values_left);
+    let again = as_json::read_item(text, &mut Default::default(), &mut values_left);
     assert_eq!(again.as_ref(), Some(stored));
 }
 

@@ -166,11 +166,8 @@ impl LocalIndex {
     }
 
     /// Like [`attributes_of`](Self::attributes_of), for a stored item.
-    pub(crate) fn entry_of(
-        &self,
-        table: &KeySchema,
-        item: &EncodedItem,
-    ) -> Result<Option<EncodedItem>> {
+    #[doc(hidden)]
+    pub fn entry_of(&self, table: &KeySchema, item: &EncodedItem) -> Result<Option<EncodedItem>> {
         self.projected(table).map(|names| item.select(&names)).transpose()
     }
 

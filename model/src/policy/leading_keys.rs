@@ -59,8 +59,8 @@ impl Keys<'_> {
     ) -> Option<Vec<AttributeValue>> {
         let name = &schema.partition.name;
         let of_key = |key: &Item| key.get(name).cloned();
-        // Decode the whole item, as the write does. Bytes could have the attribute twice.
-        let of_item = |item: &EncodedItem| item.decode().ok()?.remove(name);
+        // Check the whole item, as the write does. Bytes could have the attribute twice.
+        let of_item = |item: &EncodedItem| item.clone().into_stored().ok()?.attribute(name).ok()?;
         match self {
             Self::Unlimited => None,
             Self::Listed(keys) => keys.iter().map(of_key).collect(),

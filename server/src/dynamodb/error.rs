@@ -7,7 +7,7 @@ use serde_json::{Map, Value};
 use stator_model::error::{Applied, CancellationReason, Cause};
 use stator_model::expr::ExpressionKind;
 use stator_model::{Error, ErrorKind};
-use stator_proto::json::{Encoded, TypedItem};
+use stator_proto::json::Encoded;
 
 use super::value::is_unreadable;
 use crate::entry::Failure;
@@ -128,15 +128,24 @@ impl Refusal {
                 if !error.message().is_empty() {
                     add(message_member(error.kind()), error.message());
                 }
-                if let Some(Ok(item)) = error.item().map(stator_model::EncodedItem::decode) {
-                    // Converting an item to a JSON value cannot fail.
-                    let item = serde_json::to_value(TypedItem(&item)).unwrap_or_default();
-                    body.insert("Item".to_owned(), item);
+                if let Some(item) = error.item().map(Encoded)
+                    && let Ok(json) = serde_json::to_vec(&WithItem { item, rest: &body })
+                {
+                    return json;
                 }
             }
         }
         Value::Object(body).to_string().into_bytes()
     }
+}
+
+/// The body of a failed condition that returns its item.
+#[derive(Serialize)]
+struct WithItem<'a> {
+    #[serde(rename = "Item")]
+    item: Encoded<'a>,
+    #[serde(flatten)]
+    rest: &'a Map<String, Value>,
 }
 
 /// Encodes the error of a cancelled transaction. Its reasons can contain megabytes of items, so

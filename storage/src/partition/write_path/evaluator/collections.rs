@@ -6,7 +6,6 @@ use stator_model::api::ItemCollectionMetrics;
 use stator_model::error::{Error as RequestError, ErrorKind};
 use stator_model::key::Key;
 use stator_model::limits::ITEM_COLLECTION_BYTES_MAX;
-use stator_model::size::item_size;
 
 use super::PartitionEvaluator;
 use super::item_changes::size_of;
@@ -50,8 +49,8 @@ impl PartitionEvaluator {
             if image.attribute(&index.sort.name)?.is_none() {
                 return Ok(0);
             }
-            let has = index.attributes_of(schema, image)?;
-            Ok(has.map_or(own, |attributes| item_size(&attributes) as u64))
+            let entry = index.entry_of(schema, image)?;
+            entry.map_or(Ok(own), |entry| entry.stored_size().map(|size| size as u64))
         });
         let indexed: std::result::Result<u64, _> = indexed.sum();
         Ok(own + indexed.map_err(corrupt)?)
