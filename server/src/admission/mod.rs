@@ -85,12 +85,16 @@ pub(crate) fn overloaded() -> Error {
         .with_code(ErrorCode::Overloaded)
 }
 
+/// So many large answers for each of `query_threads` are translated on threads at once.
+const ANSWERS_PER_THREAD: usize = 4;
+
 /// The limits of a node.
 pub(crate) struct Admission {
     own: NodeId,
     capacity: Capacity,
     /// Limits the concurrent long reads, such as Query and Scan pages, to `query_threads`.
     long_reads: Arc<Semaphore>,
+    large_answers: Arc<Semaphore>,
     status_reads: Arc<Semaphore>,
     state: Arc<NodeState>,
     replicas: Arc<Replicas>,
@@ -119,6 +123,7 @@ impl Admission {
             own,
             capacity: Capacity::new(config.max_in_flight_requests, bytes_max),
             long_reads: Arc::new(Semaphore::new(config.query_threads)),
+            large_answers: Arc::new(Semaphore::new(ANSWERS_PER_THREAD * config.query_threads)),
             status_reads: Arc::new(Semaphore::new(STATUS_READS_MAX)),
             state,
             replicas,
@@ -159,6 +164,11 @@ impl Admission {
             Error::new(ErrorKind::DeadlineExceeded, what)
         })?;
         permit.map_err(|_| Error::internal("the node is stopping"))
+    }
+
+    /// A permit to translate a large answer on a blocking thread, if one is free.
+    pub(crate) fn large_answer(&self) -> Option<OwnedSemaphorePermit> {
+        self.large_answers.clone().try_acquire_owned().ok()
     }
 
     /// Waits until the caller may read the state of many replicas.

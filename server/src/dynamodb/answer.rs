@@ -8,7 +8,7 @@ use stator_model::api::{
     ItemCollectionMetrics, KeysAndAttributes, Names, Request, Select, WriteRequest,
 };
 use stator_model::{EncodedItem, Item};
-use stator_proto::json::{Stored, TypedItem, write_answer};
+use stator_proto::json::{TypedItem, write_answer};
 
 use crate::runtime::give_way;
 
@@ -110,12 +110,22 @@ pub(super) fn metrics_by_table(
     tables.iter().map(|(name, all)| (name, all.iter().map(Metrics::new).collect())).collect()
 }
 
+/// A stored item in an answer. Only [`to_json`] can write it.
+pub(super) struct Stored<'a>(pub(super) &'a EncodedItem);
+
+impl Serialize for Stored<'_> {
+    fn serialize<S: Serializer>(&self, json: S) -> Result<S::Ok, S::Error> {
+        give_way();
+        stator_proto::json::Stored(self.0).serialize(json)
+    }
+}
+
 /// A list of stored items in an answer.
 pub(super) struct Items<'a>(pub(super) &'a [EncodedItem]);
 
 impl Serialize for Items<'_> {
     fn serialize<S: Serializer>(&self, json: S) -> Result<S::Ok, S::Error> {
-        json.collect_seq(self.0.iter().inspect(|_| give_way()).map(Stored))
+        json.collect_seq(self.0.iter().map(Stored))
     }
 }
 

@@ -3,18 +3,22 @@
 
 use std::collections::BTreeMap;
 
+use serde::Deserialize;
+use serde_json::value::RawValue;
 use serde_json::{Value, json};
 use stator_model::api::{DescribeTable, OperationKind};
+use stator_model::codec::ItemWriter;
 use stator_model::stream::table_arn;
-use stator_model::{EncodedItem, Error, Item, Result};
-use stator_proto::json::{item_from_dynamodb_json, parse};
+use stator_model::{EncodedItem, Error, Result};
+use stator_proto::json::{parse, read_item};
 use stator_proto::operation::Effect;
 use stator_proto::v1::{ExecuteStatementRequest, ExecuteTransactionRequest, StatementResponse};
 
 use super::tags::TAGS_MAX;
-use super::{Call, ClientInfo, Region, operations};
+use super::{Call, ClientInfo, Region, large, operations, unwritable};
 use crate::context::CallContext;
 use crate::entry::Entry;
+use crate::runtime::give_way;
 
 /// Enters with a request in DynamoDB's JSON. Returns the answer, and what the request has done.
 ///
@@ -25,7 +29,7 @@ pub(crate) async fn call(
     kind: OperationKind,
     body: &Value,
     cx: &CallContext,
-) -> Result<(Value, Effect)> {
+) -> Result<(Vec<u8>, Effect)> {
     let (target, body) = (format!("{}{}", operations::DYNAMODB, kind.name()), body.to_string());
     let call = {
         let _permit = entry.admit_decoding(body.len())?;
@@ -33,7 +37,6 @@ pub(crate) async fn call(
     };
     let client = ClientInfo { host: "", region: Region::new(None) };
     let answer = Box::pin(call.answer(entry, client, body.len(), cx)).await?;
-    let answer = if answer.is_empty() { Value::Null } else { parse(&answer)? };
     Ok((answer, call.effect()))
 }
 
@@ -57,6 +60,7 @@ pub(crate) async fn set_or_list_tags(
         body["Tags"] = new.map(|(key, value)| json!({"Key": key, "Value": value})).collect();
     }
     let (answer, _) = call(entry, kind, &body, cx).await?;
+    let answer = if answer.is_empty() { Value::Null } else { parse(&answer)? };
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
     let tags = answer["Tags"].as_array().into_iter().flatten();
     Ok(tags.map(|tag| (text(&tag["Key"]), text(&tag["Value"]))).collect())
@@ -104,12 +108,30 @@ pub(crate) async fn execute<Q: Statements>(
     cx: &CallContext,
 ) -> Result<(StatementResponse, Effect)> {
     let (answer, effect) = call(entry, Q::KIND, &request.to_json(), cx).await?;
-    let list = |name: &str| answer[name].as_array().into_iter().flatten();
-    let items = list("Items").chain(list("Responses").map(|response| &response["Item"]));
-    let items = items.map(|json| {
-        let item = if json.is_null() { Item::new() } else { item_from_dynamodb_json(json)? };
-        Ok::<_, Error>(EncodedItem::encode(&item).into_bytes())
+    let bytes = answer.len();
+    Ok((large::translate(entry.admission(), bytes, move || read_answer(&answer)).await?, effect))
+}
+
+/// The answer of a statement or a transaction.
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Executed<'a> {
+    #[serde(borrow, default)]
+    items: Vec<&'a RawValue>,
+    #[serde(borrow, default)]
+    responses: Vec<BTreeMap<String, &'a RawValue>>,
+    next_token: Option<String>,
+}
+
+fn read_answer(json: &[u8]) -> Result<StatementResponse> {
+    let Executed { items, responses, next_token } =
+        serde_json::from_slice(json).map_err(unwritable)?;
+    let responses = responses.iter().map(|it| it.get("Item").map_or("{}", |item| item.get()));
+    let (mut writer, mut values_left) = (ItemWriter::default(), usize::MAX);
+    let items = items.iter().map(|item| item.get()).chain(responses).map(|item| {
+        give_way();
+        let item = read_item(item, &mut writer, &mut values_left).map(EncodedItem::into_bytes);
+        item.ok_or_else(|| Error::internal("The answer has an invalid item"))
     });
-    let next_token = answer["NextToken"].as_str().map(str::to_owned);
-    Ok((StatementResponse { items: items.collect::<Result<_>>()?, next_token }, effect))
+    Ok(StatementResponse { items: items.collect::<Result<_>>()?, next_token })
 }

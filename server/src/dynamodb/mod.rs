@@ -40,6 +40,7 @@ mod fuzz;
 pub(crate) mod inside;
 mod insights;
 mod items;
+mod large;
 mod legacy;
 mod local_counts;
 mod operations;
@@ -259,10 +260,7 @@ impl Call {
             }
             Work::Policy(call) => return Err(Box::pin(call.refusal(operation, node, cx)).await),
             Work::Request(request) => match serve(request, node, cx).await {
-                Ok(answer) => {
-                    let written = self.write(request, answer, node, client, cx).await;
-                    written.map_err(unwritable)
-                }
+                Ok(answer) => self.write(request, answer, node, client, cx).await,
                 Err(error) => Err(match &self.stream {
                     Some(stream) => stream.restore_error(error),
                     None => self.legacy.reword(error),
@@ -283,22 +281,29 @@ impl Call {
         node: &NodeParts,
         client: ClientInfo<'_>,
         cx: &CallContext,
-    ) -> serde_json::Result<Vec<u8>> {
+    ) -> Result<Vec<u8>> {
         client.region.set_in_answer(&mut answer);
         if let Some(stream) = &self.stream {
             stream.restore(&mut answer);
         }
-        if let (Request::GetRecords(request), Answer::GetRecords(answer)) = (request, &answer) {
+        let bytes = large::item_bytes(&answer);
+        if let Request::GetRecords(request) = request
+            && let Answer::GetRecords(answer) = answer
+        {
             let view = Box::pin(node.service.view_of_stream(&request.shard_iterator, cx)).await;
-            return streams::write_records(answer, view, client.region.name());
+            let region = client.region.name().to_owned();
+            let write = move || streams::write_records(&answer, view, &region).map_err(unwritable);
+            return Box::pin(large::translate(&node.admission, bytes, write)).await;
         }
         let mut consumed = cx.consumed_capacity();
         self.arns.restore(&mut answer);
         self.arns.restore_consumed(&mut consumed);
-        if typed::is_large(&answer) {
-            return Box::pin(typed::write_large(request.clone(), answer, consumed)).await;
+        if large::is_large(bytes) {
+            let request = request.clone();
+            let write = move || typed::write(&request, &answer, &consumed).map_err(unwritable);
+            return Box::pin(large::translate(&node.admission, bytes, write)).await;
         }
-        typed::write(request, &answer, &consumed)
+        typed::write(request, &answer, &consumed).map_err(unwritable)
     }
 }
 

@@ -24,10 +24,11 @@ pub(crate) use self::transaction::Transaction;
 use super::answer::{Consumed, Items, to_json};
 use super::fields::Fields;
 use super::items::returns_old;
-use super::unwritable;
+use super::{large, unwritable};
 use crate::catalog::table::Table;
 use crate::context::CallContext;
 use crate::parts::NodeParts;
+use crate::serve::pages::bytes_of;
 
 /// The maximum number of keys or ranges that a page reads, as in DynamoDB.
 const PARTS_PER_PAGE: usize = 10;
@@ -124,14 +125,19 @@ impl Execution {
     pub(super) async fn answer(&self, node: &NodeParts, cx: &CallContext) -> Result<Vec<u8>> {
         let (items, end) = self.run(node, cx).await?;
         let consumed = cx.consumed_capacity();
-        let last_evaluated_key = end.as_ref().and_then(|(end, _)| end.exclusive_start_key.as_ref());
-        let executed = Executed {
-            items: Items(&items),
-            next_token: end.as_ref().map(|(end, is_split)| token::write(self.hash, end, *is_split)),
-            last_evaluated_key: last_evaluated_key.map(TypedItem),
-            consumed_capacity: consumed.first().map(Consumed::new),
+        let (hash, bytes) = (self.hash, bytes_of(&items));
+        let write = move || {
+            let last_evaluated_key =
+                end.as_ref().and_then(|(end, _)| end.exclusive_start_key.as_ref());
+            let executed = Executed {
+                items: Items(&items),
+                next_token: end.as_ref().map(|(end, is_split)| token::write(hash, end, *is_split)),
+                last_evaluated_key: last_evaluated_key.map(TypedItem),
+                consumed_capacity: consumed.first().map(Consumed::new),
+            };
+            to_json(&executed).map_err(unwritable)
         };
-        to_json(&executed).map_err(unwritable)
+        large::translate(&node.admission, bytes, write).await
     }
 
     /// Runs the statement's requests one by one until a page is full. Returns the items, and the

@@ -13,9 +13,8 @@ use stator_model::api::{
 use stator_model::schema::StreamView;
 use stator_model::shape::{Document, Field};
 use stator_model::stream::{ShardId, StartTime, StreamArn};
-use stator_proto::json::Stored;
 
-use super::answer::to_json;
+use super::answer::{Stored, to_json};
 use super::description::key_schema;
 use super::fields::Fields;
 use super::schema::invalid;

@@ -6,6 +6,7 @@ mod changing;
 mod definitions;
 mod encryption;
 mod items;
+mod large;
 mod legacy;
 mod order;
 pub(super) mod reads;

@@ -8,9 +8,8 @@ use stator_model::api::{
     TransactWriteItems, TransactWriteItemsAnswer,
 };
 use stator_model::{EncodedItem, Error, Result};
-use stator_proto::json::Stored;
 
-use super::answer::{Consumed, Metrics, UnitKind, metrics_by_table};
+use super::answer::{Consumed, Metrics, Stored, UnitKind, metrics_by_table};
 use super::fields::Fields;
 use super::items;
 use super::order::{check_placeholders, check_target};

@@ -12,9 +12,6 @@ use super::answer::{
 use super::fields::Fields;
 use super::transactions::{self, TransactionBody};
 use super::{items, operations, streams, tables};
-use crate::runtime::{giving_way, run_blocking};
-use crate::serve::page_reads::SMALL_READ_BYTES;
-use crate::serve::pages::bytes_of;
 
 /// Converts the fields of a request.
 pub(super) fn read(kind: OperationKind, mut fields: Fields<'_>) -> Result<Request> {
@@ -49,27 +46,6 @@ fn update_time_to_live(mut fields: Fields<'_>) -> UpdateTimeToLive {
         enabled: specification.boolean("Enabled").unwrap_or_default(),
         hide_expired: false,
     }
-}
-
-/// Whether writing an answer on the runtime would delay other requests.
-pub(super) fn is_large(answer: &Answer) -> bool {
-    let bytes = match answer {
-        Answer::Query(it) => bytes_of(&it.items),
-        Answer::Scan(it) => bytes_of(&it.items),
-        Answer::BatchGetItem(it) => it.responses.values().map(|items| bytes_of(items)).sum(),
-        _ => 0,
-    };
-    bytes > SMALL_READ_BYTES
-}
-
-/// Writes a large answer on another thread.
-pub(super) async fn write_large(
-    request: Request,
-    answer: Answer,
-    consumed: Vec<ConsumedCapacity>,
-) -> serde_json::Result<Vec<u8>> {
-    let written = run_blocking(move || giving_way(|| write(&request, &answer, &consumed))).await;
-    written.unwrap_or_else(|_| Err(serde::ser::Error::custom("its thread has failed")))
 }
 
 /// Writes the answer to a request. `streams` writes that of GetRecords, which needs the stream's

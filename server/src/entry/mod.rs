@@ -271,6 +271,10 @@ impl Entry {
         self.node.unavailable()
     }
 
+    pub(crate) fn admission(&self) -> &crate::admission::Admission {
+        &self.node.admission
+    }
+
     pub(crate) fn config(&self) -> &NodeConfig {
         &self.node.config
     }

@@ -24,6 +24,8 @@ use crate::key::{
 
 /// How many items are read between two checks of the deadline.
 pub const ITEMS_BETWEEN_LOOKS: u32 = 32;
+/// The deadline is also checked after so many bytes, because a page can have few, large items.
+const BYTES_BETWEEN_CHECKS: usize = 128 << 10;
 
 /// Why a read has failed.
 #[derive(Clone, Debug, PartialEq)]
@@ -228,6 +230,7 @@ fn fill(
         let Some((key, item)) = reading.resolve(reader, &key, &value)? else {
             return Ok(ControlFlow::Continue(()));
         };
+        let step = page.scanned_bytes() / BYTES_BETWEEN_CHECKS;
         match page.push_stored(key, item) {
             Ok(ControlFlow::Continue(())) => {}
             Ok(ControlFlow::Break(())) => {
@@ -240,7 +243,9 @@ fn fill(
             }
         }
         read += 1;
-        if read.is_multiple_of(ITEMS_BETWEEN_LOOKS) && expired() {
+        let is_due = read.is_multiple_of(ITEMS_BETWEEN_LOOKS)
+            || page.scanned_bytes() / BYTES_BETWEEN_CHECKS > step;
+        if is_due && expired() {
             stop = Stop::Expired;
             return Ok(ControlFlow::Break(()));
         }

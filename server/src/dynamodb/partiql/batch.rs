@@ -13,14 +13,13 @@ use stator_model::partiql::Plan;
 use stator_model::policy::Need;
 use stator_model::schema::KeySchema;
 use stator_model::{EncodedItem, Error, ErrorKind, Result};
-use stator_proto::json::Stored;
 
 use super::Execution;
 use crate::admission::{AnswerSpace, overloaded};
 use crate::context::CallContext;
-use crate::dynamodb::answer::{Consumed, to_json};
+use crate::dynamodb::answer::{Consumed, Stored, to_json};
 use crate::dynamodb::fields::Fields;
-use crate::dynamodb::unwritable;
+use crate::dynamodb::{large, unwritable};
 use crate::limits::throughput_exceeded;
 use crate::parts::NodeParts;
 
@@ -68,11 +67,16 @@ impl Batch {
         if self.is_read() {
             limit_items(&mut outcomes, cx.answer_bytes_max());
         }
+        let bytes = outcomes.iter().map(Outcome::item_bytes).sum();
+        large::translate(&node.admission, bytes, move || Self::write(&outcomes)).await
+    }
+
+    fn write(outcomes: &[Outcome]) -> Result<Vec<u8>> {
         let responses = outcomes.iter().map(Response::new).collect();
         // As in DynamoDB, a table is left out of `ConsumedCapacity` if all its statements have
         // failed.
         let succeeded = outcomes.iter().filter(|outcome| outcome.item.is_ok());
-        let tables: BTreeSet<_> = succeeded.map(|outcome| outcome.table_name).collect();
+        let tables: BTreeSet<_> = succeeded.map(|outcome| &outcome.table_name).collect();
         let counted = outcomes.iter().filter(|outcome| tables.contains(&outcome.table_name));
         let consumed = counted.flat_map(|outcome| &outcome.consumed);
         let consumed_capacity = consumed.map(Consumed::new).collect();
@@ -124,9 +128,9 @@ fn key_of(plan: &Plan, schema: &KeySchema) -> Result<Key> {
 }
 
 /// The result of a statement.
-struct Outcome<'a> {
+struct Outcome {
     /// The statement's table. `None` if parsing or planning failed.
-    table_name: Option<&'a str>,
+    table_name: Option<String>,
     item: Result<Option<EncodedItem>>,
     /// The consumed capacity. A write with a failed condition consumes some, too.
     consumed: Vec<ConsumedCapacity>,
@@ -134,11 +138,13 @@ struct Outcome<'a> {
     _space: AnswerSpace,
 }
 
-async fn run<'a>(
-    planned: &'a Result<Planned<'a>>,
-    node: &NodeParts,
-    cx: &CallContext,
-) -> Outcome<'a> {
+impl Outcome {
+    fn item_bytes(&self) -> usize {
+        self.item.iter().flatten().map(|item| item.as_bytes().len()).sum()
+    }
+}
+
+async fn run(planned: &Result<Planned<'_>>, node: &NodeParts, cx: &CallContext) -> Outcome {
     let mut space = node.admission.answer_space();
     let (whole, cx) = (cx, cx.for_a_part());
     let (table_name, item) = match planned {
@@ -160,12 +166,12 @@ async fn run<'a>(
     };
     let consumed = cx.consumed_capacity();
     whole.include(&cx);
-    Outcome { table_name, item, consumed, _space: space }
+    Outcome { table_name: table_name.map(str::to_owned), item, consumed, _space: space }
 }
 
 /// Replaces items that exceed the answer's limit with errors. The first item is always returned, so
 /// that clients make progress.
-fn limit_items(outcomes: &mut [Outcome<'_>], bytes_max: usize) {
+fn limit_items(outcomes: &mut [Outcome], bytes_max: usize) {
     let mut bytes = 0;
     for outcome in outcomes {
         let Ok(Some(item)) = &outcome.item else { continue };
@@ -208,7 +214,7 @@ struct StatementError<'a> {
 }
 
 impl<'a> Response<'a> {
-    fn new(outcome: &'a Outcome<'a>) -> Self {
+    fn new(outcome: &'a Outcome) -> Self {
         let error = outcome.item.as_ref().err().map(|error| StatementError {
             // A batch has the same codes as a cancelled transaction.
             code: CancellationReason::from(error.clone()).code.name(),
@@ -216,6 +222,6 @@ impl<'a> Response<'a> {
             item: error.item().map(Stored),
         });
         let item = outcome.item.as_ref().ok().and_then(Option::as_ref);
-        Self { error, item: item.map(Stored), table_name: outcome.table_name }
+        Self { error, item: item.map(Stored), table_name: outcome.table_name.as_deref() }
     }
 }

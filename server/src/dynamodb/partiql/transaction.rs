@@ -12,7 +12,7 @@ use crate::dynamodb::answer::to_json;
 use crate::dynamodb::fields::Fields;
 use crate::dynamodb::items::returns_old;
 use crate::dynamodb::transactions::TransactionBody;
-use crate::dynamodb::unwritable;
+use crate::dynamodb::{large, unwritable};
 use crate::parts::NodeParts;
 
 /// The statements of a transaction.
@@ -66,16 +66,24 @@ impl Transaction {
         let request = self.plan(node, cx).await?;
         let answer = node.serve(&request, cx).await.map_err(|error| self.reword(error))?;
         let consumed = cx.consumed_capacity();
-        let body = match &answer {
-            Answer::TransactGetItems(it) => {
-                TransactionBody::of_read(it.items.iter().map(Option::as_ref), &consumed)
-            }
-            Answer::TransactWriteItems(it) => {
-                TransactionBody::of_write(it, &consumed).with_empty_responses()
-            }
-            _ => return Err(Error::internal("A transaction has the answer of another operation")),
+        let bytes = large::item_bytes(&answer);
+        let write = move || {
+            let body = match &answer {
+                Answer::TransactGetItems(it) => {
+                    TransactionBody::of_read(it.items.iter().map(Option::as_ref), &consumed)
+                }
+                Answer::TransactWriteItems(it) => {
+                    TransactionBody::of_write(it, &consumed).with_empty_responses()
+                }
+                _ => {
+                    return Err(Error::internal(
+                        "A transaction has the answer of another operation",
+                    ));
+                }
+            };
+            to_json(&body).map_err(unwritable)
         };
-        to_json(&body).map_err(unwritable)
+        large::translate(&node.admission, bytes, write).await
     }
 
     /// Turns the statements into one request.

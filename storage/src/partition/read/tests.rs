@@ -1,6 +1,6 @@
 use std::sync::Arc;
 
-use stator_model::api::{Query, Scan, Segment, Values};
+use stator_model::api::{PutItem, Query, Scan, Segment, Values};
 use stator_model::{AttributeValue, Item};
 
 use super::super::testing::*;
@@ -293,4 +293,20 @@ fn a_page_contains_an_item_that_moves_within_the_index_meanwhile() {
         query(engine.as_ref(), &spec, &by_v, &mut expired).unwrap()
     });
     assert_eq!(page.count, 40);
+}
+
+#[test]
+fn a_page_of_few_large_items_checks_its_deadline() {
+    for engine in engines() {
+        let mut leader = Leader::new(engine, &spec());
+        leader.propose_each((0..3).map(|song| {
+            let mut item = key_item("a", song);
+            item.insert("text".into(), "x".repeat(100_000).into());
+            let put = PutItem { item: EncodedItem::encode(&item), ..PutItem::default() };
+            put.prepare(&schema()).unwrap()
+        }));
+        leader.apply_all();
+        let found = pages(&leader.engine, query_of("a", ""), &mut || true);
+        assert_eq!(found.iter().map(|page| page.count).collect::<Vec<_>>(), [2, 1]);
+    }
 }
