@@ -38,7 +38,7 @@
 //!   of the file, before compression. So merged files have partitioned indexes.
 //! - *Compression.* By default, fjall compresses deep levels and large values in the journal, which
 //!   versions up to 0.1.2 cannot read. This engine never compresses the journal, and compresses all
-//!   sorted files on request: see `compression.rs`, `stored_options.rs` and `layout.rs`.
+//!   sorted files on request: see `compression.rs` and `stored_options.rs`.
 //! - *Versions of items.* A scan visits every version of an item that is still in a memtable, so a
 //!   hundred items that are written all the time would take milliseconds. After a flush, only one
 //!   version of each is left. So slow scans cause a rotation of the memtable now and then: see
@@ -60,7 +60,6 @@ mod faults;
 mod hidden;
 mod journal;
 mod journal_files;
-mod layout;
 mod memtables;
 mod merge_pace;
 mod merge_plan;

@@ -14,9 +14,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use fjall::{AbstractTree, CompressionType, Keyspace};
 
-use super::layout::BLOCK_BYTES;
 use super::reclaim::bytes_on_disk;
-use super::stored_options::{compressed, is_compressed, replace};
+use super::stored_options::{BLOCK_BYTES, compressed, is_compressed, replace};
 use super::{FjallEngine, OpenDatabase};
 use crate::engine::{Compression, Engine as _, EngineOptions};
 use crate::error::Result;

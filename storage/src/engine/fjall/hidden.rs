@@ -10,7 +10,7 @@
 //! | `AbstractTree::get_version_history_lock`, `Snapshot::seqno` | `versions.rs` |
 //! | `Keyspace::rotate_memtable` | memtables of the configured size |
 //! | `Database::{write_buffer_size, active_compactions}` | memory, and disk space for merges |
-//! | `Keyspace::{config, id}`, the fields of `KeyspaceCreateOptions`, its `data_block_hash_ratio_policy` | `stored_options.rs` |
+//! | `Keyspace::{config, id}`, the fields of `KeyspaceCreateOptions` | `stored_options.rs` |
 //! | `Database::supervisor` | the functions below |
 //! | `lsm_tree::compaction`, `InternalValue` | `merge_pace.rs`, counting tombstones |
 //!

@@ -12,38 +12,37 @@
 use std::sync::Arc;
 
 use fjall::config::{
-    BlockSizePolicy, CompressionPolicy, HashRatioPolicy, PartitioningPolicy, PinningPolicy,
-    RestartIntervalPolicy,
+    BlockSizePolicy, CompressionPolicy, PartitioningPolicy, RestartIntervalPolicy,
 };
 use fjall::{AbstractTree, CompressionType, Keyspace, KeyspaceCreateOptions};
 use lsm_tree::SequenceNumberCounter;
 
 use super::faults::fault;
-use super::layout;
 use super::merge_plan::last_resort;
 use crate::error::Result;
+
+/// A compressed block ends with the item that brings it to this size, before compression.
+pub(super) const BLOCK_BYTES: u32 = 8 << 10;
+/// One of this many keys of such a block is stored whole. A search decodes the items after it.
+const RESTART_INTERVAL: u8 = 4;
 
 /// The options that every released version reads. They must not change.
 pub(super) fn plain() -> KeyspaceCreateOptions {
     KeyspaceCreateOptions::default()
         .max_memtable_size(u64::MAX)
         .compaction_strategy(Arc::new(last_resort()))
+        // This saves memory during merges: see `fjall.rs`.
         .index_block_partitioning_policy(PartitioningPolicy::new([false, true]))
         // The default names LZ4 for deep levels, and a build without LZ4 cannot even open that.
         .data_block_compression_policy(CompressionPolicy::disabled())
 }
 
-/// The options with LZ4 and `layout.rs`. [`encode`] must list each option that is set here.
+/// The options with LZ4. [`encode`] must list each option that is set here.
 pub(super) fn compressed() -> KeyspaceCreateOptions {
     plain()
         .data_block_compression_policy(CompressionPolicy::all(CompressionType::Lz4))
-        .data_block_hash_ratio_policy(HashRatioPolicy::new(layout::HASH_RATIOS))
-        .data_block_restart_interval_policy(RestartIntervalPolicy::new(layout::RESTART_INTERVALS))
-        .data_block_size_policy(BlockSizePolicy::all(layout::BLOCK_BYTES))
-        .filter_block_partitioning_policy(PartitioningPolicy::new(layout::PARTITIONED_FILTERS))
-        .filter_block_pinning_policy(PinningPolicy::new(layout::PINNED_FILTERS))
-        .index_block_partitioning_policy(PartitioningPolicy::new(layout::PARTITIONED_INDEXES))
-        .index_block_pinning_policy(PinningPolicy::new(layout::PINNED_INDEXES))
+        .data_block_restart_interval_policy(RestartIntervalPolicy::all(RESTART_INTERVAL))
+        .data_block_size_policy(BlockSizePolicy::all(BLOCK_BYTES))
 }
 
 /// Whether the keyspace was opened with the options of [`compressed`].
@@ -71,7 +70,7 @@ pub(super) fn replace(keyspace: &Keyspace, options: &KeyspaceCreateOptions) -> R
 }
 
 /// The names and stored values of the replaceable options, in the order of their names.
-fn encode(options: &KeyspaceCreateOptions) -> [(&'static str, Vec<u8>); 8] {
+fn encode(options: &KeyspaceCreateOptions) -> [(&'static str, Vec<u8>); 4] {
     macro_rules! policy {
         ($name:ident, $entry:expr) => {{
             let entries = options.$name.iter().copied().flat_map($entry);
@@ -83,12 +82,9 @@ fn encode(options: &KeyspaceCreateOptions) -> [(&'static str, Vec<u8>); 8] {
     let compression = |kind: CompressionType| flag(kind == CompressionType::Lz4);
     [
         policy!(data_block_compression_policy, compression),
-        policy!(data_block_hash_ratio_policy, f32::to_le_bytes),
         policy!(data_block_restart_interval_policy, u8::to_le_bytes),
         policy!(data_block_size_policy, u32::to_le_bytes),
-        policy!(filter_block_partitioning_policy, flag),
-        policy!(filter_block_pinning_policy, flag),
+        // Directories of version 0.1.0 have fjall's default.
         policy!(index_block_partitioning_policy, flag),
-        policy!(index_block_pinning_policy, flag),
     ]
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use fjall::CompressionType::{Lz4, None as Plain};
 use fjall::config::{
-    BlockSizePolicy, CompressionPolicy, HashRatioPolicy, PinningPolicy, RestartIntervalPolicy,
+    BlockSizePolicy, CompressionPolicy, PartitioningPolicy, RestartIntervalPolicy,
 };
 use tempfile::TempDir;
 
@@ -111,15 +111,10 @@ fn an_existing_engine_compresses_new_and_merged_files() {
 #[test]
 fn every_option_of_the_layout_can_be_replaced() {
     let dir = TempDir::new().unwrap();
-    let flags = |levels| PinningPolicy::new(vec![true; levels]);
     let other = compressed()
-        .data_block_hash_ratio_policy(HashRatioPolicy::new([0.25, 3.5]))
         .data_block_restart_interval_policy(RestartIntervalPolicy::new([3, 5, 7]))
         .data_block_size_policy(BlockSizePolicy::new([5_000, 70_000]))
-        .filter_block_partitioning_policy(flags(4))
-        .filter_block_pinning_policy(flags(5))
-        .index_block_partitioning_policy(flags(6))
-        .index_block_pinning_policy(flags(7));
+        .index_block_partitioning_policy(PartitioningPolicy::new([false, false, false, true]));
     let db = fjall::Database::builder(dir.path().join("data")).open().unwrap();
     drop(db.keyspace("node", || other.clone()).unwrap());
     drop(db);
@@ -127,7 +122,9 @@ fn every_option_of_the_layout_can_be_replaced() {
         assert_eq!(start(dir.path(), false).compression(), Compression::Off);
         let engine = start(dir.path(), true);
         assert_eq!(engine.compression(), Compression::On);
-        replace(&engine.slot.get().unwrap().keyspace, &other).unwrap();
+        let open = engine.slot.get().unwrap();
+        assert!(open.keyspace.config.index_block_partitioning_policy[1]);
+        replace(&open.keyspace, &other).unwrap();
     }
 }
 
