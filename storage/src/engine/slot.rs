@@ -16,7 +16,7 @@ const WAIT: Duration = Duration::from_millis(2);
 /// An open database that each call borrows. Empty after a failed attempt to open it again.
 pub(super) struct Slot<T> {
     open: RwLock<Option<Arc<T>>>,
-    /// Whether the last writer of `open` is a reopening, and not a replacement that calls wait for.
+    /// Whether a reopening is in progress. Calls wait for any other writer of `open`.
     refuses_calls: AtomicBool,
 }
 
@@ -46,6 +46,12 @@ impl<T> Slot<T> {
     /// If it is in use for too long, it stays as it was.
     pub(super) fn reopen(&self, open: impl FnOnce() -> Result<T>) -> Result<()> {
         self.refuses_calls.store(true, Ordering::SeqCst);
+        let result = self.close_and_open(open);
+        self.refuses_calls.store(false, Ordering::SeqCst);
+        result
+    }
+
+    fn close_and_open(&self, open: impl FnOnce() -> Result<T>) -> Result<()> {
         let mut slot = self.open.write().unwrap_or_else(PoisonError::into_inner);
         if let Some(mut shared) = slot.take() {
             for waited in 0.. {
@@ -87,7 +93,6 @@ impl<T> Slot<T> {
         prepare: impl FnOnce(&T) -> Result<()>,
         open: impl FnOnce() -> Result<T>,
     ) -> Result<bool> {
-        self.refuses_calls.store(false, Ordering::SeqCst);
         let mut slot = self.open.write().unwrap_or_else(PoisonError::into_inner);
         for _ in 0..Self::IDLE_WAITS {
             if let Some(idle) = slot.as_mut().and_then(Arc::get_mut) {
@@ -123,6 +128,12 @@ mod tests {
                 })
             });
             beginning.recv().unwrap();
+            // A replacement that waits for its turn must not make calls wait, too.
+            #[cfg(feature = "engine-fjall")]
+            {
+                scope.spawn(move || slot.replace_when_idle(|_| Ok(()), || Ok(2)));
+                sleep(25 * WAIT);
+            }
             let (answer, answered) = mpsc::channel();
             scope.spawn(move || answer.send(slot.get().map(|open| *open)));
             let result = answered.recv_timeout(Duration::from_secs(10));
