@@ -245,6 +245,20 @@ impl Database {
         self.client.clone()
     }
 
+    /// Moves a directory of an older version to the newest format, which compresses the engine's
+    /// new files. A large database compresses from its next start. Older versions cannot open the
+    /// directory afterwards.
+    ///
+    /// # Errors
+    /// The format was not stored in time, for example because the disk is full.
+    pub async fn upgrade_format(&self) -> Result<(), Error> {
+        if self.node.upgrade_format(READY_TIMEOUT).await {
+            return Ok(());
+        }
+        let what = "The new format was not stored in time: check the disk's free space";
+        Err(Error::new(ErrorKind::DeadlineExceeded, what))
+    }
+
     /// Closes the database, and flushes its data so that the next start is fast.
     ///
     /// Drop all clients first. While a client exists, the database stays open: `close` then returns
@@ -355,6 +369,23 @@ mod tests {
         assert!(full.contains("min_free"), "{full}");
         let database = small().log_budget_bytes(32 << 20).open(dir.path()).await.expect("opens");
         assert!(database.close().await);
+    }
+
+    #[tokio::test]
+    async fn an_older_directory_gets_the_newest_format_only_on_request() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let identity = || std::fs::read_to_string(dir.path().join("node.toml")).expect("readable");
+        for (format, before, after) in
+            [(6, "format = 1", "format = 3"), (7, "format = 3", "format = 4")]
+        {
+            let mut options = OpenOptions::new().log_segment_bytes(8 << 20);
+            options.config.newest_format = format;
+            let database = options.open(dir.path()).await.expect("opens");
+            assert!(identity().contains(before), "{}", identity());
+            database.upgrade_format().await.expect("upgraded");
+            assert!(identity().contains(after), "{}", identity());
+            assert!(database.close().await);
+        }
     }
 
     #[tokio::test]

@@ -215,6 +215,18 @@ impl Node {
         }
     }
 
+    /// Moves an embedded database to the newest format. Returns whether it has that in time.
+    #[doc(hidden)]
+    pub async fn upgrade_format(&self, timeout: Duration) -> bool {
+        let raised = async {
+            while self.inner.catalog.written_format() < self.inner.config.newest_format {
+                self.inner.catalog.want_newest_format();
+                tokio::time::sleep(READY_POLL_INTERVAL).await;
+            }
+        };
+        tokio::time::timeout(timeout, raised).await.is_ok()
+    }
+
     /// Resolves with the reason when the node cannot continue.
     pub async fn failed(&self) -> String {
         self.inner.state.failed().await

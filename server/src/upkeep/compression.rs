@@ -82,7 +82,7 @@ mod tests {
         open("old", WITH_TRANSACTIONS).await.shutdown().await;
         let node = open("old", NEWEST).await;
         assert_eq!(state(&node), (Compression::Off, 1));
-        node.inner.catalog.want_newest_format();
+        assert!(node.upgrade_format(Duration::from_secs(60)).await);
         wait_until("the compression", || state(&node) == (Compression::On, 4)).await;
     }
 }
