@@ -16,6 +16,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::Instant;
 
+use crate::catalog::table::Table;
 use crate::config::NodeConfig;
 use crate::mailbox::{Inbox, mailbox};
 use crate::node::{Node, Sockets};
@@ -104,6 +105,19 @@ pub(crate) fn new_table(name: &str) -> CreateTable {
         deletion_protection: false,
         stream: None,
         global_indexes: Vec::new(),
+    }
+}
+
+/// Waits until a node can use a new table. On a busy machine, CreateTable answers before that.
+pub(crate) async fn usable_table(node: &Node, name: &str) -> Arc<Table> {
+    let (service, time) = (&node.inner.service, Duration::from_secs(60));
+    let deadline = Instant::now() + time;
+    loop {
+        match service.table(name, &service.background_context(time)).await {
+            Ok(table) => return table,
+            Err(error) => assert!(Instant::now() < deadline, "{error}"),
+        }
+        tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }
 

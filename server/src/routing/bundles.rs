@@ -5,6 +5,7 @@
 //!
 //! # Caveats
 //! The responses arrive together, so a share learns its result no sooner than the slowest one.
+//! A slow read leaves its bundle after half of the time, and is repeated alone. A write cannot.
 
 use std::cell::RefCell;
 use std::pin::pin;

@@ -39,7 +39,8 @@ impl<T> Share<T> {
         elements: impl Iterator<Item = (u64, E)>,
         to_part: impl Fn(Vec<E>) -> T,
     ) -> Vec<Self> {
-        let mut by_partition: BTreeMap<usize, (Vec<usize>, Vec<u64>, Vec<E>)> = BTreeMap::new();
+        type Lists<E> = (Vec<usize>, Vec<u64>, Vec<E>);
+        let mut by_partition: BTreeMap<usize, Lists<E>> = BTreeMap::new();
         for (position, (hash, element)) in elements.enumerate() {
             let (positions, hashes, part) = by_partition.entry(table.index_of(hash)).or_default();
             positions.push(position);

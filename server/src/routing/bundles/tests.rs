@@ -1,7 +1,6 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Wake, Waker};
-use std::time::Instant;
 
 use proptest::collection::vec;
 use proptest::prelude::{ProptestConfig, any};
@@ -15,13 +14,14 @@ use stator_model::key::Key;
 use stator_model::{EncodedItem, Item};
 use stator_replicas::{HostEvent, HostMailbox, Replica};
 use stator_storage::partition::PartitionRequest;
+use tokio::time::Instant;
 
 use super::*;
 use crate::mailbox::Inbox;
 use crate::node::Node;
 use crate::routing::answer_of;
 use crate::runtime::run_blocking;
-use crate::testing::{metric, new_table, replace_host, start_cluster, wait_until};
+use crate::testing::{metric, new_table, replace_host, start_cluster, usable_table, wait_until};
 
 const LONG: Duration = Duration::from_secs(60);
 
@@ -36,8 +36,7 @@ struct Share {
 async fn create(nodes: &[Node], partitions: u32) -> Vec<Share> {
     let create = CreateTable { partitions: Some(partitions), ..new_table("songs") };
     nodes[0].call(&create.into(), "test".into(), Some(LONG)).await.expect("created");
-    let service = &nodes[0].inner.service;
-    let table = service.table("songs", &service.background_context(LONG)).await.expect("a table");
+    let table = usable_table(&nodes[0], "songs").await;
     let shares = table.partitions().iter().enumerate().map(|(index, partition)| {
         let hash = |key: &Item| Key::of_key_attributes(table.schema(), key).expect("a key").hash();
         let keys = (0..u32::MAX).map(|id| Item::from([("id".to_owned(), id.to_string().into())]));
@@ -54,6 +53,8 @@ async fn create(nodes: &[Node], partitions: u32) -> Vec<Share> {
                 && shares.iter().all(|it| router.leader_of(it.group).is_some())
         };
         wait_until("the format and the leaders", is_set_up).await;
+        // A share that waits for the table's record goes alone.
+        usable_table(node, "songs").await;
     }
     shares
 }
@@ -74,15 +75,19 @@ async fn write(node: &Node, shares: &[Share], text: &str) -> stator_model::Resul
     Ok(answer_of::<BatchWriteItem>(answer)?.unprocessed_items.is_empty())
 }
 
-/// Whether a strong read finds all items of the shares with this text.
+/// Whether a strong read processes all keys of the shares. Each item must then have this text.
 async fn finds(node: &Node, shares: &[Share], text: &str) -> bool {
     let keys = shares.iter().flat_map(|it| it.keys.clone()).collect();
     let wanted = KeysAndAttributes { keys, consistent_read: true, ..Default::default() };
     let batch = BatchGetItem { request_items: [("songs".to_owned(), wanted)].into() };
     let answer = node.call(&batch.into(), "test".into(), Some(LONG)).await;
     let Ok(answer) = answer.and_then(answer_of::<BatchGetItem>) else { return false };
+    if !answer.unprocessed_keys.is_empty() {
+        return false;
+    }
     let items = answer.responses["songs"].iter().map(|it| it.decode().expect("an item"));
-    items.filter(|item| item["text"].as_s() == Some(text)).count() == 2 * shares.len()
+    assert_eq!(items.filter(|item| item["text"].as_s() == Some(text)).count(), 2 * shares.len());
+    true
 }
 
 /// Yields a new text for each attempt, and fails the test after a minute. Tests repeat an attempt
