@@ -3,6 +3,7 @@
 //!
 //! - The history of each item is linearizable, with the calls of Stator's client and those over
 //!   HTTP.
+//! - A strong read of the global index shows the write that was answered before it.
 //! - Every partition serves again soon after the last fault.
 //! - The global index, the other region and a stream consumer all have the same items as the table.
 //! - Every partition has three copies.
@@ -91,6 +92,7 @@ async fn clients(seed: u64, world: &World, progress: &Shared) -> Result<usize, S
     });
     let is_over = Arc::new(Mutex::new(false));
     let changing = tokio::spawn(change_tables(client.clone(), is_over.clone()));
+    let reading = tokio::spawn(read_index_strongly(client.clone(), is_over.clone()));
     let calls = CallLog::new();
     let mut rng = Rng::new(seed);
     let callers = Callers::start(&endpoints, rng.below(u64::MAX), CALLERS_PAUSE, &calls);
@@ -111,6 +113,8 @@ async fn clients(seed: u64, world: &World, progress: &Shared) -> Result<usize, S
     *lock(&is_over) = true;
     http_callers.join().await?;
     changing.await.map_err(|error| error.to_string())??;
+    let strong_reads = reading.await.map_err(|error| error.to_string())??;
+    lock(progress).coverage.add("strong reads of the index", strong_reads);
     let caller = Caller::new(0, &endpoints, Duration::from_secs(5), &calls);
     caller.finish(&key_per_partition(PARTITIONS)).await?;
     within("copies are equal and items expire", || compare(&client, &other_region, &seen)).await?;
@@ -210,6 +214,38 @@ async fn change_tables(client: Client, is_over: Arc<Mutex<bool>>) -> Result<(), 
         .await?;
     }
     Ok(())
+}
+
+/// Writes items until `is_over` is set, and checks that the first answered strong read of the index
+/// shows each. Returns the number of checked items.
+async fn read_index_strongly(client: Client, is_over: Arc<Mutex<bool>>) -> Result<u64, String> {
+    let (mut last, mut checked) = (0_i64, 0);
+    while !*lock(&is_over) {
+        sleep(4 * CALLERS_PAUSE).await;
+        // No other item has a negative key in the index.
+        last -= 1;
+        let put = client.put_item().table_name(TABLE).item("id", format!("strong{last}"));
+        if put.item("part", "x").item("last", last).send().await.is_err() {
+            continue;
+        }
+        let deadline = Instant::now() + PATIENCE;
+        loop {
+            let query = client.query().table_name(TABLE).index_name(INDEX).consistent_read(true);
+            let query = query.key_condition_expression("#l = :l");
+            let query = query.expression_attribute_names("#l", "last");
+            match query.expression_attribute_values(":l", last).send().await {
+                Ok(page) if page.items.len() == 1 => break,
+                Ok(page) => return Err(format!("the index has {:?} for {last}", page.items)),
+                Err(error) if Instant::now() > deadline => {
+                    return Err(format!("the index serves no strong read: {error}"));
+                }
+                Err(_) => {}
+            }
+            sleep(CALLERS_PAUSE).await;
+        }
+        checked += 1;
+    }
+    Ok(checked)
 }
 
 /// Checks that all expiring items are deleted, and that the index, the other region and the stream

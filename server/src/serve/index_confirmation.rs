@@ -66,7 +66,9 @@ impl Service {
     }
 
     async fn await_confirmation_format(&self, cx: &CallContext) -> Result<()> {
-        while self.catalog.written_format() < WITH_STRONG_INDEX_READS {
+        // Only the call between nodes is new. An embedded database keeps its format.
+        while self.router.peers.is_some() && self.catalog.written_format() < WITH_STRONG_INDEX_READS
+        {
             let wait = cx.for_at_most(FORMAT_TIMEOUT, cx.arrived_ns);
             if wait.left(self.clock.monotonic_ns()) <= FORMAT_POLL_INTERVAL {
                 self.catalog.check_format(1)?;
@@ -220,5 +222,5 @@ impl Forwarded for ConfirmIndexRequest {
     }
 }
 
-#[cfg(test)]
+#[cfg(all(test, feature = "server"))]
 mod tests;

@@ -84,6 +84,13 @@ impl Service {
         index_name: &str,
         cx: &CallContext,
     ) -> Result<Option<(Arc<Table>, IndexOf)>> {
+        // During the initial sync from another region, an active index has only some of the items.
+        if !table.record.is_open() {
+            table = self.current_table(table, cx).await?;
+            if !table.record.is_open() {
+                return Err(no_table());
+            }
+        }
         // Leave time to read the page, or to send the error.
         let now_ns = self.clock.monotonic_ns();
         let wait = cx.for_at_most(cx.left(now_ns) / 10 * 9, now_ns);

@@ -6,15 +6,23 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
-use tokio::sync::watch;
+use futures::FutureExt;
+use futures::future::Shared;
+use tokio::sync::oneshot;
 
 use crate::sync::lock;
 
 /// The id of a table, and the name and epoch of its index.
 pub(super) type IndexId = (u32, String, u64);
 
-/// Sends whether a round has succeeded, once.
-type Round = watch::Sender<bool>;
+/// The channel that reports whether a round has succeeded. A `watch` channel would wake the reads
+/// in a random order, so a simulation could not be replayed.
+type Round = (oneshot::Sender<bool>, RoundTicket);
+
+fn new_round() -> Round {
+    let (sender, result) = oneshot::channel();
+    (sender, RoundTicket(result.shared()))
+}
 
 /// The next round of each index that has a [`RoundRunner`].
 #[derive(Clone, Default)]
@@ -24,24 +32,24 @@ impl IndexRounds {
     /// Joins the next round. The caller must start the runner, if it gets one.
     pub(super) fn join(&self, index: &IndexId) -> (RoundTicket, Option<RoundRunner>) {
         let mut rounds = lock(&self.0);
-        if let Some(next) = rounds.get(index) {
-            return (RoundTicket(next.subscribe()), None);
+        if let Some((_, ticket)) = rounds.get(index) {
+            return (ticket.clone(), None);
         }
-        let (next, result) = watch::channel(false);
-        rounds.insert(index.clone(), next);
+        let (sender, ticket) = new_round();
+        rounds.insert(index.clone(), (sender, ticket.clone()));
         let runner = RoundRunner { rounds: self.clone(), index: Some(index.clone()) };
-        (RoundTicket(result), Some(runner))
+        (ticket, Some(runner))
     }
 }
 
 /// A read's place in a round.
-pub(super) struct RoundTicket(watch::Receiver<bool>);
+#[derive(Clone)]
+pub(super) struct RoundTicket(Shared<oneshot::Receiver<bool>>);
 
 impl RoundTicket {
     /// Waits until the round ends. Returns whether it has succeeded, or `None` if it was cancelled.
-    pub(super) async fn result(mut self) -> Option<bool> {
-        self.0.changed().await.ok()?;
-        Some(*self.0.borrow())
+    pub(super) async fn result(self) -> Option<bool> {
+        self.0.await.ok()
     }
 }
 
@@ -55,25 +63,27 @@ pub(super) struct RoundRunner {
 impl RoundRunner {
     /// Runs rounds for as long as reads wait for them.
     pub(super) async fn run<F: Future<Output = bool>>(mut self, ask: impl Fn() -> F) {
-        while let Some(round) = self.begin_round() {
+        while let Some(mut round) = self.begin_round() {
             tokio::select! {
                 biased;
                 () = round.closed() => {}
                 has_succeeded = ask() => {
-                    round.send_replace(has_succeeded);
+                    _ = round.send(has_succeeded);
                 }
             }
         }
     }
 
-    fn begin_round(&mut self) -> Option<Round> {
+    fn begin_round(&mut self) -> Option<oneshot::Sender<bool>> {
         let mut rounds = lock(&self.rounds.0);
         let next = rounds.get_mut(self.index.as_ref()?)?;
-        if next.is_closed() {
+        let (round, unused) = std::mem::replace(next, new_round());
+        drop(unused);
+        if round.is_closed() {
             rounds.remove(&self.index.take()?);
             return None;
         }
-        Some(std::mem::replace(next, Round::new(false)))
+        Some(round)
     }
 }
 
@@ -89,7 +99,6 @@ impl Drop for RoundRunner {
 mod tests {
     use std::pin::pin;
 
-    use futures::FutureExt as _;
     use tokio::sync::Semaphore;
 
     use super::*;

@@ -2,6 +2,8 @@
 
 use futures::future::{join, join_all};
 use serde_json::{Value, json};
+use stator_catalog::archives::Filling;
+use stator_catalog::records::TableRecord;
 use stator_model::api::{
     self, CreateTable, GlobalIndexUpdate, PutItem, Query, Scan, TransactAction, TransactWriteItems,
     UpdateTable,
@@ -17,7 +19,9 @@ use super::*;
 use crate::Node;
 use crate::config::NodeConfig;
 use crate::mailbox::mailbox;
-use crate::testing::{metric, new_table, post, replace_host, start_cluster, wait_until};
+use crate::testing::{
+    metric, new_table, post, replace_host, start_cluster, start_cluster_with, wait_until,
+};
 
 const PATIENCE: Duration = Duration::from_secs(60);
 /// The timeout of a read that cannot succeed.
@@ -67,23 +71,31 @@ async fn count_when_active(node: &Node) -> u32 {
     timeout(PATIENCE, count).await.expect("in time")
 }
 
-async fn create_songs(nodes: &[Node], partitions: u32) {
-    let global_indexes = vec![GlobalIndex::new(INDEX, "label", KeyType::S)];
-    let create = CreateTable { partitions: Some(partitions), global_indexes, ..new_table("songs") };
-    call(&nodes[0], create).await.expect("created");
+async fn await_formats(nodes: &[Node]) {
     for node in nodes {
         let catalog = &node.inner.catalog;
         wait_until("the format", || {
             catalog.want_newest_format();
-            catalog.written_format() >= WITH_STRONG_INDEX_READS
+            catalog.written_format() >= node.inner.config.newest_format
         })
         .await;
     }
+}
+
+async fn create_songs(nodes: &[Node], partitions: u32) {
+    await_formats(nodes).await;
+    let global_indexes = vec![GlobalIndex::new(INDEX, "label", KeyType::S)];
+    let create = CreateTable { partitions: Some(partitions), global_indexes, ..new_table("songs") };
+    call(&nodes[0], create).await.expect("created");
     assert_eq!(count_when_active(&nodes[0]).await, 0);
 }
 
 async fn single_node() -> Node {
-    let node = Node::embedded(NodeConfig::default(), true).await.expect("a node in memory");
+    single_node_with(NodeConfig::default()).await
+}
+
+async fn single_node_with(config: NodeConfig) -> Node {
+    let node = Node::embedded(config, true).await.expect("a node in memory");
     node.wait_ready(PATIENCE).await.expect("ready");
     create_songs(std::slice::from_ref(&node), 1).await;
     node
@@ -277,15 +289,46 @@ async fn an_index_is_not_read_during_its_backfill() {
 }
 
 #[tokio::test]
-async fn an_older_format_refuses_the_read() {
+async fn a_closed_table_refuses_the_read() {
     let node = single_node().await;
-    let (service, table) = (&node.inner.service, find(&node, "songs").await.0);
-    service.catalog.set_formats(WITH_STRONG_INDEX_READS - 1, WITH_STRONG_INDEX_READS);
-    // Without time to wait, no other task can raise the format again.
-    let cx = service.background_context(Duration::ZERO);
-    let refused = service.confirm_index(&table, &table.record.settings.indexes[0], &cx).await;
-    assert!(refused.expect_err("refused").message().contains("version 0.1.3"));
+    let cx = node.inner.service.background_context(PATIENCE);
+    // The version of the settings stays, so the index remains active, as in a region that joins.
+    let close = |record: &TableRecord| {
+        let mut closed = record.clone();
+        closed.settings.filling = Some(Filling { job: "{}".into(), manifest: None });
+        Ok(closed)
+    };
+    node.inner.tables.change_record("songs", "closed", &cx, close).await.expect("closed");
+    node.inner.catalog.tables.invalidate("songs");
+    let refused = call(&node, scan()).await.expect_err("the items are incomplete");
+    assert_eq!(refused.code(), Some(ErrorCode::TableNotFound));
     node.shutdown().await;
+}
+
+fn older_format() -> NodeConfig {
+    NodeConfig { newest_format: WITH_STRONG_INDEX_READS - 1, ..NodeConfig::default() }
+}
+
+#[tokio::test]
+async fn an_embedded_database_needs_no_newer_format() {
+    let node = single_node_with(older_format()).await;
+    call(&node, put(1, "new")).await.expect("written");
+    assert_eq!(call(&node, scan()).await.expect("read").count, 1);
+    node.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_cluster_in_an_older_format_refuses_the_read() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let nodes = start_cluster_with(directory.path(), older_format()).await;
+    await_formats(&nodes[..1]).await;
+    let service = &nodes[0].inner.service;
+    let index = IndexRecord::new(GlobalIndex::new(INDEX, "label", KeyType::S), 1);
+    // The refusal comes before any partition is asked, so any table serves.
+    let (table, cx) = (service.catalog_table(), service.background_context(BRIEFLY));
+    let refused = service.confirm_index(&table, &index, &cx).await;
+    assert!(refused.expect_err("refused").message().contains("version 0.1.3"));
+    join_all(nodes.into_iter().map(Node::shutdown)).await;
 }
 
 #[test]
