@@ -10,6 +10,7 @@ pub(super) const DELIMITED: u64 = 2;
 
 /// The tag of a length-delimited field. All field numbers in an item are below 16, so a tag is one
 /// byte.
+#[inline]
 pub(super) const fn delimited_tag(field: u8) -> u8 {
     (field << 3) | DELIMITED as u8
 }
@@ -134,6 +135,7 @@ pub(super) fn split_entry(entry: &[u8]) -> Option<(&[u8], &[u8])> {
 }
 
 /// The minimal length of a varint, in bytes.
+#[inline]
 const fn varint_len(value: usize) -> usize {
     let bits = usize::BITS - (value | 1).leading_zeros();
     bits.div_ceil(7) as usize

@@ -55,10 +55,13 @@ impl ForwardLane {
         request: &wire::ForwardRequest,
         limit: Duration,
     ) -> Result<Option<wire::ForwardResponse>, Failed> {
-        use wire::Operation::{ConfirmIndex, ReadBundle, Transaction, WriteBundle};
+        use wire::Operation::{ConfirmIndex, MergeItems, ReadBundle, Transaction, WriteBundle};
         let operation = request.operation();
         let is_served = lane::serves(operation)
-            || matches!(operation, Transaction | ConfirmIndex | ReadBundle | WriteBundle);
+            || matches!(
+                operation,
+                Transaction | ConfirmIndex | MergeItems | ReadBundle | WriteBundle
+            );
         let Some(lane) = self.get().filter(|_| is_served) else { return Ok(None) };
         match timeout(limit, lane.forward(request)).await.map_err(|_| Failed::silence())? {
             Ok(Some(reply)) => {

@@ -8,7 +8,7 @@
 
 use std::ops::ControlFlow;
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{Buf, BufMut, Bytes, BytesMut};
 use stator_model::EncodedItem;
 use stator_model::error::Error as RequestError;
 use stator_model::key::{Key, KeyRange, LocalIndexKey};
@@ -183,14 +183,15 @@ impl PageSource<'_> {
     fn resolve(
         &self,
         reader: &dyn Reader,
-        key: &Bytes,
+        mut key: Bytes,
         value: &Bytes,
     ) -> Result<Option<(Bytes, EncodedItem)>, Error> {
         let Some(number) = self.index else {
-            let item = StoredItem::open(value, key)?.item;
-            return Ok(Some((key.slice(ITEM_PREFIX_BYTES.min(key.len())..), item)));
+            let item = StoredItem::open(value, &key)?.item;
+            key.advance(ITEM_PREFIX_BYTES.min(key.len()));
+            return Ok(Some((key, item)));
         };
-        let corrupt = |what: &str| Error::corruption(format!("key {}", hex(key)), 0, what);
+        let corrupt = |what: &str| Error::corruption(format!("key {}", hex(&key)), 0, what);
         let schema_mismatch = || corrupt("it does not match the index's key schema");
         let schema = &self.spec.key_schema;
         let index = schema.local_indexes.get(usize::from(number)).ok_or_else(schema_mismatch)?;
@@ -227,7 +228,7 @@ fn fill(
     let mut refused = None;
     let mut read = 0u32;
     reader.scan(range, direction, &mut |key, value| {
-        let Some((key, item)) = reading.resolve(reader, &key, &value)? else {
+        let Some((key, item)) = reading.resolve(reader, key, &value)? else {
             return Ok(ControlFlow::Continue(()));
         };
         let step = page.scanned_bytes() / BYTES_BETWEEN_CHECKS;

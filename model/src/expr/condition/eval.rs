@@ -119,6 +119,7 @@ impl<'a> Evaluation<'a> {
         })
     }
 
+    #[inline(always)]
     fn operand(&mut self, operand: &'a Operand) -> Result<Option<Value<'a>>> {
         let (Operand::Source(source) | Operand::Size(source)) = operand;
         let encoded = match source {
@@ -136,6 +137,7 @@ impl<'a> Evaluation<'a> {
         })
     }
 
+    #[inline(always)]
     fn compare(&mut self, a: Option<Value<'a>>, by: Comparator, b: &'a Operand) -> Result<bool> {
         let Some((a, b)) = a.zip(self.operand(b)?) else { return Ok(by == Comparator::NotEqual) };
         let mut equal = || self.cached(Operation::Equal, a, b, || Ok(a.get() == b.get()));
@@ -150,6 +152,7 @@ impl<'a> Evaluation<'a> {
     }
 
     /// Returns the result of `compute`. For a large value, it runs once for each pair of operands.
+    #[inline(always)]
     fn cached<T: Into<usize>>(
         &mut self,
         operation: Operation,

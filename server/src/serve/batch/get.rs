@@ -24,6 +24,7 @@ use crate::admission::{AnswerSpace, Limit};
 use crate::clock::Clock as _;
 use crate::context::{CallContext, Freshness};
 use crate::routing::{Backoff, Located, PartitionCall, answer_of};
+use crate::runtime::give_way;
 use crate::serve::Service;
 use crate::serve::item::stored_size;
 use crate::serve::local::Items;
@@ -317,6 +318,7 @@ impl ShareItems {
             if read.is_at_limit().map_err(ReadError::Refused)? || encoded_bytes >= SHARE_BYTES_MAX {
                 return Ok(found);
             }
+            give_way();
             let item = get(key)?;
             let size = item.as_ref().filter(|_| is_metered).map(stored_size);
             let size = size.transpose().map_err(ReadError::Refused)?;
