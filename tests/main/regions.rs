@@ -7,7 +7,8 @@ use stator_test_support::process::{
     Database, Running, directory, eventually, program, signal, texts,
 };
 
-/// Starts the clusters. Returns them with their region names.
+/// Starts the clusters. Returns them with their region names. Their working directory is deleted
+/// at that moment, which a node must survive.
 pub(crate) fn start(regions: &str) -> (Running, Vec<(Value, Database)>) {
     let dir = directory();
     let mut command = program(dir.path());

@@ -38,7 +38,8 @@ pub(crate) async fn run(dir: Arc<DataDir>, resources: Arc<Resources>, applier: A
     }
 }
 
-#[cfg(all(test, feature = "server"))]
+#[cfg(feature = "server")]
+#[cfg(test)]
 mod tests {
     use super::*;
     use crate::Node;

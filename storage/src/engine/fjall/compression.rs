@@ -15,7 +15,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use fjall::{AbstractTree, CompressionType, Keyspace};
 
 use super::reclaim::bytes_on_disk;
-use super::stored_options::{BLOCK_BYTES, compressed, is_compressed, replace};
+use super::stored_options::{BLOCK_BYTES, compressed, replace};
 use super::{FjallEngine, OpenDatabase};
 use crate::engine::{Compression, Engine as _, EngineOptions};
 use crate::error::Result;
@@ -28,7 +28,7 @@ const ATTEMPTS_QUIET: u32 = 100;
 /// The progress of an engine's switch.
 pub(super) struct CompressionSwitch {
     is_in_place: bool,
-    /// Zero until the options are stored.
+    /// The first attempt stores the options.
     attempts: AtomicU32,
     /// Locked during an attempt, because the meta tree allows only one writer.
     attempting: Mutex<()>,
@@ -47,7 +47,7 @@ impl CompressionSwitch {
 /// Opens the database like [`OpenDatabase::new`], and switches it if `options` ask for that.
 pub(super) fn open_and_switch(dir: &Path, options: &EngineOptions) -> Result<(OpenDatabase, u64)> {
     let (open, cut_bytes) = OpenDatabase::new(dir, options)?;
-    if !options.compresses || is_compressed(&open.keyspace) {
+    if !options.compresses || open.is_compressed {
         return Ok((open, cut_bytes));
     }
     // A node must start on a full disk, too.
@@ -63,7 +63,7 @@ impl FjallEngine {
     pub(super) fn compression_state(&self) -> Compression {
         let quiet = if self.switch.is_in_place { ATTEMPTS_QUIET } else { 0 };
         match self.slot.get() {
-            Ok(open) if is_compressed(&open.keyspace) => Compression::On,
+            Ok(open) if open.is_compressed => Compression::On,
             Ok(_) if self.switch.attempts.load(Ordering::Relaxed) > quiet => {
                 Compression::AtNextStart
             }
@@ -76,7 +76,12 @@ impl FjallEngine {
         let CompressionSwitch { is_in_place, attempts, attempting } = &self.switch;
         let _attempting = attempting.lock().unwrap_or_else(PoisonError::into_inner);
         let open = self.slot.get()?;
-        if is_compressed(&open.keyspace) {
+        if open.is_compressed {
+            return Ok(true);
+        }
+        // fjall panics if it creates options while the working directory is deleted.
+        if std::env::current_dir().is_err() {
+            attempts.store(ATTEMPTS_QUIET + 1, Ordering::Relaxed);
             return Ok(true);
         }
         if attempts.load(Ordering::Relaxed) == 0 {

@@ -21,7 +21,7 @@ use super::merge_plan::FILES_MAX;
 use super::merger::Merger;
 use super::slow_removal::SlowRemoval;
 use super::slow_scans::SlowScans;
-use super::stored_options::{compressed, plain};
+use super::stored_options::{compressed, is_compressed, plain};
 use super::versions::ReadSnapshots;
 use crate::engine::first_failure::FirstFailure;
 use crate::engine::{Change, EngineOptions};
@@ -57,6 +57,8 @@ pub(super) struct OpenDatabase {
     pub(super) merger: Merger,
     pub(super) keyspace: Keyspace,
     pub(super) db: Database,
+    /// Whether new sorted files are compressed.
+    pub(super) is_compressed: bool,
     /// The size at which a memtable is rotated.
     pub(super) memtable_bytes: u64,
     pub(super) slow_scans: SlowScans,
@@ -115,6 +117,7 @@ impl OpenDatabase {
         let journal_files = JournalFiles::new(data)?;
         let merger = Merger::start((&db, &keyspace), &failed, options)?;
         Ok(Self {
+            is_compressed: is_compressed(&keyspace),
             view,
             in_use_snapshots,
             commits,
