@@ -20,7 +20,7 @@ use crate::state::NodeState;
 const SMALL_BYTES_MAX: u64 = 64 << 10;
 
 /// Long work keeps the processor for this long at a time.
-const TURN: Duration = Duration::from_micros(200);
+const TURN: Duration = Duration::from_micros(50);
 
 thread_local! {
     static MAY_BLOCK: Cell<bool> = const { Cell::new(false) };
