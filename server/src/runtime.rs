@@ -19,29 +19,38 @@ use crate::state::NodeState;
 /// The most data in memory that a thread of the runtime reads in one step.
 const SMALL_BYTES_MAX: u64 = 64 << 10;
 
-/// Long work keeps the processor for this long at a time.
+/// Long work keeps the processor for at least this long at a time.
 const TURN: Duration = Duration::from_micros(50);
+/// It waits at most this many times as long as it runs, so that busy processors do not starve it.
+const WAIT_FACTOR: u32 = 4;
 
 thread_local! {
     static MAY_BLOCK: Cell<bool> = const { Cell::new(false) };
-    /// Inside [`giving_way`], when the thread last got the processor.
-    static RUNS_SINCE: Cell<Option<Instant>> = const { Cell::new(None) };
+    /// Inside [`giving_way`], when the thread's turn ends.
+    static TURN_END: Cell<Option<Instant>> = const { Cell::new(None) };
 }
 
 /// Runs long work that calls [`give_way`] often.
 pub(crate) fn giving_way<T>(work: impl FnOnce() -> T) -> T {
-    RUNS_SINCE.set(Some(Instant::now()));
+    TURN_END.set(Some(Instant::now() + TURN));
     let result = work();
-    RUNS_SINCE.set(None);
+    TURN_END.set(None);
     result
 }
 
-/// Inside [`giving_way`], offers the processor to other threads after each [`TURN`]. Otherwise, a
+/// Inside [`giving_way`], offers the processor to other threads after each turn. Otherwise, a
 /// thread with a small request would wait for the system's time slices, which take milliseconds.
 pub(crate) fn give_way() {
-    if RUNS_SINCE.get().is_some_and(|since| since.elapsed() >= TURN) {
-        std::thread::yield_now();
-        RUNS_SINCE.set(Some(Instant::now()));
+    end_turn_if_due(Instant::now, std::thread::yield_now);
+}
+
+fn end_turn_if_due(now: impl Fn() -> Instant, wait: impl FnOnce()) {
+    let Some(end) = TURN_END.get() else { return };
+    let paused = now();
+    if paused >= end {
+        wait();
+        let resumed = now();
+        TURN_END.set(Some(resumed + TURN.max((resumed - paused) / WAIT_FACTOR)));
     }
 }
 
@@ -146,5 +155,32 @@ pub(crate) async fn fatal_on_panic(
 ) {
     if AssertUnwindSafe(task).catch_unwind().await.is_err() {
         fatal(format!("{name} panicked"));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn long_work_gives_way_but_does_not_starve() {
+        // Counts the pauses in work of a thousand turns, if others keep the processor for `wait`.
+        let pauses = |wait: Duration| {
+            let (time, mut count) = (Cell::new(Instant::now()), 0);
+            for _ in 0..1000 {
+                time.set(time.get() + TURN);
+                end_turn_if_due(
+                    || time.get(),
+                    || {
+                        count += 1;
+                        time.set(time.get() + wait);
+                    },
+                );
+            }
+            count
+        };
+        assert_eq!(giving_way(|| pauses(Duration::ZERO)), 1000);
+        assert_eq!(giving_way(|| pauses(TURN * 10 * WAIT_FACTOR)), 100);
+        assert_eq!(pauses(Duration::ZERO), 0, "other work never pauses");
     }
 }
