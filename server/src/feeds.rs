@@ -17,6 +17,7 @@ use stator_replicas::Replica;
 use stator_replicas::feeds::{FeedTransport, ReadDelivery, Target};
 use stator_storage::partition::{Delivery, Follower, Merge, Merged, PartitionSpec, TableIndex};
 
+use crate::admission::ReadPool;
 use crate::catalog::state::Catalog;
 use crate::clock::Clock;
 use crate::context::Freshness;
@@ -61,7 +62,7 @@ impl FeedTransport for FeedRoutes {
             let (service, cx) = (&self.service, self.service.background_context(READ_TIMEOUT));
             let attempt = service.read_here(replica, Freshness::Strong, &cx, || {
                 let read = read.clone();
-                service.pooled(&cx, move || Ok(read()?))
+                service.pooled_in(ReadPool::Feeds, &cx, move || Ok(read()?))
             });
             match attempt.await {
                 Attempt::Done(read) => read,

@@ -88,12 +88,21 @@ pub(crate) fn overloaded() -> Error {
 /// So many large answers for each of `query_threads` are translated on threads at once.
 const ANSWERS_PER_THREAD: usize = 4;
 
+/// The threads for a long read. Feeds have their own, so that scans do not delay indexes.
+#[derive(Clone, Copy)]
+pub(crate) enum ReadPool {
+    Requests,
+    Feeds,
+}
+
 /// The limits of a node.
 pub(crate) struct Admission {
     own: NodeId,
     capacity: Capacity,
     /// Limits the concurrent long reads, such as Query and Scan pages, to `query_threads`.
     long_reads: Arc<Semaphore>,
+    /// The same limit for the reads of feeds.
+    feed_reads: Arc<Semaphore>,
     large_answers: Arc<Semaphore>,
     status_reads: Arc<Semaphore>,
     state: Arc<NodeState>,
@@ -124,6 +133,7 @@ impl Admission {
             capacity: Capacity::new(config.max_in_flight_requests, bytes_max),
             long_reads: Arc::new(Semaphore::new(config.query_threads)),
             large_answers: Arc::new(Semaphore::new(ANSWERS_PER_THREAD * config.query_threads)),
+            feed_reads: Arc::new(Semaphore::new(config.query_threads)),
             status_reads: Arc::new(Semaphore::new(STATUS_READS_MAX)),
             state,
             replicas,
@@ -157,8 +167,16 @@ impl Admission {
     ///
     /// # Errors
     /// `DeadlineExceeded` if no permit becomes free within `timeout`.
-    pub(crate) async fn long_read(&self, timeout: Duration) -> Result<OwnedSemaphorePermit> {
-        let permit = tokio::time::timeout(timeout, self.long_reads.clone().acquire_owned()).await;
+    pub(crate) async fn long_read(
+        &self,
+        pool: ReadPool,
+        timeout: Duration,
+    ) -> Result<OwnedSemaphorePermit> {
+        let permits = match pool {
+            ReadPool::Requests => &self.long_reads,
+            ReadPool::Feeds => &self.feed_reads,
+        };
+        let permit = tokio::time::timeout(timeout, permits.clone().acquire_owned()).await;
         let permit = permit.map_err(|_| {
             let what = "The request timed out before a thread was free to run it";
             Error::new(ErrorKind::DeadlineExceeded, what)

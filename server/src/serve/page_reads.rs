@@ -18,6 +18,7 @@ use stator_storage::partition::{PartitionSpec, Stop, fill_query, scan};
 use tokio::task::JoinSet;
 
 use super::disk_reads::DiskReads;
+use crate::admission::ReadPool;
 use crate::context::{CallContext, Freshness};
 use crate::routing::Attempt;
 use crate::runtime::{give_way, giving_way, is_small, run_blocking};
@@ -176,6 +177,16 @@ impl Service {
         cx: &CallContext,
         read: impl FnOnce() -> Result<T, ReadError> + Send + 'static,
     ) -> Result<T, ReadError> {
+        self.pooled_in(ReadPool::Requests, cx, read).await
+    }
+
+    /// Like [`pooled`](Self::pooled), on the threads of `pool`.
+    pub(crate) async fn pooled_in<T: Send + 'static>(
+        &self,
+        pool: ReadPool,
+        cx: &CallContext,
+        read: impl FnOnce() -> Result<T, ReadError> + Send + 'static,
+    ) -> Result<T, ReadError> {
         let (admission, left) = (self.admission.clone(), cx.left(self.clock.monotonic_ns()));
         let failed = || ReadError::Refused(Error::internal("a read failed unexpectedly"));
         // The permit belongs to a task of its own. An embedding program may stop polling this
@@ -183,7 +194,7 @@ impl Service {
         let mut task = JoinSet::new();
         let is_quick = self.is_in_memory && is_small(self.engine.as_ref());
         task.spawn(async move {
-            let permit = admission.long_read(left).await.map_err(ReadError::Refused)?;
+            let permit = admission.long_read(pool, left).await.map_err(ReadError::Refused)?;
             if is_quick {
                 return read();
             }

@@ -1,10 +1,12 @@
 //! BatchGetItem.
 
 use std::borrow::Cow;
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::future::ready;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use futures::future::join_all;
 use stator_model::api::{BatchGetItem, BatchGetItemAnswer, KeysAndAttributes};
@@ -28,6 +30,7 @@ use crate::runtime::give_way;
 use crate::serve::Service;
 use crate::serve::item::stored_size;
 use crate::serve::local::Items;
+use crate::serve::page_reads::SMALL_READ_BYTES;
 use crate::serve::pages::bytes_of;
 
 /// Up to this many items are read directly on the caller's task. Larger reads use a blocking
@@ -51,6 +54,7 @@ impl Service {
         let bytes_max = cx.answer_bytes_max().saturating_sub(around).min(BATCH_BYTES_MAX);
         // Holds the memory reservations of the items until the answer is complete.
         let mut spaces = Vec::new();
+        let inline_bytes = &AtomicUsize::new(0);
         let mut waiting = Cow::Borrowed(&request.request_items);
         let mut backoff = Backoff::new(cx);
         while !waiting.is_empty() {
@@ -72,7 +76,7 @@ impl Service {
             let mut outdated = BTreeMap::new();
             let reads = shares.iter().map(|share| async {
                 let cx = cx.for_a_part();
-                (self.get_share(share, &waiting[&share.name], &cx).await, cx)
+                (self.get_share(share, &waiting[&share.name], inline_bytes, &cx).await, cx)
             });
             let results = self.router.bundled(join_all(reads)).await;
             for (share, (result, part_cx)) in shares.iter().zip(results) {
@@ -151,23 +155,14 @@ impl Service {
         &self,
         share: &Share<Arc<PreparedGets>>,
         wanted: &KeysAndAttributes,
+        inline_bytes: &AtomicUsize,
         cx: &CallContext,
     ) -> Result<Option<ShareItems>> {
         let Share { name, part, .. } = share;
         let freshness = Freshness::of(part.consistent_read);
         let serve = |replica: Arc<Replica>, prepared: Arc<PreparedGets>| async move {
             self.fetch(&replica, || prepared.keys.iter().collect(), cx).await;
-            let read = || {
-                let (engine, spec) = (self.engine.clone(), replica.spec.clone());
-                let (prepared, space) = (prepared.clone(), self.admission.answer_space());
-                let is_metered = cx.is_metered();
-                let gets = move || {
-                    ShareItems::read(&prepared, space, is_metered, |key| {
-                        get(engine.as_ref(), &spec, key)
-                    })
-                };
-                self.read_many(part.keys.len(), gets, cx)
-            };
+            let read = || self.read_share(&replica, &prepared, inline_bytes, cx);
             self.read_items_here(&replica, freshness, Items::Keys(&prepared.keys), cx, read)
                 .await
                 .then(|found| {
@@ -201,14 +196,36 @@ impl Service {
         self.router.route(cx, locate, call).await
     }
 
-    /// Reads a few items on the caller's task, and many on a thread for long reads.
-    async fn read_many<T: Send + 'static>(
+    /// Reads a share on the caller's task while its batch is small, and otherwise as a long read.
+    /// `inline_bytes` counts what the batch has read on this task.
+    async fn read_share(
         &self,
-        count: usize,
-        read: impl FnOnce() -> Result<T, ReadError> + Send + 'static,
+        replica: &Replica,
+        prepared: &Arc<PreparedGets>,
+        inline_bytes: &AtomicUsize,
         cx: &CallContext,
-    ) -> Result<T, ReadError> {
-        if count <= INLINE_MAX { read() } else { self.pooled(cx, read).await }
+    ) -> Result<ShareItems, ReadError> {
+        let is_metered = cx.is_metered();
+        if prepared.keys.len() <= INLINE_MAX {
+            let has_skipped = Cell::new(false);
+            let found =
+                ShareItems::read(prepared, self.admission.answer_space(), is_metered, |key| {
+                    if inline_bytes.load(Ordering::Relaxed) > SMALL_READ_BYTES {
+                        has_skipped.set(true);
+                        return Ok(None);
+                    }
+                    let item = get(self.engine.as_ref(), &replica.spec, key)?;
+                    inline_bytes.fetch_add(bytes_of(item.as_slice()), Ordering::Relaxed);
+                    Ok(item)
+                });
+            if !has_skipped.get() {
+                return found;
+            }
+        }
+        let (engine, spec) = (self.engine.clone(), replica.spec.clone());
+        let (prepared, space) = (prepared.clone(), self.admission.answer_space());
+        let get = move |key: &Key| get(engine.as_ref(), &spec, key);
+        Box::pin(self.pooled(cx, move || ShareItems::read(&prepared, space, is_metered, get))).await
     }
 }
 

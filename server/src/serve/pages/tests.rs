@@ -1,7 +1,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use stator_model::api::{CreateTable, DescribeTable, PutItem, Segment, Select};
+use stator_model::api::{
+    BatchGetItem, CreateTable, DescribeTable, KeysAndAttributes, PutItem, Segment, Select,
+};
 use stator_model::schema::{KeyAttribute, TableStatus};
 use stator_model::{Answer, EncodedItem, Request};
 
@@ -263,4 +265,23 @@ async fn small_pages_do_not_wait_for_large_ones() {
     drop(threads);
     assert!(matches!(large.await, Answer::Scan(page) if page.count == 90));
     assert!(crate::testing::metric(&node, "stator_large_pages_total") > 0);
+}
+
+#[tokio::test]
+async fn a_large_batch_leaves_the_runtime_even_if_its_shares_are_small() {
+    let (node, ids) = node_with(8, 90).await;
+    let threads = u32::try_from(node.inner.config.query_threads).expect("a few");
+    let threads = node.inner.admission.block_long_reads(threads).await;
+    let read = async |count| {
+        let keys = ids.iter().take(count).map(|id| [("id".into(), id.as_str().into())].into());
+        let keys = KeysAndAttributes { keys: keys.collect(), ..KeysAndAttributes::default() };
+        let answer =
+            call(&node, BatchGetItem { request_items: [(TABLE.into(), keys)].into() }).await;
+        assert!(matches!(answer, Answer::BatchGetItem(it) if it.responses[TABLE].len() == count));
+    };
+    read(25).await;
+    let mut large = Box::pin(read(90));
+    tokio::time::timeout(Duration::from_millis(50), &mut large).await.expect_err("it waits");
+    drop(threads);
+    large.await;
 }
