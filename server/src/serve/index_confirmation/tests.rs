@@ -136,6 +136,14 @@ async fn another_node_shows_writes_and_transactions_at_once() {
     join_all(nodes.into_iter().map(Node::shutdown)).await;
 }
 
+#[tokio::test]
+async fn an_index_gets_its_writes_while_scans_have_all_query_threads() {
+    let node = single_node_with(NodeConfig { query_threads: 1, ..NodeConfig::default() }).await;
+    let _thread = node.inner.admission.block_long_reads(1).await;
+    call(&node, put(1, "new")).await.expect("written");
+    assert_eq!(call(&node, query("new")).await.expect("read").count, 1);
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn over_http_an_index_opts_in_by_a_tag() {
     let directory = tempfile::tempdir().expect("a directory");
