@@ -286,39 +286,49 @@ fn a_cluster_with_one_copy_gets_three_after_its_upgrade() {
     assert!(eventually(|| get().out.contains("kept")));
 }
 
-/// Node 3 gets no messages from node 2, and their relay, node 1, runs the released version. Version
-/// 0.1.0 cannot forward requests.
+/// The first node gets no messages from the last one, and the node between them runs the released
+/// version. Version 0.1.0 cannot forward requests.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs the released program: run scripts/upgrade.sh"]
 async fn no_request_fails_when_the_relay_node_runs_the_released_version() {
     let released = std::env::var("STATOR_RELEASED").expect("STATOR_RELEASED: a program's path");
     let Some(_ports) = RecordedPorts::take() else { return };
     let dir = directory();
-    let mut nodes = start_all(dir.path(), [Some(&released), None, None]);
-    let client = Client::connect(format!("http://{}", ADDRESSES[2])).expect("an endpoint");
+    let mut nodes = start_all(dir.path(), [None, Some(&released), None]);
+    let client = Client::connect(format!("http://{}", ADDRESSES[0])).expect("an endpoint");
     let create = client.create_table().table_name("load").partition_key("id", KeyType::N);
     create.partitions(6).send().await.expect("created");
     client.wait_until_active("load").await.expect("active");
 
-    // Node 2 must reach the catalog's leader. Node 1 has the first rank, so only it keeps that lead.
-    let database = Database::at(format!("http://{}", ADDRESSES[0]));
-    let await_leaders = || {
-        let mut status = json!(null);
-        let are_placed = eventually(|| {
-            status = status_of(&database);
-            status["catalog_leader"] == 1 && status["nodes"][1]["partitions_led"].as_u64() > Some(0)
-        });
-        assert!(are_placed, "{status}");
+    // The last node must reach the catalog, so the node between them must lead it. A stopping node
+    // hands its leaderships over.
+    let database = Database::at(format!("http://{}", ADDRESSES[1]));
+    let catalog_leader = || {
+        let status = status_of(&database);
+        status["catalog_leader"].as_u64()
     };
-    await_leaders();
+    let programs = [None, Some(released.as_str()), None];
+    let is_between = eventually(|| {
+        let Some(leader) = catalog_leader().filter(|leader| *leader != 2) else {
+            return catalog_leader() == Some(2);
+        };
+        let index = usize::try_from(leader - 1).expect("a small number");
+        assert_eq!(nodes.remove(index).terminate().0, Some(0));
+        nodes.insert(index, start(dir.path(), index, programs[index]));
+        false
+    });
+    assert!(is_between, "another node leads the catalog");
 
-    // A stopping leader prefers the last rank, which node 1 has in the partitions of node 2. So
-    // node 2 can get them back.
-    assert_eq!(nodes.remove(1).terminate().0, Some(0));
-    let mut cut_off = serve(dir.path(), 1, None);
-    cut_off.args(["--peer-address", "3=127.0.0.1:1"]);
-    nodes.push(Running::start(cut_off));
-    await_leaders();
+    assert_eq!(nodes.remove(2).terminate().0, Some(0));
+    let mut last = serve(dir.path(), 2, None);
+    last.args(["--peer-address", "1=127.0.0.1:1"]);
+    nodes.push(Running::start(last));
+    let mut status = json!(null);
+    let leads = eventually(|| {
+        status = status_of(&database);
+        status["nodes"][2]["partitions_led"].as_u64() > Some(0)
+    });
+    assert!(leads, "{status}");
     for id in 0..60 {
         client.put_item().table_name("load").item("id", id).send().await.expect("written");
         let read = client.get_item().table_name("load").key("id", id).consistent_read(true);
