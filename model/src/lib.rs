@@ -25,6 +25,8 @@
 //! - Error texts are DynamoDB's wherever DynamoDB has one, because programs match on them.
 
 pub mod api;
+#[doc(hidden)]
+pub mod backoff;
 pub mod capacity;
 pub mod codec;
 pub mod error;
