@@ -30,9 +30,10 @@
 //! - [`transactions`]: coordinates transactions, and makes requests wait for locks.
 //! - [`snapshots`]: sends, receives and installs snapshots. [`bulk`]: gives such work a low
 //!   priority.
-//! - [`feeds`]: fills global indexes and other regions. [`upkeep`]: deletes expired items and old
-//!   changes.
+//! - [`feeds`]: fills global indexes and other regions. [`upkeep`]: deletes expired items, old
+//!   changes and tombstones.
 //! - [`archive`]: uploads partitions to the backup store, and restores them.
+//! - `supervisor`: starts and stops the background work of leaders.
 //! - [`wiring`]: connects the loops. [`runtime`]: runs the tasks.
 //! - [`mailbox`], [`clock`], [`component`], [`between_writes`]: drive the loops. [`recorder`]:
 //!   reports what the loops do, for metrics and tests.
@@ -77,6 +78,8 @@ pub mod runtime;
 #[cfg(test)]
 mod scripted_engine;
 pub mod snapshots;
+#[doc(hidden)]
+pub mod supervisor;
 pub mod transactions;
 pub mod upkeep;
 pub mod views;

@@ -8,6 +8,7 @@ use stator_catalog::records::CATALOG_GROUP;
 use stator_consensus::{Config, NodeId};
 use stator_storage::engine::Engine;
 use stator_storage::log::Log;
+use stator_storage::partition::Settings;
 
 use crate::applier::{ApplyEvent, ApplyLinks, ApplyLoop, ApplyMailbox};
 use crate::damage::Inspector;
@@ -76,9 +77,12 @@ impl Resources {
         replica.is_led_by(self.own)
     }
 
-    /// The replicas that lead their partitions.
-    pub(crate) fn leaders(&self) -> impl Iterator<Item = Arc<Replica>> + Send {
-        self.replicas.matching(|replica| self.leads(replica)).into_iter()
+    /// Reads the settings of a partition. `None` if the engine fails, or the replica's data is
+    /// incomplete.
+    pub(crate) fn settings_of(&self, replica: &Replica) -> Option<Settings> {
+        let ticket = replica.data.note()?;
+        let settings = Settings::read(self.engine.as_ref(), replica.spec.group);
+        settings.ok().filter(|_| replica.data.holds(ticket))
     }
 }
 

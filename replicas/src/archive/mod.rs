@@ -19,15 +19,18 @@ use std::time::Duration;
 
 use stator_backup::{Error, Store};
 use stator_consensus::GroupId;
+use stator_model::backoff::Backoff;
 use stator_storage::partition::{ArchiveStep, PartitionOutcome, PartitionRequest, Settings};
 use tokio::sync::{Notify, Semaphore};
 
 use self::pace::Pace;
-use crate::runtime::OwnedTask;
+use crate::supervisor::{Duty, LedPartitions, Supervisor, TaskName, Tasks};
 use crate::upkeep::Upkeep;
 use crate::{Replica, lock};
 
-/// How often to check which partitions this node leads, and how much they have written.
+/// One task restores a partition, and then uploads it.
+const TASK: TaskName<'_> = ("archive", "");
+/// How often to check how much a partition has written.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The shortest and the longest pause after a failure.
 const PAUSE_MIN: Duration = Duration::from_millis(50);
@@ -127,7 +130,7 @@ impl Archives {
         lock(&self.wanted).get(&group).copied().unwrap_or(0)
     }
 
-    /// Starts tasks at once, because the settings of a partition have changed.
+    /// Wakes the waiting uploads, because the settings of a partition have changed.
     pub fn wake(&self) {
         self.has_work.notify_waiters();
     }
@@ -137,37 +140,48 @@ impl Archives {
         lock(&self.problems).get(&group).cloned()
     }
 
-    /// Runs the tasks of all partitions that this node leads, until the task is cancelled.
+    /// Adds the tasks that upload and restore partitions.
+    #[doc(hidden)]
+    pub fn add_to(self: Arc<Self>, supervisor: Supervisor, upkeep: Upkeep) -> Supervisor {
+        supervisor.with_duty(ArchiveDuty { archives: self, upkeep })
+    }
+
+    #[doc(hidden)]
+    #[deprecated = "only a node runs this, under its supervisor"]
     pub async fn run(self: Arc<Self>, upkeep: Upkeep) {
-        let node = &upkeep.node;
-        // For each partition: the applied index at which its settings were read, and its task.
-        let mut led: BTreeMap<GroupId, (u64, Option<OwnedTask>)> = BTreeMap::new();
-        loop {
-            let has_work = self.has_work.notified();
-            let mut before = std::mem::take(&mut led);
-            for replica in node.leaders() {
-                let (group, applied) = (replica.spec.group, replica.view.applied());
-                let (mut read_at, mut task) = before.remove(&group).unwrap_or_default();
-                if task.as_ref().is_some_and(OwnedTask::is_finished) {
-                    (read_at, task) = (0, None);
-                }
-                if task.is_none() && read_at != applied {
-                    let leader = Leader { archives: self.clone(), upkeep: upkeep.clone(), replica };
-                    task = leader.has_work().then(|| node.runtime.spawn_owned(leader.run()));
-                }
-                led.insert(group, (applied, task));
-            }
-            drop(before);
-            lock(&self.wanted).retain(|group, _| led.contains_key(group));
-            let works = |group: &GroupId| led.get(group).is_some_and(|(_, task)| task.is_some());
-            lock(&self.problems).retain(|group, _| works(group));
-            lock(&self.latest).retain(|group, _| works(group));
-            let oldest_ms = lock(&self.latest).values().copied().min().unwrap_or(u64::MAX);
-            let age = Duration::from_millis(node.runtime.clock.wall_ms().saturating_sub(oldest_ms));
-            node.recorder.archive(ArchiveEvent::Age(age));
-            node.runtime.timeout(POLL_INTERVAL, has_work).await;
+        self.add_to(Supervisor::new(upkeep.node.clone(), Arc::default()), upkeep).run().await;
+    }
+}
+
+/// The duty of leaders to upload and restore their partitions.
+#[derive(Clone)]
+struct ArchiveDuty {
+    archives: Arc<Archives>,
+    upkeep: Upkeep,
+}
+
+impl Duty for ArchiveDuty {
+    fn ensure_tasks(&self, replica: &Arc<Replica>, settings: &Settings, tasks: &mut Tasks<'_>) {
+        if has_work(settings) {
+            let Self { archives, upkeep } = self.clone();
+            tasks.ensure(TASK, 0, || Leader { archives, upkeep, replica: replica.clone() }.run());
         }
     }
+
+    fn after_poll(&self, led: &LedPartitions) {
+        let (archives, node) = (&self.archives, &self.upkeep.node);
+        lock(&archives.wanted).retain(|group, _| led.contains_key(group));
+        let works = |group: &GroupId| led.get(group).is_some_and(|it| it.runs(TASK));
+        lock(&archives.problems).retain(|group, _| works(group));
+        lock(&archives.latest).retain(|group, _| works(group));
+        let oldest_ms = lock(&archives.latest).values().copied().min().unwrap_or(u64::MAX);
+        let age = Duration::from_millis(node.runtime.clock.wall_ms().saturating_sub(oldest_ms));
+        node.recorder.archive(ArchiveEvent::Age(age));
+    }
+}
+
+fn has_work(settings: &Settings) -> bool {
+    settings.archive.is_some() || settings.restore.as_ref().is_some_and(|it| it.end.is_none())
 }
 
 /// Why a step has failed.
@@ -191,26 +205,18 @@ struct Leader {
 }
 
 impl Leader {
-    fn has_work(&self) -> bool {
-        self.settings().is_ok_and(|settings| {
-            settings.archive.is_some() || settings.restore.is_some_and(|it| it.end.is_none())
-        })
-    }
-
     /// Works until the partition is neither restored nor archived.
     async fn run(self) {
-        let (group, mut pause) = (self.replica.spec.group, PAUSE_MIN);
+        let (group, mut backoff) = (self.replica.spec.group, Backoff::new(PAUSE_MIN, PAUSE_MAX));
         let mut uploader = upload::Uploader::default();
-        while self.has_work() {
-            let step = async {
-                match self.settings()? {
-                    Settings { restore: Some(restore), .. } => self.restore(restore).await,
-                    Settings { archive: Some(archive), .. } => uploader.step(&self, archive).await,
-                    _ => Ok(()),
-                }
+        while let Some(settings) = self.settings().ok().filter(has_work) {
+            let step = match settings {
+                Settings { restore: Some(restore), .. } => self.restore(restore).await,
+                Settings { archive: Some(archive), .. } => uploader.step(&self, archive).await,
+                _ => Ok(()),
             };
-            let Err(failure) = step.await else {
-                pause = PAUSE_MIN;
+            let Err(failure) = step else {
+                backoff.reset();
                 continue;
             };
             if let Failure::Store(error) = failure {
@@ -220,15 +226,12 @@ impl Leader {
                     tracing::warn!(table, group = group.0, %error, "the backup store fails: will retry");
                 }
             }
-            self.upkeep.node.runtime.sleep(pause).await;
-            pause = (2 * pause).min(PAUSE_MAX);
+            self.upkeep.node.runtime.sleep(backoff.next_pause()).await;
         }
     }
 
     fn settings(&self) -> Result<Settings, Failure> {
-        let ticket = self.replica.data.note().ok_or(Failure::Replica)?;
-        let settings = Settings::read(self.upkeep.node.engine.as_ref(), self.replica.spec.group);
-        settings.ok().filter(|_| self.replica.data.holds(ticket)).ok_or(Failure::Replica)
+        self.upkeep.node.settings_of(&self.replica).ok_or(Failure::Replica)
     }
 
     fn store(&self) -> Result<&dyn Store, Error> {

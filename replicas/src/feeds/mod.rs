@@ -2,17 +2,17 @@
 //! leader in the same way, a little later than the write.
 //!
 //! - `sending`: sends the existing items, and then each change.
-//! - `tombstones`: tracks the initial sync of regions, and removes tombstones that no region needs.
+//! - `initial_sync`: checks whether a new region has all existing items.
 //! - [`FeedProgress`]: the replication progress of each receiver. [`FeedSignals`]: wakes feeds, and
 //!   lets readers wait for them.
 //!
 //! `storage::partition` decides what is sent ([`feed`](stator_storage::partition::feed)) and how it
 //! is merged ([`Merge`]).
 
+mod initial_sync;
 mod progress;
-pub(crate) mod sending;
+mod sending;
 mod signals;
-pub(crate) mod tombstones;
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -21,9 +21,11 @@ use futures::future::BoxFuture;
 use stator_model::Result;
 use stator_storage::partition::{Delivery, Follower, Merge, Merged, PartitionSpec};
 
+pub use self::initial_sync::is_seeded;
+pub(crate) use self::initial_sync::is_whole;
 pub use self::progress::{FeedProgress, Receiver, ReplicationState};
+pub(crate) use self::sending::FeedDuty;
 pub use self::signals::FeedSignals;
-pub use self::tombstones::is_seeded;
 use crate::Replica;
 
 /// A partition of a global index or of another region, to which a feed sends writes.

@@ -2,18 +2,16 @@
 //! other regions.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Mutex;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, Mutex};
 
 use stator_consensus::GroupId;
 use stator_storage::item::Region;
 use stator_storage::partition::{OtherRegion, TableIndex};
 
-use crate::lock;
-use tokio::sync::Notify;
-
-use crate::Replicas;
+use crate::supervisor::Rechecks;
+use crate::{Replicas, lock};
 
 /// The state of a node's feeds.
 #[derive(Default)]
@@ -22,13 +20,11 @@ pub struct FeedProgress {
     pub(super) progress: Mutex<FeedStatuses>,
     /// Held during an index backfill step. Only one feed backfills at a time, to limit the impact
     /// on clients.
-    pub(super) copying: tokio::sync::Mutex<()>,
+    pub(super) backfill: tokio::sync::Mutex<()>,
     /// The replication states of the partitions that this node leads.
-    pub(super) states: Mutex<BTreeMap<GroupId, ReplicationState>>,
-    /// The partitions whose feeds should be started or stopped without delay.
-    pub(super) reconfigured: Mutex<BTreeSet<GroupId>>,
-    /// Notified when `reconfigured` grows.
-    pub(super) has_reconfigured: Notify,
+    pub(crate) states: Mutex<BTreeMap<GroupId, ReplicationState>>,
+    /// Wakes the supervisor.
+    pub(crate) rechecks: Arc<Rechecks>,
     /// The partitions that refuse writes until their indexes have caught up.
     paused_writes: Mutex<BTreeSet<GroupId>>,
     /// The size of `paused_writes`, readable without the lock.
@@ -73,10 +69,9 @@ pub(crate) struct FeedStatus {
 }
 
 impl FeedProgress {
-    /// Starts and stops the feeds of a partition at once, because its settings have changed.
+    /// Starts and stops the tasks of a partition at once, because its settings or leader are new.
     pub fn reconfigure(&self, group: GroupId) {
-        lock(&self.reconfigured).insert(group);
-        self.has_reconfigured.notify_one();
+        self.rechecks.add(group);
     }
 
     /// Returns the progress of replicating `group` to another region: the minimum over the

@@ -7,6 +7,7 @@
 //! of the index waits for them. After a failure, the feed waits and then asks for the position
 //! again.
 
+mod backfill;
 mod shared;
 mod status;
 mod tasks;
@@ -20,6 +21,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::try_join_all;
 use stator_catalog::indexes::ENTRIES;
+use stator_model::backoff::Backoff;
 use stator_model::{Error, ErrorKind, Result};
 use stator_storage::engine::Reader;
 use stator_storage::item::Region;
@@ -29,20 +31,15 @@ use stator_storage::partition::{
 };
 use tokio::sync::futures::Notified;
 
+use self::backfill::{BackfillPermit, PERMIT_TIME_MAX};
 use self::shared::Shared;
+pub(crate) use self::tasks::FeedDuty;
 use self::tasks::FeedSpec;
-pub(crate) use self::tasks::run;
 use super::{FeedProgress, FeedTransport, Target};
 use crate::lock;
-use crate::runtime::{Instant, Runtime, until};
+use crate::runtime::until;
 use crate::{Replica, Resources};
 
-/// After an index backfill step, all backfills on the node pause for this multiple of the step's
-/// duration, to leave capacity for clients.
-const REST_FACTOR: u32 = 4;
-const REST_MAX: Duration = Duration::from_secs(1);
-/// How long a feed holds the backfill permit while it waits for a delivery to finish.
-const COPY_TIME_MAX: Duration = Duration::from_secs(1);
 /// How long an idle feed keeps the changes that it has read for the other feeds of its index.
 const SHARED_FOR: Duration = Duration::from_millis(100);
 /// How long to batch changes for another region under continuous writes, because each delivery
@@ -76,37 +73,10 @@ struct Feeder {
     has_advanced: AtomicBool,
 }
 
-/// The permit to backfill an index. Only one feed of a node holds it at a time.
-struct CopyPermit<'a> {
-    begun: Instant,
-    held: tokio::sync::MutexGuard<'a, ()>,
-}
-
-impl<'a> CopyPermit<'a> {
-    /// Waits for the backfill permit. Returns `None` for a feed to a region, which needs no permit
-    /// because it mostly waits for the network.
-    async fn take(feeder: &'a Feeder) -> Option<Self> {
-        if !feeder.is_index() {
-            return None;
-        }
-        let held = feeder.feeds.copying.lock().await;
-        Some(Self { begun: feeder.node.runtime.now(), held })
-    }
-
-    /// Pauses in proportion to how long the permit was held, and then releases it. Skips the pause
-    /// if the feed `lags` behind current writes.
-    async fn end(self, runtime: &Runtime, lags: bool) {
-        if !lags {
-            runtime.sleep((REST_FACTOR * runtime.since(self.begun)).min(REST_MAX)).await;
-        }
-        drop(self.held);
-    }
-}
-
 impl Feeder {
     async fn run(self) {
         let runtime = &self.node.runtime;
-        let mut pause = FAILED_MIN;
+        let mut backoff = Backoff::new(FAILED_MIN, FAILED_MAX);
         loop {
             let begun = runtime.now();
             let Err(error) = self.feed().await else { return };
@@ -114,8 +84,7 @@ impl Feeder {
             tracing::debug!(group, ?to, %error, "cannot replicate to another region or an index: will retry");
             self.record_failure();
             let has_advanced = self.has_advanced.swap(false, Ordering::Relaxed);
-            pause = next_pause(pause, has_advanced, runtime.since(begun));
-            runtime.sleep(pause).await;
+            runtime.sleep(next_pause(&mut backoff, has_advanced, runtime.since(begun))).await;
         }
     }
 
@@ -158,7 +127,7 @@ impl Feeder {
         let (mut turn, mut lags) = (None, false);
         loop {
             if let Some(turn) = turn.take() {
-                CopyPermit::end(turn, runtime, lags).await;
+                BackfillPermit::end(turn, runtime, lags).await;
             }
             let is_old = runtime.since(delivered_at) >= patience;
             // Listen before reading the state, so that no event in between is lost.
@@ -180,7 +149,7 @@ impl Feeder {
                 }
                 None => {
                     if place.as_ref().is_some_and(|place| place.copying.is_some()) {
-                        turn = CopyPermit::take(self).await;
+                        turn = BackfillPermit::take(self).await;
                     }
                     read_at = runtime.now();
                     let Some(delivery) = self.next(&target, place.clone()).await? else {
@@ -211,7 +180,7 @@ impl Feeder {
             turn = turn.filter(|_| !versions.is_empty());
             known = {
                 let mut delivered = pin!(self.deliver_all(&mut target, &known, source, versions));
-                match runtime.timeout(COPY_TIME_MAX, &mut delivered).await {
+                match runtime.timeout(PERMIT_TIME_MAX, &mut delivered).await {
                     Some(known) => known?,
                     // The receiver is slow. Release the backfill permit before waiting further, so
                     // that other feeds can continue.
@@ -349,8 +318,11 @@ fn position_of(known: &Source) -> Option<FeedPlace> {
 
 /// The pause after an attempt that has failed after `lasted`. A busy receiver refuses a delivery now
 /// and then, and a growing pause would let the lag grow, too.
-fn next_pause(last: Duration, has_advanced: bool, lasted: Duration) -> Duration {
-    if has_advanced || lasted > 2 * FAILED_MAX { FAILED_MIN } else { (2 * last).min(FAILED_MAX) }
+fn next_pause(backoff: &mut Backoff, has_advanced: bool, lasted: Duration) -> Duration {
+    if has_advanced || lasted > 2 * FAILED_MAX {
+        backoff.reset();
+    }
+    backoff.next_pause()
 }
 
 #[cfg(test)]
@@ -359,9 +331,11 @@ mod tests {
 
     #[test]
     fn the_pause_grows_only_while_a_feed_does_not_advance() {
-        assert_eq!(next_pause(FAILED_MIN, false, Duration::ZERO), 2 * FAILED_MIN);
-        assert_eq!(next_pause(FAILED_MAX, false, Duration::ZERO), FAILED_MAX);
-        assert_eq!(next_pause(FAILED_MAX, true, Duration::ZERO), FAILED_MIN);
-        assert_eq!(next_pause(FAILED_MAX, false, 3 * FAILED_MAX), FAILED_MIN);
+        let mut backoff = Backoff::new(FAILED_MIN, FAILED_MAX);
+        let pause = |(has_advanced, seconds)| {
+            next_pause(&mut backoff, has_advanced, Duration::from_secs(seconds)).as_millis()
+        };
+        let attempts = [(false, 0), (false, 0), (true, 0), (false, 10), (false, 11)];
+        assert_eq!(attempts.map(pause), [100, 200, 100, 200, 100]);
     }
 }

@@ -108,4 +108,4 @@ fn report_engine_failure(applier: &ApplyMailbox, error: &stator_storage::Error) 
 }
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

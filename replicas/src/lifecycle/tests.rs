@@ -45,7 +45,7 @@ impl Executor for Tokio {
 }
 
 /// A node in memory, without peers. Its host and its applier run until it is dropped.
-pub(super) struct TestNode {
+pub(crate) struct TestNode {
     lifecycle: Arc<Lifecycle>,
     engine: Arc<MemoryEngine>,
     disk: CrashDisk,
@@ -53,12 +53,16 @@ pub(super) struct TestNode {
 }
 
 impl TestNode {
-    pub(super) fn start() -> Self {
+    pub(crate) fn start() -> Self {
         Self::start_on(Arc::new(MemoryEngine::volatile()))
     }
 
     pub(super) fn start_on(engine: Arc<MemoryEngine>) -> Self {
         Self::open(engine, CrashDisk::new())
+    }
+
+    pub(crate) fn resources(&self) -> Arc<Resources> {
+        self.node.clone()
     }
 
     /// A copy of what the log has synced.
@@ -138,7 +142,7 @@ impl Drop for TestNode {
     }
 }
 
-pub(super) async fn wait_for(what: &str, holds: impl Fn() -> bool) {
+pub(crate) async fn wait_for(what: &str, holds: impl Fn() -> bool) {
     let deadline = tokio::time::Instant::now() + Duration::from_secs(30);
     while !holds() {
         assert!(tokio::time::Instant::now() < deadline, "timed out waiting for {what}");
@@ -181,12 +185,12 @@ async fn ensure(lifecycle: &Lifecycle) -> Result<(), String> {
 }
 
 /// Returns the group id of partition `number` of the test table `films`.
-pub(super) const fn group(number: u64) -> GroupId {
+pub(crate) const fn group(number: u64) -> GroupId {
     GroupId(9 << 32 | number)
 }
 
 /// Describes the only replica of partition `number` of the test table `films`.
-pub(super) fn spec(number: u64) -> PartitionSpec {
+pub(crate) fn spec(number: u64) -> PartitionSpec {
     let id = KeyAttribute { name: "id".to_owned(), key_type: KeyType::S };
     PartitionSpec {
         group: group(number),
@@ -218,7 +222,7 @@ async fn a_refused_replica_does_not_block_the_creation_of_others() {
     lifecycle.create_replicas(specs(), true).await.expect_err("no replica should be recreated");
 }
 
-pub(super) const fn founding(spec: PartitionSpec) -> NewReplica {
+pub(crate) const fn founding(spec: PartitionSpec) -> NewReplica {
     NewReplica { spec, has_founders: true }
 }
 

@@ -11,6 +11,7 @@ use stator_consensus::GroupId;
 use stator_storage::partition::transactions::{AttemptId, CommitRecord, Step, tokens};
 
 use super::{TOKEN_LIFE, TransactionEvent, Transactions};
+use crate::supervisor::{Leaderships, Supervisor};
 use crate::{Replica, Resources};
 
 /// The pause between two passes. What two passes have seen is old.
@@ -32,14 +33,39 @@ const FIRST_TOKEN_PAUSE: Duration = Duration::from_secs(5);
 type Seen = BTreeSet<(GroupId, AttemptId)>;
 
 impl Transactions {
-    /// Releases old locks and deletes old commit records, until the task is cancelled.
+    /// Adds the rounds that release old locks and delete old tokens.
+    #[doc(hidden)]
+    pub fn add_to(self, supervisor: Supervisor, node: Arc<Resources>) -> Supervisor {
+        supervisor
+            .with_round("the release of old locks", |led| self.clone().sweep_locks(led))
+            .with_round("the removal of tokens", |led| self.sweep_tokens(node, led))
+    }
+
+    #[doc(hidden)]
+    #[deprecated = "only a node runs this, under its supervisor"]
     pub async fn sweep(self, node: Arc<Resources>) {
+        let supervisor = Supervisor::new(node, Arc::default());
+        supervisor.with_round("locks", |led| self.sweep_locks(led)).run().await;
+    }
+
+    #[doc(hidden)]
+    #[deprecated = "only a node runs this, under its supervisor"]
+    pub async fn forget_tokens(self, node: Arc<Resources>) {
+        let supervisor = Supervisor::new(node.clone(), Arc::default());
+        supervisor.with_round("tokens", |led| self.sweep_tokens(node, led)).run().await;
+    }
+
+    /// Releases old locks and deletes old commit records, until the task is cancelled.
+    async fn sweep_locks(self, led: Leaderships) {
         let mut seen = Seen::new();
         loop {
             self.runtime.sleep(INTERVAL).await;
             let before = std::mem::take(&mut seen);
+            let mut locked = led.all();
+            locked.retain(|it| it.replica.locks.has_records());
             let (mut sweeps, mut old_locks) = (Vec::new(), 0);
-            for replica in node.replicas.matching(|replica| replica.locks.has_records()) {
+            for leadership in &locked {
+                let replica = &leadership.replica;
                 let mut is_old = |attempt| {
                     seen.insert((replica.spec.group, attempt));
                     before.contains(&(replica.spec.group, attempt))
@@ -50,8 +76,8 @@ impl Transactions {
                 old_locks += owners.iter().map(|(_, locks)| locks).sum::<usize>();
                 self.rotate(&mut owners);
                 let this = &self;
-                sweeps.push(async move {
-                    let (replica, deadline_ns) = (&replica, this.after(STEP_TIMEOUT));
+                sweeps.push(leadership.run(async move {
+                    let deadline_ns = this.after(STEP_TIMEOUT);
                     let resolve = |(owner, _)| async move {
                         drop(this.resolve(replica, &owner, deadline_ns).await);
                     };
@@ -59,7 +85,7 @@ impl Transactions {
                         .for_each_concurrent(ATTEMPTS_AT_ONCE, resolve)
                         .await;
                     this.finish_commits(replica, commits).await;
-                });
+                }));
             }
             self.service.record(TransactionEvent::OldLocks(old_locks));
             join_all(sweeps).await;
@@ -95,12 +121,12 @@ impl Transactions {
     }
 
     /// Deletes old tokens, until the task is cancelled.
-    pub async fn forget_tokens(self, node: Arc<Resources>) {
+    async fn sweep_tokens(self, node: Arc<Resources>, led: Leaderships) {
         let mut pause = FIRST_TOKEN_PAUSE;
         loop {
             self.runtime.sleep(std::mem::replace(&mut pause, TOKEN_INTERVAL)).await;
-            for replica in node.leaders() {
-                self.forget_tokens_of(&node, &replica).await;
+            for leadership in led.all() {
+                leadership.run(self.forget_tokens_of(&node, &leadership.replica)).await;
             }
         }
     }

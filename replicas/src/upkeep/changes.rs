@@ -1,6 +1,7 @@
 //! Deletes the changes that no stream, region, index or archive needs any more, in the partitions
 //! that this node leads.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,6 +10,7 @@ use stator_storage::partition::{
 };
 
 use crate::Replica;
+use crate::supervisor::Leaderships;
 use crate::upkeep::Upkeep;
 
 /// The longest pause between two passes that delete old changes.
@@ -37,7 +39,7 @@ pub struct ChangeRetention {
 
 /// Periodically trims the change logs of the partitions that this node leads, until the task is
 /// cancelled.
-pub(crate) async fn run(upkeep: Arc<Upkeep>) {
+pub(super) async fn run(upkeep: Upkeep, led: Leaderships) {
     let node = &upkeep.node;
     let often = upkeep.retention.age / CHECKS_PER_RETENTION;
     let pause = INTERVAL.min(often).max(Duration::from_millis(50));
@@ -53,12 +55,12 @@ pub(crate) async fn run(upkeep: Arc<Upkeep>) {
                 log.changes > 0 && node.leads(&replica)
             })
         });
-        let (mut logs, mut kept) = (Vec::new(), 0);
+        let (mut logs, mut kept) = (BTreeMap::new(), 0);
         for replica in node.replicas.all() {
             match ChangeLog::read(node.engine.as_ref(), replica.spec.group) {
                 Ok(log) if log.changes > 0 => {
                     kept += log.size_bytes;
-                    logs.push((replica, log.size_bytes));
+                    logs.insert(replica.spec.group, log.size_bytes);
                 }
                 Ok(_) => {}
                 Err(error) => {
@@ -79,13 +81,14 @@ pub(crate) async fn run(upkeep: Arc<Upkeep>) {
             shrunk = node.runtime.now();
         }
         let small = kept / (2 * logs.len().max(1) as u64);
-        for (replica, bytes) in logs {
+        for leadership in led.all() {
+            let Some(&bytes) = logs.get(&leadership.replica.spec.group) else { continue };
             let most = if shrinks && bytes > small {
                 budget.min(bytes - bytes / SHRINK_DIVISOR)
             } else {
                 budget
             };
-            trim(&upkeep, &replica, most).await;
+            leadership.run(trim(&upkeep, &leadership.replica, most)).await;
         }
     }
 }

@@ -14,12 +14,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use stator_consensus::GroupId;
 use stator_storage::Result;
 use stator_storage::engine::{Direction, Engine};
 use stator_storage::partition::{Expiry, PartitionRequest, PartitionSpec, Settings, expiry};
 
 use crate::Replica;
+use crate::supervisor::Leaderships;
 use crate::upkeep::Upkeep;
 
 /// The pause before the next check once all expired items are deleted.
@@ -49,23 +49,20 @@ struct Progress {
 }
 
 /// Deletes expired items in the partitions that this node leads, until the task is cancelled.
-pub(crate) async fn run(upkeep: Arc<Upkeep>) {
+pub(super) async fn run(upkeep: Upkeep, led: Leaderships) {
     let node = &upkeep.node;
-    let mut partitions: BTreeMap<GroupId, Progress> = BTreeMap::new();
+    let mut partitions = BTreeMap::new();
     // Wait before the first pass, so that the node has time to compare its clock with the other
     // nodes' clocks.
     node.runtime.sleep(INTERVAL).await;
     loop {
         let mut is_done = true;
-        let mut led = BTreeMap::new();
-        for replica in node.leaders() {
-            // A partition that this node has just begun to lead has no saved progress, so its whole
-            // queue is scanned.
-            let mut progress = partitions.remove(&replica.spec.group).unwrap_or_default();
-            is_done &= expire_partition(&upkeep, &replica, &mut progress).await;
-            led.insert(replica.spec.group, progress);
+        // A new leadership has no saved progress, so its whole queue is scanned.
+        partitions = led.configured(partitions);
+        for (leadership, progress) in partitions.values_mut() {
+            let step = expire_partition(&upkeep, &leadership.replica, progress);
+            is_done &= leadership.run(step).await.unwrap_or(true);
         }
-        partitions = led;
         if is_done {
             node.runtime.sleep(INTERVAL).await;
         }

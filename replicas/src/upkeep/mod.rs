@@ -1,9 +1,9 @@
-//! The background work of a partition's leader: [`expiry`] deletes expired items, and [`changes`]
-//! deletes old changes of streams. [`Upkeep::tasks`] also contains the tasks of
-//! [`feeds`](crate::feeds).
+//! Deletes what the partitions of this node's leaders do not need: expired items ([`expiry`]), old
+//! [`changes`], and `tombstones`.
 
 pub mod changes;
 pub mod expiry;
+mod tombstones;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,7 +14,8 @@ use stator_storage::compression::Compression;
 use stator_storage::partition::{PartitionOutcome, PartitionRequest};
 
 use self::changes::ChangeRetention;
-use crate::feeds::{FeedProgress, FeedTransport, sending, tombstones};
+use crate::feeds::{FeedDuty, FeedProgress, FeedTransport};
+use crate::supervisor::Supervisor;
 use crate::{Replica, Resources};
 
 /// The services of a node that background work needs.
@@ -35,7 +36,9 @@ pub trait UpkeepService: Send + Sync + 'static {
     /// the nodes' clocks disagree.
     fn older_than(&self, age: Duration) -> Option<u64>;
     /// The compression that all nodes can read.
-    fn compression(&self) -> Compression;
+    fn compression(&self) -> Compression {
+        Compression::Off
+    }
 }
 
 /// Maintains the partitions that this node leads.
@@ -48,18 +51,24 @@ pub struct Upkeep {
 }
 
 impl Upkeep {
+    /// Creates a supervisor that runs the upkeep and the feeds.
+    #[doc(hidden)]
+    pub fn supervisor(&self, transport: Arc<dyn FeedTransport>) -> Supervisor {
+        Supervisor::new(self.node.clone(), self.feeds.rechecks.clone())
+            .with_duty(FeedDuty { node: self.node.clone(), feeds: self.feeds.clone(), transport })
+            .with_round("the trimming of changes", |led| changes::run(self.clone(), led))
+            .with_round("the expiry of items", |led| expiry::run(self.clone(), led))
+            .with_round("the removal of tombstones", |led| tombstones::run(self.clone(), led))
+    }
+
     /// Returns the tasks with their names. Each runs until it is cancelled.
+    #[doc(hidden)]
+    #[deprecated = "only a node runs this, under its supervisor"]
     pub fn tasks(
         self,
         transport: Arc<dyn FeedTransport>,
     ) -> [(&'static str, BoxFuture<'static, ()>); 4] {
-        let feeds = sending::run(self.node.clone(), self.feeds.clone(), transport);
-        let upkeep = Arc::new(self);
-        [
-            ("the trimming of changes", changes::run(upkeep.clone()).boxed()),
-            ("the expiry of items", expiry::run(upkeep.clone()).boxed()),
-            ("the removal of tombstones", tombstones::run(upkeep).boxed()),
-            ("the feeds", feeds.boxed()),
-        ]
+        let tasks = self.supervisor(transport).into_tasks().try_into();
+        tasks.unwrap_or_else(|_| unreachable!("there are three rounds and the supervisor"))
     }
 }

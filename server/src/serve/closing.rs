@@ -103,6 +103,8 @@ impl Service {
                 return Attempt::Done(Err(other_answer()));
             };
             self.archives.want(replica.spec.group, moment_ms);
+            // This node may have just become the leader.
+            self.feeds.reconfigure(replica.spec.group);
             Attempt::Done(Ok(closed.clock_ms))
         })
     }

@@ -221,22 +221,22 @@ impl World {
             feeds: Arc::default(),
             retention: self.plan.retention,
         };
-        upkeep.clone().tasks(endpoint.clone()).into_iter().for_each(|(_, task)| world.spawn(task));
+        let mut supervisor = upkeep.supervisor(endpoint.clone());
+        if self.plan.layout.backups {
+            supervisor = self.archives(world).add_to(supervisor, upkeep);
+        }
+        if self.plan.transactions {
+            supervisor = endpoint.transactions().add_to(supervisor, resources.clone());
+        }
+        supervisor.into_tasks().into_iter().for_each(|(_, task)| world.spawn(task));
         world.start(outgoing::run(
             resources.clone(),
             loops.applier.clone(),
             endpoint.clone(),
             orders,
         ));
-        if self.plan.layout.backups {
-            world.start(self.archives(world).run(upkeep));
-        }
         world.start(endpoint.clone().control_catalog());
         world.start(endpoint.clone().follow_catalog());
-        if self.plan.transactions {
-            world.start(endpoint.transactions().sweep(resources.clone()));
-            world.start(endpoint.transactions().forget_tokens(resources.clone()));
-        }
         if self.plan.layout.moves {
             world.start(endpoint.clone().move_replicas(self.plan.loss.is_some()));
         }

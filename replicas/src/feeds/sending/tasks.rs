@@ -1,98 +1,49 @@
-//! Starts and stops feeds: one for each region and index that receives the writes of a partition
-//! that is led here.
+//! Names the feeds of a partition: one for each region and index that receives its writes.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use stator_catalog::indexes::ITEMS;
-use stator_catalog::records::CATALOG_GROUP;
-use stator_consensus::GroupId;
 use stator_storage::item::Region;
 use stator_storage::partition::{Follower, Settings};
 
 use super::Feeder;
 use crate::feeds::{FeedProgress, FeedTransport, Receiver};
-use crate::lock;
-use crate::runtime::OwnedTask;
-use crate::{Replica, Resources};
+use crate::supervisor::{Duty, LedPartitions, TaskName, Tasks};
+use crate::{Replica, Resources, lock};
 
-/// How often to check which partitions this node leads. New settings do not wait for it.
-const POLL_INTERVAL: Duration = Duration::from_millis(200);
-
-/// The feeds of a partition that this node leads.
-#[derive(Default)]
-struct RunningFeeds {
-    /// The applied index at which the partition's settings were read.
-    applied: u64,
-    /// The tasks, by receiver and epoch.
-    tasks: BTreeMap<(Receiver, u64), OwnedTask>,
+/// The duty of leaders to feed indexes and other regions.
+#[derive(Clone)]
+pub(crate) struct FeedDuty {
+    pub(crate) node: Arc<Resources>,
+    pub(crate) feeds: Arc<FeedProgress>,
+    pub(crate) transport: Arc<dyn FeedTransport>,
 }
 
-/// Runs the feeds of all partitions that this node leads, until the task is cancelled.
-pub(crate) async fn run(
-    node: Arc<Resources>,
-    feeds: Arc<FeedProgress>,
-    transport: Arc<dyn FeedTransport>,
-) {
-    let runtime = &node.runtime;
-    let mut led: BTreeMap<GroupId, RunningFeeds> = BTreeMap::new();
-    let mut polled = runtime.now();
-    loop {
-        let left = POLL_INTERVAL.saturating_sub(runtime.since(polled));
-        let is_due = left.is_zero()
-            || runtime.timeout(left, feeds.has_reconfigured.notified()).await.is_none();
-        let groups = std::mem::take(&mut *lock(&feeds.reconfigured));
-        let mut replicas: Vec<_> = match is_due {
-            true => node.leaders().collect(),
-            false => groups.into_iter().filter_map(|group| node.replicas.get(group)).collect(),
-        };
-        replicas.retain(|replica| {
-            node.leads(replica) && replica.spec.group != CATALOG_GROUP && !replica.spec.is_index()
-        });
-        for replica in &replicas {
-            led.entry(replica.spec.group).or_default().update(&node, replica, |to| {
-                let (feeds, transport, replica) =
-                    (feeds.clone(), transport.clone(), replica.clone());
-                let shared = tokio::sync::Mutex::default();
-                Feeder {
-                    node: node.clone(),
-                    feeds,
-                    transport,
-                    replica,
-                    to,
-                    shared,
-                    has_advanced: false.into(),
-                }
-            });
+impl Duty for FeedDuty {
+    fn ensure_tasks(&self, replica: &Arc<Replica>, settings: &Settings, tasks: &mut Tasks<'_>) {
+        if replica.spec.is_index() {
+            return;
         }
-        if is_due {
-            polled = runtime.now();
-            led.retain(|group, _| replicas.binary_search_by_key(group, |it| it.spec.group).is_ok());
-            lock(&feeds.progress).retain(|(group, to), _| {
-                led.get(group).is_some_and(|it| it.tasks.keys().any(|(name, _)| name == to))
+        for to in feeds_in(settings) {
+            tasks.ensure(task_name(&to.name), to.epoch, || {
+                let Self { node, feeds, transport } = self.clone();
+                let (replica, to) = (replica.clone(), to.clone());
+                let (shared, has_advanced) = Default::default();
+                Feeder { node, feeds, transport, replica, to, shared, has_advanced }.run()
             });
         }
     }
+
+    fn after_poll(&self, led: &LedPartitions) {
+        lock(&self.feeds.progress)
+            .retain(|(group, to), _| led.get(group).is_some_and(|it| it.runs(task_name(to))));
+    }
 }
 
-impl RunningFeeds {
-    /// Starts and stops tasks until they match the partition's settings.
-    fn update(&mut self, node: &Resources, replica: &Replica, feeder: impl Fn(FeedSpec) -> Feeder) {
-        let applied = replica.view.applied();
-        if applied == self.applied && !self.tasks.values().any(OwnedTask::is_finished) {
-            return;
-        }
-        self.applied = applied;
-        // Treat unreadable settings as having no feeds. Writes to the partition report the error.
-        let settings = Settings::read(node.engine.as_ref(), replica.spec.group).unwrap_or_default();
-        let mut before = std::mem::take(&mut self.tasks);
-        for to in feeds_in(&settings) {
-            let name = (to.name.clone(), to.epoch);
-            let task = before.remove(&name).filter(|task| !task.is_finished());
-            self.tasks
-                .insert(name, task.unwrap_or_else(|| node.runtime.spawn_owned(feeder(to).run())));
-        }
+fn task_name(to: &Receiver) -> TaskName<'_> {
+    match to {
+        Receiver::Region(name) => ("region", name.as_str()),
+        Receiver::Index(name) => ("index", name),
     }
 }
 

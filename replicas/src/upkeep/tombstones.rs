@@ -10,17 +10,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use stator_catalog::records::CATALOG_GROUP;
-use stator_consensus::GroupId;
-use stator_storage::engine::Engine;
-use stator_storage::partition::{
-    Heard, OtherRegion, PartitionRequest, PartitionSpec, Settings, Sources, source, tombstone,
-};
+use stator_storage::partition::{Heard, PartitionRequest, Settings, source, tombstone};
 
-use super::progress::ReplicationState;
-use crate::Replica;
-use crate::lock;
+use crate::feeds::{ReplicationState, is_whole};
+use crate::supervisor::Leaderships;
 use crate::upkeep::Upkeep;
+use crate::{Replica, lock};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum number of log entries that one pass writes to remove a partition's tombstones.
@@ -39,22 +34,15 @@ struct Progress {
 }
 
 /// Maintains the partitions that this node leads, until the task is cancelled.
-pub(crate) async fn run(upkeep: Arc<Upkeep>) {
-    let node = &upkeep.node;
-    let mut partitions: BTreeMap<GroupId, Progress> = BTreeMap::new();
+pub(super) async fn run(upkeep: Upkeep, led: Leaderships) {
+    let mut partitions = BTreeMap::new();
     loop {
-        node.runtime.sleep(POLL_INTERVAL).await;
-        let mut led = BTreeMap::new();
-        for replica in node.leaders() {
-            let group = replica.spec.group;
-            if group != CATALOG_GROUP {
-                let mut seen = partitions.remove(&group).unwrap_or_default();
-                maintain_partition(&upkeep, &replica, &mut seen).await;
-                led.insert(group, seen);
-            }
+        upkeep.node.runtime.sleep(POLL_INTERVAL).await;
+        partitions = led.configured(partitions);
+        for (leadership, seen) in partitions.values_mut() {
+            leadership.run(maintain_partition(&upkeep, &leadership.replica, seen)).await;
         }
-        lock(&upkeep.feeds.states).retain(|group, _| led.contains_key(group));
-        partitions = led;
+        lock(&upkeep.feeds.states).retain(|group, _| partitions.contains_key(group));
     }
 }
 
@@ -128,18 +116,4 @@ async fn remove_tombstones(
         None => seen.until = until,
     }
     seen.rest.is_some()
-}
-
-/// Whether the initial sync of a partition is complete now. False if the engine cannot be read.
-pub fn is_seeded(engine: &dyn Engine, spec: &PartitionSpec) -> bool {
-    let regions = Settings::read(engine, spec.group).ok().and_then(|settings| settings.regions);
-    let sources = source::read(engine, spec).ok();
-    regions.zip(sources).is_some_and(|(regions, sources)| is_whole(&sources, &regions.others, spec))
-}
-
-/// Whether the initial sync is complete. New regions do not count: they have nothing that the
-/// others lack.
-fn is_whole(sources: &Sources, others: &[OtherRegion], spec: &PartitionSpec) -> bool {
-    let mut old = others.iter().filter(|other| !other.is_new);
-    old.all(|other| source::heard(sources, other, spec).is_whole)
 }

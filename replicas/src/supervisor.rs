@@ -1,0 +1,129 @@
+//! Starts and stops the background work of the partitions that this node leads. There are two kinds:
+//!
+//! - A `Duty` has tasks for each partition whose settings ask for them: feeds and archives.
+//! - A round is one task that visits all partitions: expiry, trimming, tombstones, locks and tokens.
+//!   So an idle partition needs no timer, and the round bounds the work of the whole node.
+//!
+//! # Invariants
+//! - All work for a partition is cancelled when its `Leadership` ends. So it may end at any point.
+//! - The supervisor notices a change up to `POLL_INTERVAL` late. So safety never depends on it, and
+//!   a step that deletes data reads the settings again.
+
+mod leadership;
+mod tasks;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use futures::FutureExt as _;
+use futures::future::{BoxFuture, join_all};
+use stator_consensus::GroupId;
+use tokio::sync::Notify;
+
+pub(crate) use self::leadership::Leaderships;
+pub(crate) use self::tasks::{Duty, LedPartition, LedPartitions, TaskName, Tasks};
+use crate::{Replica, Resources, lock};
+
+/// How often to check which partitions this node leads. [`Rechecks`] do not wait for it.
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+/// The partitions that the supervisor should check at once.
+#[derive(Default)]
+pub(crate) struct Rechecks {
+    groups: Mutex<BTreeSet<GroupId>>,
+    has_grown: Notify,
+}
+
+impl Rechecks {
+    pub(crate) fn add(&self, group: GroupId) {
+        lock(&self.groups).insert(group);
+        self.has_grown.notify_one();
+    }
+}
+
+/// Owns the background work of a node's leaders.
+pub struct Supervisor {
+    node: Arc<Resources>,
+    rechecks: Arc<Rechecks>,
+    duties: Vec<Box<dyn Duty>>,
+    rounds: Vec<(&'static str, BoxFuture<'static, ()>)>,
+    led: LedPartitions,
+    leaderships: Leaderships,
+}
+
+impl Supervisor {
+    pub(crate) fn new(node: Arc<Resources>, rechecks: Arc<Rechecks>) -> Self {
+        let (duties, rounds, leaderships) = Default::default();
+        Self { node, rechecks, duties, rounds, led: BTreeMap::new(), leaderships }
+    }
+
+    pub(crate) fn with_duty(mut self, duty: impl Duty) -> Self {
+        self.duties.push(Box::new(duty));
+        self
+    }
+
+    pub(crate) fn with_round<F: Future<Output = ()> + Send + 'static>(
+        mut self,
+        name: &'static str,
+        round: impl FnOnce(Leaderships) -> F,
+    ) -> Self {
+        self.rounds.push((name, round(self.leaderships.clone()).boxed()));
+        self
+    }
+
+    /// Returns the rounds and the supervisor's own task, with their names. Each runs until it is
+    /// cancelled.
+    pub fn into_tasks(mut self) -> Vec<(&'static str, BoxFuture<'static, ()>)> {
+        let mut tasks = std::mem::take(&mut self.rounds);
+        tasks.push(("the supervisor of leaders", self.supervise().boxed()));
+        tasks
+    }
+
+    /// Runs all of [`Supervisor::into_tasks`] in one task.
+    pub(crate) async fn run(self) {
+        let tasks: Vec<_> = self.into_tasks().into_iter().map(|(_, task)| task).collect();
+        join_all(tasks).await;
+    }
+
+    async fn supervise(mut self) {
+        let runtime = self.node.runtime.clone();
+        loop {
+            self.poll();
+            let polled = runtime.now();
+            while let Some(left) = POLL_INTERVAL.checked_sub(runtime.since(polled))
+                && runtime.timeout(left, self.rechecks.has_grown.notified()).await.is_some()
+            {
+                let groups = std::mem::take(&mut *lock(&self.rechecks.groups));
+                for group in groups {
+                    let replica = self.node.replicas.get(group);
+                    if let Some(replica) = replica.filter(|it| self.node.leads(it)) {
+                        self.update(&replica);
+                    }
+                }
+            }
+        }
+    }
+
+    /// Checks all partitions.
+    fn poll(&mut self) {
+        let leaders = self.node.replicas.matching(|replica| self.node.leads(replica));
+        self.led.retain(|group, _| leaders.binary_search_by_key(group, |it| it.spec.group).is_ok());
+        leaders.iter().for_each(|replica| self.update(replica));
+        self.leaderships.publish(self.led.values().map(|it| it.leadership.clone()).collect());
+        self.duties.iter().for_each(|duty| duty.after_poll(&self.led));
+    }
+
+    fn update(&mut self, replica: &Arc<Replica>) {
+        let begin = || LedPartition::new(replica.clone());
+        let partition = self.led.entry(replica.spec.group).or_insert_with(begin);
+        // The spec of a `Replica` never changes, so a new range comes with a new `Replica`.
+        if !Arc::ptr_eq(&partition.leadership.replica, replica) {
+            *partition = begin();
+        }
+        partition.update(&self.node, &self.duties);
+    }
+}
+
+#[cfg(test)]
+mod tests;
