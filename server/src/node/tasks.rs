@@ -121,7 +121,6 @@ impl Node {
             ("the search for damage", damage.run().boxed()),
             ("the freeing of disk space", reclaim.run().boxed()),
             ("the verification", node.verify.clone().run().boxed()),
-            ("the archives", status.archives.clone().run(upkeep.clone()).boxed()),
             ("the size of the backups", node.backups.clone().measure_store().boxed()),
             // These run on the node that leads the catalog.
             ("the control of replicas", control!(replicas())),
@@ -165,15 +164,11 @@ impl Node {
             regions: node.regions.clone(),
             service: service.clone(),
         };
-        tasks.extend(upkeep.tasks(Arc::new(routes)));
         let transactions =
             Transactions { runtime: resources.runtime.clone(), service: service.clone() };
-        tasks.push((
-            "the release of old locks",
-            transactions.clone().sweep(resources.clone()).boxed(),
-        ));
-        tasks
-            .push(("the removal of tokens", transactions.forget_tokens(resources.clone()).boxed()));
+        let supervisor = upkeep.supervisor(Arc::new(routes));
+        let supervisor = status.archives.clone().add_to(supervisor, upkeep);
+        tasks.extend(transactions.add_to(supervisor, resources.clone()).into_tasks());
         #[cfg(feature = "server")]
         {
             tasks.push(("the sharing of limits", node.limits.clone().share().boxed()));
