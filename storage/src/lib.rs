@@ -27,6 +27,8 @@ pub mod log;
 pub mod machine;
 #[doc(hidden)]
 pub mod mutation;
+#[doc(hidden)]
+pub mod pacer;
 pub mod partition;
 
 pub use error::{Error, Result};

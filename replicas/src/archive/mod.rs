@@ -2,13 +2,11 @@
 //! restored from it. `docs/decisions/022-backups.md` says why it is safe.
 //!
 //! - `upload`: closes times, and sends the changes and bases. `reading`: reads them from the engine.
-//!   `pace`: spreads them over time.
 //! - `restore`: writes the items of a manifest through the log.
 //!
 //! A task keeps its progress in its partition's settings, so the next leader continues it. It may
 //! end at any point. A deposed leader that still uploads sends only committed data.
 
-mod pace;
 mod reading;
 mod restore;
 mod upload;
@@ -20,10 +18,10 @@ use std::time::Duration;
 use stator_backup::{Error, Store};
 use stator_consensus::GroupId;
 use stator_model::backoff::Backoff;
+use stator_storage::pacer::Pacer;
 use stator_storage::partition::{ArchiveStep, PartitionOutcome, PartitionRequest, Settings};
 use tokio::sync::{Notify, Semaphore};
 
-use self::pace::Pace;
 use crate::supervisor::{Duty, LedPartitions, Supervisor, TaskName, Tasks};
 use crate::upkeep::Upkeep;
 use crate::{Replica, lock};
@@ -93,8 +91,8 @@ pub struct Archives {
     has_work: Notify,
     uploads: Semaphore,
     bases: Semaphore,
-    copy_pace: Mutex<Pace>,
-    change_pace: Mutex<Pace>,
+    copy_pace: Mutex<Pacer>,
+    change_pace: Mutex<Pacer>,
     restores: Semaphore,
 }
 
@@ -111,8 +109,8 @@ impl Archives {
             has_work: Notify::new(),
             uploads: Semaphore::new(AT_ONCE),
             bases: Semaphore::new(1),
-            copy_pace: Mutex::new(Pace::new(options.copy_rate)),
-            change_pace: Mutex::new(Pace::new(options.copy_rate)),
+            copy_pace: Mutex::default(),
+            change_pace: Mutex::default(),
             restores: Semaphore::new(AT_ONCE / 2),
         }
     }

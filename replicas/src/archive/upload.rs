@@ -15,12 +15,13 @@ use bytes::Bytes;
 use stator_backup::names::{self, Name};
 use stator_backup::run::Encoded;
 use stator_backup::{Base, Chunk, Error, History, Mark, Object, document};
+use stator_model::backoff::Backoff;
 use stator_storage::engine::{KeyRange, Reader};
 use stator_storage::mutation::{Mutation, planted};
+use stator_storage::pacer::Pacer;
 use stator_storage::partition::archive::{Archive, Backlog, Start};
 use stator_storage::partition::{ArchiveStep, ChangeLog, Closed, PartitionOutcome, PartitionSpec};
 
-use super::pace::Pace;
 use super::reading::{self, NextChanges};
 use super::{ArchiveEvent, Failure, Leader, PAUSE_MIN, POLL_INTERVAL};
 use crate::runtime::{Instant, until};
@@ -83,7 +84,7 @@ impl Uploader {
         self.log_bytes = log_bytes;
         // Locks can keep a moment open. Before the first base, nothing can be restored anyway.
         let is_wanted = archives.wanted_ms(group) > archive.closed_ms;
-        let soon = options.interval.min(PAUSE_MIN * (1 << self.stalls.min(16)));
+        let soon = Backoff::new(PAUSE_MIN, options.interval).pause_after(self.stalls);
         let every = if is_wanted && archive.start.is_none() { soon } else { options.interval };
         let left = self.closed_at.map(|at| every.saturating_sub(runtime.since(at)));
         let left = left.filter(|left| !left.is_zero());
@@ -260,9 +261,14 @@ impl Leader {
         log.unwrap_or_default().size_bytes
     }
 
-    async fn await_pace(&self, pace: &Mutex<Pace>, bytes: usize, wait_max: Duration) {
+    async fn await_pace(&self, pacer: &Mutex<Pacer>, bytes: usize, wait_max: Duration) {
         let runtime = &self.upkeep.node.runtime;
-        let wait = lock(pace).reserve(bytes, runtime.clock.monotonic_ns(), wait_max);
+        let now = Duration::from_nanos(runtime.clock.monotonic_ns());
+        let wait = {
+            let mut pacer = lock(pacer);
+            pacer.limit_pause(wait_max, now);
+            pacer.reserve(bytes as u64, self.archives.options.copy_rate, now)
+        };
         if !wait.is_zero() {
             runtime.sleep(wait).await;
         }

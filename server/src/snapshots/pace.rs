@@ -1,20 +1,24 @@
 //! Limits the rate of background work, in bytes per second.
 
 use std::sync::{Mutex, PoisonError};
-use std::time::Duration;
 
+use stator_storage::pacer::Pacer;
 use tokio::time::Instant;
 
-/// A rate limit. All users share it.
+/// A [`Pacer`] with a fixed rate and the runtime's clock. All users share it.
 pub(crate) struct Pace {
     bytes_per_second: u64,
-    /// When the next byte may be sent.
-    next: Mutex<Instant>,
+    created: Instant,
+    pacer: Mutex<Pacer>,
 }
 
 impl Pace {
     pub(crate) fn new(bytes_per_second: u64) -> Self {
-        Self { bytes_per_second: bytes_per_second.max(1), next: Mutex::new(Instant::now()) }
+        Self {
+            bytes_per_second: bytes_per_second.max(1),
+            created: Instant::now(),
+            pacer: Mutex::default(),
+        }
     }
 
     /// Returns the rate limit.
@@ -29,16 +33,16 @@ impl Pace {
 
     /// Makes later users wait for `bytes` more, and returns when these may begin.
     pub(crate) fn reserve(&self, bytes: usize) -> Instant {
-        let micros = (bytes as u64).saturating_mul(1_000_000) / self.bytes_per_second;
-        let mut next = self.next.lock().unwrap_or_else(PoisonError::into_inner);
-        let at = (*next).max(Instant::now());
-        *next = at + Duration::from_micros(micros);
-        at
+        let mut pacer = self.pacer.lock().unwrap_or_else(PoisonError::into_inner);
+        let now = Instant::now();
+        now + pacer.reserve(bytes as u64, self.bytes_per_second, now - self.created)
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
 
     const RATE: u64 = 1_000_000;
@@ -68,7 +72,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn transfers_share_the_rate_and_save_nothing_up() {
+    async fn users_share_the_rate_and_save_nothing_up() {
         let pace = Pace::new(RATE);
         tokio::time::sleep(Duration::from_secs(60)).await;
         let begun = Instant::now();

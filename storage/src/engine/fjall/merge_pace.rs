@@ -27,6 +27,7 @@ use super::compression::data_bytes;
 use super::merge_plan::FILES_MAX;
 use super::merge_space::{LEVEL_BYTES, free_bytes};
 use crate::clock::now;
+use crate::pacer::Pacer;
 
 /// Moderate writes have this many bytes per second.
 const MODERATE: Range<u64> = 64 << 10..6 << 20;
@@ -175,7 +176,13 @@ impl Factory for PausingFilters {
     }
 
     fn make_filter(&self, _: &Context) -> Box<dyn CompactionFilter> {
-        Box::new(PausingFilter { pace: CURRENT.take(), rate: None, since: now(), bytes: 0 })
+        Box::new(PausingFilter {
+            pace: CURRENT.take(),
+            rate: None,
+            begun: now(),
+            pacer: Pacer::default(),
+            bytes: 0,
+        })
     }
 }
 
@@ -183,8 +190,9 @@ struct PausingFilter {
     pace: Option<Arc<MergePace>>,
     /// When the rate was computed, and its value. It holds for a second.
     rate: Option<(Instant, Option<u64>)>,
-    /// The start and the size of the current piece.
-    since: Instant,
+    begun: Instant,
+    pacer: Pacer,
+    /// The size of the current piece.
     bytes: u64,
 }
 
@@ -196,12 +204,11 @@ impl CompactionFilter for PausingFilter {
             self.rate.take_if(|(computed, _)| now() - *computed >= SECOND);
             let (_, rate) = self.rate.get_or_insert_with(|| (now(), pace.rate()));
             if let Some(rate) = rate.filter(|_| pace.waiting.load(Ordering::Relaxed) == 0) {
-                let allowed = Duration::from_secs_f64(self.bytes as f64 / rate as f64);
-                let pause = allowed.saturating_sub(now() - self.since);
+                let pause = self.pacer.reserve(self.bytes, rate, now() - self.begun);
                 sleep(pause);
                 pace.paused_ns.fetch_add(pause.as_nanos() as u64, Ordering::Relaxed);
             }
-            (self.since, self.bytes) = (now(), 0);
+            self.bytes = 0;
         }
         Ok(Verdict::Keep)
     }
