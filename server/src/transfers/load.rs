@@ -21,6 +21,7 @@ use super::{
     Csv, INVALID_ITEMS, Job, Load, Location, POLL_INTERVAL, Progress, State, Stop, Transfer, Work,
     context,
 };
+use crate::snapshots::pace::Pace;
 
 /// The most objects of a job, as in DynamoDB.
 pub(super) const OBJECTS_MAX: usize = 50_000;
@@ -89,6 +90,7 @@ impl Job<'_> {
         };
         let objects = self.list_input(files, &load.from.prefix).await?;
         let options = self.read_options(load, is_import);
+        let pace = Pace::new(load.units_max.unwrap_or(u64::MAX));
         let mut saved = Instant::now();
         for listed in &objects {
             let object = &Object { name: files.stored_name(&listed.name), bytes: listed.bytes };
@@ -101,16 +103,13 @@ impl Job<'_> {
                 input::read(files, listed, (table.clone(), options.clone()), offset);
             let write = async {
                 while let Some(portion) = portions.recv().await {
-                    let units_max = load.units_max.unwrap_or(u64::MAX).max(1);
-                    let pace = tokio::time::sleep(Duration::from_micros(
-                        portion.units * 1_000_000 / units_max,
-                    ));
+                    pace.reserve(portion.units as usize);
                     self.write_portion(object, portion, errors_to.as_ref()).await?;
                     if saved.elapsed() >= SAVE_EVERY {
                         self.save().await?;
                         saved = Instant::now();
                     }
-                    pace.await;
+                    pace.take(0).await;
                 }
                 Ok(())
             };
