@@ -15,8 +15,8 @@ use stator_storage::log::Position;
 use stator_storage::partition::AppliedRecord;
 
 use super::Verify;
+use super::fast_writes::FastWrites;
 use super::schedule::{LastComparison, Schedule};
-use super::write_rate::WriteRate;
 use crate::routing::Attempt;
 use crate::runtime::run_on_storage;
 use crate::snapshots::pace::Pace;
@@ -91,13 +91,9 @@ impl Verify {
     async fn compare_all(&self, pace: Option<&Pace>) {
         let Some(pace) = pace else { return };
         let mut schedule = Schedule::default();
-        let mut writes = WriteRate::new(self.buffer_bytes, || {
-            let Position { segment, offset } = self.resources.log.stats().synced;
-            segment.saturating_mul(self.segment_bytes).saturating_add(offset)
-        });
+        let mut writes = FastWrites::new(self.buffer_bytes, || self.resources.engine.write_rate());
         tokio::time::sleep(START_DELAY).await;
         loop {
-            writes.restart();
             tokio::time::sleep(PAUSE).await;
             if self.must_pause() {
                 continue;
@@ -133,7 +129,7 @@ impl Verify {
         &self,
         replica: &Replica,
         rate: u64,
-        writes: &mut WriteRate<impl Fn() -> u64>,
+        writes: &mut FastWrites<impl Fn() -> u64>,
     ) -> bool {
         let group = replica.spec.group;
         let record = run_on_storage(&self.resources, move |resources| {

@@ -14,7 +14,7 @@
 //! - [`compare`]: a comparison, which the partition's leader makes. [`sum`]: the checksum of a
 //!   replica.
 //! - [`background`]: compares all partitions piece by piece, and reads the log's full segments.
-//!   [`schedule`]: which partition is next. [`write_rate`]: when a piece has to wait.
+//!   [`schedule`]: which partition is next. [`fast_writes`]: when a piece has to wait.
 //!
 //! Computing a checksum also verifies the checksum of each item. A replica with a damaged or
 //! unreadable item becomes a suspect. It does not stop, as it would if a client read the item,
@@ -38,10 +38,10 @@
 
 mod background;
 mod compare;
+mod fast_writes;
 mod schedule;
 mod sum;
 mod verdict;
-mod write_rate;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -78,9 +78,8 @@ pub(crate) struct Verify {
     views: Arc<Views>,
     /// Limits the read rate of background verification. `None` if it is off.
     pace: Option<Pace>,
-    /// The sizes of the engine's write buffers and of a log segment.
+    /// The size of the engine's write buffers.
     buffer_bytes: u64,
-    segment_bytes: u64,
     sums: Semaphore,
     requests: Semaphore,
     applier: ApplyMailbox,
@@ -112,7 +111,6 @@ impl Verify {
             views: loops.views.clone(),
             pace: (rate > 0).then(|| Pace::new(rate)),
             buffer_bytes: config.memory_plan().engine_buffers,
-            segment_bytes: config.log_segment.bytes(),
             sums: Semaphore::new(SUMS_MAX),
             requests: Semaphore::new(REQUESTS_MAX),
             applier: loops.applier.clone(),

@@ -70,6 +70,7 @@ mod slow_removal;
 mod slow_scans;
 mod stored_options;
 mod versions;
+mod write_rate;
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -263,6 +264,10 @@ impl Engine for FjallEngine {
             open.removal().finish();
         }
         self.reclaim.step(&open, is_disk_short, || open.merger.sync_new_files())
+    }
+
+    fn write_rate(&self) -> u64 {
+        self.slot.get().map_or(0, |open| open.merger.pace().writes().rate(crate::clock::now()))
     }
 
     fn merge_pauses(&self) -> Duration {

@@ -205,6 +205,11 @@ pub trait Engine: Reader + 'static {
     fn bytes_to_merge(&self) -> u64 {
         0
     }
+    /// The bytes per second of the recent writes. 0 if the engine has no memtables.
+    #[doc(hidden)]
+    fn write_rate(&self) -> u64 {
+        0
+    }
     /// How long merges have paused so far, to keep writes fast.
     fn merge_pauses(&self) -> Duration {
         Duration::ZERO

@@ -26,11 +26,12 @@ use lsm_tree::compaction::filter::{CompactionFilter, Context, Factory, ItemAcces
 use super::compression::data_bytes;
 use super::merge_plan::FILES_MAX;
 use super::merge_space::{LEVEL_BYTES, free_bytes};
+use super::write_rate::{FREQUENT, WriteRate};
 use crate::clock::now;
 use crate::pacer::Pacer;
 
 /// Moderate writes have this many bytes per second.
-const MODERATE: Range<u64> = 64 << 10..6 << 20;
+const MODERATE: Range<u64> = FREQUENT..6 << 20;
 /// A merge reads at least this many bytes per second, and enough for the whole tree in this time.
 const RATE_MIN: u64 = 4 << 20;
 const TREE_SECONDS: u64 = 600;
@@ -55,7 +56,7 @@ pub(super) struct MergePace {
     free_bytes_min: u64,
     /// Whether the node has reported a lack of disk space.
     is_disk_short: AtomicBool,
-    writes: Mutex<RecentWrites>,
+    writes: Mutex<WriteRate>,
     /// The number of callers that wait for the running merges.
     waiting: AtomicU32,
     paused_ns: AtomicU64,
@@ -67,15 +68,10 @@ impl MergePace {
             keyspace: keyspace.clone(),
             free_bytes_min,
             is_disk_short: AtomicBool::new(false),
-            writes: Mutex::new(RecentWrites::new(now())),
+            writes: Mutex::new(WriteRate::new(now())),
             waiting: AtomicU32::new(0),
             paused_ns: AtomicU64::new(0),
         })
-    }
-
-    /// Counts a batch. Returns true once a second, unless the writes are rare.
-    pub(super) fn record_write(&self, bytes: u64) -> bool {
-        self.writes().record(bytes, now())
     }
 
     pub(super) fn set_disk_short(&self, is_short: bool) {
@@ -124,7 +120,7 @@ impl MergePace {
         })
     }
 
-    fn writes(&self) -> MutexGuard<'_, RecentWrites> {
+    pub(super) fn writes(&self) -> MutexGuard<'_, WriteRate> {
         self.writes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -134,37 +130,6 @@ impl MergePace {
 fn rewrites(first_files: u64, tree_bytes: u64) -> u64 {
     let doublings = (tree_bytes / (2 * LEVEL_BYTES)).checked_ilog2().unwrap_or(0);
     first_files / 2 + REWRITES_PER_DOUBLING * u64::from(doublings)
-}
-
-/// Measures the written bytes per second.
-struct RecentWrites {
-    /// The start of the current period. It ends with the first write after a second.
-    since: Instant,
-    bytes: u64,
-    previous_rate: u64,
-}
-
-impl RecentWrites {
-    const fn new(now: Instant) -> Self {
-        Self { since: now, bytes: 0, previous_rate: 0 }
-    }
-
-    /// Returns whether a period has ended whose writes were not rare.
-    fn record(&mut self, bytes: u64, now: Instant) -> bool {
-        let took = now - self.since;
-        let has_ended = took >= SECOND;
-        if has_ended {
-            let previous_rate = (self.bytes as f64 / took.as_secs_f64()) as u64;
-            *self = Self { previous_rate, ..Self::new(now) };
-        }
-        self.bytes += bytes;
-        has_ended && self.previous_rate >= MODERATE.start
-    }
-
-    /// A rise counts at once. The end of the writes is noticed within two seconds.
-    fn rate(&self, now: Instant) -> u64 {
-        if now - self.since < 2 * SECOND { self.previous_rate.max(self.bytes) } else { 0 }
-    }
 }
 
 /// Creates the filter of each merge.

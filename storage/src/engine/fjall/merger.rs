@@ -10,9 +10,9 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockWriteGuard, TryLockError};
+use std::sync::{Arc, PoisonError, RwLock, RwLockWriteGuard, TryLockError};
 use std::thread::{self, JoinHandle};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use fjall::{AbstractTree, Database, Keyspace};
 
@@ -30,8 +30,6 @@ use crate::error::{Error, Result};
 
 /// A merge waits only if the disk has room for this many write buffers, or for `FREE_BYTES_AMPLE`.
 const FREE_BUFFERS: u64 = 40;
-/// The writes have ended if they were rare for this long.
-const QUIET: Duration = Duration::from_secs(10);
 /// After this many scans since the first level was merged, its files cost too much.
 const SCANS_DUE: u32 = 1000;
 /// This many scans in each second of writes do not count. Background tasks make dozens.
@@ -57,8 +55,6 @@ struct Shared {
     pace: Arc<MergePace>,
     /// The scans since the first level was merged.
     scans: AtomicU32,
-    /// The last time at which writes were frequent, or a memtable was rotated.
-    written: Mutex<Option<Instant>>,
     is_closed: AtomicBool,
 }
 
@@ -84,13 +80,13 @@ impl Merger {
 
     /// Reports that a memtable is about to be flushed.
     pub(super) fn note_rotation(&self) {
-        *self.shared.written() = Some(now());
+        self.shared.pace.writes().busy_at = Some(now());
         self.sync_new_files();
         self.wake();
     }
 
     pub(super) fn record_write(&self, bytes: u64) {
-        if self.shared.pace.record_write(bytes) {
+        if self.shared.pace.writes().record(bytes, now()) {
             self.shared.record_second_of_writes();
         }
     }
@@ -156,7 +152,6 @@ impl Shared {
             merging: RwLock::default(),
             pace: MergePace::new(keyspace, free_bytes_min),
             scans: AtomicU32::new(0),
-            written: Mutex::default(),
             is_closed: AtomicBool::new(false),
         }
     }
@@ -208,7 +203,6 @@ impl Shared {
     }
 
     fn record_second_of_writes(&self) {
-        *self.written() = Some(now());
         let forgive = |scans: u32| (scans < SCANS_DUE).then(|| scans.saturating_sub(SCANS_FREE));
         let _ = self.scans.fetch_update(Ordering::Relaxed, Ordering::Relaxed, forgive);
     }
@@ -219,20 +213,14 @@ impl Shared {
 
     /// Whether more files are likely to come, and the present ones cost little until then.
     fn may_wait(&self) -> bool {
-        let written = *self.written();
-        written.is_some_and(|written| now() - written < QUIET)
-            && !self.has_many_scans()
-            && self.pace.has_space()
+        let is_quiet = self.pace.writes().is_quiet(now());
+        !is_quiet && !self.has_many_scans() && self.pace.has_space()
     }
 
     fn sync_new_files(&self) {
         let version = self.keyspace.tree.current_version();
         let complete = version.iter_tables().map(|table| table.id()).collect();
         self.early_sync.start(tables_dir(&self.keyspace), complete);
-    }
-
-    fn written(&self) -> MutexGuard<'_, Option<Instant>> {
-        self.written.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -11,8 +11,9 @@ const MIB: u64 = 1 << 20;
 impl MergePace {
     /// Reports writes at this rate, for an hour.
     fn pretend_writes(&self, rate: u64) {
-        *self.writes() =
-            RecentWrites { previous_rate: rate, ..RecentWrites::new(now() + 3600 * SECOND) };
+        let mut writes = self.writes();
+        *writes = WriteRate::new(now() + 3600 * SECOND);
+        writes.record(rate, now());
     }
 }
 
@@ -37,7 +38,7 @@ fn first_files(open: &OpenDatabase) -> usize {
 #[test]
 fn the_rate_of_writes_rises_at_once_and_ends_within_two_seconds() {
     let start = now();
-    let (mut writes, at) = (RecentWrites::new(start), |ms| start + Duration::from_millis(ms));
+    let (mut writes, at) = (WriteRate::new(start), |ms| start + Duration::from_millis(ms));
     assert!(!writes.record(MIB, at(0)) && !writes.record(MIB, at(999)));
     assert_eq!(writes.rate(at(999)), 2 * MIB);
     assert!(writes.record(1, at(1000)));
@@ -45,6 +46,7 @@ fn the_rate_of_writes_rises_at_once_and_ends_within_two_seconds() {
     assert!(!writes.record(MIB, at(5000)), "one byte in four seconds is rare");
     assert!(!writes.record(1, at(105_000)));
     assert_eq!(writes.rate(at(105_000)), MIB / 100);
+    assert_eq!([10_999, 11_000].map(|ms| writes.is_quiet(at(ms))), [false, true]);
 }
 
 #[test]
@@ -76,8 +78,9 @@ fn a_large_tree_needs_faster_merges() {
 #[test]
 fn the_engine_counts_its_writes() {
     let (engine, _dir) = engine();
+    engine.slot.get().unwrap().merger.pace().pretend_writes(0);
     engine.write(&puts([(vec![b'w'], vec![0; MIB as usize])])).unwrap();
-    assert_eq!(engine.slot.get().unwrap().merger.pace().writes().bytes, MIB + 1);
+    assert_eq!(engine.write_rate(), MIB + 1);
 }
 
 #[test]

@@ -7,6 +7,7 @@ use tempfile::TempDir;
 use super::*;
 use crate::engine::fjall::FjallEngine;
 use crate::engine::fjall::merge_plan::FILES_DUE;
+use crate::engine::fjall::write_rate::QUIET;
 use crate::engine::{Batch, Direction, Engine as _, KeyRange, Reader as _};
 
 /// An engine whose files all overlap.
@@ -95,7 +96,7 @@ fn a_merge_does_not_wait_on_a_short_disk() {
     let open = fixture.engine.slot.get().unwrap();
     let may_wait = |free_bytes_min| {
         let shared = Shared::new((&open.db, &open.keyspace), &open.failed, free_bytes_min);
-        *shared.written() = Some(now());
+        shared.pace.writes().busy_at = Some(now());
         shared.may_wait()
     };
     assert_eq!([may_wait(0), may_wait(u64::MAX)], [true, false]);
@@ -106,7 +107,7 @@ fn files_are_merged_after_the_writes_have_ended() {
     let fixture = Fixture::new();
     fixture.fill();
     let open = fixture.engine.slot.get().unwrap();
-    *open.merger.shared.written() = (now() + 2 * INTERVAL).checked_sub(QUIET);
+    open.merger.shared.pace.writes().busy_at = (now() + 2 * INTERVAL).checked_sub(QUIET);
     until("the merge", || fixture.files() == 0);
 }
 
@@ -114,7 +115,7 @@ fn files_are_merged_after_the_writes_have_ended() {
 fn frequent_writes_have_not_ended_although_no_memtable_fills() {
     let fixture = Fixture::new();
     let merger = &fixture.engine.slot.get().unwrap().merger;
-    *merger.shared.written() = None;
+    merger.shared.pace.writes().busy_at = None;
     until("the next second", || {
         merger.record_write(1 << 20);
         merger.shared.may_wait()
@@ -139,7 +140,7 @@ fn a_failed_merge_stops_writes_until_the_engine_is_reopened() {
     let (file, intact) = (File::options().write(true).open(&path), std::fs::read(&path).unwrap());
     let file = file.unwrap();
     file.write_all_at(&[0; 32], 0).unwrap();
-    *open.merger.shared.written() = None;
+    open.merger.shared.pace.writes().busy_at = None;
     drop(open);
     let write = || fixture.engine.write(&Batch::default());
     until("the failure", || write().is_err());

@@ -9,61 +9,48 @@ use tokio::time::{Instant, sleep};
 
 /// Writes are fast if they fill the engine's buffers in less than so many seconds.
 const FILL_SECONDS: u64 = 16;
-/// The interval between two checks during a wait. Fast writes can stall for a few seconds.
-const INTERVAL: Duration = Duration::from_secs(5);
+/// The interval between two checks during a wait.
+const INTERVAL: Duration = Duration::from_secs(1);
+/// A wait ends after the writes were slow for this long. Fast writes can stall for a few seconds.
+const SLOW_FOR: Duration = Duration::from_secs(5);
 /// Comparisons wait for at most this long in each `WAIT_EVERY`, so a busy node is still compared.
 const WAIT_MAX: Duration = Duration::from_secs(15 * 60);
 const WAIT_EVERY: Duration = Duration::from_secs(60 * 60);
 
-/// Measures how fast a node writes.
-pub(super) struct WriteRate<F> {
-    /// Returns a count of the written bytes.
-    written: F,
+/// Waits for the end of fast writes.
+pub(super) struct FastWrites<F> {
+    /// Returns the written bytes per second.
+    rate: F,
     bytes_per_second_max: u64,
-    last: (Instant, u64),
     /// When the current period of `WAIT_EVERY` began.
     period: Instant,
     /// How long comparisons have waited in this period.
     waited: Duration,
 }
 
-impl<F: Fn() -> u64> WriteRate<F> {
-    pub(super) fn new(buffer_bytes: u64, written: F) -> Self {
-        let last = (Instant::now(), written());
-        Self {
-            written,
-            bytes_per_second_max: buffer_bytes / FILL_SECONDS,
-            last,
-            period: last.0,
-            waited: Duration::ZERO,
-        }
+impl<F: Fn() -> u64> FastWrites<F> {
+    pub(super) fn new(buffer_bytes: u64, rate: F) -> Self {
+        let bytes_per_second_max = buffer_bytes / FILL_SECONDS;
+        Self { rate, bytes_per_second_max, period: Instant::now(), waited: Duration::ZERO }
     }
 
-    /// Disregards the writes so far.
-    pub(super) fn restart(&mut self) {
-        self.last = (Instant::now(), (self.written)());
-    }
-
-    /// Waits if the writes since the last call or restart were fast.
     pub(super) async fn await_slow(&mut self) {
         if self.period.elapsed() >= WAIT_EVERY {
             (self.period, self.waited) = (Instant::now(), Duration::ZERO);
         }
-        while self.was_fast() && self.waited < WAIT_MAX {
+        let mut slow_for = SLOW_FOR;
+        while self.waited < WAIT_MAX {
+            let is_fast = (self.rate)() > self.bytes_per_second_max;
+            slow_for = if is_fast { Duration::ZERO } else { slow_for + INTERVAL };
+            if slow_for >= SLOW_FOR {
+                return;
+            }
             if self.waited.is_zero() {
                 tracing::info!("comparisons of replicas wait while the node writes very fast");
             }
             sleep(INTERVAL).await;
             self.waited += INTERVAL;
         }
-    }
-
-    fn was_fast(&mut self) -> bool {
-        let (then, before) = self.last;
-        self.restart();
-        // A single large write in a short time is not a rate.
-        let seconds = (self.last.0 - then).as_secs_f64().max(1.0);
-        self.last.1.saturating_sub(before) as f64 > self.bytes_per_second_max as f64 * seconds
     }
 }
 
@@ -75,8 +62,8 @@ mod tests {
     /// the second `end`.
     async fn pieces(rate: u64, seconds: u64, end: u64) -> u64 {
         let begun = Instant::now();
-        let written = || rate * begun.elapsed().as_secs().min(seconds);
-        let (mut writes, mut pieces) = (WriteRate::new(100 * FILL_SECONDS, written), 0);
+        let written = || if begun.elapsed().as_secs() < seconds { rate } else { 0 };
+        let (mut writes, mut pieces) = (FastWrites::new(100 * FILL_SECONDS, written), 0);
         while begun.elapsed().as_secs() < end {
             writes.await_slow().await;
             sleep(Duration::from_secs(1)).await;
