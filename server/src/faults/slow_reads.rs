@@ -70,6 +70,7 @@ impl Engine for SlowReads {
         discard(ranges: &[KeyRange]) -> Result<()>;
         reclaim(is_disk_short: bool) -> Result<bool>;
         bytes_to_merge() -> u64;
+        write_rate() -> u64;
         merge_pauses() -> Duration;
         compression() -> Compression;
         start_compression() -> Result<bool>;
