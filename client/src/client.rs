@@ -6,6 +6,7 @@ use std::time::Duration;
 use stator_model::api::{
     AnswerDetails, ConsumedCapacity, Operation, RequestOptions, ReturnConsumedCapacity,
 };
+use stator_model::backoff::Backoff;
 use stator_model::error::{Applied, ErrorKind};
 use stator_model::schema::{IndexStatus, TableStatus};
 use stator_proto::operation::Effect;
@@ -214,19 +215,19 @@ impl Client {
     pub async fn wait_until_active(&self, table_name: impl Into<String>) -> Result<()> {
         let table_name = table_name.into();
         let deadline = Instant::now() + Duration::from_secs(60);
-        let mut pause = Duration::from_millis(5);
+        let mut backoff = Backoff::new(Duration::from_millis(5), Duration::from_millis(500));
         loop {
             let described = self.describe_table().table_name(table_name.clone()).send().await?;
             if matches!(described.table.status, TableStatus::Active | TableStatus::Updating) {
                 return Ok(());
             }
+            let pause = backoff.next_pause();
             if Instant::now() + pause > deadline {
                 let status = described.table.status.name();
                 let text = format!("The table {table_name} is still {status}");
                 return Err(stator_model::Error::new(ErrorKind::DeadlineExceeded, text).into());
             }
             sleep(pause).await;
-            pause = (pause * 2).min(Duration::from_millis(500));
         }
     }
 
@@ -252,7 +253,7 @@ impl Client {
     /// `ResourceInUseException` if the table exists and is not being deleted.
     pub async fn wait_until_deleted(&self, table_name: impl Into<String>) -> Result<()> {
         let table_name = table_name.into();
-        let mut pause = Duration::from_millis(5);
+        let mut backoff = Backoff::new(Duration::from_millis(5), Duration::from_millis(500));
         loop {
             let status = match self.describe_table().table_name(table_name.clone()).send().await {
                 Ok(found) => found.table.status,
@@ -264,8 +265,7 @@ impl Client {
                     format!("The table {table_name} is {}, not being deleted", status.name());
                 return Err(stator_model::Error::new(ErrorKind::ResourceInUse, text).into());
             }
-            sleep(pause).await;
-            pause = (pause * 2).min(Duration::from_millis(500));
+            sleep(backoff.next_pause()).await;
         }
     }
 
@@ -280,7 +280,7 @@ impl Client {
         index_name: &str,
     ) -> Result<()> {
         let table_name = table_name.into();
-        let mut pause = Duration::from_millis(20);
+        let mut backoff = Backoff::new(Duration::from_millis(20), Duration::from_millis(500));
         loop {
             let described = self.describe_table().table_name(table_name.clone()).send().await?;
             let mut indexes = described.table.global_indexes.iter();
@@ -293,8 +293,7 @@ impl Client {
                     return Err(error.into());
                 }
             }
-            sleep(pause).await;
-            pause = (pause * 2).min(Duration::from_millis(500));
+            sleep(backoff.next_pause()).await;
         }
     }
 

@@ -10,6 +10,7 @@
 
 use std::time::Duration;
 
+use stator_model::backoff::Backoff;
 use stator_model::error::{Applied, Error, ErrorKind, Retry};
 use stator_proto::operation::Effect;
 
@@ -157,7 +158,6 @@ impl RetryPolicy {
 
     /// Returns the upper bound of the random pause after failed attempt number `attempt`.
     fn backoff(&self, attempt: u32) -> Duration {
-        let doublings = attempt.saturating_sub(1).min(20);
-        self.pause_base.saturating_mul(1 << doublings).min(self.pause_max)
+        Backoff::new(self.pause_base, self.pause_max).pause_after(attempt.saturating_sub(1))
     }
 }

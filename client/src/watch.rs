@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use stator_model::Item;
 use stator_model::api::{Watch, WatchFrom};
+use stator_model::backoff::Backoff;
 use tokio::time::sleep;
 
 use crate::Client;
@@ -12,10 +13,8 @@ use crate::error::Result;
 use crate::follow::is_temporary;
 use crate::request::{all_decoded, stream::ItemChange};
 
-/// The initial pause after an empty read. It doubles with each further empty read.
-const PAUSE_MIN: Duration = Duration::from_millis(10);
-/// The longest pause after an empty read.
-const PAUSE_MAX: Duration = Duration::from_millis(320);
+/// The pauses after empty reads.
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_millis(320));
 
 impl Client {
     /// Watches a table that has a stream, to keep a cache, a search index or another copy up to
@@ -63,7 +62,7 @@ impl Client {
             request,
             has_all_items,
             is_over: false,
-            pause: PAUSE_MIN,
+            backoff: BACKOFF,
             failures: 0,
         }
     }
@@ -77,7 +76,7 @@ pub struct Watching {
     /// Whether the caller already knows that all existing items have been returned.
     has_all_items: bool,
     is_over: bool,
-    pause: Duration,
+    backoff: Backoff,
     failures: u32,
 }
 
@@ -128,7 +127,7 @@ impl Watching {
                     self.request.place = answer.place.or(self.request.place.take());
                     self.failures = 0;
                     if is_complete || !answer.items.is_empty() || !answer.records.is_empty() {
-                        self.pause = PAUSE_MIN;
+                        self.backoff.reset();
                         let changes = answer.records.into_iter().map(ItemChange::of);
                         return Ok(Some(Watched {
                             items: all_decoded(&answer.items)?,
@@ -143,8 +142,7 @@ impl Watching {
                 Err(error) if is_temporary(&error, &mut self.failures) => {}
                 Err(error) => return Err(error),
             }
-            sleep(self.pause).await;
-            self.pause = (2 * self.pause).min(PAUSE_MAX);
+            sleep(self.backoff.next_pause()).await;
         }
         Ok(None)
     }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use stator_model::backoff::Backoff;
 use tokio::task::JoinSet;
 
 use super::options::Settings;
@@ -102,12 +103,13 @@ async fn put_batches(
         }
         let records = first..(first + shared.batch_records).min(shared.records);
         let count = records.end - records.start;
-        let mut attempt = 1;
+        let (mut attempt, mut backoff) =
+            (1, Backoff::new(Duration::from_millis(100), Duration::MAX));
         while let Err(failed) = put_batch(&mut caller, &shared, records.clone(), &mut rng).await {
             if attempt == ATTEMPTS_MAX {
                 return Err(failed);
             }
-            tokio::time::sleep(Duration::from_millis(50 << attempt)).await;
+            tokio::time::sleep(backoff.next_pause()).await;
             attempt += 1;
         }
         shared.done.fetch_add(count, Ordering::Relaxed);

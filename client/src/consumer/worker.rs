@@ -10,6 +10,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use stator_model::backoff::Backoff;
 use stator_model::error::ErrorKind;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -235,7 +236,7 @@ where
         // Renew the lease at once: if another worker handed it over, it may already be close to
         // expiry.
         self.write(&mut own).await;
-        let (mut pause, mut failures) = (PAUSE_MIN, 0);
+        let (mut backoff, mut failures) = (Backoff::new(PAUSE_MIN, IDLE_MAX), 0);
         while !own.is_lost {
             if own.lease.wanted_by.is_some() || *self.stop.borrow() {
                 own.lease.owner = own.lease.wanted_by.take();
@@ -273,11 +274,10 @@ where
             }
             if changes.is_empty() {
                 own.lease.next = reader.position();
-                self.pause_or_stop(&mut own, pause).await;
-                pause = (pause * 2).min(IDLE_MAX);
+                self.pause_or_stop(&mut own, backoff.next_pause()).await;
                 continue;
             }
-            pause = PAUSE_MIN;
+            backoff.reset();
             if self.handle(changes, &mut own).await {
                 own.lease.next = reader.position();
                 self.write(&mut own).await;
@@ -292,7 +292,7 @@ where
     /// Passes a batch to the handler until it succeeds. Returns false if the lease is lost, or if
     /// the worker is stopped after a failure.
     async fn handle(&self, changes: Vec<ItemChange>, own: &mut OwnedShard) -> bool {
-        let mut pause = PAUSE_MIN;
+        let mut backoff = Backoff::new(PAUSE_MIN, FAILED_MAX);
         loop {
             // If the lease may have expired, for example while the process was suspended, renew it
             // to check that this worker still owns the shard.
@@ -307,10 +307,9 @@ where
                 Some(Err(_)) if !*self.stop.borrow() => {}
                 _ => return false,
             }
-            if self.pause_or_stop(own, pause).await.is_none() {
+            if self.pause_or_stop(own, backoff.next_pause()).await.is_none() {
                 return false;
             }
-            pause = (pause * 2).min(FAILED_MAX);
         }
     }
 

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use futures::stream::{self, Stream, TryStreamExt as _};
 use stator_model::api::ShardIteratorType;
+use stator_model::backoff::Backoff;
 use stator_model::error::ErrorKind;
 use stator_model::stream::{SequenceNumber, ShardIterator};
 use tokio::time::sleep;
@@ -157,8 +158,8 @@ impl ShardReader {
 
     /// Converts the reader into a stream that polls the shard for changes until the shard ends.
     pub(super) fn changes(self) -> impl Stream<Item = Result<Change>> + Send {
-        let pages = stream::try_unfold((self, PAUSE_MIN), |(mut reader, mut pause)| async move {
-            let mut failures = 0;
+        let pages = stream::try_unfold(self, |mut reader| async move {
+            let (mut backoff, mut failures) = (Backoff::new(PAUSE_MIN, PAUSE_MAX), 0);
             loop {
                 match reader.next().await {
                     Ok(None) => return Ok(None),
@@ -167,14 +168,13 @@ impl ShardReader {
                         let position_after: Vec<_> =
                             next.map(Some).chain([reader.position()]).collect();
                         let changes = changes.into_iter().zip(position_after).map(Ok);
-                        return Ok(Some((stream::iter(changes), (reader, PAUSE_MIN))));
+                        return Ok(Some((stream::iter(changes), reader)));
                     }
                     Ok(Some(_)) => failures = 0,
                     Err(error) if is_temporary(&error, &mut failures) => {}
                     Err(error) => return Err(error),
                 }
-                sleep(pause).await;
-                pause = (pause * 2).min(PAUSE_MAX);
+                sleep(backoff.next_pause()).await;
             }
         });
         pages.try_flatten()

@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use stator_model::backoff::Backoff;
 use stator_model::error::{Error, Result};
 use stator_proto::access::Access;
 use stator_proto::lane::caller::Lane;
@@ -21,6 +22,8 @@ pub(super) const DETAIL_BYTES_MAX: usize = 1024 * 1024;
 const HEADERS_BYTES_MAX: u32 = 2 * 1024 * 1024;
 /// The maximum time for which an unreachable node is avoided.
 const AVOIDED_MAX: Duration = Duration::from_secs(30);
+/// The pauses between attempts to open a lane.
+const LANE_BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(64));
 /// The number of pending calls on a lane at which the next lane is used.
 const CALLS_PER_LANE: usize = 16;
 /// The maximum number of discovered nodes, in case a faulty node sends endless routes.
@@ -274,7 +277,8 @@ impl Node {
         if health.avoided_until.is_some_and(|until| Instant::now() < until) {
             return;
         }
-        let avoided = Duration::from_secs(1 << health.failures.min(5)).min(AVOIDED_MAX);
+        let avoided =
+            Backoff::new(Duration::from_secs(1), AVOIDED_MAX).pause_after(health.failures);
         health.failures = health.failures.saturating_add(1);
         health.avoided_until = Some(Instant::now() + avoided);
     }
@@ -320,7 +324,7 @@ impl Drop for OpenLaneTask {
     fn drop(&mut self) {
         let mut slot = self.node.lock_lane(self.turn);
         if std::mem::take(&mut slot.is_opening) {
-            let pause = Duration::from_secs(1 << slot.failures.min(6));
+            let pause = LANE_BACKOFF.pause_after(slot.failures);
             slot.failures += 1;
             slot.retry_at = Some(Instant::now() + pause);
         }

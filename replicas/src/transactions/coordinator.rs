@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
+use stator_model::backoff::Backoff;
 use stator_model::error::{Applied, Retry};
 use stator_model::{Error, ErrorKind};
 use stator_storage::mutation::{Mutation, planted};
@@ -28,8 +29,8 @@ use crate::Replica;
 /// New attempts begin for at most this long.
 const RETRY_FOR: Duration = Duration::from_secs(2);
 
-/// The longest pause between two attempts, in milliseconds.
-const PAUSE_MAX_MS: u64 = 16;
+/// The longest pause between two attempts.
+const PAUSE_MAX: Duration = Duration::from_millis(16);
 
 /// How long a partition may take to release its locks. After that it asks the home.
 const FINISH_TIMEOUT: Duration = Duration::from_secs(2);
@@ -142,7 +143,7 @@ impl Transactions {
             })?;
         let (begun_ms, until_ns) =
             (self.runtime.clock.wall_ms(), self.well_before(deadline_ns, RETRY_FOR));
-        let mut pause_max_ms = 1;
+        let mut backoff = Backoff::new(Duration::from_millis(1), PAUSE_MAX);
         loop {
             let id = running.attempt();
             let owner = Owner { attempt: id, table_name: table_name.clone(), begun_ms };
@@ -164,9 +165,9 @@ impl Transactions {
                     if !leads {
                         return Err(Failure::NotHere(replica.view.leader()));
                     }
+                    let pause_max_ms = backoff.next_pause().as_millis() as u64;
                     // The serial is as good as a random number to spread rivals.
                     self.runtime.sleep(Duration::from_millis(1 + id.serial % pause_max_ms)).await;
-                    pause_max_ms = (2 * pause_max_ms).min(PAUSE_MAX_MS);
                     continue;
                 }
                 End::Aborted(result) | End::Hindered(result) => (result, None),
@@ -367,5 +368,5 @@ fn errors(results: &[Results]) -> impl Iterator<Item = &Error> {
 fn not_prepared() -> Failure {
     let what = "A partition of the transaction did not answer in time; nothing was written";
     let error = Error::new(ErrorKind::Unavailable, what).with_applied(Applied::No);
-    error.with_retry(Retry::After(Duration::from_millis(PAUSE_MAX_MS))).into()
+    error.with_retry(Retry::After(PAUSE_MAX)).into()
 }

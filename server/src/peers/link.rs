@@ -6,6 +6,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use stator_consensus::{Class, NodeId, PeerMessage};
+use stator_model::backoff::Backoff;
 use stator_proto::peer::v1 as wire;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -41,7 +42,7 @@ pub(crate) struct Link {
 
 impl Link {
     pub(crate) async fn run(self) {
-        let mut pause = PAUSE_MIN;
+        let mut backoff = Backoff::new(PAUSE_MIN, PAUSE_MAX);
         while let Some(peers) = self.peers.upgrade() {
             let Some(address) = peers.connect_address(self.node) else { return };
             let is_recovering = peers.runs.phase() == Phase::Recovering;
@@ -61,8 +62,10 @@ impl Link {
                 let Some(peers) = self.peers.upgrade() else { return };
                 (peers.unreachable)(self.node);
             }
-            pause = if connected { PAUSE_MIN } else { (pause * 2).min(PAUSE_MAX) };
-            tokio::time::sleep(pause).await;
+            if connected {
+                backoff.reset();
+            }
+            tokio::time::sleep(backoff.next_pause()).await;
         }
     }
 

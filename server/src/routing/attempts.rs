@@ -4,30 +4,29 @@
 use std::time::Duration;
 
 use stator_consensus::{Member, NodeId};
+use stator_model::backoff::Backoff;
 use stator_model::error::Applied;
 use stator_model::{Error, ErrorKind, Result};
 
 use crate::clock::Clock;
 use crate::context::CallContext;
 
-/// The first pause between two attempts. It doubles after each pause.
-const PAUSE_MIN_MS: u32 = 2;
-/// The longest pause between two attempts.
-const PAUSE_MAX_MS: u32 = 50;
+/// The pauses between attempts.
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(2), Duration::from_millis(50));
 /// If the caller retries by itself, routing gives up after more than this many attempts. That is
 /// enough to try each replica of a partition.
 const ATTEMPTS_MAX: u32 = 4;
 
 /// Paces the attempts at a request.
-pub(crate) struct Backoff<'a> {
+pub(crate) struct Retries<'a> {
     cx: &'a CallContext,
-    pause_ms: u32,
+    pauses: u32,
     attempts: u32,
 }
 
-impl<'a> Backoff<'a> {
+impl<'a> Retries<'a> {
     pub(crate) const fn new(cx: &'a CallContext) -> Self {
-        Self { cx, pause_ms: PAUSE_MIN_MS, attempts: 0 }
+        Self { cx, pauses: 0, attempts: 0 }
     }
 
     /// Counts an attempt, and waits before it unless it is the first.
@@ -44,7 +43,7 @@ impl<'a> Backoff<'a> {
     /// # Errors
     /// `Unavailable` if the deadline has passed.
     pub(super) async fn wait(&mut self, clock: &dyn Clock) -> Result<()> {
-        let pause = Duration::from_millis(self.pause_ms.into());
+        let pause = BACKOFF.pause_after(self.pauses);
         let left = self.cx.left(clock.monotonic_ns());
         let is_enough = self.cx.caller_retries && self.attempts > ATTEMPTS_MAX;
         if left <= pause || is_enough {
@@ -52,39 +51,39 @@ impl<'a> Backoff<'a> {
             return Err(Error::new(ErrorKind::Unavailable, what).with_applied(Applied::No));
         }
         tokio::time::sleep(pause).await;
-        self.pause_ms = (2 * self.pause_ms).min(PAUSE_MAX_MS);
+        self.pauses += 1;
         Ok(())
     }
 }
 
 /// The attempts at a request for one partition.
 pub(super) struct Attempts<'a> {
-    pub(super) backoff: Backoff<'a>,
+    pub(super) retries: Retries<'a>,
     pub(super) candidates: Candidates,
 }
 
 impl<'a> Attempts<'a> {
     pub(super) const fn new(cx: &'a CallContext) -> Self {
-        Self { backoff: Backoff::new(cx), candidates: Candidates::new() }
+        Self { retries: Retries::new(cx), candidates: Candidates::new() }
     }
 
     pub(super) const fn cx(&self) -> &'a CallContext {
-        self.backoff.cx
+        self.retries.cx
     }
 
     pub(super) const fn count(&mut self) {
-        self.backoff.attempts += 1;
+        self.retries.attempts += 1;
     }
 
     /// Whether there were as many attempts as the partition has members.
     pub(super) const fn have_covered(&self, members: usize) -> bool {
-        self.backoff.attempts as usize >= members
+        self.retries.attempts as usize >= members
     }
 
     /// Whether the answer to the first attempt named the leader. If so, the request is sent to that
     /// leader without a pause.
     pub(super) const fn is_first_hint(&self) -> bool {
-        self.candidates.named.is_some() && self.backoff.attempts <= 1
+        self.candidates.named.is_some() && self.retries.attempts <= 1
     }
 }
 

@@ -32,7 +32,7 @@ use stator_model::error::Retry;
 use stator_model::{Answer, Error, ErrorKind, Request, Result};
 use stator_replicas::{Replica, Replicas};
 
-pub(crate) use self::attempts::Backoff;
+pub(crate) use self::attempts::Retries;
 use self::attempts::{Attempts, Candidate};
 pub(crate) use self::forward::Forwarded;
 pub(crate) use self::gather::gather;
@@ -338,7 +338,7 @@ impl Router {
                     return Ok(result);
                 }
                 if !attempts.is_first_hint() {
-                    match Box::pin(attempts.backoff.wait(self.clock.as_ref())).await {
+                    match Box::pin(attempts.retries.wait(self.clock.as_ref())).await {
                         // Another replica can still serve the read.
                         Err(_) if leader_deadline.is_some() => {
                             leader_deadline = Some(NonZeroU64::MIN);
@@ -360,9 +360,9 @@ impl Router {
         cx: &CallContext,
         operation: impl Fn() -> F,
     ) -> Result<T> {
-        let mut backoff = Backoff::new(cx);
+        let mut retries = Retries::new(cx);
         loop {
-            backoff.next_attempt(self.clock.as_ref()).await?;
+            retries.next_attempt(self.clock.as_ref()).await?;
             if let Some(result) = operation().await? {
                 return Ok(result);
             }

@@ -46,7 +46,7 @@ async fn a_caller_that_retries_gets_an_error_before_the_deadline() {
         assert!(count < 10, "it must not wait for the deadline");
         let miss = Miss::NotHere(None);
         router.evaluate(&mut attempts, &table, partition, miss).expect("it is tried again");
-        if let Err(error) = attempts.backoff.wait(router.clock.as_ref()).await {
+        if let Err(error) = attempts.retries.wait(router.clock.as_ref()).await {
             break error;
         }
     };

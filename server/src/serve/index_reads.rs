@@ -15,7 +15,7 @@ use crate::catalog::table::Table;
 use crate::clock::Clock as _;
 use crate::context::{CallContext, Freshness};
 use crate::errors::unavailable;
-use crate::routing::Backoff;
+use crate::routing::Retries;
 use crate::serve::Service;
 use crate::serve::records::lookup::no_table;
 
@@ -94,8 +94,8 @@ impl Service {
         // Leave time to read the page, or to send the error.
         let now_ns = self.clock.monotonic_ns();
         let wait = cx.for_at_most(cx.left(now_ns) / 10 * 9, now_ns);
-        let mut backoff = Backoff::new(&wait);
-        while backoff.next_attempt(self.clock.as_ref()).await.is_ok() {
+        let mut retries = Retries::new(&wait);
+        while retries.next_attempt(self.clock.as_ref()).await.is_ok() {
             let Some(index) = readable_index(&table, index_name, false)? else { return Ok(None) };
             let of = IndexOf { table_id: table.record.id, begun_ms: index.begun_ms };
             if self.confirm_index(&table, index, &wait).await? {

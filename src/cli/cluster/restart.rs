@@ -4,6 +4,7 @@ use std::process::ExitStatus;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use stator_model::backoff::Backoff;
 use tokio::sync::watch;
 
 use super::child::Child;
@@ -12,10 +13,8 @@ use super::plan::NodePlan;
 use super::supervise::Shared;
 use crate::cli::output::print_error;
 
-/// The initial pause before restarting a node. It doubles while the node keeps exiting.
-const PAUSE: Duration = Duration::from_millis(100);
-/// The longest pause before restarting a node.
-const PAUSE_MAX: Duration = Duration::from_secs(5);
+/// The pauses before the restarts of a node that keeps exiting.
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(5));
 /// The restart backoff is reset if a node ran for this long.
 const BACKOFF_RESET_AFTER: Duration = Duration::from_secs(10);
 
@@ -41,7 +40,7 @@ pub(super) async fn keep_running(
     node: NodePlan,
     mut stop: watch::Receiver<bool>,
 ) {
-    let mut pause = None;
+    let mut backoff = BACKOFF;
     let mut first = true;
     let mut rebuild = node.rebuild;
     // The last reported start failure, to avoid printing the same message on every retry.
@@ -92,23 +91,21 @@ pub(super) async fn keep_running(
             )),
         }
         reported = reason;
-        let now = pause_after(pause, started.elapsed());
+        let pause = next_pause(&mut backoff, started.elapsed());
         tokio::select! {
-            () = tokio::time::sleep(now) => {}
+            () = tokio::time::sleep(pause) => {}
             _ = stop.wait_for(|stop| *stop) => return,
         }
-        pause = Some(now);
         first = false;
     }
 }
 
-/// Returns the pause before a restart, given the pause before the last one and how long the node
-/// ran since then.
-fn pause_after(former: Option<Duration>, ran: Duration) -> Duration {
-    match former {
-        Some(former) if ran < BACKOFF_RESET_AFTER => (former * 2).min(PAUSE_MAX),
-        _ => PAUSE,
+/// Returns the pause before the restart of a node that `ran` for this long.
+fn next_pause(backoff: &mut Backoff, ran: Duration) -> Duration {
+    if ran >= BACKOFF_RESET_AFTER {
+        backoff.reset();
     }
+    backoff.next_pause()
 }
 
 /// The exit of a node process that the supervisor did not stop.
@@ -184,20 +181,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pauses_grow_for_a_node_that_keeps_dying() {
-        let next = |former: &Option<Duration>| Some(Some(pause_after(*former, Duration::ZERO)));
-        let pauses = std::iter::successors(Some(None), next).skip(1).take(9);
-        let pauses: Vec<_> = pauses.flatten().map(|pause| pause.as_millis()).collect();
-        assert_eq!(pauses, [100, 200, 400, 800, 1600, 3200, 5000, 5000, 5000]);
-    }
-
-    #[test]
-    fn the_pause_is_reset_after_a_node_ran_for_a_while() {
-        for former in [PAUSE, PAUSE_MAX] {
-            assert_eq!(pause_after(Some(former), Duration::from_secs(10)), PAUSE);
-            let doubled = (former * 2).min(PAUSE_MAX);
-            assert_eq!(pause_after(Some(former), Duration::from_millis(9_999)), doubled);
-        }
-        assert_eq!(pause_after(None, Duration::from_secs(3600)), PAUSE);
+    fn pauses_grow_until_a_node_runs_for_a_while() {
+        let mut backoff = BACKOFF;
+        let pause = |ran_ms| next_pause(&mut backoff, Duration::from_millis(ran_ms)).as_millis();
+        let pauses = [0, 0, 9_999, 0, 0, 0, 0, 0, 10_000, 0].map(pause);
+        assert_eq!(pauses, [100, 200, 400, 800, 1600, 3200, 5000, 5000, 100, 200]);
     }
 }

@@ -25,7 +25,7 @@ use super::{Share, is_temporary};
 use crate::admission::{AnswerSpace, Limit};
 use crate::clock::Clock as _;
 use crate::context::{CallContext, Freshness};
-use crate::routing::{Backoff, Located, PartitionCall, answer_of};
+use crate::routing::{Located, PartitionCall, Retries, answer_of};
 use crate::runtime::give_way;
 use crate::serve::Service;
 use crate::serve::item::stored_size;
@@ -56,10 +56,10 @@ impl Service {
         let mut spaces = Vec::new();
         let inline_bytes = &AtomicUsize::new(0);
         let mut waiting = Cow::Borrowed(&request.request_items);
-        let mut backoff = Backoff::new(cx);
+        let mut retries = Retries::new(cx);
         while !waiting.is_empty() {
             let shares = async {
-                backoff.next_attempt(self.clock.as_ref()).await?;
+                retries.next_attempt(self.clock.as_ref()).await?;
                 self.shares_to_get(&waiting, cx).await
             };
             let shares = match shares.await {

@@ -21,7 +21,7 @@ use stator_storage::partition::{PartitionOutcome, PartitionRequest, WriteError, 
 use super::{Share, is_temporary};
 use crate::catalog::table::Table;
 use crate::context::{CallContext, Freshness};
-use crate::routing::{Attempt, Backoff, PartitionCall, answer_of, other_answer};
+use crate::routing::{Attempt, PartitionCall, Retries, answer_of, other_answer};
 use crate::serve::local::write_outcome;
 use crate::serve::{Service, in_one_turn};
 
@@ -55,10 +55,10 @@ impl Service {
             false => error.with_applied(Applied::Unknown),
         };
         let mut waiting = Cow::Borrowed(&request.request_items);
-        let mut backoff = Backoff::new(cx);
+        let mut retries = Retries::new(cx);
         while !waiting.is_empty() {
             let shares = async {
-                backoff.next_attempt(self.clock.as_ref()).await?;
+                retries.next_attempt(self.clock.as_ref()).await?;
                 self.shares_to_write(&waiting, cx).await
             };
             let shares = match shares.await {
