@@ -80,8 +80,10 @@ pub(crate) async fn determine(
             election_us: lengths.election_us,
             lease_us: lengths.lease_us,
         };
-        let joined =
-            ask_to_join(&config.join, request, JOIN_TIMEOUT, dialer).await.map_err(refused)?;
+        let uses_tls = config.certs_dir.is_some() && !config.insecure;
+        let joined = ask_to_join(&config.join, request, JOIN_TIMEOUT, dialer, uses_tls)
+            .await
+            .map_err(refused)?;
         members = joined.members.map(roster::from_wire).unwrap_or_default();
         let catalog =
             joined.catalog_nodes.into_iter().map(|node| (NodeId(node.node_id), node.address));

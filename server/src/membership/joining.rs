@@ -58,6 +58,7 @@ pub(crate) async fn ask_to_join(
     request: wire::JoinRequest,
     timeout: Duration,
     dialer: &Dialer,
+    uses_tls: bool,
 ) -> std::result::Result<wire::JoinResponse, String> {
     let deadline = tokio::time::Instant::now() + timeout;
     let mut logged = String::new();
@@ -76,10 +77,12 @@ pub(crate) async fn ask_to_join(
                     if failed.is_invalid
                         || failed.error.kind() == ErrorKind::UnrecognizedClient =>
                 {
-                    let why = match failed.message.contains("requires TLS") {
-                        true => "it requires TLS: give --certs-dir, and leave out --insecure",
-                        false => &failed.message,
-                    };
+                    // Without TLS, a member has only one reason not to recognize a node.
+                    let why =
+                        match !uses_tls && failed.error.kind() == ErrorKind::UnrecognizedClient {
+                            true => "it requires TLS: give --certs-dir, and leave out --insecure",
+                            false => &failed.message,
+                        };
                     return Err(format!("{member} refuses this node: {why}"));
                 }
                 Ok(Err(failed)) => why = format!("{member}: {}", failed.message),
@@ -261,7 +264,7 @@ mod tests {
         let brief = Duration::from_millis(200);
         let members = [member];
         let dialer = Dialer::default();
-        let asked = ask_to_join(&members, wire::JoinRequest::default(), brief, &dialer);
+        let asked = ask_to_join(&members, wire::JoinRequest::default(), brief, &dialer, false);
         let asked = tokio::time::timeout(Duration::from_secs(60), asked).await;
         let why = asked.expect("it ends").expect_err("no answer");
         assert!(why.contains("no answer in time"), "{why}");

@@ -10,16 +10,28 @@ use super::rebuild;
 /// How many bytes at the end of `node.log` are searched for the reason why the node exited.
 const LOG_END_BYTES: u64 = 8192;
 
+/// Why a node has exited.
+pub(super) struct ExitReason {
+    pub(super) text: String,
+    /// Whether the node's engine must be rebuilt. Then `text` says how.
+    pub(super) needs_rebuild: bool,
+}
+
 /// Appends to `why` the last line that the node logged after offset `log_start`. Also appends
 /// rebuild instructions if the log mentions `--rebuild-engine`.
-pub(super) fn with_last_line(why: String, node: &NodePlan, dir: &Path, log_start: u64) -> String {
-    let Some(log) = log_end(&node.log_file, log_start) else { return why };
+pub(super) fn with_last_line(
+    why: String,
+    node: &NodePlan,
+    dir: &Path,
+    log_start: u64,
+) -> ExitReason {
+    let log = log_end(&node.log_file, log_start).unwrap_or_default();
     // The last line most likely says why the node ended.
     let line = log.lines().rev().map(str::trim).find(|line| !line.is_empty());
     let why = line.map_or_else(|| why.clone(), |line| format!("{why}: {line}"));
     match rebuild::advice(&log, dir, node.number) {
-        Some(advice) => format!("{why}\n{advice}"),
-        None => why,
+        Some(advice) => ExitReason { text: format!("{why}\n{advice}"), needs_rebuild: true },
+        None => ExitReason { text: why, needs_rebuild: false },
     }
 }
 

@@ -8,7 +8,7 @@ use stator_model::backoff::Backoff;
 use tokio::sync::watch;
 
 use super::child::Child;
-use super::node_log::with_last_line;
+use super::node_log::{ExitReason, with_last_line};
 use super::plan::NodePlan;
 use super::supervise::Shared;
 use crate::cli::output::print_error;
@@ -26,9 +26,9 @@ const WRONG_SETTING: i32 = 2;
 pub(super) enum Event {
     Ready(usize),
     /// The node exited and is not restarted, for this reason.
-    Ended(usize, String),
+    Ended(usize, ExitReason),
     /// The node cannot start because of an invalid setting, and is not retried.
-    Refused(usize, String),
+    Refused(usize, ExitReason),
     /// The node exited because its cluster has removed it. `cluster.json` does not list it any
     /// more.
     Removed(usize),
@@ -81,7 +81,7 @@ pub(super) async fn keep_running(
             let _ = shared.events.send(Event::Refused(node.number, explain(why)));
             return;
         }
-        let reason = refusal.map(|_| explain(why.clone()));
+        let reason = refusal.map(|_| explain(why.clone()).text);
         match &reason {
             None => shared.report(&format!("node {} {why}; restarting it", node.number)),
             Some(_) if reason == reported => {}

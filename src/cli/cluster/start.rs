@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use tokio::sync::mpsc;
 
+use super::node_log::ExitReason;
 use super::plan::{Plan, node_dir};
 use super::restart::Event;
 use super::supervise::Shared;
@@ -90,10 +91,10 @@ impl Start {
                 Event::Removed(number) => self.nodes.remove(&number),
                 Event::Ended(number, why) | Event::Refused(number, why) => {
                     if running.len() > self.needed() {
-                        shared.report(&format!("node {number} {why}"));
+                        shared.report(&format!("node {number} {}", why.text));
                         shared.report(&advice(shared, number, &why));
                     }
-                    self.nodes.insert(number, State::Ended(why))
+                    self.nodes.insert(number, State::Ended(why.text))
                 }
             };
         }
@@ -121,8 +122,8 @@ impl Start {
 }
 
 /// Returns the advice for a node of an existing cluster that does not start.
-pub(super) fn advice(shared: &Shared, node: usize, why: &str) -> String {
-    if why.contains("--rebuild-engine") {
+pub(super) fn advice(shared: &Shared, node: usize, why: &ExitReason) -> String {
+    if why.needs_rebuild {
         return format!(
             "The other nodes serve without node {node}. Its log is {}.",
             log(shared, node)

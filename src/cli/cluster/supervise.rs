@@ -128,14 +128,14 @@ impl Supervisor {
     async fn handle_event(&mut self, event: Event) {
         let (number, failure) = match event {
             Event::Ready(number) => (number, None),
-            Event::Ended(number, why) => (number, Some(why)),
+            Event::Ended(number, why) => (number, Some(why.text)),
             Event::Removed(number) => (number, Some("was removed".to_owned())),
             Event::Refused(number, why) => {
-                self.shared.report(&format!("node {number} {why}"));
+                self.shared.report(&format!("node {number} {}", why.text));
                 if self.running.len() > 1 {
                     self.shared.report(&advice(&self.shared, number, &why));
                 }
-                (number, Some(why))
+                (number, Some(why.text))
             }
         };
         if failure.is_some() {
