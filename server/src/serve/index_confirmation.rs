@@ -19,12 +19,11 @@ use stator_proto::peer::v1::{ConfirmIndexRequest, ConfirmIndexResponse, Operatio
 use stator_replicas::Replica;
 use stator_storage::partition::read::ReadError;
 use stator_storage::partition::{AppliedRecord, Settings, TableIndex};
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 use crate::catalog::table::Table;
 use crate::context::{CallContext, Freshness};
 use crate::errors::unavailable;
-use crate::formats::WITH_STRONG_INDEX_READS;
 use crate::routing::{Attempt, Forwarded, Located, PartitionCall, not_here};
 use crate::serve::Service;
 use crate::serve::local::Items;
@@ -34,9 +33,6 @@ const PARTITIONS_AT_ONCE: usize = 64;
 const ROUND_TIMEOUT: Duration = Duration::from_secs(6);
 /// How often a waiting leader checks that it still leads, and that the index still exists.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
-/// How long a read waits for the format. A new cluster needs a moment to reach it.
-const FORMAT_TIMEOUT: Duration = Duration::from_secs(5);
-const FORMAT_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 impl Service {
     /// Returns true once the index has all writes that were answered before this call. Returns
@@ -63,24 +59,6 @@ impl Service {
         }
         let result = timeout(cx.left(self.clock.monotonic_ns()), ticket.result()).await;
         result.unwrap_or(Some(false)).ok_or_else(stopping)
-    }
-
-    async fn await_confirmation_format(&self, cx: &CallContext) -> Result<()> {
-        // Only the call between nodes is new. An embedded database keeps its format.
-        while self.router.peers.is_some() && self.catalog.written_format() < WITH_STRONG_INDEX_READS
-        {
-            let wait = cx.for_at_most(FORMAT_TIMEOUT, cx.arrived_ns);
-            if wait.left(self.clock.monotonic_ns()) <= FORMAT_POLL_INTERVAL {
-                self.catalog.check_format(1)?;
-                return Err(Error::validation(
-                    "Consistent reads of global indexes need all nodes to run version 0.1.3 or \
-                     later: `stator status` names the nodes that the upgrade waits for",
-                ));
-            }
-            self.catalog.want_newest_format();
-            sleep(FORMAT_POLL_INTERVAL).await;
-        }
-        Ok(())
     }
 
     /// Asks all partitions of a table. Returns whether they have confirmed every hash.

@@ -27,15 +27,9 @@ use crate::admission::RETRY_AFTER;
 use crate::catalog::table::Table;
 use crate::clock::Clock as _;
 use crate::context::{CallContext, Caller, Freshness};
-use crate::formats::{WITH_CHECKED_BACKUPS, WITH_TRANSACTIONS};
+use crate::formats::WITH_CHECKED_BACKUPS;
 use crate::routing::{Attempt, Forwarded, Located, PartitionCall, not_here};
 use crate::serve::Service;
-
-/// How long a transaction waits for a cluster that is about to write its format.
-const FORMAT_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// The longest pause between two looks at the format.
-const FORMAT_PAUSE_MAX: Duration = Duration::from_millis(100);
 
 impl Service {
     /// The coordinator of this node.
@@ -45,35 +39,6 @@ impl Service {
     pub(crate) fn transactions(&self) -> Result<Transactions> {
         let runtime = Runtime { executor: self.executor.clone(), clock: self.clock.clone() };
         Ok(Transactions { runtime, service: self.this.upgrade().ok_or_else(|| not_here(None))? })
-    }
-
-    /// Waits briefly until the cluster writes the format of transactions and backups (R47).
-    ///
-    /// # Errors
-    /// `ValidationException` if a node runs an older version, or does not answer.
-    pub(crate) async fn await_format(&self, features: &str, cx: &CallContext) -> Result<()> {
-        let wait = cx.for_at_most(FORMAT_TIMEOUT, cx.arrived_ns);
-        let mut pause = Duration::from_millis(1);
-        // A new cluster passes through each format. Only the last keeps the capacity of a replay.
-        let wants_next = cx.is_metered() && self.catalog.written_format() < WITH_TRANSACTIONS;
-        let wanted =
-            || match wants_next && wait.left(self.clock.monotonic_ns()) > FORMAT_TIMEOUT / 2 {
-                true => WITH_CHECKED_BACKUPS,
-                false => WITH_TRANSACTIONS,
-            };
-        while self.catalog.written_format() < wanted() {
-            if wait.left(self.clock.monotonic_ns()) <= pause {
-                self.catalog.check_format(1)?;
-                return Err(Error::validation(format!(
-                    "{features} need all nodes to run version 0.1.2 or later: `stator status` \
-                     names the nodes that the upgrade waits for"
-                )));
-            }
-            self.catalog.want_newest_format();
-            tokio::time::sleep(pause).await;
-            pause = (pause + pause / 2).min(FORMAT_PAUSE_MAX);
-        }
-        Ok(())
     }
 
     /// Waits briefly for all locked items of a replica, because a transaction is answered before

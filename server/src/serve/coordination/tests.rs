@@ -17,7 +17,7 @@ use stator_storage::partition::transactions::{Commit, Owner, Part, Running, Step
 use super::*;
 use crate::Node;
 use crate::config::NodeConfig;
-use crate::formats::NEWEST;
+use crate::formats::{NEWEST, WITH_TRANSACTIONS};
 use crate::testing::{metric, new_table, post, start_cluster_with};
 
 const PATIENCE: Duration = Duration::from_secs(60);

@@ -14,10 +14,12 @@ use stator_model::{EncodedItem, ErrorKind, Item};
 use stator_replicas::transactions::{Call, Reply, Work};
 use stator_storage::partition::PartitionRequest;
 use stator_storage::partition::transactions::{Commit, Owner, Part, Place, Step};
+use tokio::time::sleep;
 
 use super::*;
 use crate::Node;
 use crate::config::NodeConfig;
+use crate::formats::WITH_STRONG_INDEX_READS;
 use crate::mailbox::mailbox;
 use crate::testing::{
     metric, new_table, post, replace_host, start_cluster, start_cluster_with, wait_until,
