@@ -55,7 +55,7 @@ pub trait Recorder: Send + Sync + 'static {
 
     fn snapshot(&self, _step: SnapshotStep) {}
 
-    /// The host has ended a transfer that had not failed.
+    /// The host has ended a snapshot that had not failed.
     fn snapshot_cancelled(&self) {}
 
     /// A frame of a snapshot was sent, which compression has shrunk by `saved_bytes`.

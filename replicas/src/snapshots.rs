@@ -1,6 +1,6 @@
 //! Sends and receives snapshots of partitions, and installs them in the engine (R9, R18).
 //!
-//! - [`outgoing`]: the transfers to followers. [`source`]: reads their frames from the engine.
+//! - [`outgoing`]: sends snapshots. [`source`]: reads their frames from the engine.
 //! - [`files`]: the snapshot files of a node. [`incoming`]: receives a snapshot. [`chain`]: the
 //!   file format.
 //! - [`install`]: installs a complete file in the engine, step by step.

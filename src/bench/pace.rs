@@ -57,14 +57,14 @@ impl Schedule {
 
 /// Says when a client starts its next operation.
 #[derive(Clone, Debug)]
-pub(super) enum Pace {
+pub(super) enum Arrivals {
     /// Each client starts its next operation as soon as its previous one finishes, until `end`.
     Closed { end: Instant },
     /// Operations become due at a fixed rate, whether or not earlier ones have finished.
     Open(Arc<Open>),
 }
 
-impl Pace {
+impl Arrivals {
     /// Starts a run at a fixed rate or, if it is `None`, in a closed loop.
     pub(super) fn start(start: Instant, end: Instant, per_second: Option<f64>) -> Self {
         match per_second {

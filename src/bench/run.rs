@@ -11,7 +11,7 @@ use super::cost::{MeasuredProcesses, ResourceUsage};
 use super::distribution::Chooser;
 use super::measure::{Tally, Window};
 use super::options::Settings;
-use super::pace::Pace;
+use super::pace::Arrivals;
 use super::progress::Progress;
 use super::records::{Frontier, Values};
 use super::target::{Caller, Target};
@@ -50,7 +50,7 @@ pub(super) async fn run(
     let begin = Instant::now();
     let start = begin + Duration::from_secs(settings.warmup.into());
     let window = Window { start, end: start + Duration::from_secs(settings.seconds.into()) };
-    let pace = Pace::start(begin, window.end, settings.rate);
+    let pace = Arrivals::start(begin, window.end, settings.rate);
     let ended = Arc::new(AtomicU64::new(0));
     let timeline = Timeline::new(window);
     // Clients share their histograms, because one for each client would not fit in the processor's
@@ -123,7 +123,7 @@ type Results = Arc<Mutex<(Tally, SliceRecorder)>>;
 struct Worker {
     caller: Caller,
     generator: Generator,
-    pace: Pace,
+    pace: Arrivals,
     frontier: Arc<Frontier>,
     ended: Arc<AtomicU64>,
     results: Results,

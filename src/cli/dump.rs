@@ -43,5 +43,5 @@ mod target;
 mod without_quorum;
 mod write;
 
-pub(crate) use self::load::{Load, load};
+pub(crate) use self::load::{LoadArgs, load};
 pub(crate) use self::write::{Dump, dump};

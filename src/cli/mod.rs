@@ -116,7 +116,7 @@ enum Command {
     Sql(sql::Sql),
     Changes(changes::Changes),
     Dump(dump::Dump),
-    Load(dump::Load),
+    Load(dump::LoadArgs),
     Backup(backup::Backup),
     Restore(restore::Restore),
     Status(status::Status),

@@ -8,7 +8,7 @@
 //! ```
 //!
 //! The time limit starts again with each [`SnapshotGoesOn`](crate::Event::SnapshotGoesOn), because
-//! large snapshots take longer. A transfer ends with [`SnapshotSent`](crate::Event::SnapshotSent),
+//! large snapshots take longer. Sending ends with [`SnapshotSent`](crate::Event::SnapshotSent),
 //! at the time limit, when the leader loses its leadership, or when the follower has caught up
 //! without it. The host's caller and raft-rs are notified: raft-rs never sends anything again to a
 //! follower whose snapshot was lost without a report.
@@ -202,14 +202,14 @@ impl<E: Evaluator, T> Group<E, T> {
         self.node.mut_store().offer(Some((to, snapshot)));
     }
 
-    /// Restarts the timeout of the snapshot transfer to replica `to`, which has made progress.
+    /// Restarts the timeout of the snapshot for replica `to`, which has made progress.
     pub(crate) fn snapshot_progressed(&mut self, cx: &Context<'_, E, T>, to: ReplicaId) {
         if let Some(outgoing) = self.outgoing.as_mut().filter(|outgoing| outgoing.to == to) {
             outgoing.until_tick = cx.tick + cx.config.snapshot_ticks;
         }
     }
 
-    /// Reports to raft-rs how a transfer ended (R9).
+    /// Reports to raft-rs whether a snapshot arrived (R9).
     pub(crate) fn snapshot_sent(&mut self, to: ReplicaId, arrived: bool) {
         let status = if arrived { SnapshotStatus::Finish } else { SnapshotStatus::Failure };
         if arrived || !planted(Mutation::SnapshotLossUnreported) {

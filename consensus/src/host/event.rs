@@ -113,7 +113,7 @@ pub enum Event<E: Evaluator, T> {
         /// The replica that receives the snapshot.
         to: ReplicaId,
     },
-    /// The transfer of a snapshot has ended.
+    /// The sending of a snapshot has ended.
     SnapshotSent {
         /// The group whose snapshot was sent.
         group: GroupId,

@@ -17,7 +17,7 @@ use crate::types::GroupId;
 
 /// The recent load of a host.
 #[derive(Debug, Default)]
-pub(super) struct Load {
+pub(super) struct HostLoad {
     /// Entries logged since the last tick.
     entries: u64,
     /// Groups that have broadcast a commit since the last tick.
@@ -29,7 +29,7 @@ pub(super) struct Load {
     deferred: BTreeSet<GroupId>,
 }
 
-impl Load {
+impl HostLoad {
     /// Starts the next tick.
     pub(super) fn tick(&mut self, config: &Config) {
         self.is_busy = std::mem::take(&mut self.entries) > config.busy_entries;

@@ -28,7 +28,7 @@ use stator_storage::machine::Evaluator;
 pub use self::effects::{Answer, ApplyJob, Effects, InstallJob, LeaderChange};
 pub use self::event::{Event, StartGroup};
 use self::lifecycle::Removed;
-use self::load::Load;
+use self::load::HostLoad;
 use self::turn::Turn;
 use crate::config::Config;
 use crate::group::{Appends, Footprint, Group, GroupStatus};
@@ -84,7 +84,7 @@ pub struct Host<E: Evaluator, T> {
     retiring: bool,
     turn: u64,
     tick: u64,
-    load: Load,
+    load: HostLoad,
 }
 
 impl<E: Evaluator, T> Host<E, T> {
@@ -107,7 +107,7 @@ impl<E: Evaluator, T> Host<E, T> {
             retiring: false,
             turn: 0,
             tick: 0,
-            load: Load::default(),
+            load: HostLoad::default(),
         }
     }
 

@@ -1,6 +1,6 @@
 //! Runs one task for each snapshot that the host wants to send.
 //!
-//! A transfer begins when a follower needs a snapshot. It ends with a report to the host (R9), or
+//! A task begins when a follower needs a snapshot. It ends with a report to the host (R9), or
 //! when the host cancels it. A [`SnapshotTransport`] moves the frames.
 
 use std::collections::BTreeMap;
@@ -16,7 +16,7 @@ use super::source::{OutgoingFrame, Source};
 use crate::runtime::OwnedTask;
 use crate::{ApplyMailbox, Resources, SnapshotStep};
 
-/// How long a transfer waits for the Raft message that announces its prepared snapshot. Raft
+/// How long a task waits for the Raft message that announces its prepared snapshot. Raft
 /// normally produces it with the next heartbeat.
 const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The number of frames sent between two progress reports to the host.
@@ -29,7 +29,7 @@ pub enum Order {
     Wanted { group: GroupId, to: ReplicaId },
     /// Raft has produced the message that announces the prepared snapshot: send both to `node`.
     Announced { node: NodeId, message: PeerMessage },
-    /// Cancel the transfer.
+    /// Stop sending the snapshot.
     Over { group: GroupId },
 }
 
@@ -38,24 +38,24 @@ pub type Orders = mpsc::UnboundedSender<Order>;
 
 /// Moves snapshots to other nodes.
 pub trait SnapshotTransport: Send + Sync + 'static {
-    /// Calls [`Transfer::prepare`], and sends the frames. Succeeds when the receiver has synced all
-    /// of them.
-    fn send<'a>(&'a self, transfer: &'a mut Transfer) -> BoxFuture<'a, Result<(), String>>;
+    /// Calls [`OutgoingSnapshot::prepare`], and sends the frames. Succeeds when the receiver has
+    /// synced all of them.
+    fn send<'a>(&'a self, snapshot: &'a mut OutgoingSnapshot) -> BoxFuture<'a, Result<(), String>>;
 }
 
 /// The receiving node, and the Raft message that announces the snapshot.
 type Announcement = (NodeId, PeerMessage);
 
-/// The handle of a running transfer. Dropping it cancels the transfer without notifying the host,
-/// which would mistake the report for the next transfer's result.
-struct TransferHandle {
+/// The handle of a sending task. Dropping it cancels the snapshot without notifying the host,
+/// which would mistake the report for the next snapshot's result.
+struct SendingHandle {
     to: ReplicaId,
     announce: Option<oneshot::Sender<Announcement>>,
     is_cancelled: Arc<AtomicBool>,
     _task: OwnedTask,
 }
 
-impl Drop for TransferHandle {
+impl Drop for SendingHandle {
     fn drop(&mut self) {
         self.is_cancelled.store(true, Relaxed);
     }
@@ -68,37 +68,38 @@ pub async fn run(
     transport: Arc<dyn SnapshotTransport>,
     mut orders: mpsc::UnboundedReceiver<Order>,
 ) {
-    let mut transfers = BTreeMap::new();
+    let mut snapshots = BTreeMap::new();
     while let Some(order) = orders.recv().await {
         match order {
             Order::Wanted { group, to } => {
-                let (transfer, announce) = Transfer::new(node.clone(), applier.clone(), group, to);
-                let handle = TransferHandle {
+                let (snapshot, announce) =
+                    OutgoingSnapshot::new(node.clone(), applier.clone(), group, to);
+                let handle = SendingHandle {
                     to,
                     announce: Some(announce),
-                    is_cancelled: transfer.is_cancelled.clone(),
-                    _task: node.runtime.spawn_owned(transfer.run(transport.clone())),
+                    is_cancelled: snapshot.is_cancelled.clone(),
+                    _task: node.runtime.spawn_owned(snapshot.run(transport.clone())),
                 };
-                transfers.insert(group, handle);
+                snapshots.insert(group, handle);
             }
             Order::Announced { node: to_node, message } => {
                 let (group, to) = (message.group, message.to);
-                let waiting = transfers.get_mut(&group).filter(|transfer| transfer.to == to);
-                let announce = waiting.and_then(|transfer| transfer.announce.take());
-                // If the transfer has already ended, report a failure, so that Raft does not keep
+                let waiting = snapshots.get_mut(&group).filter(|snapshot| snapshot.to == to);
+                let announce = waiting.and_then(|snapshot| snapshot.announce.take());
+                // If the task has already ended, report a failure, so that Raft does not keep
                 // waiting for this snapshot.
                 if announce.is_none_or(|announce| announce.send((to_node, message)).is_err()) {
                     node.replicas
                         .send_to_host(group, Event::SnapshotSent { group, to, arrived: false });
                 }
             }
-            Order::Over { group } => drop(transfers.remove(&group)),
+            Order::Over { group } => drop(snapshots.remove(&group)),
         }
     }
 }
 
 /// One snapshot for one follower. Dropping it reports the result to the host.
-pub struct Transfer {
+pub struct OutgoingSnapshot {
     node: Arc<Resources>,
     applier: ApplyMailbox,
     group: GroupId,
@@ -110,8 +111,11 @@ pub struct Transfer {
     has_arrived: bool,
 }
 
-impl Transfer {
-    /// Returns a transfer, and the channel for the host's announcement.
+#[doc(hidden)]
+pub use self::OutgoingSnapshot as Transfer;
+
+impl OutgoingSnapshot {
+    /// Returns a snapshot, and the channel for the host's announcement.
     pub fn new(
         node: Arc<Resources>,
         applier: ApplyMailbox,
@@ -168,7 +172,7 @@ impl Transfer {
     }
 
     /// Call this after sending each frame. Every `FRAMES_PER_REPORT` frames, it extends the
-    /// transfer's timeout. Resent frames do not extend it.
+    /// snapshot's timeout. Resent frames do not extend it.
     pub fn frame_sent(&self, number: u64, frame: &OutgoingFrame) {
         self.node.recorder.snapshot_frame(frame.data.len(), frame.plain_bytes - frame.data.len());
         let is_due = number.is_multiple_of(FRAMES_PER_REPORT);
@@ -177,14 +181,14 @@ impl Transfer {
         }
     }
 
-    /// Reports to the host that the transfer continues.
+    /// Reports to the host that the snapshot continues.
     pub fn extend_timeout(&self) {
         let (group, to) = (self.group, self.to);
         self.node.replicas.send_to_host(group, Event::SnapshotGoesOn { group, to });
     }
 }
 
-impl Drop for Transfer {
+impl Drop for OutgoingSnapshot {
     fn drop(&mut self) {
         let (group, to, arrived) = (self.group, self.to, self.has_arrived);
         let is_cancelled = self.is_cancelled.load(Relaxed);

@@ -20,7 +20,7 @@ use crate::{ApplyMailbox, Resources, bulk};
 /// freeing old data.
 const VIEW_AGE_MAX: Duration = Duration::from_secs(30);
 
-/// Reads the frames of an outgoing snapshot by frame number, so that a transfer can resume at an
+/// Reads the frames of an outgoing snapshot by frame number, so that sending can resume at an
 /// earlier frame.
 pub struct Source {
     runtime: Runtime,
@@ -43,7 +43,7 @@ pub enum Next {
     End(u64),
 }
 
-/// A frame in the form in which it is sent. Each one is compressed alone, so a transfer can resume
+/// A frame in the form in which it is sent. Each one is compressed alone, so a snapshot can resume
 /// at any frame, and in either form.
 pub struct OutgoingFrame {
     pub data: Bytes,
@@ -131,7 +131,7 @@ impl Source {
         footer.map(|footer| Next::End(footer.end_index)).map_err(|error| error.to_string())
     }
 
-    /// Releases the engine view while the transfer is paused. The next read of a chunk opens a new
+    /// Releases the engine view while the snapshot is paused. The next read of a chunk opens a new
     /// one.
     pub fn close_view(&mut self) {
         self.writer = None;

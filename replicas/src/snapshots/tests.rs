@@ -152,7 +152,7 @@ fn only_valid_snapshot_names_are_parsed() {
 }
 
 #[test]
-fn a_transfer_resumes_after_any_power_cut() {
+fn a_snapshot_resumes_after_any_power_cut() {
     let (_, frames) = frames();
     for cut_behind in 0..frames.len() {
         let disk = CrashDisk::new();

@@ -16,7 +16,7 @@
 //! - [`receive`]: receives the frames. [`stator_replicas::snapshots`] stores and installs them.
 //!
 //! # Invariants
-//! - Every prepared transfer is reported to its host as sent or failed (R9).
+//! - Every prepared snapshot is reported to its host as sent or failed (R9).
 //! - A receipt counts only data that is synced. The host gets the Raft message after the whole
 //!   snapshot is synced.
 //! - A file is kept until the engine has flushed the installed data. After a crash, or when the
@@ -24,7 +24,7 @@
 //! - Everything that arrives is checked against the local replica before it is written.
 //!
 //! # Caveats
-//! - A resumed transfer reads from a newer view of the engine, because old views use disk space.
+//! - A resumed snapshot reads from a newer view of the engine, because old views use disk space.
 //!   Its items are then from different entries, and the replica serves no reads until it has
 //!   applied all of them (R18).
 //! - The receiver's disk needs space for the snapshot and the old data together.

@@ -1,9 +1,9 @@
 //! Streams snapshots to other nodes by gRPC. [`stator_replicas::snapshots::outgoing`] starts and
-//! ends the transfers.
+//! ends their tasks.
 //!
 //! Every wait has a timeout. A broken stream is resumed after the last frame that the receiver has.
 //!
-//! Only a few transfers run at a time: see [`turns`](super::turns).
+//! Only a few snapshots are sent at a time: see [`turns`](super::turns).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use stator_consensus::{NodeId, PeerMessage};
 use stator_machine::random;
 use stator_proto::peer::v1 as wire;
 use stator_proto::peer::v1::snapshot_frame::Frame;
-use stator_replicas::snapshots::outgoing::{SnapshotTransport, Transfer};
+use stator_replicas::snapshots::outgoing::{OutgoingSnapshot, SnapshotTransport};
 use stator_replicas::snapshots::source::{Next, OutgoingFrame, Source};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout};
@@ -26,14 +26,14 @@ use crate::catalog::state::Catalog;
 use crate::peers::grpc::{Client, connect};
 use crate::peers::{Failed, Peers};
 
-/// How many transfers run at the same time.
-const TRANSFERS_MAX: usize = 2;
-/// How long a new transfer waits for its turn, which is one of the `TRANSFERS_MAX` permits to send.
+/// How many snapshots are sent at the same time.
+const SENDING_MAX: usize = 2;
+/// How long a new snapshot waits for its turn, which is one of the `SENDING_MAX` permits to send.
 const TURN_TIMEOUT: Duration = Duration::from_secs(120);
-/// How long a slow transfer that has yielded to others waits to continue. The host's timeout for
-/// the transfer is a little longer.
+/// How long a slow snapshot that has yielded to others waits to continue. The host's timeout for
+/// the snapshot is a little longer.
 const NEXT_TURN_TIMEOUT: Duration = Duration::from_secs(480);
-/// A transfer gives up its turn after it has waited this long for its receiver, if other transfers
+/// A snapshot gives up its turn after it has waited this long for its receiver, if other snapshots
 /// wait.
 const SLOW_TURN_MAX: Duration = Duration::from_secs(60);
 /// How long the receiver may take to accept a frame.
@@ -42,7 +42,7 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 const RECEIPT_TIMEOUT: Duration = Duration::from_secs(60);
 /// How many frames wait between the engine and the connection.
 const FRAMES_MAX: usize = 1;
-/// A transfer fails after this many consecutive attempts without progress.
+/// A snapshot fails after this many consecutive attempts without progress.
 const ATTEMPTS_MAX: u32 = 5;
 /// How long to wait before a broken stream is resumed.
 const RESUME_PAUSE: Duration = Duration::from_millis(200);
@@ -56,34 +56,34 @@ pub(crate) struct SnapshotSender {
 }
 
 impl SnapshotSender {
-    /// `rate` limits all transfers together, in bytes per second. It counts them before
+    /// `rate` limits all snapshots together, in bytes per second. It counts them before
     /// compression, because it also protects the disks of both nodes.
     pub(crate) fn new(peers: Option<Arc<Peers>>, catalog: Arc<Catalog>, rate: u64) -> Self {
         Self {
             peers,
             catalog,
-            turns: Turns::new(TRANSFERS_MAX, SLOW_TURN_MAX),
+            turns: Turns::new(SENDING_MAX, SLOW_TURN_MAX),
             pace: Pace::new(rate),
         }
     }
 }
 
 impl SnapshotTransport for SnapshotSender {
-    fn send<'a>(&'a self, transfer: &'a mut Transfer) -> BoxFuture<'a, Result<(), String>> {
+    fn send<'a>(&'a self, snapshot: &'a mut OutgoingSnapshot) -> BoxFuture<'a, Result<(), String>> {
         Box::pin(async move {
             let mut turn = self.turns.turn();
             turn.take(TURN_TIMEOUT).await?;
-            let (mut source, to_node, message) = transfer.prepare(random()).await?;
-            let stream = SnapshotStream { sender: self, transfer };
+            let (mut source, to_node, message) = snapshot.prepare(random()).await?;
+            let stream = SnapshotStream { sender: self, snapshot };
             stream.stream_until_whole(&mut source, &mut turn, to_node, &message).await
         })
     }
 }
 
-/// Sends the frames of one transfer.
+/// Sends the frames of one snapshot.
 struct SnapshotStream<'a> {
     sender: &'a SnapshotSender,
-    transfer: &'a Transfer,
+    snapshot: &'a OutgoingSnapshot,
 }
 
 impl SnapshotStream<'_> {
@@ -205,10 +205,10 @@ impl SnapshotStream<'_> {
                     let chunk = chunk_frame(number, &outgoing);
                     let begun = Instant::now();
                     put(chunk).await?;
-                    self.transfer.frame_sent(number, &outgoing);
+                    self.snapshot.frame_sent(number, &outgoing);
                     turn.taken(begun.elapsed());
                     if turn.is_given_up() {
-                        self.transfer.extend_timeout();
+                        self.snapshot.extend_timeout();
                         return Err(
                             "the receiver is too slow, and other transfers are waiting".to_owned()
                         );

@@ -1,7 +1,7 @@
 //! Limits how many snapshots a node sends at the same time.
 //!
-//! A transfer needs a permit, called a turn. A slow receiver could block others for hours, so a
-//! slow transfer gives up its turn and queues again if others are waiting. Fast transfers keep
+//! A snapshot needs a permit, called a turn. A slow receiver could block others for hours, so a
+//! slow snapshot gives up its turn and queues again if others are waiting. Fast snapshots keep
 //! their turn to the end.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -13,10 +13,10 @@ use tokio::time::timeout;
 /// A receiver is slow if it takes at least this long per frame on average.
 const FRAME_TIME: Duration = Duration::from_secs(1);
 
-/// Limits how many transfers run at the same time.
+/// Limits how many snapshots are sent at the same time.
 pub(super) struct Turns {
     free: Semaphore,
-    /// How many transfers are waiting for a permit.
+    /// How many snapshots are waiting for a permit.
     waiting: AtomicUsize,
     slow_max: Duration,
 }
@@ -26,25 +26,25 @@ impl Turns {
         Self { free: Semaphore::new(count), waiting: AtomicUsize::new(0), slow_max }
     }
 
-    /// Creates the `Turn` of a new transfer. It holds no permit until `Turn::take` succeeds.
+    /// Creates the `Turn` of a new snapshot. It holds no permit until `Turn::take` succeeds.
     pub(super) const fn turn(&self) -> Turn<'_> {
         Turn { turns: self, held: None, frames: 0, stalled: Duration::ZERO }
     }
 }
 
-/// A transfer's permit to send, if it holds one, and how fast its receiver has been since it got
+/// A snapshot's permit to send, if it holds one, and how fast its receiver has been since it got
 /// the permit.
 pub(super) struct Turn<'a> {
     turns: &'a Turns,
     pub(super) held: Option<SemaphorePermit<'a>>,
-    /// How many frames the receiver has accepted since the transfer got its permit.
+    /// How many frames the receiver has accepted since the snapshot got its permit.
     pub(super) frames: u32,
-    /// The total time spent waiting for the receiver since the transfer got its permit.
+    /// The total time spent waiting for the receiver since the snapshot got its permit.
     pub(super) stalled: Duration,
 }
 
 impl Turn<'_> {
-    /// Waits up to `wait_max` for a permit to send, unless the transfer already holds one.
+    /// Waits up to `wait_max` for a permit to send, unless the snapshot already holds one.
     pub(super) async fn take(&mut self, wait_max: Duration) -> Result<(), String> {
         if self.held.is_some() {
             return Ok(());
@@ -74,7 +74,7 @@ impl Turn<'_> {
     }
 }
 
-/// Counts a waiting transfer until it is dropped.
+/// Counts a waiting snapshot until it is dropped.
 struct Waiting<'a>(&'a AtomicUsize);
 
 impl<'a> Waiting<'a> {

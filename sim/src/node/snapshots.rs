@@ -7,7 +7,7 @@ use futures::future::BoxFuture;
 use stator_consensus::{Event, PeerMessage};
 use stator_replicas::snapshots::Name;
 use stator_replicas::snapshots::files::{Announced, Begun, Rejected};
-use stator_replicas::snapshots::outgoing::{SnapshotTransport, Transfer};
+use stator_replicas::snapshots::outgoing::{OutgoingSnapshot, SnapshotTransport};
 use stator_replicas::snapshots::source::{Next, OutgoingFrame};
 use stator_replicas::upkeep::UpkeepService as _;
 use stator_storage::partition::SnapshotHeader;
@@ -25,10 +25,10 @@ struct SnapshotInFlight {
 }
 
 impl SnapshotTransport for Endpoint {
-    fn send<'a>(&'a self, transfer: &'a mut Transfer) -> BoxFuture<'a, Result<(), String>> {
+    fn send<'a>(&'a self, snapshot: &'a mut OutgoingSnapshot) -> BoxFuture<'a, Result<(), String>> {
         Box::pin(async move {
             let id = self.world.with(|world| world.rng.next()).await;
-            let (mut source, to, message) = transfer.prepare(id).await?;
+            let (mut source, to, message) = snapshot.prepare(id).await?;
             let (from, to, group) = (self.node, node_index(to), message.group);
             self.world.update(move |world| world.compare_replica(from, group));
             let mut frames = Vec::new();
@@ -38,9 +38,9 @@ impl SnapshotTransport for Endpoint {
                     Next::Frame(frame) => frame,
                     Next::End(end_index) => break end_index,
                 };
-                transfer.frame_sent(number, &frame);
+                snapshot.frame_sent(number, &frame);
                 frames.push(frame);
-                // Occasionally simulate a resumed transfer, which reads the remaining frames from a
+                // Occasionally simulate a resumed snapshot, which reads the remaining frames from a
                 // newer view of the engine.
                 if self.world.with(|world| world.rng.chance(20)).await {
                     source.close_view();

@@ -60,19 +60,19 @@ const FAR: Duration = Duration::from_secs(3600);
 #[tokio::test]
 async fn due_operations_are_released_until_the_end() {
     let start = Instant::now();
-    let pace = Pace::start(start, start + FAR, Some(100.0));
+    let pace = Arrivals::start(start, start + FAR, Some(100.0));
     for number in 0..3 {
         assert_eq!(pace.next().await, Some(start + Duration::from_millis(10 * number)));
     }
-    assert_eq!(Pace::start(start, start, Some(100.0)).next().await, None);
+    assert_eq!(Arrivals::start(start, start, Some(100.0)).next().await, None);
 }
 
 #[tokio::test]
 async fn a_closed_loop_starts_operations_at_once_until_the_end() {
     let start = Instant::now();
-    let pace = Pace::start(start, start + FAR, None);
+    let pace = Arrivals::start(start, start + FAR, None);
     assert!(pace.next().await.is_some_and(|started| started >= start));
-    let pace = Pace::start(start, start, None);
+    let pace = Arrivals::start(start, start, None);
     assert_eq!(pace.next().await, None);
     assert!(pace.backlog().is_empty());
 }

@@ -32,7 +32,7 @@ const SAVE_EVERY: u64 = 1000;
 /// An item replaces the one with the same key, so the same file can be loaded again. Continue a
 /// load that was interrupted with --resume.
 #[derive(Debug, clap::Args)]
-pub(crate) struct Load {
+pub(crate) struct LoadArgs {
     /// Name of the table to write to
     table: String,
 
@@ -125,7 +125,7 @@ fn code_page(name: &str) -> Result<&'static Encoding, String> {
     })
 }
 
-pub(crate) async fn load(load: Load) -> Result<(), Failure> {
+pub(crate) async fn load(load: LoadArgs) -> Result<(), Failure> {
     // Resend writes with an unknown result: loading the same item twice is harmless.
     let mut retry = RetryPolicy::default();
     retry.resend_uncertain_writes = true;

@@ -328,7 +328,7 @@ impl Engine for FjallEngine {
 }
 
 /// A snapshot at a sequence number. It does not keep the database open, because a reopening must
-/// not wait for a slow transfer.
+/// not wait for a slow receiver.
 struct Snapshot {
     open: Weak<OpenDatabase>,
     view: Arc<fjall::Snapshot>,

@@ -31,12 +31,12 @@ use crate::mutation::{Mutation, planted};
 /// Turns whose records the log has not accepted yet, in order.
 #[derive(Debug, Default)]
 pub struct LogQueue {
-    pieces: VecDeque<Piece>,
+    pieces: VecDeque<QueuedBatch>,
 }
 
 /// One batch of a turn's records. `turn` is set only in the turn's last batch.
 #[derive(Debug)]
-struct Piece {
+struct QueuedBatch {
     turn: Option<u64>,
     records: Vec<Record>,
 }
@@ -47,7 +47,7 @@ impl LogQueue {
         let mut pieces = LogCore::in_pieces(records, bytes_max).into_iter().peekable();
         while let Some(records) = pieces.next() {
             let turn = pieces.peek().is_none().then_some(turn);
-            self.pieces.push_back(Piece { turn, records });
+            self.pieces.push_back(QueuedBatch { turn, records });
         }
     }
 

@@ -26,7 +26,7 @@
 //! - `feeds/`: a [`feed`] sends items to other [`regions`] and to global indexes. The receiver
 //!   stores the progress of each [`source`]. A [`tombstone`] records a deletion.
 //! - [`transactions`] has the locks of items, and the records that decide what becomes of them.
-//! - `transfer/`: [`snapshot`] and [`install`] copy a whole partition to another replica.
+//! - `snapshots/`: [`snapshot`] and [`install`] copy a whole partition to another replica.
 //! - [`read`] serves reads, and [`mod@checksum`] compares replicas.
 //! - `cursor` decodes records, and `stored_value` validates the value of any key of a partition.
 //!
@@ -45,15 +45,15 @@ mod cursor;
 mod feeds;
 pub mod read;
 mod replica;
+mod snapshots;
 mod stored_value;
 pub mod transactions;
-mod transfer;
 mod write_path;
 
 pub use changes::{change, change_log, stream};
 pub use feeds::{feed, regions, source, tombstone};
 pub use replica::{archive, generation, lifecycle, record, settings, spec};
-pub use transfer::{install, snapshot};
+pub use snapshots::{install, snapshot};
 pub use write_path::{applier, collection, entry, evaluator, expiry, known, overlay};
 
 pub use applier::{PartitionApplier, Staged, write_entries};

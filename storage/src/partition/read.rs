@@ -134,7 +134,7 @@ pub fn fill_query(
         },
     };
     let direction = if query.forward { Direction::Forward } else { Direction::Backward };
-    let reading = PageSource { spec, index: query.index, last_hash: query.hash };
+    let reading = PageScope { spec, index: query.index, last_hash: query.hash };
     fill(engine, &reading, &range, direction, page, expired)
 }
 
@@ -164,12 +164,12 @@ pub fn scan(
     if *hash >= spec.hash_start {
         range.start = with_prefix(&range.start, key);
     }
-    let reading = PageSource { spec, index: scan.index, last_hash };
+    let reading = PageScope { spec, index: scan.index, last_hash };
     fill(engine, &reading, &range, Direction::Forward, page, expired)
 }
 
 /// The partition or local index that a page is read from.
-struct PageSource<'a> {
+struct PageScope<'a> {
     spec: &'a PartitionSpec,
     /// The number of the local index whose keys are read. `None` if these are the keys of the items
     /// themselves.
@@ -177,7 +177,7 @@ struct PageSource<'a> {
     last_hash: u64,
 }
 
-impl PageSource<'_> {
+impl PageScope<'_> {
     /// Returns the pagination key and the item for a scanned key and value. For a local index,
     /// looks up the item, and returns `None` if it was deleted or its index key has changed.
     fn resolve(
@@ -210,7 +210,7 @@ impl PageSource<'_> {
 /// Fills a page from a range of engine keys.
 fn fill(
     engine: &dyn Engine,
-    reading: &PageSource<'_>,
+    reading: &PageScope<'_>,
     range: &KeyRange,
     direction: Direction,
     page: &mut PageBuilder<'_>,

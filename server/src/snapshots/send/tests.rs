@@ -54,7 +54,7 @@ fn observe_host(node: &Node, group: GroupId) -> Inbox<HostEvent> {
     replace_host(node, group, real.view.clone())
 }
 
-/// How many of these events report that the transfer continues.
+/// How many of these events report that the snapshot continues.
 fn progress_reports(inbox: &mut Inbox<HostEvent>, group: GroupId) -> usize {
     let mut events = Vec::new();
     inbox.drain(&mut events, Some(Duration::ZERO));
@@ -65,24 +65,25 @@ fn progress_reports(inbox: &mut Inbox<HostEvent>, group: GroupId) -> usize {
     events.iter().filter(|event| is_word(event)).count()
 }
 
-async fn begin(node: &Node, group: GroupId) -> (SnapshotSender, Transfer, Source) {
+async fn begin(node: &Node, group: GroupId) -> (SnapshotSender, OutgoingSnapshot, Source) {
     let applier = &node.inner.loops.applier;
     let source =
         Source::begin(&node.inner.resources, applier.clone(), group, 1).await.expect("begun");
-    let (transfer, _) = Transfer::new(node.inner.resources.clone(), applier.clone(), group, TO);
+    let (snapshot, _) =
+        OutgoingSnapshot::new(node.inner.resources.clone(), applier.clone(), group, TO);
     let catalog = Arc::new(Catalog::new(&[NodeId(1)]));
-    (SnapshotSender::new(None, catalog, u64::MAX), transfer, source)
+    (SnapshotSender::new(None, catalog, u64::MAX), snapshot, source)
 }
 
 #[tokio::test]
 async fn only_new_frames_are_reported_as_progress() {
     let (node, group) = node(20).await;
     let mut inbox = observe_host(&node, group);
-    let (sender, transfer, mut source) = begin(&node, group).await;
-    let stream = SnapshotStream { sender: &sender, transfer: &transfer };
+    let (sender, snapshot, mut source) = begin(&node, group).await;
+    let stream = SnapshotStream { sender: &sender, snapshot: &snapshot };
     let header = frame(Frame::Header(wire::SnapshotHeader::default()));
 
-    // Receive frame by frame, to check that the host gets reports during the transfer.
+    // Receive frame by frame, to check that the host gets reports during the snapshot.
     let (frames, mut sent) = mpsc::channel(FRAMES_MAX);
     let mut reported_at = Vec::new();
     let taken = async {
@@ -123,8 +124,8 @@ async fn only_new_frames_are_reported_as_progress() {
 #[tokio::test]
 async fn a_slow_receiver_lets_others_have_a_turn() {
     let (node, group) = node(4).await;
-    let (sender, transfer, mut source) = begin(&node, group).await;
-    let stream = SnapshotStream { sender: &sender, transfer: &transfer };
+    let (sender, snapshot, mut source) = begin(&node, group).await;
+    let stream = SnapshotStream { sender: &sender, snapshot: &snapshot };
     let header = frame(Frame::Header(wire::SnapshotHeader::default()));
     // Makes the receiver count as slow at once.
     let turns = Turns::new(1, Duration::ZERO);
@@ -132,7 +133,7 @@ async fn a_slow_receiver_lets_others_have_a_turn() {
     turn.take(TURN_TIMEOUT).await.expect("the turn should be free");
     turn.stalled = Duration::from_secs(1000);
 
-    // The transfer continues while no other one waits.
+    // The snapshot continues while no other one waits.
     let (frames, mut sent) = mpsc::channel(FRAMES_MAX);
     let taken = async { while sent.recv().await.is_some() {} };
     let feed = stream.feed(&mut source, &mut turn, frames, &header, 0);
@@ -154,9 +155,9 @@ async fn a_slow_receiver_lets_others_have_a_turn() {
     };
     let feed = stream.feed(&mut source, &mut turn, frames, &header, 0);
     let (other, fed, count) = tokio::join!(other_has_it, feed, taken);
-    fed.expect_err("the transfer should be resumable");
+    fed.expect_err("the snapshot should be resumable");
     assert_eq!(count, 2, "the header and a frame");
-    // The transfer resumes after the other one's turn, with its counters reset.
+    // The snapshot resumes after the other one's turn, with its counters reset.
     drop(other);
     turn.take(NEXT_TURN_TIMEOUT).await.expect("its next turn");
     assert_eq!((turn.frames, turn.stalled), (0, Duration::ZERO));
@@ -165,7 +166,7 @@ async fn a_slow_receiver_lets_others_have_a_turn() {
 #[tokio::test]
 async fn frames_are_compressed_from_format_7_and_paced_by_their_plain_size() {
     let (node, group) = node(1).await;
-    let (mut sender, transfer, mut source) = begin(&node, group).await;
+    let (mut sender, snapshot, mut source) = begin(&node, group).await;
     let header = frame(Frame::Header(wire::SnapshotHeader::default()));
     let turns = Turns::new(1, Duration::MAX);
     let (mut turn, mut chunks) = (turns.turn(), Vec::new());
@@ -173,7 +174,7 @@ async fn frames_are_compressed_from_format_7_and_paced_by_their_plain_size() {
         sender.catalog.set_formats(format, 7);
         sender.pace = Pace::new(2 << 20);
         let (stream, begun) =
-            (SnapshotStream { sender: &sender, transfer: &transfer }, Instant::now());
+            (SnapshotStream { sender: &sender, snapshot: &snapshot }, Instant::now());
         let (frames, mut sent) = mpsc::channel(100);
         stream.feed(&mut source, &mut turn, frames, &header, 1).await.expect("sent");
         assert!(sender.pace.reserve(0) - begun >= Duration::from_millis(499));

@@ -1,0 +1,4 @@
+//! Copies a whole partition to another replica.
+
+pub mod install;
+pub mod snapshot;
