@@ -19,7 +19,8 @@
 //!   even if these threads have died of an error. So this engine waits first, before fjall's own
 //!   limits are reached. It checks for poisoning, and gives up after a while.
 //! - *Early merges.* fjall rewrites a whole level for every four memtables. So threads of this
-//!   engine decide when they are merged, and how fast: see `merger.rs` and `merge_pace.rs`.
+//!   engine decide when they are merged, and how fast: see `compaction_threads.rs` and
+//!   `compaction_pace.rs`.
 //! - *Half a batch in a snapshot.* When a flush or compaction ends, it makes all sequence numbers
 //!   up to its own visible, also those of a batch that is still being written to the memtable. A
 //!   snapshot opened at that moment shows half of the batch. So snapshots are opened only between
@@ -53,6 +54,10 @@
 //!   memtable.
 
 mod check;
+mod compaction_pace;
+mod compaction_plan;
+mod compaction_space;
+mod compaction_threads;
 mod compression;
 mod database;
 mod early_sync;
@@ -61,10 +66,6 @@ mod hidden;
 mod journal;
 mod journal_files;
 mod memtables;
-mod merge_pace;
-mod merge_plan;
-mod merge_space;
-mod merger;
 mod reclaim;
 mod slow_removal;
 mod slow_scans;

@@ -11,14 +11,14 @@ use std::time::Duration;
 
 use fjall::{AbstractTree, CompressionType, Database, Keyspace, PersistMode};
 
+use super::compaction_pace::PausingFilters;
+use super::compaction_plan::FILES_MAX;
+use super::compaction_threads::Merger;
 use super::compression::data_bytes;
 use super::faults::fault;
 use super::journal;
 use super::journal_files::JournalFiles;
 use super::memtables::SealedMemtables;
-use super::merge_pace::PausingFilters;
-use super::merge_plan::FILES_MAX;
-use super::merger::Merger;
 use super::slow_removal::SlowRemoval;
 use super::slow_scans::SlowScans;
 use super::stored_options::{compressed, is_compressed, plain};

@@ -12,7 +12,7 @@
 //! | `Database::{write_buffer_size, active_compactions}` | memory, and disk space for merges |
 //! | `Keyspace::{config, id}`, the fields of `KeyspaceCreateOptions` | `stored_options.rs` |
 //! | `Database::supervisor` | the functions below |
-//! | `lsm_tree::compaction`, `InternalValue` | `merge_pace.rs`, counting tombstones |
+//! | `lsm_tree::compaction`, `InternalValue` | `compaction_pace.rs`, counting tombstones |
 //!
 //! A change of the following behaviour would still compile:
 //!

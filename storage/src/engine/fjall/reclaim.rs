@@ -30,8 +30,8 @@ use bytes::Bytes;
 use fjall::AbstractTree;
 use fjall::compaction::Leveled;
 
+use super::compaction_space::{FILE_BYTES, free_bytes};
 use super::hidden::{advance_seqno, oldest_snapshot};
-use super::merge_space::{FILE_BYTES, free_bytes};
 use super::{OpenDatabase, fault, read_fault};
 use crate::engine::open::remove;
 use crate::engine::{Batch, Change, KeyRange, bounds};

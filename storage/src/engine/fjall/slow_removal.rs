@@ -11,9 +11,9 @@ use std::path::{Path, PathBuf};
 
 use fjall::{AbstractTree, Keyspace};
 
+use super::compaction_space::{FREE_BYTES_AMPLE, free_bytes};
 use super::database::tables_dir;
 use super::journal::journals;
-use super::merge_space::{FREE_BYTES_AMPLE, free_bytes};
 use crate::engine::open::sync_dir;
 
 /// The bytes that one step frees.

@@ -6,7 +6,7 @@ use tempfile::TempDir;
 
 use super::*;
 use crate::engine::fjall::FjallEngine;
-use crate::engine::fjall::merge_plan::FILES_DUE;
+use crate::engine::fjall::compaction_plan::FILES_DUE;
 use crate::engine::fjall::write_rate::QUIET;
 use crate::engine::{Batch, Direction, Engine as _, KeyRange, Reader as _};
 

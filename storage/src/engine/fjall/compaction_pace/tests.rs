@@ -2,7 +2,7 @@ use tempfile::TempDir;
 
 use super::*;
 use crate::engine::conformance::puts;
-use crate::engine::fjall::merger::tests::until;
+use crate::engine::fjall::compaction_threads::tests::until;
 use crate::engine::fjall::{FjallEngine, OpenDatabase};
 use crate::engine::{Engine as _, EngineOptions, KeyRange, Reader as _};
 

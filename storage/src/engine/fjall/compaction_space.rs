@@ -12,7 +12,7 @@ use std::path::Path;
 use fjall::AbstractTree;
 
 use super::OpenDatabase;
-use super::merge_plan::{FILES_DUE, FILES_MAX};
+use super::compaction_plan::{FILES_DUE, FILES_MAX};
 
 /// fjall merges a level into the next one when it is larger than this, or than ten times the level
 /// above it.

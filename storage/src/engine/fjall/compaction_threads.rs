@@ -1,6 +1,6 @@
 //! The threads that merge sorted files, in place of fjall's own.
 //!
-//! While writes keep coming, flushed memtables wait for a larger merge: see `merge_plan.rs`. A get
+//! While writes keep coming, flushed memtables wait for a larger merge: see `compaction_plan.rs`. A get
 //! hardly notices the extra files, because each has a filter. But a scan has to read them all, and
 //! they take disk space. So they do not wait if there are many scans, if the disk is short of
 //! space, or if the writes have ended.
@@ -16,13 +16,13 @@ use std::time::Duration;
 
 use fjall::{AbstractTree, Database, Keyspace};
 
+use super::compaction_pace::MergePace;
+use super::compaction_plan::Plan;
+use super::compaction_space::FREE_BYTES_AMPLE;
 use super::database::tables_dir;
 use super::early_sync::EarlySync;
 use super::faults::fault;
 use super::hidden::oldest_snapshot;
-use super::merge_pace::MergePace;
-use super::merge_plan::Plan;
-use super::merge_space::FREE_BYTES_AMPLE;
 use crate::clock::now;
 use crate::engine::EngineOptions;
 use crate::engine::first_failure::FirstFailure;

@@ -23,9 +23,9 @@ use fjall::{AbstractTree, Keyspace};
 use lsm_tree::compaction::CompactionStrategy;
 use lsm_tree::compaction::filter::{CompactionFilter, Context, Factory, ItemAccessor, Verdict};
 
+use super::compaction_plan::FILES_MAX;
+use super::compaction_space::{LEVEL_BYTES, free_bytes};
 use super::compression::data_bytes;
-use super::merge_plan::FILES_MAX;
-use super::merge_space::{LEVEL_BYTES, free_bytes};
 use super::write_rate::{FREQUENT, WriteRate};
 use crate::clock::now;
 use crate::pacer::Pacer;

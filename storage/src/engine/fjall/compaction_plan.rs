@@ -10,7 +10,7 @@
 
 use fjall::compaction::Leveled;
 
-use super::merge_space::LEVEL_BYTES;
+use super::compaction_space::LEVEL_BYTES;
 
 /// With fewer files in the first level, fjall's default strategy does not merge it.
 const FILES_MIN: u64 = 4;
