@@ -17,8 +17,8 @@ use fjall::config::{
 use fjall::{AbstractTree, CompressionType, Keyspace, KeyspaceCreateOptions};
 use lsm_tree::SequenceNumberCounter;
 
+use super::compaction_plan::last_resort;
 use super::faults::fault;
-use super::merge_plan::last_resort;
 use crate::error::Result;
 
 /// A compressed block ends with the item that brings it to this size, before compression.
