@@ -7,7 +7,7 @@ use stator_backup::Mark;
 use stator_backup::run::{Encoded, Old, Record, Writer};
 use stator_model::EncodedItem;
 use stator_storage::Result;
-use stator_storage::compression::Compression;
+use stator_storage::compression::BlockCompression;
 use stator_storage::engine::{Direction, KeyRange, Reader};
 use stator_storage::item::StoredItem;
 use stator_storage::mutation::{Mutation, planted};
@@ -37,7 +37,7 @@ pub(super) fn changes(
     spec: &PartitionSpec,
     (from, through): (Mark, u64),
     bytes: usize,
-    compression: Compression,
+    compression: BlockCompression,
 ) -> Result<NextChanges> {
     let read =
         |first, last, bytes| change_log::read(reader, spec.group, first, last, usize::MAX, bytes);
@@ -98,7 +98,7 @@ pub(super) fn items(
     reader: &dyn Reader,
     range: &KeyRange,
     bytes: usize,
-    compression: Compression,
+    compression: BlockCompression,
 ) -> Result<Items> {
     let (mut writer, mut count) = (Writer::new(compression, bytes + bytes / 8), 0);
     let (mut last_key, mut rest) = (Bytes::new(), None);

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use stator_consensus::GroupId;
-use stator_storage::compression::Compression;
+use stator_storage::compression::BlockCompression;
 use stator_storage::partition::snapshot::SnapshotFooter;
 use stator_storage::partition::{
     PartitionApplier, SnapshotHeader, SnapshotPosition, SnapshotWriter,
@@ -52,7 +52,7 @@ pub struct OutgoingFrame {
 }
 
 impl OutgoingFrame {
-    fn new(plain: Bytes, compression: Compression) -> Self {
+    fn new(plain: Bytes, compression: BlockCompression) -> Self {
         let plain_bytes = plain.len();
         Self { data: compression.compress(&plain).unwrap_or(plain), plain_bytes }
     }
@@ -84,9 +84,12 @@ impl Source {
 
     /// Reads the frame with this number. The header is number 0. Frames are read in order, but an
     /// earlier one can be read again.
-    pub async fn frame(&mut self, number: u64, compression: Compression) -> Read<Next> {
+    pub async fn frame(&mut self, number: u64, compression: BlockCompression) -> Read<Next> {
         let Some(chunk) = number.checked_sub(1) else {
-            return Ok(Next::Frame(OutgoingFrame::new(self.header.encode(), Compression::Off)));
+            return Ok(Next::Frame(OutgoingFrame::new(
+                self.header.encode(),
+                BlockCompression::Off,
+            )));
         };
         let chunk = usize::try_from(chunk).map_err(|_| "no such frame")?;
         let (mut writer, opened) = self.writer_at(chunk).await?;

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
-use stator_storage::compression::Compression;
+use stator_storage::compression::BlockCompression;
 use stator_storage::partition::{PartitionOutcome, PartitionRequest};
 
 use self::changes::ChangeRetention;
@@ -36,8 +36,8 @@ pub trait UpkeepService: Send + Sync + 'static {
     /// the nodes' clocks disagree.
     fn older_than(&self, age: Duration) -> Option<u64>;
     /// The compression that all nodes can read.
-    fn compression(&self) -> Compression {
-        Compression::Off
+    fn compression(&self) -> BlockCompression {
+        BlockCompression::Off
     }
 }
 

@@ -6,7 +6,7 @@ use futures::future::BoxFuture;
 use stator_model::limits::LOGGED_WRITE_BYTES_MAX;
 use stator_replicas::Replica;
 use stator_replicas::upkeep::UpkeepService;
-use stator_storage::compression::Compression;
+use stator_storage::compression::BlockCompression;
 use stator_storage::engine::Reader;
 use stator_storage::partition::{Due, PartitionOutcome, PartitionRequest, Settings};
 
@@ -33,7 +33,7 @@ impl UpkeepService for Service {
         })
     }
 
-    fn compression(&self) -> Compression {
+    fn compression(&self) -> BlockCompression {
         self.catalog.compression()
     }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use stator_replicas::Resources;
 use stator_replicas::applier::{ApplyEvent, ApplyMailbox};
-use stator_storage::engine::Compression;
+use stator_storage::engine::CompressionState;
 use tokio::time::sleep;
 
 use crate::dir::DataDir;
@@ -33,7 +33,7 @@ pub(crate) async fn run(dir: Arc<DataDir>, resources: Arc<Resources>, applier: A
         applier.0.push(ApplyEvent::EngineFailed { reopened: None });
         sleep(INTERVAL_AFTER_FAILURE).await;
     }
-    if resources.engine.compression() == Compression::AtNextStart {
+    if resources.engine.compression() == CompressionState::AtNextStart {
         tracing::info!("the engine compresses its new files after the next start of this node");
     }
 }
@@ -48,7 +48,7 @@ mod tests {
     use crate::testing::{start_cluster_with, wait_until};
 
     /// The engine's compression, and the directory's format. Version 0.1.2 reads up to format 3.
-    fn state(node: &Node) -> (Compression, u64) {
+    fn state(node: &Node) -> (CompressionState, u64) {
         let dir = node.inner.dir.as_ref().expect("on disk");
         (node.inner.resources.engine.compression(), dir.identity().format)
     }
@@ -56,7 +56,7 @@ mod tests {
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn a_new_cluster_compresses_without_a_restart_once_it_has_the_format() {
         for (newest_format, expected) in
-            [(WITH_TRANSACTIONS, (Compression::Off, 3)), (NEWEST, (Compression::On, 4))]
+            [(WITH_TRANSACTIONS, (CompressionState::Off, 3)), (NEWEST, (CompressionState::On, 4))]
         {
             let dir = tempfile::tempdir().expect("a directory");
             let config = NodeConfig { newest_format, ..NodeConfig::default() };
@@ -78,12 +78,12 @@ mod tests {
             node.wait_ready(Duration::from_secs(60)).await.expect("ready");
             node
         };
-        assert_eq!(state(&open("new", NEWEST).await), (Compression::On, 4));
+        assert_eq!(state(&open("new", NEWEST).await), (CompressionState::On, 4));
 
         open("old", WITH_TRANSACTIONS).await.shutdown().await;
         let node = open("old", NEWEST).await;
-        assert_eq!(state(&node), (Compression::Off, 1));
+        assert_eq!(state(&node), (CompressionState::Off, 1));
         assert!(node.upgrade_format(Duration::from_secs(60)).await);
-        wait_until("the compression", || state(&node) == (Compression::On, 4)).await;
+        wait_until("the compression", || state(&node) == (CompressionState::On, 4)).await;
     }
 }

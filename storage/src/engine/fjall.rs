@@ -90,7 +90,7 @@ use self::slow_scans::thread_cpu_time;
 use super::open::{DAMAGED, remove, write_file};
 use super::slot::Slot;
 use super::{
-    Batch, Bounds, Change, Compression, Damage, Direction, Engine, EngineOptions, EngineSize,
+    Batch, Bounds, Change, CompressionState, Damage, Direction, Engine, EngineOptions, EngineSize,
     Isolation, KeyRange, Opened, Reader, Visitor, bounds, check, is_key, last_changes,
 };
 use crate::error::{Error, Result};
@@ -276,7 +276,7 @@ impl Engine for FjallEngine {
         *self.earlier_pauses() + current.unwrap_or_default()
     }
 
-    fn compression(&self) -> Compression {
+    fn compression(&self) -> CompressionState {
         self.compression_state()
     }
 

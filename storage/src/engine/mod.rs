@@ -126,7 +126,7 @@ pub struct EngineSize {
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum Compression {
+pub enum CompressionState {
     /// The engine cannot compress.
     Unsupported,
     /// It does not compress yet.
@@ -216,8 +216,8 @@ pub trait Engine: Reader + 'static {
     }
     /// Whether the engine compresses its new files.
     #[doc(hidden)]
-    fn compression(&self) -> Compression {
-        Compression::Unsupported
+    fn compression(&self) -> CompressionState {
+        CompressionState::Unsupported
     }
     /// Enables compression for good: now, or from the next start if the engine is large. Other calls
     /// may wait meanwhile. Returns false if the engine is busy, and the call should be repeated.
