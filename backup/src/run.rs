@@ -10,7 +10,7 @@
 //! ```
 
 use bytes::{Buf as _, BufMut as _, Bytes};
-use stator_storage::compression::{Compression, decompress};
+use stator_storage::compression::{BlockCompression, decompress};
 use xxhash_rust::xxh3::{Xxh3, xxh3_64_with_seed};
 
 use crate::names::Name;
@@ -61,7 +61,7 @@ pub struct Writer {
     out: Vec<u8>,
     /// Where the open block begins.
     block: usize,
-    compression: Compression,
+    compression: BlockCompression,
     /// The bytes that compression has saved.
     saved_bytes: usize,
     /// The size of the largest block, as it is stored.
@@ -83,7 +83,7 @@ pub struct Encoded {
 
 impl Writer {
     #[must_use]
-    pub fn new(compression: Compression, capacity: usize) -> Self {
+    pub fn new(compression: BlockCompression, capacity: usize) -> Self {
         Self { out: Vec::with_capacity(capacity), compression, ..Self::default() }
     }
 

@@ -6,7 +6,7 @@ use std::sync::{Arc, PoisonError, RwLock};
 
 use stator_consensus::{Configuration, NodeId};
 use stator_model::Result;
-use stator_storage::compression::Compression;
+use stator_storage::compression::BlockCompression;
 use tokio::sync::Notify;
 
 use super::table::Table;
@@ -73,10 +73,10 @@ impl Catalog {
     }
 
     /// The compression of backups and snapshots that all nodes can read.
-    pub(crate) fn compression(&self) -> Compression {
+    pub(crate) fn compression(&self) -> BlockCompression {
         match self.written_format() {
-            crate::formats::WITH_CHECKED_BACKUPS.. => Compression::Lz4,
-            _ => Compression::Off,
+            crate::formats::WITH_CHECKED_BACKUPS.. => BlockCompression::Lz4,
+            _ => BlockCompression::Off,
         }
     }
 

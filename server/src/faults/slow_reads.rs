@@ -7,7 +7,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use stator_storage::Result;
 use stator_storage::engine::{
-    Batch, Compression, Damage, Direction, Engine, EngineSize, Isolation, KeyRange, Reader, Visitor,
+    Batch, CompressionState, Damage, Direction, Engine, EngineSize, Isolation, KeyRange, Reader,
+    Visitor,
 };
 
 use super::InjectedFaults;
@@ -72,7 +73,7 @@ impl Engine for SlowReads {
         bytes_to_merge() -> u64;
         write_rate() -> u64;
         merge_pauses() -> Duration;
-        compression() -> Compression;
+        compression() -> CompressionState;
         start_compression() -> Result<bool>;
         hold_writes() -> Option<RwLockReadGuard<'_, ()>>;
         isolation() -> Isolation;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use prometheus_client::metrics::counter::Counter;
 use stator_model::api::OperationKind;
-use stator_storage::engine::{Compression, EngineSize};
+use stator_storage::engine::{CompressionState, EngineSize};
 use stator_storage::log::LogStats;
 
 use super::{GroupCounts, Metrics, RequestGuard, RequestKind, SnapshotStep};
@@ -231,8 +231,8 @@ impl Metrics {
     }
 
     /// Sets whether the engine compresses its new files.
-    pub(crate) fn engine_compression(&self, state: Compression) {
-        self.engine_compresses.set((state == Compression::On).into());
+    pub(crate) fn engine_compression(&self, state: CompressionState) {
+        self.engine_compresses.set((state == CompressionState::On).into());
     }
 
     /// Records how long the engine's merges have paused so far.

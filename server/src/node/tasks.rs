@@ -9,7 +9,7 @@ use stator_replicas::snapshots::outgoing::{self, Order};
 use stator_replicas::transactions::Transactions;
 use stator_replicas::upkeep::Upkeep;
 use stator_replicas::upkeep::changes::ChangeRetention;
-use stator_storage::engine::Compression;
+use stator_storage::engine::CompressionState;
 use tokio::sync::mpsc::UnboundedReceiver;
 
 use super::Node;
@@ -149,7 +149,7 @@ impl Node {
             tasks.push(("the check of the backup store", store.watch(status.clone()).boxed()));
         }
         if let Some(dir) = dir
-            && resources.engine.compression() == Compression::Off
+            && resources.engine.compression() == CompressionState::Off
         {
             let task = compression::run(dir.clone(), resources.clone(), loops.applier.clone());
             tasks.push(("the switch to compression", task.boxed()));

@@ -28,7 +28,7 @@ use stator_replicas::archive::Archives;
 use stator_replicas::feeds::{FeedProgress, Receiver, is_seeded};
 use stator_replicas::lifecycle::Lifecycle;
 use stator_replicas::{Replica, Resources};
-use stator_storage::engine::Compression;
+use stator_storage::engine::CompressionState;
 use stator_storage::partition::Settings;
 use stator_storage::partition::{AppliedRecord, Counters, PartitionSpec};
 use tokio::sync::OwnedSemaphorePermit;
@@ -132,7 +132,8 @@ impl StatusReader {
             security: self.security.as_ref().map(|security| security.report(&self.metrics)),
             lost_audit_lines: self.metrics.access.lost_audit_lines.get(),
             unreachable_regions: self.events.unreachable_regions(),
-            compression_pending: self.resources.engine.compression() == Compression::AtNextStart,
+            compression_pending: self.resources.engine.compression()
+                == CompressionState::AtNextStart,
             trace_problem: self.tracer.as_ref().and_then(|tracer| tracer.problem()),
         }
     }

@@ -17,7 +17,7 @@ use fjall::{AbstractTree, CompressionType, Keyspace};
 use super::reclaim::bytes_on_disk;
 use super::stored_options::{BLOCK_BYTES, compressed, replace};
 use super::{FjallEngine, OpenDatabase};
-use crate::engine::{Compression, Engine as _, EngineOptions};
+use crate::engine::{CompressionState, Engine as _, EngineOptions};
 use crate::error::Result;
 
 /// An engine switches in place if it had at most this size at its start.
@@ -60,14 +60,14 @@ pub(super) fn open_and_switch(dir: &Path, options: &EngineOptions) -> Result<(Op
 }
 
 impl FjallEngine {
-    pub(super) fn compression_state(&self) -> Compression {
+    pub(super) fn compression_state(&self) -> CompressionState {
         let quiet = if self.switch.is_in_place { ATTEMPTS_QUIET } else { 0 };
         match self.slot.get() {
-            Ok(open) if open.is_compressed => Compression::On,
+            Ok(open) if open.is_compressed => CompressionState::On,
             Ok(_) if self.switch.attempts.load(Ordering::Relaxed) > quiet => {
-                Compression::AtNextStart
+                CompressionState::AtNextStart
             }
-            _ => Compression::Off,
+            _ => CompressionState::Off,
         }
     }
 

@@ -104,7 +104,7 @@ fn an_existing_engine_compresses_new_and_merged_files() {
     assert_eq!(flush(&engine), [Plain, Lz4]);
     assert_eq!(merge(&engine), [Lz4]);
     engine.reopen().unwrap();
-    assert_eq!(engine.compression(), Compression::On);
+    assert_eq!(engine.compression(), CompressionState::On);
     assert_has(&engine, 0..4);
 }
 
@@ -119,9 +119,9 @@ fn every_option_of_the_layout_can_be_replaced() {
     drop(db.keyspace("node", || other.clone()).unwrap());
     drop(db);
     for _ in 0..2 {
-        assert_eq!(start(dir.path(), false).compression(), Compression::Off);
+        assert_eq!(start(dir.path(), false).compression(), CompressionState::Off);
         let engine = start(dir.path(), true);
-        assert_eq!(engine.compression(), Compression::On);
+        assert_eq!(engine.compression(), CompressionState::On);
         let open = engine.slot.get().unwrap();
         assert!(open.keyspace.config.index_block_partitioning_policy[1]);
         replace(&open.keyspace, &other).unwrap();
@@ -149,7 +149,7 @@ fn a_switch_in_place_fails_no_call_and_loses_no_write() {
         switch(&engine);
         is_over.store(true, Ordering::Relaxed);
     });
-    assert_eq!(engine.compression(), Compression::On);
+    assert_eq!(engine.compression(), CompressionState::On);
     assert_eq!(flush(&engine), [Lz4]);
     assert_has(&engine, 0..2);
 }
@@ -159,11 +159,11 @@ fn a_large_engine_switches_at_its_next_start() {
     let dir = TempDir::new().unwrap();
     let mut engine = start(dir.path(), false);
     engine.switch.is_in_place = false;
-    assert_eq!(engine.compression(), Compression::Off);
+    assert_eq!(engine.compression(), CompressionState::Off);
     assert!(switch(&engine));
-    assert_eq!(engine.compression(), Compression::AtNextStart);
+    assert_eq!(engine.compression(), CompressionState::AtNextStart);
     drop(engine);
-    assert_eq!(start(dir.path(), false).compression(), Compression::On);
+    assert_eq!(start(dir.path(), false).compression(), CompressionState::On);
 }
 
 #[test]
