@@ -14,10 +14,10 @@ import time
 from concurrent.futures import ThreadPoolExecutor, wait
 from pathlib import Path
 
-from compare import stator
-from compare.bench import Load, Sample
-from compare.builds import alternate
-from compare.processes import Failure, run, wait_until_idle
+from measure import stator
+from measure.bench import Load, Sample
+from measure.builds import alternate
+from measure.processes import Failure, run, wait_until_idle
 
 CLEANUP_SECONDS = 300
 

@@ -7,8 +7,8 @@
 set -euo pipefail
 if [[ ${1-} == --help ]]; then exec sed -n '2,/^set/s/^# \{0,1\}//p' "$0"; fi
 cd "$(dirname "$0")/.."
-# shellcheck source=scripts/sdks/install.sh
-source scripts/sdks/install.sh
+# shellcheck source=scripts/check/sdks/install.sh
+source scripts/check/sdks/install.sh
 install_python moto 'moto[server]==5.2.7' boto3==1.45.6
 install_js peers dynalite@4.0.0
 dynoxide=$PWD/target/differential/dynoxide
@@ -19,7 +19,7 @@ if [ -z "${STATOR-}" ]; then
   cargo build --release
   STATOR=$PWD/target/release/stator
 fi
-exec "$SDKS/moto/bin/python" scripts/sdks/compare_local.py "$STATOR" \
+exec "$SDKS/moto/bin/python" scripts/check/sdks/compare_local.py "$STATOR" \
   --peer "Dynoxide=$dynoxide/bin/dynoxide --host 127.0.0.1 --port {port}" \
   --peer "dynalite=node $SDKS/peers/node_modules/.bin/dynalite --host 127.0.0.1 --port {port} --createTableMs 0 --deleteTableMs 0 --updateTableMs 0" \
   --peer "moto=$SDKS/moto/bin/moto_server -H 127.0.0.1 -p {port}" "$@"

@@ -14,7 +14,7 @@
 # This takes about eight minutes, and about three with --short.
 set -euo pipefail
 if [[ ${1-} == --help ]]; then exec sed -n '2,/^set/s/^# \{0,1\}//p' "$0"; fi
-if [[ ${1-} == --sdks ]]; then PYTHONPATH=$(dirname "$0") exec python3 -m compare "${@:2}"; fi
+if [[ ${1-} == --sdks ]]; then PYTHONPATH=$(dirname "$0") exec python3 -m measure "${@:2}"; fi
 if [[ ${1-} == --transactions ]]; then exec "$0" --sdks transactions transfer "${@:2}"; fi
 cd "$(dirname "$0")/.."
 cargo build --target-dir target --release

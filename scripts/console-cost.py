@@ -16,10 +16,10 @@ import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from compare import stator
-from compare.bench import Load
-from compare.builds import alternate
-from compare.processes import Failure, run
+from measure import stator
+from measure.bench import Load
+from measure.builds import alternate
+from measure.processes import Failure, run
 
 RECORDS = 100_000
 REFRESH_SECONDS = 2

@@ -14,9 +14,9 @@ import shutil
 import statistics
 from pathlib import Path
 
-from compare.bench import Load
-from compare.builds import DEPLOYMENTS, run_round
-from compare.processes import Failure
+from measure.bench import Load
+from measure.builds import DEPLOYMENTS, run_round
+from measure.processes import Failure
 
 
 def program(name: str) -> Path:

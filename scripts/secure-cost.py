@@ -13,10 +13,10 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from pathlib import Path
 
-from compare import stator
-from compare.bench import Bench, Load, Sample
-from compare.builds import alternate
-from compare.processes import Failure, run, wait_until_idle
+from measure import stator
+from measure.bench import Bench, Load, Sample
+from measure.builds import alternate
+from measure.processes import Failure, run, wait_until_idle
 
 RECORDS = 100_000
 # The rate of the throttled key, and that of its neighbour.

@@ -1,6 +1,6 @@
 //! DynamoDB's HTTP API compared with gRPC, and with other implementations of the API.
 //!
-//! The other implementations are only measured if `scripts/differential.sh` has installed them.
+//! The other implementations are only measured if `scripts/check/differential.sh` has installed them.
 //! Each runs alone, with its data on disk if possible.
 
 use std::fs;

@@ -1,0 +1,285 @@
+// Uses the console in a real browser. scripts/check/console.sh runs it.
+const assert = require("node:assert/strict");
+const { execFileSync, spawn } = require("node:child_process");
+const { once } = require("node:events");
+const { mkdtempSync, rmSync } = require("node:fs");
+const { createServer } = require("node:http");
+const { tmpdir } = require("node:os");
+const { join } = require("node:path");
+const { test } = require("node:test");
+const { chromium } = require("playwright-core");
+
+const { CHROMIUM, PROGRAM, SCREENSHOTS } = process.env;
+const MARKUP = '<img src=x onerror="document.title=1">';
+
+// Starts a cluster and a browser. The page may log no error, and load only from the console.
+async function start(t, ...flags) {
+  const cwd = mkdtempSync(join(tmpdir(), "stator-console-"));
+  const options = {
+    cwd,
+    env: { PATH: process.env.PATH, STATOR_BACKUP_INTERVAL: "1s" },
+  };
+  const cluster = spawn(
+    PROGRAM,
+    ["cluster", "--json", "--base-port=0", ...flags],
+    options,
+  );
+  t.after(async () => {
+    cluster.kill();
+    await once(cluster, "exit");
+    rmSync(cwd, { recursive: true });
+  });
+  const ready = JSON.parse((await once(cluster.stdout, "data"))[0]);
+  const args = [
+    "--disable-background-networking",
+    "--disable-component-update",
+  ];
+  const browser = await chromium.launch({ executablePath: CHROMIUM, args });
+  t.after(() => browser.close());
+  const page = await browser.newPage({
+    baseURL: ready.admin[0],
+    ignoreHTTPSErrors: true,
+  });
+  const errors = [];
+  page.on("pageerror", (error) => errors.push(error.message));
+  page.on(
+    "console",
+    (line) => /Content Security/.test(line.text()) && errors.push(line.text()),
+  );
+  page.on(
+    "request",
+    (it) => it.url().startsWith(ready.admin[0]) || errors.push(it.url()),
+  );
+  const stator = (line, input) =>
+    execFileSync(PROGRAM, line.split(" "), {
+      ...options,
+      input,
+      stdio: "pipe",
+    });
+  return { page, ready, errors, stator };
+}
+
+// Checks that the page fits each screen, and saves how it looks.
+async function look(page, name) {
+  for (const [screen, width, colorScheme] of [
+    ["phone", 390, "light"],
+    ["dark", 1280, "dark"],
+    ["light", 1280, "light"],
+  ]) {
+    await page.setViewportSize({ width, height: 800 });
+    await page.emulateMedia({ colorScheme });
+    const used = await page.evaluate(
+      () => document.documentElement.scrollWidth,
+    );
+    assert.equal(used, width, `${name} on ${screen}`);
+    if (SCREENSHOTS)
+      await page.screenshot({
+        path: join(SCREENSHOTS, `${name}-${screen}.png`),
+        fullPage: true,
+      });
+  }
+}
+
+const press = (page, name) =>
+  page.getByRole("button", { name, exact: true }).click();
+const follow = (page, name) =>
+  page.getByRole("link", { name, exact: true }).first().click();
+const tab = (page, name) => follow(page.locator(".tabs"), name);
+const see = (page, text) => page.getByText(text).first().waitFor();
+
+test("tables, items, changes, statements and backups", async (t) => {
+  const { page, ready, errors, stator } = await start(t);
+  await page.goto("/tables");
+  await page.getByLabel("Name", { exact: true }).fill("music");
+  // The rest of the form is filled in by keyboard.
+  for (const keys of ["\tartist", "\t\tsong", "\t\t "]) {
+    for (const key of keys)
+      await page.keyboard.press(key === "\t" ? "Tab" : key);
+  }
+  await look(page, "create");
+  await page.keyboard.press("Enter");
+  await see(page, "NEW_AND_OLD_IMAGES");
+
+  await follow(page, "Changes");
+  await see(page, "Changes appear here");
+  const song = (n) => ({
+    artist: `Band ${n % 7}`,
+    song: `Song ${n}`,
+    year: 1970 + n,
+    tags: ["live"],
+  });
+  stator(
+    "load music",
+    Array.from({ length: 30 }, (_, n) => JSON.stringify(song(n))).join("\n"),
+  );
+  stator(
+    "item put music --item -",
+    JSON.stringify({ artist: "Acme", song: MARKUP }),
+  );
+  await see(page, "onerror");
+  stator("item put music --item -", JSON.stringify({ ...song(1), year: 2001 }));
+  await page.locator("mark").getByText("year: 1971").waitFor();
+  await look(page, "changes");
+
+  await follow(page, "Items");
+  await look(page, "items");
+  await page.getByLabel("Value for artist").fill("Acme");
+  await press(page, "Search");
+  await follow(page, "Acme");
+  await page
+    .getByRole("textbox")
+    .fill(JSON.stringify({ artist: "Acme", song: MARKUP, plays: 3 }));
+  await press(page, "Edit with types");
+  await see(page, '"N": "3"');
+  await page.getByRole("textbox").press("Control+Enter");
+  await see(page, "The item is saved");
+  await look(page, "item");
+  await page.getByRole("textbox").press("Space");
+  await page.getByText("The item is saved").waitFor({ state: "hidden" });
+
+  await follow(page, "PartiQL");
+  await page.getByRole("textbox").fill("SELECT * FROM music WHERE plays = 3");
+  await press(page, "Run");
+  await see(page, "1 item in");
+  await look(page, "sql");
+  await page.getByRole("textbox").fill("SELECT *\nFORM music");
+  await press(page, "Run");
+  await see(page, "At line 2, column 1");
+  await look(page, "sql-error");
+
+  stator("table update music --add-index by-year=year:N --wait");
+  await page.goto("/backups");
+  await page.getByLabel("Table", { exact: true }).fill("music");
+  await page.getByLabel("Name of the backup").fill("my first");
+  await press(page, "Create the backup");
+  await see(page, "ValidationException");
+  await look(page, "refused");
+  await page.getByLabel("Name of the backup").fill("first");
+  await press(page, "Create the backup");
+  await page
+    .locator("#backups")
+    .getByLabel("Name of the new table")
+    .fill("copy");
+  await look(page, "backups");
+  await press(page, "Restore");
+  await page.getByRole("heading", { name: "copy" }).waitFor();
+  await page.locator("#settings").getByText("active").waitFor();
+  await page.goto("/backups");
+  await follow(page, "Delete");
+  await look(page, "delete-backup");
+  await press(page, "Delete the backup");
+  await see(page, "There are no backups");
+  await page.goto("/tables");
+  await look(page, "tables");
+
+  await page.goto("/");
+  await page.getByRole("link", { name: "music" }).first().focus();
+  for (let n = 0; n < 20; n++) stator("item get music Acme Home");
+  await page.locator("#keys").getByText("Acme").waitFor();
+  assert.equal(
+    await page.evaluate(() => document.activeElement.textContent),
+    "music",
+  );
+  await page.goto("/tables/music");
+  await look(page, "table");
+  await page.goto("/");
+  process.kill(ready.pids[2], "SIGSTOP");
+  await see(page, "stator node remove 3").finally(() =>
+    process.kill(ready.pids[2], "SIGCONT"),
+  );
+  await look(page, "cluster");
+  assert.deepEqual(errors, []);
+  assert.match(await page.title(), /Stator/);
+});
+
+test("an index, a search, expiry and a restore to a time", async (t) => {
+  const { page, errors, stator } = await start(t, "--nodes=1");
+  const notes = Array.from({ length: 12 }, (_, n) => [`note${n}`, "some text"]);
+  const order = (n) =>
+    JSON.stringify({
+      id: `order ${n}`,
+      country: "DE",
+      city: "Bonn",
+      total: n,
+      ...Object.fromEntries(notes),
+    });
+  stator("table create shop --key id:S");
+  stator(
+    "load shop",
+    Array.from({ length: 40 }, (_, n) => order(n)).join("\n"),
+  );
+  await page.goto("/tables/shop/settings");
+  await page.getByLabel("Name of the index").fill("by-place");
+  await page.getByLabel("Partition key", { exact: true }).fill("country");
+  await page.getByLabel("Sort key (optional)").fill("total");
+  await page.locator("[name=sort_type]").selectOption("number");
+  await page.getByText("Keys with several attributes").click();
+  await page.getByLabel("Partition key, attribute 2").fill("city");
+  await press(page, "Create the index");
+  await page.locator("#indexes").getByText("active").waitFor();
+  await look(page, "index");
+
+  await tab(page, "Items");
+  await follow(page, "by-place");
+  await page.getByLabel("Value for city").fill("Bonn");
+  await page.getByLabel("Value for country").fill("DE");
+  await page.getByLabel("Operator for total").selectOption("between");
+  await page.getByLabel("Value for total").fill("5");
+  await page.getByLabel("End of the range for total").fill("10");
+  await page.getByLabel("Order of the sort key").selectOption("descending");
+  await press(page, "Search");
+  await see(page, "6 items in");
+  assert.equal(await page.locator("td").first().textContent(), "order 10");
+  await look(page, "search");
+
+  await tab(page, "Settings");
+  await page.getByLabel("Attribute with the time").fill("ends");
+  await look(page, "settings");
+  await press(page, "Enable expiry");
+  await see(page, "Items expire at the time in ends");
+
+  await tab(page, "Backups");
+  await press(page, "Enable recovery");
+  await see(page, "It covers the time from");
+  const time = await page.locator("#recovery time").first().textContent();
+  await page.getByLabel("Time in UTC").fill(time);
+  await page.getByLabel("Name of the new table").fill("earlier");
+  await look(page, "recovery");
+  await press(page, "Restore to this time");
+  await page.locator("#settings").getByText("active").waitFor();
+  stator("table delete earlier --yes");
+  await see(page, "earlier not found");
+  assert.deepEqual(errors, []);
+});
+
+test("a secure cluster asks for a key, which other pages cannot use", async (t) => {
+  const { page, ready, errors, stator } = await start(
+    t,
+    "--secure",
+    "--nodes=1",
+  );
+  const key = JSON.parse(
+    stator("key create operator --role admin --output json"),
+  );
+  stator("table create music --key id:S --wait");
+  await page.goto("/tables/music/items");
+  await look(page, "sign-in");
+  await page.getByLabel("Access key id").fill(key.access_key_id);
+  await page.getByLabel("Secret access key").fill(key.secret_access_key);
+  await press(page, "Sign in");
+  await see(page, "0 items in");
+  await follow(page, "Cluster");
+  await see(page, "1 node · 1 table");
+  assert.deepEqual(errors, []);
+
+  const form = `<form method=post action="${ready.admin[0]}/tables/music/delete"><button name=name value=music>Win`;
+  const other = createServer((_, answer) =>
+    answer.setHeader("content-type", "text/html").end(form),
+  );
+  t.after(() => other.close());
+  await once(other.listen(0, "127.0.0.1"), "listening");
+  await page.goto(`http://127.0.0.1:${other.address().port}`);
+  await press(page, "Win");
+  await see(page, "Other web pages cannot use the console");
+  assert.equal(stator("table list").toString(), "music\n");
+});

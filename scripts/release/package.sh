@@ -1,0 +1,151 @@
+#!/usr/bin/env bash
+# Builds the packages into target/packages: scripts/release/package.sh [--quick]
+#
+# They are an archive, a Debian package, a wheel and a container image. scripts/release/pgo.sh builds their program. With --quick, the program is built once,
+# without profile-guided optimization. STATOR=PROGRAM packages a program that is built already.
+# Needs Debian or Ubuntu with dpkg-dev, podman, python3-venv and xz-utils. The first run installs further tools into target/sdks.
+set -euo pipefail
+if [[ ${1-} == --help ]]; then exec sed -n '2,/^set/s/^# \{0,1\}//p' "$0"; fi
+if [[ $* && $* != --quick ]]; then
+  echo "usage: scripts/release/package.sh [--quick]" >&2
+  exit 2
+fi
+program=${STATOR:+$(realpath --canonicalize-existing "$STATOR")}
+cd "$(dirname "$0")/../.."
+# shellcheck source=scripts/check/sdks/install.sh
+source scripts/check/sdks/install.sh
+umask 022
+
+# Cargo.toml names these folders, too.
+work=$PWD/target/packaging
+files=$work/files
+packages=$work/packages
+machine=$(uname -m)
+
+install_tools() {
+  local tool
+  for tool in apt-get cargo dpkg-shlibdeps podman python3 xz; do
+    if ! command -v "$tool" >/dev/null; then
+      echo "$tool is missing: see scripts/release/package.sh --help" >&2
+      exit 1
+    fi
+  done
+  install_python packaging auditwheel==6.8.2 hatchling==1.33.0 patchelf==0.19.3.0 wheel==0.48.0
+  cargo install --quiet cargo-deb --version 3.8.0 --debug --locked --no-default-features --root "$SDKS/cargo-deb"
+}
+
+# Unpacks the image's system from this machine's distribution, so it has the C library that the program is linked with.
+# Health checks that were written for DynamoDB Local's image use bash or curl.
+unpack_system() {
+  local root=$work/image/root debs=$work/debs deb name
+  mkdir -p "$debs/partial" "$root"/{usr/{bin,sbin,lib,lib64},tmp,etc/ssl/certs,var/lib/dpkg/status.d}
+  ln -s usr/{bin,sbin,lib,lib64} "$root"
+  # With an empty list of installed packages, apt downloads all dependencies.
+  local apt=(apt-get -qq -o Dir::State::status=/dev/null -o Dir::Cache="$debs" -o Dir::Cache::archives="$debs" -o Debug::NoLocking=true -o APT::Sandbox::User=root)
+  "${apt[@]}" install --download-only --no-install-recommends bash busybox curl libgcc-s1
+  (cd "$debs" && "${apt[@]}" download ca-certificates)
+  for deb in "$debs"/*.deb; do
+    dpkg-deb --fsys-tarfile "$deb" | tar --extract --keep-directory-symlink --no-same-owner --directory "$root" \
+      --exclude=./usr/share/{info,locale,man} --exclude='*/gconv' --exclude='./usr/share/doc/*.gz'
+    # Vulnerability scanners read this folder.
+    dpkg-deb --field "$deb" >"$root/var/lib/dpkg/status.d/$(dpkg-deb --field "$deb" Package)"
+  done
+  for name in $("$root/usr/bin/busybox" --list); do
+    [[ -e $root/usr/bin/$name ]] || ln -s busybox "$root/usr/bin/$name"
+  done
+  cat "$root"/usr/share/ca-certificates/mozilla/*.crt >"$root/etc/ssl/certs/ca-certificates.crt"
+  printf '%s\n' root:x:0:0::/root:/bin/sh stator:x:1000:1000::/home/dynamodblocal:/bin/sh >"$root/etc/passwd"
+  printf '%s\n' root:x:0: stator:x:1000: >"$root/etc/group"
+  chmod 1777 "$root/tmp"
+}
+
+build_program() {
+  if [[ $program ]]; then
+    return
+  elif [[ $* == --quick ]]; then
+    cargo build --locked --profile dist --features otlp --bin stator --target-dir target
+    program=target/dist/stator
+  else
+    scripts/release/pgo.sh
+    program=target/pgo/stator
+  fi
+}
+
+# Collects the files that the packages share, in the layout of /usr/local.
+collect_files() {
+  local stator=$files/bin/stator share=$files/share
+  install -D "$program" "$stator"
+  version=$("$stator" --version | cut -d' ' -f2)
+  mkdir -p "$share"/{bash-completion/completions,zsh/site-functions,fish/vendor_completions.d,man/man1,doc/stator,stator}
+  "$stator" completions bash >"$share/bash-completion/completions/stator"
+  "$stator" completions zsh >"$share/zsh/site-functions/_stator"
+  "$stator" completions fish >"$share/fish/vendor_completions.d/stator.fish"
+  "$stator" manual "$share/man/man1" >/dev/null
+  gzip --best --no-name "$share"/man/man1/*.1
+  cp README.md CHANGELOG.md LICENSE-APACHE LICENSE-MIT "$work/LICENSE-THIRD-PARTY" "$share/doc/stator"
+  cp packaging/stator.toml packaging/monitoring/{alerts.yml,dashboard.json} "$share/stator"
+  install -D --mode 644 docs/stator.service "$files/lib/systemd/system/stator.service"
+}
+
+make_archive() {
+  local name=stator-$version-$machine-linux
+  tar --create --gzip --file "$packages/$name.tar.gz" --sort name --owner 0 --group 0 --numeric-owner --transform "s/^files/$name/" --directory "$work" files
+}
+
+make_deb() {
+  mkdir "$work/debian"
+  sed '1d; s|/usr/local/bin/|/usr/bin/|' docs/stator.service >"$work/debian/stator.service"
+  "$SDKS/cargo-deb/bin/cargo-deb" --locked --no-build --no-strip --compress-system --fast --deb-version "$version-1" --output "$packages/" >/dev/null
+}
+
+# maturin would compile the program again. auditwheel finds the oldest manylinux tag that the program allows.
+make_wheel() (
+  cp -r packaging/python "$work/python"
+  cd "$work/python"
+  cp "$files"/share/doc/stator/LICENSE-* "$files/bin/stator" .
+  export PATH=$SDKS/packaging/bin:$PATH
+  PACKAGE_VERSION=$version HATCH_QUIET=1 hatchling build --target wheel
+  wheel tags --remove --platform-tag "linux_$machine" dist/*.whl >/dev/null
+  auditwheel repair --wheel-dir "$packages" dist/*.whl 2>auditwheel.log || {
+    cat auditwheel.log >&2
+    exit 1
+  }
+)
+
+# The archive has Docker's format, because OCI's own has no field for a health check. It is not compressed, because podman 4.3 refuses that.
+make_image() {
+  local podman=(podman --root "$store/root" --runroot "$store/run" --tmpdir "$store/tmp" --storage-driver vfs --events-backend none)
+  local tags=(localhost/stator:latest "localhost/stator:$version")
+  cp -r packaging/image/. "$files/bin/stator" "$files/share/doc" "$work/image"
+  mkdir -p "$work"/image/{home/dynamodblocal/data,volume/stator}
+  chmod 700 "$work/image/volume/stator"
+  "${podman[@]}" build --quiet --format docker --layers=false --label "org.opencontainers.image.version=$version" "${tags[@]/#/--tag=}" "$work/image" >/dev/null
+  "${podman[@]}" save --quiet --format docker-archive --output "$packages/stator-$version-$machine-image.tar" "${tags[@]}"
+  "${podman[@]}" rmi --all >/dev/null
+}
+
+step() {
+  echo "== $1"
+  "$@"
+}
+
+# podman's files are outside the checkout, because it limits the length of their paths.
+store=$(mktemp -d)
+trap 'rm -rf "$store"' EXIT
+rm -rf "$work"
+mkdir -p "$packages"
+# The steps that download come first, so that they do not fail after a long build.
+step install_tools
+step unpack_system
+python3 packaging/licenses.py >"$work/LICENSE-THIRD-PARTY"
+step build_program "$@"
+step collect_files
+step make_archive
+step make_deb
+step make_wheel
+step make_image
+(cd "$packages" && sha256sum -- * >"$work/SHA256SUMS" && mv "$work/SHA256SUMS" .)
+rm -rf target/packages
+mv "$packages" target/packages
+rm -rf "$work"
+du -h target/packages/*

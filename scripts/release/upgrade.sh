@@ -1,0 +1,22 @@
+#!/usr/bin/env bash
+# Moves a cluster from released versions to the checked-out one, node by node and under load, some nodes back, and two regions on to TLS: scripts/release/upgrade.sh [COMMIT...]
+#
+# Checks each commit in tests/released unless commits are given. Builds each in a worktree below target/, which takes some minutes the first time.
+# Checks every acknowledged write, and that no node reports an error. Without network namespaces, it needs ports 7600 to 7620.
+# Nodes also go back after they have written, flushed and merged compressible items of 100 KB.
+# STATOR_RELEASED=PROGRAM checks only that program, which is built already.
+set -euo pipefail
+if [[ ${1-} == --help ]]; then exec sed -n '2,/^set/s/^# \{0,1\}//p' "$0"; fi
+cd "$(dirname "$0")/../.."
+tests=(cargo test --workspace --test main -- --include-ignored --nocapture released::upgrade released::switch)
+if [ -n "${STATOR_RELEASED-}" ]; then exec "${tests[@]}"; fi
+if (($# == 0)); then set -- tests/released/*; fi
+failed=0
+for commit in "${@#tests/released/}"; do
+  echo "== upgrade from $commit"
+  tree=$PWD/target/released/$commit
+  [ -e "$tree" ] || git worktree add --detach "$tree" "$commit"
+  (cd "$tree" && cargo build --target-dir "$tree/target")
+  STATOR_RELEASED=$tree/target/debug/stator "${tests[@]}" || failed=1
+done
+exit $failed
