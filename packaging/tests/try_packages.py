@@ -20,8 +20,8 @@ from urllib.request import urlopen
 
 import boto3
 import yaml
-from measure.processes import Command, Failure, run, running
 from containers import Image, in_network, isolate, network
+from measure.processes import Command, Failure, run, running
 
 CHECKOUT = Path(__file__).resolve().parents[2]
 COMPOSE = CHECKOUT / "packaging/compose"
@@ -229,7 +229,10 @@ def main() -> None:
     steps = [try_archive, try_deb, try_wheel, try_image, try_cluster]
     by_name = {step.__name__.removeprefix("try_"): step for step in steps}
     names = sys.argv[1:] or list(by_name)
-    check(set(names) <= set(by_name), f"usage: scripts/release/try-packages.sh [{'|'.join(by_name)}]...")
+    check(
+        set(names) <= set(by_name),
+        f"usage: scripts/release/try-packages.sh [{'|'.join(by_name)}]...",
+    )
     path = os.environ["PATH"]
     os.environ.clear()
     with tempfile.TemporaryDirectory() as folder:

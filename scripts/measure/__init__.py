@@ -1,8 +1,7 @@
-"""Measures Stator as the SDKs use it, beside etcd, PostgreSQL and an older build.
+"""Stator's benchmarks. `run.sh` runs this package.
 
-`scripts/compare.sh --sdks` runs this package, and `scripts/paired.py` uses its lower half.
-
-- `table`: the targets, and the output. `experiments` and `shop`: what is measured for them.
-- `builds`: two builds in turns. `stator`, `etcd`, `postgres` and `shop_sql`: the databases.
+- `rows`: what is measured, with its targets.
+- `lab`: settings, turns and samples. `table`: targets and verdicts. `page`: benchmarks.md.
+- `stator`, `etcd`, `postgres` and `emulators`: the databases.
 - `bench`: one measurement. `processes`: servers and their CPU time.
 """

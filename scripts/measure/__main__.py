@@ -1,7 +1,7 @@
-"""Measures Stator as the SDKs use it, and prints each result beside its target.
+"""Measures the named rows, and prints each result beside its target. Without a row, it lists them.
 
-STATOR=PROGRAM uses a release build that exists already. The data is kept below TMPDIR, which must
-be on a disk. The exit code is 1 if a measurement fails, and 0 even if a target is missed.
+Let nothing else run on the machine meanwhile. The data is kept below TMPDIR, which must be on a
+disk. The exit code is 1 if a measurement fails, and 0 even if a target is missed.
 """
 
 import argparse
@@ -10,18 +10,36 @@ import shutil
 import signal
 import subprocess
 import sys
-import tempfile
-import time
+from dataclasses import replace
 from pathlib import Path
+from typing import Any
 
-from . import etcd, experiments, postgres, shop, table
-from .processes import Failure, run
+from . import emulators, etcd, page, postgres, table
+from .experiment import Report
+from .lab import ETCD, NEW, OLD, POSTGRES, Lab
+from .processes import ROOT, run
+from .rows import EXPERIMENTS, GROUPS, ROWS, shop
 
-ROOT = Path(__file__).resolve().parents[2]
 RELEASE = "3018f681"
 # scripts/release/upgrade.sh uses the same worktree, for a debug build.
 RELEASE_TREE = f"target/released/{RELEASE}"
 RELEASE_PROGRAM = f"{RELEASE_TREE}/target/release/stator"
+
+# The numbers of `Lab`, each with its value for --quick and its help.
+SETTINGS = {
+    "rounds": (1, "run this many rounds"),
+    "seconds": (1, "measure a turn for this long"),
+    "warmup": (0, "warm up for this many seconds before a turn"),
+    "records": (2000, "load this many records"),
+    "latency_seconds": (1, "http-latency: measure a turn for this long"),
+    "turns": (1, "paired rows: give each build this many turns in a round"),
+    "clients": (64, "paired rows: run this many callers"),
+    "repeats": (1, "backup: back up and restore this often"),
+    "tables": (10, "console, local: create this many tables"),
+    "minutes": (1, "soak: run for this long"),
+    "rate": (200, "soak: send this many operations a second"),
+}
+SHORT = {"rounds": 2, "seconds": 2, "turns": 1}
 
 
 def positive(text: str) -> int:
@@ -30,111 +48,119 @@ def positive(text: str) -> int:
     return int(text)
 
 
+def executable(name: str) -> Path:
+    if found := shutil.which(name) or shutil.which(Path(name).absolute()):
+        return Path(found).absolute()
+    raise argparse.ArgumentTypeError(f'cannot run "{name}"')
+
+
+def flag(setting: str) -> str:
+    return "--" + setting.replace("_", "-")
+
+
 def parse_options() -> argparse.Namespace:
-    parser = argparse.ArgumentParser(prog="scripts/compare.sh --sdks", description=__doc__)
-    add = parser.add_argument
-    rows = f"{', '.join(table.ROWS)}, or shop for those from shop-query to shop-disk"
-    add("rows", nargs="*", metavar="ROW", help=f"run only these rows: {rows}")
-    add("--old", metavar="PROGRAM", help=f"compare with this build [default: {RELEASE_PROGRAM}]")
-    add("--rounds", type=positive, metavar="N", help="run this many rounds [default: 3]")
-    add("--seconds", type=positive, metavar="N", help="measure a turn for this long [default: 4]")
-    add("--latency-seconds", type=positive, metavar="N", help="the same for latency [default: 60]")
+    epilog = "Some rows have defaults of their own, which the list of rows shows."
+    parser = argparse.ArgumentParser("scripts/measure/run.sh", description=__doc__, epilog=epilog)
+    add, built = parser.add_argument, os.environ.get("STATOR") or None
+    add("rows", nargs="*", metavar="ROW", help="run these rows, or groups of rows")
+    add("--program", type=executable, default=built, help="use this build [env: STATOR]")
+    add("--old", type=executable, help=f"compare with this build [default: {RELEASE_PROGRAM}]")
     add("--quick", action="store_true", help="try the rows: few records, one round of one second")
     add("--short", action="store_true", help="run two rounds with turns of two seconds")
+    add("--debug", action="store_true", help="build without optimizations, to try the rows")
+    add("--write", action="store_true", help="write the rows into docs/development/benchmarks.md")
+    add("--strict", action="store_true", help="exit with 1 if a bar is missed or a request fails")
+    for name, (_, text) in SETTINGS.items():
+        add(flag(name), type=positive, metavar="N", help=f"{text} [default: {getattr(Lab, name)}]")
+    add("--workloads", default="get,put", help="paired rows: run these [default: %(default)s]")
     options = parser.parse_intermixed_args()
-    options.rows = [row for it in options.rows for row in (shop.GROUP if it == "shop" else [it])]
-    for row in set(options.rows) - set(table.ROWS):
-        parser.error(f'invalid row "{row}": expected one of {rows}')
-    for source, program in (("--old", options.old), ("STATOR", os.environ.get("STATOR"))):
-        if program and not shutil.which(program):
-            parser.error(f'cannot run "{program}" (from {source})')
+    options.rows = {row for it in options.rows for row in GROUPS.get(it, [it])}
+    for row in options.rows - set(ROWS):
+        parser.error(f'invalid row "{row}": run the command without arguments to list the rows')
     return options
 
 
-def release_build() -> Path:
-    if program := os.environ.get("STATOR"):
-        return Path(shutil.which(program) or program).absolute()
-    build = ["cargo", "build", "--target-dir", "target", "--release"]
-    if subprocess.run(build, cwd=ROOT, check=False).returncode != 0:
+def list_rows() -> None:
+    for experiment in EXPERIMENTS:
+        defaults = " ".join(f"{flag(name)} {it}" for name, it in experiment.defaults.items())
+        for row, method in experiment.rows.items():
+            summary = method.split(". ")[0].removesuffix(".")
+            print(f"{row:20} {summary}" + (f" [{defaults}]" if defaults else ""))
+    print("\nGroups:")
+    for group, rows in GROUPS.items():
+        print(f"{group:20} {'every row' if rows == ROWS else ' '.join(rows)}")
+
+
+def build(is_debug: bool) -> Path:
+    command = ["cargo", "build", "--target-dir", "target", *([] if is_debug else ["--release"])]
+    if subprocess.run(command, cwd=ROOT, check=False).returncode != 0:
         sys.exit("cannot build the program")
-    return ROOT / "target/release/stator"
+    return ROOT / "target" / ("debug" if is_debug else "release") / "stator"
 
 
-def create_lab(options: argparse.Namespace) -> experiments.Lab:
-    old = Path(shutil.which(options.old or "") or ROOT / RELEASE_PROGRAM).absolute()
-    missing = {}
+def create_lab(options: argparse.Namespace) -> Lab:
+    old, missing = options.old or ROOT / RELEASE_PROGRAM, emulators.missing()
     if not etcd.is_installed():
-        missing[experiments.ETCD] = "etcd is not installed: apt-get install etcd-server"
+        missing[ETCD] = "etcd is not installed: apt-get install etcd-server"
     if not postgres.is_installed():
-        missing[experiments.POSTGRES] = "PostgreSQL is not installed: apt-get install postgresql"
+        missing[POSTGRES] = "PostgreSQL is not installed: apt-get install postgresql"
     if not old.exists():
-        missing[experiments.OLD] = (
+        missing[OLD] = (
             f"there is no release build of {RELEASE}: pass --old PROGRAM, or run"
             f" `git worktree add --detach {RELEASE_TREE} {RELEASE};"
             f" (cd {RELEASE_TREE} && cargo build --release --target-dir target)`"
         )
     elif "transact" not in run([old, "--help"]):
         missing[shop.OLD_TRANSACTIONS] = "the old build has no transactions: pass a later one"
-    return experiments.Lab(
-        program=release_build(),
-        old=old,
-        rounds=options.rounds or (1 if options.quick else 2 if options.short else 3),
-        seconds=options.seconds or (1 if options.quick else 2 if options.short else 4),
-        latency_seconds=options.latency_seconds or (1 if options.quick else 60),
-        is_quick=options.quick,
-        missing=missing,
-    )
+    if options.quick:
+        missing[shop.SORTED_FILES] = "--quick loads too few items to get sorted files"
+    program = options.program or build(options.debug)
+    return Lab(program, old, options.quick, options.debug, options.workloads.split(","), missing)
 
 
-def describe(lab: experiments.Lab) -> str:
+def chosen_settings(options: argparse.Namespace) -> dict[str, Any]:
+    quick = {name: value for name, (value, _) in SETTINGS.items()}
+    given = {name: it for name in SETTINGS if (it := getattr(options, name))}
+    return (quick if options.quick else SHORT if options.short else {}) | given
+
+
+def describe(lab: Lab) -> str:
     versions = {
-        experiments.NEW: lambda: run([lab.program, "--version"]).strip(),
-        experiments.OLD: lambda: "old: " + run([lab.old, "--version"]).strip(),
-        experiments.ETCD: etcd.version,
-        experiments.POSTGRES: postgres.version,
+        NEW: lambda: run([lab.program, "--version"]).strip(),
+        OLD: lambda: "old: " + run([lab.old, "--version"]).strip(),
+        ETCD: etcd.version,
+        POSTGRES: postgres.version,
     }
     installed = "; ".join(versions[name]() for name in versions if name not in lab.missing)
-    return (
-        f"{installed}\n{len(os.sched_getaffinity(0))} cores, {lab.records:,} records,"
-        f" {shop.order_count(lab):,} orders,"
-        f" rounds: {lab.rounds}, turns of {lab.seconds} s ({lab.latency_seconds} s for latency)"
-    )
-
-
-def measure(lab: experiments.Lab, rows: set[str]) -> bool:
-    """Runs the experiments for these rows, even after one has failed. Returns whether all ran."""
-    succeeded = True
-    for offered, experiment in (experiments.EXPERIMENTS | shop.EXPERIMENTS).items():
-        if chosen := rows.intersection(offered):
-            name, start = " ".join(it for it in offered if it in chosen), time.monotonic()
-            print(f"== {name}", file=sys.stderr)
-            try:
-                with tempfile.TemporaryDirectory(prefix="stator-compare-") as folder:
-                    experiment(lab, chosen, Path(folder))
-            except (Failure, OSError) as failure:
-                print(f"error: {failure}", file=sys.stderr)
-                succeeded = False
-            print(f"== {name} took {time.monotonic() - start:.0f} s", file=sys.stderr)
-    return succeeded
+    return f"{installed}; {len(os.sched_getaffinity(0))} cores"
 
 
 def main() -> int:
     options = parse_options()
-    lab = create_lab(options)
-    targets = [it for it in table.TARGETS if it.row in (options.rows or table.ROWS)]
-    for advice in filter(None, dict.fromkeys(it.advice(lab) for it in targets)):
-        rows = dict.fromkeys(it.row for it in targets if it.advice(lab) == advice)
-        print(f"skipping targets of {', '.join(rows)}: {advice}", flush=True)
-    description = describe(lab)
+    if not options.rows:
+        list_rows()
+        return 0
+    base, chosen = create_lab(options), chosen_settings(options)
+    settings = " ".join(f"{flag(name)} {it}" for name, it in chosen.items()) or "default settings"
+    description = f"{describe(base)}; {settings}"
     # SIGTERM also stops the servers and deletes their data.
     signal.signal(signal.SIGTERM, signal.default_int_handler)
-    try:
-        code = 0 if measure(lab, {it.row for it in targets if not it.advice(lab)}) else 1
-    except KeyboardInterrupt:
-        print("interrupted: the results are incomplete")
-        code = 130
-    print("", description, "", table.figures(lab), "", table.verdicts(targets, lab), sep="\n")
-    return code
+    reports: list[Report] = []
+    is_interrupted = False
+    for experiment in EXPERIMENTS:
+        if not is_interrupted and (rows := [it for it in experiment.rows if it in options.rows]):
+            lab = replace(base, **{**experiment.defaults, **chosen})
+            for report in experiment.run(lab, rows):
+                reports.append(report)
+                is_interrupted = report.has(table.INTERRUPTED)
+                has_run = report.figures or report.has(table.FAILED)
+                if options.write and has_run and not is_interrupted:
+                    page.write(report, lab, settings)
+    figures = [f"{it.row}:\n{it.figures}" for it in reports if it.figures]
+    verdicts = table.verdicts([it for report in reports for it in report.verdicts])
+    print(f"\n{description}", *figures, verdicts, sep="\n\n")
+    failures = table.NOT_MET if options.strict else (table.FAILED,)
+    return 130 if is_interrupted else int(any(it.has(*failures) for it in reports))
 
 
 if __name__ == "__main__":

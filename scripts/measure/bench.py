@@ -1,15 +1,20 @@
 """One measurement by `stator bench`."""
 
 import json
+import math
 import os
 import tempfile
-from dataclasses import dataclass, replace
+from collections.abc import Mapping
+from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import Protocol
+from typing import Any, Protocol
 
 from .processes import Command, run
 
 VALUE_BYTES = 400
+# Keys of `Sample.others`.
+P999, BENCH_CPU, SWITCHES = "p99.9 ms", "callers' CPU µs", "context switches"
+WRITTEN = "written bytes ({})"
 
 
 @dataclass(frozen=True)
@@ -29,19 +34,23 @@ class Load:
 class Sample:
     """The results of one measurement."""
 
-    rate: float
-    p50_ms: float
-    p99_ms: float
+    rate: float = 0
+    p50_ms: float = 0
+    p99_ms: float = 0
     # The CPU time of all servers per operation.
-    cpu_us: float
+    cpu_us: float = 0
     # Operations that failed, and reads that found no record.
-    errors: int
+    errors: int = 0
     # One message for each kind of failure.
     messages: tuple[str, ...] = ()
     # The items that an operation reads or writes, if the workload counts them.
     items: float = 0
-    # The disk space of an item, if the sample measures that instead of requests.
-    item_bytes: float = 0
+    # Further measures, by their titles. The output shows those that a target names.
+    others: Mapping[str, float] = field(default_factory=dict)
+
+    def value(self, measure: str) -> float:
+        """Returns an attribute or a further measure, or NaN if it was not measured."""
+        return self.others.get(measure, getattr(self, measure, 0) or math.nan)
 
     @property
     def item_rate(self) -> float:
@@ -65,9 +74,9 @@ class Bench:
     # The threads of the load generator. The default is one for each core.
     threads: int | None = None
 
-    def fill(self, records: int, workload: str = "get") -> None:
+    def fill(self, records: int, workload: str = "get", clients: int = 64) -> None:
         """Writes the records, and reads them for a second to warm up."""
-        self._run(Load(workload, records), [])
+        self._run(Load(workload, records, clients=clients), [])
 
     def measure(self, load: Load) -> Sample:
         return self._run(load, ["--no-load"])
@@ -92,7 +101,18 @@ class Bench:
             errors=result["errors"] + result["missing"],
             messages=tuple(kind["example"] for kind in result["error_kinds"].values()),
             items=result.get("items_per_op", 0),
+            others=_other_measures(result),
         )
+
+
+def _other_measures(result: dict[str, Any]) -> dict[str, float]:
+    keys = {P999: "p999_ms", BENCH_CPU: "bench_cpu_us_per_op", SWITCHES: "pids_switches_per_op"}
+    measures = {title: result[key] for title, key in keys.items() if result.get(key) is not None}
+    servers = len(result.get("each_pid_cpu_us_per_op", {})) or 1
+    for part, written in (result.get("written_bytes_per_byte") or {}).items():
+        if written is not None:
+            measures[WRITTEN.format(part)] = written / servers
+    return measures
 
 
 def remote(program: Path, target: str, endpoints: list[str], pids: list[int]) -> Bench:

@@ -15,6 +15,8 @@ from typing import Any
 
 Command = Sequence[str | Path]
 
+ROOT = Path(__file__).resolve().parents[2]
+
 START_SECONDS = 60
 STOP_SECONDS = 30
 # `stator cluster` gives its nodes this scheduling policy, so the other databases get it too.
@@ -44,12 +46,12 @@ class Process:
     child: subprocess.Popen[bytes]
     log: Path
 
-    def wait_until(self, is_ready: Callable[[], object]) -> None:
+    def wait_until(self, is_ready: Callable[[], object], pause: float = 0.1) -> None:
         deadline = time.monotonic() + START_SECONDS
         while not is_ready():
             if self.child.poll() is not None or time.monotonic() > deadline:
                 raise Failure(f"{self.log.stem} did not start:\n{self.log.read_text()}")
-            time.sleep(0.1)
+            time.sleep(pause)
 
 
 @contextlib.contextmanager
@@ -93,6 +95,18 @@ def cpu_seconds(pids: Sequence[int]) -> float:
         return ticks.get(pid, 0) + sum(map(of_tree, children[pid]))
 
     return sum(map(of_tree, pids)) / os.sysconf("SC_CLK_TCK")
+
+
+def exact_cpu_seconds(pids: Sequence[int]) -> float:
+    """Returns the CPU time of these processes alone, without the rounding to ticks."""
+    # The id of a process's CPU clock is derived from its own.
+    return sum(time.clock_gettime((~pid << 3) | 2) for pid in pids)
+
+
+def proc_number(pid: int, file: str, name: str) -> int:
+    """Returns the number that follows `name` in a process's file below /proc."""
+    words = Path(f"/proc/{pid}/{file}").read_text().split()
+    return int(words[words.index(name) + 1])
 
 
 def wait_until_idle(seconds_max: int = IDLE_WAIT_SECONDS) -> None:

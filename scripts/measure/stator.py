@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from .bench import Bench, remote
-from .processes import Command, run, running
+from .processes import Command, Process, run, running
 
 # The smallest memory of a node, and its engine's cache: see server/src/config/memory.rs.
 SMALL_MEMORY = "128MiB"
@@ -20,6 +20,14 @@ class Nodes:
     program: Path
     endpoints: list[str]
     pids: list[int]
+    process: Process
+
+    def command(self, *arguments: str) -> str:
+        return run([self.program, *arguments, f"--endpoints={self.endpoints[0]}"])
+
+    def create_table(self, name: str, *flags: str) -> None:
+        """Creates a table with the key of `stator bench`."""
+        self.command("table", "create", name, "--key=pk:S", "--wait", *flags)
 
     def client(self) -> Bench:
         return remote(self.program, "grpc", self.endpoints, self.pids)
@@ -46,7 +54,7 @@ def _nodes(
         process.wait_until(ready_lines)
         ready = json.loads(ready_lines()[0])
         endpoints = ready.get("endpoints") or [ready["endpoint"]]
-        yield Nodes(program, endpoints, ready.get("pids", [process.child.pid]))
+        yield Nodes(program, endpoints, ready.get("pids", [process.child.pid]), process)
 
 
 def cluster(program: Path, data: Path, *flags: str) -> contextlib.AbstractContextManager[Nodes]:
@@ -60,6 +68,11 @@ def node(
     """Runs one node. Like the bare HTTP server, it has the default scheduling policy."""
     listen = ["--listen", "127.0.0.1:0", "--admin-listen", "off"]
     return _nodes(program, ["serve", "--data-dir", data, *listen, *flags], data, variables or {})
+
+
+def local(program: Path, data: Path) -> contextlib.AbstractContextManager[Nodes]:
+    """Runs the server for tests. Only its output is stored, beside `data`."""
+    return _nodes(program, ["local", "--port", "0"], data, {})
 
 
 class SlowDisk:

@@ -168,12 +168,6 @@ pub(crate) fn held_bytes(pid: u64) -> Option<u64> {
     told("Rss:")?.checked_sub(told("LazyFree:")?)
 }
 
-/// The bytes that a process has read from disks, or 0 if the system does not report them.
-pub(crate) fn disk_read_bytes(pid: u64) -> u64 {
-    let io = fs::read_to_string(format!("/proc/{pid}/io")).unwrap_or_default();
-    io.lines().find_map(|line| line.strip_prefix("read_bytes: ")?.parse().ok()).unwrap_or(0)
-}
-
 /// Reads a value from a file of a process under `/proc`.
 fn proc_bytes(pid: u64, page: &str, name: &str) -> Option<u64> {
     let page = fs::read_to_string(format!("/proc/{pid}/{page}")).ok()?;

@@ -11,7 +11,6 @@ import subprocess
 import sys
 import tempfile
 from collections.abc import Iterator
-from dataclasses import dataclass
 
 ARGUMENTS = {
     "stator local": ["local", "--port", "0"],
@@ -27,15 +26,9 @@ CREDENTIALS = {
 }
 
 
-@dataclass
-class Server:
-    endpoints: list[str]
-    pids: list[int]
-
-
 @contextlib.contextmanager
-def running(program: str, kind: str) -> Iterator[Server]:
-    """Runs a server in a temporary directory."""
+def running(program: str, kind: str) -> Iterator[list[str]]:
+    """Runs a server in a temporary directory, and yields its endpoints."""
     command = [os.path.abspath(program), *ARGUMENTS[kind], "--json"]
     environment = {**os.environ, "STATOR_LOG_FILTER": "error"}
     with (
@@ -45,8 +38,7 @@ def running(program: str, kind: str) -> Iterator[Server]:
         try:
             assert process.stdout is not None
             ready = json.loads(process.stdout.readline())
-            endpoints = ready.get("endpoints") or [ready["endpoint"]]
-            yield Server(endpoints, ready.get("pids", [process.pid]))
+            yield ready.get("endpoints") or [ready["endpoint"]]
         finally:
             process.terminate()
 
@@ -55,10 +47,10 @@ def main(program: str, *command: str) -> int:
     failed = []
     for kind in ARGUMENTS:
         print(f"-- {kind}", flush=True)
-        with running(program, kind) as server:
+        with running(program, kind) as nodes:
             endpoints = {
-                "AWS_ENDPOINT_URL": server.endpoints[-1],
-                "NODE_ENDPOINTS": ",".join(server.endpoints),
+                "AWS_ENDPOINT_URL": nodes[-1],
+                "NODE_ENDPOINTS": ",".join(nodes),
             }
             environment = {**os.environ, **CREDENTIALS, **endpoints}
             if subprocess.run(command, env=environment, check=False).returncode != 0:

@@ -1,33 +1,26 @@
-"""The measurements behind the table. Each experiment starts its own servers, with new data."""
+"""Small items as the SDKs use them, beside etcd, PostgreSQL and an older build."""
 
 import contextlib
 import functools
-import statistics
-import sys
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass, field, replace
+from dataclasses import replace
 from pathlib import Path
 
-from . import builds, etcd, postgres, stator
-from .bench import VALUE_BYTES, Bench, Database, Load, Sample
-from .processes import Failure, wait_until_idle
+from .. import etcd, postgres, stator
+from ..bench import VALUE_BYTES, Bench, Database, Load, Sample
+from ..experiment import Experiment
+from ..lab import ALONE, CLIENT, ETCD, GRPC, HTTP, MANY_CALLERS, NEW, OLD, ONE_CALLER, POSTGRES, Lab
+from ..processes import Failure, wait_until_idle
+from ..table import Target
 
-# A series is named by its load and its contender, and has one sample for each round.
-Series = tuple[str, str]
-
-HTTP, GRPC, CLIENT, ETCD, POSTGRES = "HTTP", "plain gRPC", "Rust client", "etcd", "PostgreSQL"
-BARE, NEW, OLD = "bare hyper", "new", "old"
-ONE_CALLER, MANY_CALLERS = "1 caller", "64 callers"
-BESIDE_SLOW, BESIDE_FAST, ALONE = "beside slow reads", "beside fast reads", "alone"
-BESIDE_FOUR_SCANS = "beside four scans"
+BARE, BESIDE_SLOW, BESIDE_FAST = "bare hyper", "beside slow reads", "beside fast reads"
 
 ONE_NODE_GET = "get, one node"
 STEADY_PUT = "put at half of etcd's peak"
 LIGHT_PUT = "put over HTTP at 1,000/s"
 SLOW_GET, SLOW_A = "get, slow disk", "YCSB A, slow disk"
 CACHED_GET = "cached get at 1,000/s"
-CLIENT_LOAD, EMBEDDED_LOAD = "{}, Rust client", "{}, embedded"
 
 PUT, LOCAL, TRANSFER, TEN = "put", "transact-local", "transfer", "transact-ten"
 LONE_TRANSFER = "transfer, 1 caller"
@@ -39,60 +32,9 @@ CACHED_RECORDS = 100
 SLOW_RATE_MAX = 5000
 
 
-@dataclass
-class Lab:
-    """The settings of a run, and its results so far."""
-
-    program: Path
-    old: Path
-    rounds: int
-    seconds: int
-    latency_seconds: int
-    is_quick: bool
-    # The contenders that are not installed, each with advice.
-    missing: dict[str, str]
-    results: dict[Series, list[Sample]] = field(default_factory=dict)
-
-    @property
-    def records(self) -> int:
-        return 2000 if self.is_quick else 100_000
-
-    def load(self, workload: str) -> Load:
-        warmup = 0 if self.is_quick else 1
-        return Load(workload, self.records, self.seconds, warmup, distribution="uniform")
-
-    def record(self, series: Series, sample: Sample) -> None:
-        self.results.setdefault(series, []).append(sample)
-        figures = f"{sample.rate:,.0f}/s, p99 {sample.p99_ms:.2f} ms"
-        figures += f", {sample.item_rate:,.0f} items/s" if sample.items > 1 else ""
-        figures += "".join(f", error: {message}" for message in sample.messages)
-        print(f"  {series[0]}: {series[1]}: {figures}", file=sys.stderr)
-
-    def take_turns(self, name: str, turns: Mapping[str, Callable[[], Sample]]) -> None:
-        for number in range(self.rounds):
-            for contender in builds.alternate(list(turns), number):
-                wait_until_idle()
-                self.record((name, contender), turns[contender]())
-
-    def compare(self, name: str, load: Load, databases: Mapping[str, Database]) -> None:
-        turns = {it: functools.partial(databases[it].measure, load) for it in databases}
-        self.take_turns(name, turns)
-
-    def compare_callers(self, name: str, load: Load, measure: Callable[[Load], Sample]) -> None:
-        one = functools.partial(measure, replace(load, clients=1))
-        self.take_turns(name, {ONE_CALLER: one, MANY_CALLERS: functools.partial(measure, load)})
-
-    def median_rate(self, series: Series) -> float:
-        return statistics.median(sample.rate for sample in self.results[series])
-
-
-# Takes the chosen rows, and an empty temporary directory.
-Experiment = Callable[[Lab, set[str], Path], None]
-
-
 def throughput(lab: Lab, rows: set[str], folder: Path) -> None:
     """Puts and gets on three nodes. The row `grpc` alone needs only two contenders."""
-    workloads = [it for it in ("put", "get") if it in rows]
+    workloads = [it for it in ("put", "get") if f"http-{it}" in rows]
     contenders = [HTTP, GRPC, CLIENT, ETCD, POSTGRES]
     plan = {"put": [GRPC, ETCD]} if "grpc" in rows else {}
     plan |= {it: [name for name in contenders if name not in lab.missing] for it in workloads}
@@ -156,9 +98,8 @@ def latency(lab: Lab, _rows: set[str], folder: Path) -> None:
     ):
         nodes.client().fill(lab.records)
         members.fill(lab.records)
-        if ("put", ETCD) not in lab.results:
-            lab.compare("put", lab.load("put"), {ETCD: members})
-        rate = max(1, round(lab.median_rate(("put", ETCD)) / 2))
+        lab.compare("put", lab.load("put"), {ETCD: members})
+        rate = max(1, round(lab.median(("put", ETCD)) / 2))
         load = replace(lab.load("put"), seconds=lab.latency_seconds, rate=rate)
         lab.compare(STEADY_PUT, load, {HTTP: nodes.http(), ETCD: members})
 
@@ -215,7 +156,8 @@ def _cached_gets(lab: Lab, disk: stator.SlowDisk, small: Bench, large: Bench, ge
             others = threads.submit(large.measure, load)
             sample = small.measure(cached)
         errors = sample.errors + others.result().errors
-        lab.record((CACHED_GET, contender), replace(sample, errors=errors))
+        # The node's CPU time includes the other callers' requests.
+        lab.record((CACHED_GET, contender), replace(sample, errors=errors, cpu_us=0))
         return others.result().rate
 
     for _ in range(lab.rounds):
@@ -228,24 +170,72 @@ def _cached_gets(lab: Lab, disk: stator.SlowDisk, small: Bench, large: Bench, ge
         lab.record((CACHED_GET, ALONE), small.measure(cached))
 
 
-def _two_builds(deployment: str, name: str, lab: Lab, _rows: set[str], _folder: Path) -> None:
-    programs = {OLD: lab.old, NEW: lab.program}
-    loads = [Load(workload, lab.records) for workload in ("get", "put")]
-    turns = (lab.seconds + 1) // 2
-    # With an even number of rounds, each build loads first equally often.
-    for number in range(lab.rounds if lab.is_quick else lab.rounds + lab.rounds % 2):
-        samples = builds.run_round(number, builds.DEPLOYMENTS[deployment], programs, loads, turns)
-        for (build, workload), sample in samples.items():
-            lab.record((name.format(workload), build), sample)
+def _transaction_targets(name: str) -> list[Target]:
+    many, one = f"{MANY_CALLERS}, {name}", f"{ONE_CALLER}, {name}"
+    return [
+        Target("transactions", many, LOCAL, PUT, 0.6),
+        Target("transactions", many, TRANSFER, PUT, 0.2, 0.3),
+        Target("transactions", many, TEN, PUT, 0.05, 0.08),
+        Target("transactions", one, LOCAL, PUT, 1.5, None, "p50_ms", "at most"),
+        Target("transactions", one, TRANSFER, PUT, 3, None, "p50_ms", "at most"),
+        Target("transactions", one, TEN, PUT, 5, None, "p50_ms", "at most"),
+        Target("transfer", TRANSFER, name, ETCD, None, 1),
+        Target("transfer", TRANSFER, name, POSTGRES, None, 1),
+        Target("transfer", LONE_TRANSFER, name, measure="p50_ms"),
+    ]
 
 
-EXPERIMENTS: dict[tuple[str, ...], Experiment] = {
-    ("put", "get", "grpc"): throughput,
-    ("transactions", "transfer"): transactions,
-    ("bare",): bare,
-    ("latency",): latency,
-    ("cpu",): cpu,
-    ("slow-disk", "cached"): slow_disk,
-    ("client",): functools.partial(_two_builds, "cluster", CLIENT_LOAD),
-    ("embedded",): functools.partial(_two_builds, "embedded", EMBEDDED_LOAD),
-}
+EXPERIMENTS = [
+    Experiment(
+        throughput,
+        {
+            "http-put": "Puts over HTTP to one of three nodes, beside etcd and PostgreSQL.",
+            "http-get": "Strongly consistent gets over HTTP, beside etcd and PostgreSQL.",
+            "grpc": "Puts over plain gRPC, beside etcd.",
+        },
+        [
+            Target("http-put", "put", HTTP, ETCD, 1.8, 3),
+            Target("http-put", "put", HTTP, POSTGRES, 1.2, 2),
+            Target("http-get", "get", HTTP, POSTGRES, 1, 1.5),
+            Target("grpc", "put", GRPC, ETCD, 1.7, 2.5),
+        ],
+    ),
+    Experiment(
+        transactions,
+        {
+            "transactions": "Three kinds of transactions, beside puts.",
+            "transfer": "A transaction on two accounts, beside etcd and PostgreSQL.",
+        },
+        _transaction_targets(HTTP) + _transaction_targets(CLIENT),
+    ),
+    Experiment(
+        bare,
+        {"bare": "Gets over HTTP on one node, beside a hyper server that answers a fixed item."},
+        [Target("bare", ONE_NODE_GET, HTTP, BARE, 0.6, 0.8)],
+    ),
+    Experiment(
+        latency,
+        {"http-latency": "The p99 of puts over HTTP at half of etcd's peak rate."},
+        [
+            Target("http-latency", STEADY_PUT, HTTP, None, 10, 5, "p99_ms", "under", needs=ETCD),
+            Target("http-latency", STEADY_PUT, HTTP, ETCD, 0.25, None, "p99_ms", "at most"),
+        ],
+    ),
+    Experiment(
+        cpu,
+        {"cpu": "The CPU time of a put over HTTP at 1,000 a second, beside the old build."},
+        [Target("cpu", LIGHT_PUT, NEW, OLD, 0.6, 0.4, "cpu_us", "at most")],
+    ),
+    Experiment(
+        slow_disk,
+        {
+            "slow-disk": "Gets and YCSB A on one node with a slow disk, by 64 callers and by one.",
+            "cached": "The p99 of a small table's gets, during the gets of `slow-disk`.",
+        },
+        [
+            Target("slow-disk", SLOW_GET, MANY_CALLERS, ONE_CALLER, 10, 30),
+            Target("slow-disk", SLOW_A, MANY_CALLERS, ONE_CALLER, 10, 30),
+            Target("cached", CACHED_GET, BESIDE_SLOW, BESIDE_FAST, 2, None, "p99_ms", "at most"),
+        ],
+    ),
+]

@@ -10,13 +10,13 @@ use tokio::runtime::Runtime;
 use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval, sleep_until};
 
-use super::judge::{Bar, judge};
-use super::lab::Lab;
-use super::plot::figure;
+use crate::judge::{Bar, judge};
+use crate::lab::Lab;
+use crate::plot::figure;
 use crate::report::Outcome;
 use stator_test_support::process::PATIENCE;
 
-pub(super) const CLAIM: &str = "Strongly consistent queries that answer 100 items of 400 bytes, by 4 callers without pauses, while the same items are put 1,000 \
+pub(crate) const CLAIM: &str = "Strongly consistent queries that answer 100 items of 400 bytes, by 4 callers without pauses, while the same items are put 1,000 \
     times a second in turn: p99 under 10 ms.";
 
 const TABLE: &str = "overwritten";
@@ -26,7 +26,7 @@ const WRITERS: u64 = 10;
 /// The pause of each writer. Together they write a thousand times per second.
 const PAUSE: Duration = Duration::from_millis(10);
 
-pub(super) fn run(lab: &mut Lab) -> Outcome {
+pub(crate) fn run(lab: &mut Lab) -> Outcome {
     let mut outcome = Outcome::default();
     let (client, _) = lab.stator().client();
     let warmup = Duration::from_secs(lab.lengths.warmup.into());

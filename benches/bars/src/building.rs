@@ -6,15 +6,15 @@ use std::time::Instant;
 use stator::{GlobalIndex, KeyType};
 use tokio::runtime::Runtime;
 
-use super::judge::{Bar, judge};
-use super::lab::{Lab, Runs, Target};
-use super::plot::figure;
 use crate::Scale;
 use crate::cluster::stator;
+use crate::judge::{Bar, judge};
+use crate::lab::{Lab, Runs};
+use crate::plot::figure;
 use crate::report::Outcome;
 use stator_test_support::process::{PATIENCE, finish_within};
 
-pub(super) const CLAIM: &str = "A global index with whole items is made of a table of a million, while puts go on at 30% of what the table takes at \
+pub(crate) const CLAIM: &str = "A global index with whole items is made of a table of a million, while puts go on at 30% of what the table takes at \
     most: it has all items in the end, and the p99 of those puts is at most 2x that without it.";
 
 const TABLE: &str = "built";
@@ -23,7 +23,7 @@ const PARTITIONS: u32 = 12;
 const SHARE: f64 = 0.3;
 const GROWTH_MAX: f64 = 2.0;
 
-pub(super) fn run(lab: &mut Lab) -> Outcome {
+pub(crate) fn run(lab: &mut Lab) -> Outcome {
     let mut outcome = Outcome::default();
     let records = if lab.scale == Scale::Full { 1_000_000 } else { lab.lengths.records };
     let records_told = records.to_string();
@@ -36,10 +36,10 @@ pub(super) fn run(lab: &mut Lab) -> Outcome {
         client.wait_until_active(TABLE).await.expect("and becomes active");
     });
     let table = ["--table", TABLE, "--records", &records_told, "--workload", "put"];
-    let most = lab.bench(Target::Stator, &table)["ops_per_sec"].as_f64().expect("a figure");
+    let most = lab.bench(&table)["ops_per_sec"].as_f64().expect("a figure");
     let rate = format!("{:.1}", SHARE * most);
     let put = [&table[..], &["--no-load", "--rate", &rate]].concat();
-    let before = Runs(vec![lab.bench(Target::Stator, &put)]);
+    let before = Runs(vec![lab.bench(&put)]);
     let mut meanwhile = Runs::default();
     let took = scope(|scope| {
         let building = scope.spawn(|| {
@@ -53,7 +53,7 @@ pub(super) fn run(lab: &mut Lab) -> Outcome {
             begun.elapsed()
         });
         while meanwhile.0.is_empty() || !building.is_finished() {
-            meanwhile.0.push(lab.bench(Target::Stator, &put));
+            meanwhile.0.push(lab.bench(&put));
         }
         building.join().expect("it is made")
     });

@@ -8,21 +8,20 @@ use rustix::process::Signal;
 use serde_json::Value;
 use tokio::runtime::Runtime;
 
-use super::judge::{Bar, judge};
-use super::lab::{Lab, Runs, Target};
-use super::picture;
-use super::plot::{Axis, Chart, Line, Scale};
 use crate::cluster::metric;
+use crate::judge::{Bar, judge};
+use crate::lab::{Lab, Runs};
+use crate::plot::{Axis, Chart, Line, Scale};
 use crate::report::Outcome;
 use stator_test_support::process::signal;
 
-pub(super) const CLAIM: &str = "Eventually consistent reads: at least 0.95x the throughput of strongly consistent ones, spread over the replicas within \
+pub(crate) const CLAIM: &str = "Eventually consistent reads: at least 0.95x the throughput of strongly consistent ones, spread over the replicas within \
     20%, and at the same rate while the node with the most leaders is stopped (SIGSTOP).";
 
 /// A metric of a node.
 const GETS: &str = "stator_requests_total{operation=\"GetItem\",result=\"ok\"}";
 
-pub(super) fn run(lab: &mut Lab) -> Outcome {
+pub(crate) fn run(lab: &mut Lab) -> Outcome {
     let mut outcome = Outcome::default();
     let served = |lab: &mut Lab| -> Vec<f64> {
         let admin = lab.stator().admin();
@@ -31,9 +30,9 @@ pub(super) fn run(lab: &mut Lab) -> Outcome {
     let (mut strong, mut eventual) = (Runs::default(), Runs::default());
     let mut by_node = [0.0; 3];
     for _ in 0..lab.lengths.rounds {
-        strong.0.push(lab.bench(Target::Stator, &["--workload", "get"]));
+        strong.0.push(lab.bench(&["--workload", "get"]));
         let before = served(lab);
-        eventual.0.push(lab.bench(Target::Stator, &["--workload", "get-eventual"]));
+        eventual.0.push(lab.bench(&["--workload", "get-eventual"]));
         let after = served(lab);
         let both = before.iter().zip(after);
         by_node.iter_mut().zip(both).for_each(|(sum, (before, after))| *sum += after - before);
@@ -79,7 +78,7 @@ fn stopped(lab: &mut Lab, outcome: &mut Outcome) {
     let victim = runtime.block_on(cluster.most_leaders(&transport));
     let warmup = Duration::from_secs(lab.lengths.warmup.into());
     let run = ["--workload", "get-eventual", "--seconds", &seconds.to_string()];
-    let command = lab.command(Target::Stator, &run);
+    let command = lab.command(&run);
     let run = std::thread::scope(|scope| {
         scope.spawn(|| {
             sleep(warmup + third);
@@ -119,7 +118,7 @@ fn stopped(lab: &mut Lab, outcome: &mut Outcome) {
         lines: vec![Line { name: "reads".to_owned(), points: points.collect() }],
         bound: None,
     };
-    outcome.plot("get-eventual-stopped", picture(&chart.svg()));
+    outcome.plot("get-eventual-stopped", &chart.svg());
 }
 
 /// Returns a value of each slice of a run.

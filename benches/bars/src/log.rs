@@ -7,16 +7,16 @@ use std::process::{Command, Stdio};
 
 use serde_json::Value;
 
-use super::judge::{Bar, judge};
-use super::lab::Lab;
-use super::plot::figure;
+use crate::judge::{Bar, judge};
+use crate::lab::Lab;
+use crate::plot::figure;
 use crate::report::Outcome;
 use crate::root;
 
-pub(super) const CLAIM: &str = "Entries of 4 groups, 6 and 26 KiB together, handed to the log as hosts do and synced: within 1.3x of a bare checksummed write and \
+pub(crate) const CLAIM: &str = "Entries of 4 groups, 6 and 26 KiB together, handed to the log as hosts do and synced: within 1.3x of a bare checksummed write and \
     `fdatasync` of as many bytes, and ahead of the `raft-engine` crate. Measured by `cargo bench --manifest-path benches/raft-engine/Cargo.toml`.";
 
-pub(super) fn run(lab: &mut Lab) -> Outcome {
+pub(crate) fn run(lab: &mut Lab) -> Outcome {
     let mut outcome = Outcome::default();
     let package = root().join("benches/raft-engine");
     let mut command = Command::new(env!("CARGO"));

@@ -11,13 +11,13 @@ use std::time::{Duration, Instant};
 use stator::{AttributeValue, KeyType, blocking};
 use tokio::runtime::Runtime;
 
-use super::judge::{Bar, judge};
-use super::lab::{Lab, Lengths};
-use super::plot::figure;
+use crate::judge::{Bar, judge};
+use crate::lab::{Lab, Lengths};
 use crate::load::{id, value};
+use crate::plot::figure;
 use crate::report::Outcome;
 
-pub(super) const CLAIM: &str = "One caller puts items of 400 bytes over 100,000 keys through `stator::blocking`, each synced before the next: at least 0.75x the rate of a \
+pub(crate) const CLAIM: &str = "One caller puts items of 400 bytes over 100,000 keys through `stator::blocking`, each synced before the next: at least 0.75x the rate of a \
     bare 4 KiB write and `fdatasync` in a file of written blocks (0.9x is the goal), and ahead of SQLite (WAL, `synchronous=FULL`), `redb` and `sled` (1.3x). \
     All take turns of a tenth of a second. The async API stands beside: it does not block its caller, so another thread syncs.";
 
@@ -31,7 +31,7 @@ const BARE_PAGES: u64 = 4096;
 /// Stores a value under a key, and returns when it is durable.
 type Put = Box<dyn FnMut(String, Vec<u8>)>;
 
-pub(super) fn run(lab: &mut Lab) -> Outcome {
+pub(crate) fn run(lab: &mut Lab) -> Outcome {
     let mut outcome = Outcome::default();
     let Lengths { seconds, records, .. } = lab.lengths;
     let dir = lab.dir().join("one-writer");

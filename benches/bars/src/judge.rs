@@ -3,13 +3,12 @@
 use std::fmt;
 
 use crate::Scale;
+use crate::plot::figure;
 use crate::report::Outcome;
-
-use super::plot::figure;
 
 /// The target of a result.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(super) enum Bar {
+pub(crate) enum Bar {
     AtLeast(f64),
     AtMost(f64),
 }
@@ -34,7 +33,7 @@ impl fmt::Display for Bar {
 
 /// Records a result with its target, and whether the target was reached. At the small scale,
 /// targets do not apply.
-pub(super) fn judge(
+pub(crate) fn judge(
     outcome: &mut Outcome,
     scale: Scale,
     what: &str,
@@ -42,13 +41,9 @@ pub(super) fn judge(
     unit: &str,
     bar: Bar,
 ) {
-    let value_told = format!("{}{unit}", figure(value));
+    let shown = format!("{}{unit}", figure(value));
     if scale == Scale::Small {
-        return outcome.figure(what, value_told);
+        return outcome.figure(what, shown);
     }
-    let holds = bar.holds(value);
-    let verdict = if holds { "reached" } else { "**missed**" };
-    outcome.figure(what, format!("{value_told} ({bar}{unit}: {verdict})"));
-    outcome.verdicts.push(format!("{what} | {value_told} | {bar}{unit} | {verdict}"));
-    outcome.require(holds, format!("{what} {value_told}, not {bar}{unit}"));
+    outcome.verdicts.push((what.to_owned(), shown, format!("{bar}{unit}"), bar.holds(value)));
 }

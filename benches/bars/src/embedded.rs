@@ -17,14 +17,14 @@ use stator_storage::machine::GroupId;
 use tokio::runtime::Runtime;
 use tokio::task::JoinSet;
 
-use super::judge::{Bar, judge};
-use super::lab::{Lab, Lengths};
-use super::plot::figure;
 use crate::Scale;
+use crate::judge::{Bar, judge};
+use crate::lab::{Lab, Lengths};
+use crate::plot::figure;
 use crate::report::{Outcome, float_median};
 use stator_test_support::process::PATIENCE;
 
-pub(super) const CLAIM: &str = "In one process: a get within 1.5x of the bare engine's get and the decoding of its item (100,000 items of 400 bytes, cached); \
+pub(crate) const CLAIM: &str = "In one process: a get within 1.5x of the bare engine's get and the decoding of its item (100,000 items of 400 bytes, cached); \
     synced puts by 64 callers within 2x of the time that the bare log and the bare engine take for the same items, 64 at a time.";
 
 const TABLE: &str = "embedded";
@@ -33,7 +33,7 @@ const CALLERS: u64 = 64;
 const GET_TURNS: u32 = 3;
 const GROUP: GroupId = GroupId(1);
 
-pub(super) fn run(lab: &mut Lab) -> Outcome {
+pub(crate) fn run(lab: &mut Lab) -> Outcome {
     let mut outcome = Outcome::default();
     let Lengths { seconds, rounds, records, .. } = lab.lengths;
     // A third of the usual time is enough, because nothing waits for other processes.

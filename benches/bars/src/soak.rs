@@ -10,19 +10,18 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
-use super::judge::{Bar, judge};
-use super::lab::Lab;
-use super::levels::{FILES_GROWTH_MAX, Levels, MEMORY_GROWTH_MAX};
-use super::picture;
-use super::plot::{Axis, Chart, Line, Scale, figure};
 use crate::Scale as Size;
 use crate::cluster::{Cluster, disk_bytes, held_bytes, stator};
+use crate::judge::{Bar, judge};
+use crate::lab::Lab;
+use crate::levels::{FILES_GROWTH_MAX, Levels, MEMORY_GROWTH_MAX};
+use crate::plot::{Axis, Chart, Line, Scale, figure};
 use crate::report::Outcome;
 use stator_test_support::process::{PATIENCE, directory, finish_within};
 
-pub(super) const CLAIM: &str = "An hour of reads, puts and deletes at a steady rate over 20,000 keys with values of 2,000 bytes; three nodes with 128 MiB of memory and \
+pub(crate) const CLAIM: &str = "An hour of reads, puts and deletes at a steady rate over 20,000 keys with values of 2,000 bytes; three nodes with 128 MiB of memory and \
     64 MiB of log each. What a node holds of memory, and takes of disk for its log and for its engine, levels off: its peak in the last quarter is at most 10% above that in \
-    the quarter before (memory 4%), and never above its bound. The rate is kept. Measured by `scripts/soak.sh`.";
+    the quarter before (memory 4%), and never above its bound. The rate is kept.";
 
 const RECORDS: u64 = 20_000;
 /// The number of samples, which is what fits into a chart.
@@ -81,7 +80,7 @@ struct Samples {
     mib: [[Vec<f64>; 3]; 3],
 }
 
-pub(super) fn run(lab: &mut Lab) -> Outcome {
+pub(crate) fn run(lab: &mut Lab) -> Outcome {
     let mut outcome = Outcome::default();
     let dir = directory();
     // The nodes are small at every scale.
@@ -161,7 +160,7 @@ fn report(lab: &Lab, outcome: &mut Outcome, run: &Value, seen: &Samples) {
         judge(outcome, lab.scale, &what, growth, "%", Bar::AtMost(taken.growth));
         let what = format!("{}: peak", taken.name);
         judge(outcome, lab.scale, &what, peak, " MiB", Bar::AtMost(taken.bound));
-        outcome.plot(format!("soak-{}", taken.name), picture(&chart(taken, by_node, seen)));
+        outcome.plot(format!("soak-{}", taken.name), &chart(taken, by_node, seen));
     }
 }
 

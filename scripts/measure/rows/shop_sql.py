@@ -5,8 +5,8 @@ import random
 import re
 from dataclasses import dataclass, replace
 
-from .bench import Load, Sample
-from .postgres import Postgres
+from ..bench import Load, Sample
+from ..postgres import Postgres
 
 # The same orders as in src/bench/shop/order.rs.
 ORDER_IDS = range(100, 150)

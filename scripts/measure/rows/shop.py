@@ -6,14 +6,18 @@ import os
 import random
 import sys
 import time
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from . import experiments as ex
-from . import postgres, stator
-from .bench import Bench, Load, Sample
-from .processes import wait_until_idle
+from .. import postgres, stator
+from ..bench import Bench, Load, Sample
+from ..experiment import Experiment
+from ..lab import ALONE, HTTP, MANY_CALLERS, OLD, ONE_CALLER, POSTGRES, Lab
+from ..processes import wait_until_idle
+from ..table import Target
+from .sdks import LIGHT_RATE, check_delay
 from .shop_sql import PostgresShop
 
 GET, QUERY, SCAN, TRANSFER = "shop-get", "shop-query", "shop-scan", "shop-transfer"
@@ -33,10 +37,12 @@ GROUP = (*READS, DISK, *WRITES)
 
 BY_SIZE, TENFOLD, ON_SLOW_DISK = "{} by size", "{} with 10x the items", "{}, slow disk"
 # The gets beside scans, each with its rate.
-GETS_BESIDE_SCANS = {f"{GET} at full speed": None, f"{GET} at 1,000/s": ex.LIGHT_RATE}
+GETS_BESIDE_SCANS = {f"{GET} at full speed": None, f"{GET} at 1,000/s": LIGHT_RATE}
 
-# The key in `Lab.missing` if the old build has no transactions.
-OLD_TRANSACTIONS = "old transactions"
+BESIDE_FOUR_SCANS, ITEM_BYTES = "beside four scans", "bytes/item"
+
+# The keys in `Lab.missing` if the old build has no transactions, and if the table is too small.
+OLD_TRANSACTIONS, SORTED_FILES = "old transactions", "sorted files"
 
 ORDERS = 300_000
 # About five times the cache of the smallest node.
@@ -74,24 +80,20 @@ class StatorShop:
 Shop = StatorShop | PostgresShop
 
 
-def order_count(lab: ex.Lab) -> int:
-    return lab.records if lab.is_quick else ORDERS
-
-
-def _load(lab: ex.Lab, workload: str) -> Load:
-    return replace(lab.load(workload), records=order_count(lab), clients=(READS | WRITES)[workload])
+def _load(lab: Lab, workload: str) -> Load:
+    return replace(lab.load(workload), clients=(READS | WRITES)[workload])
 
 
 def _start(
-    lab: ex.Lab, stack: contextlib.ExitStack, folder: Path, contenders: list[str], orders: int
+    lab: Lab, stack: contextlib.ExitStack, folder: Path, contenders: list[str], orders: int
 ) -> dict[str, Shop]:
     """Starts and loads those contenders that are installed."""
     shops: dict[str, Shop] = {}
     for name in (it for it in contenders if it not in lab.missing):
-        if name == ex.POSTGRES:
+        if name == POSTGRES:
             shops[name] = PostgresShop(stack.enter_context(postgres.cluster()))
         else:
-            program, data = lab.old if name == ex.OLD else lab.program, folder / f"{name}-{orders}"
+            program, data = lab.old if name == OLD else lab.program, folder / f"{name}-{orders}"
             nodes = stack.enter_context(stator.cluster(program, data))
             # Both builds get the same load generator.
             shops[name] = StatorShop(replace(nodes, program=lab.program), data)
@@ -105,51 +107,51 @@ def _start(
     return shops
 
 
-def orders(lab: ex.Lab, rows: set[str], folder: Path) -> None:
+def orders(lab: Lab, rows: set[str], folder: Path) -> None:
     """Loads each contender once. The writes run last, because they change the table's size."""
-    contenders = [ex.HTTP]
-    contenders += [ex.OLD] if rows.intersection(GROUP) else []
-    contenders += [ex.POSTGRES] if rows != {BESIDE_SCANS} else []
+    contenders = [HTTP]
+    contenders += [OLD] if rows.intersection(GROUP) else []
+    contenders += [POSTGRES] if rows != {BESIDE_SCANS} else []
     with contextlib.ExitStack() as stack:
-        shops = _start(lab, stack, folder, contenders, order_count(lab))
+        shops = _start(lab, stack, folder, contenders, lab.records)
         settled = time.monotonic() + DISK_SETTLE_SECONDS
         for workload in (it for it in READS if it in rows):
             lab.compare(workload, _load(lab, workload), shops)
         if BESIDE_SCANS in rows:
-            _gets_beside_scans(lab, shops[ex.HTTP])
+            _gets_beside_scans(lab, shops[HTTP])
         if DISK in rows:
             time.sleep(max(0, settled - time.monotonic()))
             for name, shop in shops.items():
-                size = shop.disk_bytes() / order_count(lab)
-                lab.results[DISK, name] = [Sample(0, 0, 0, 0, errors=0, item_bytes=size)]
+                lab.record_figure((DISK, name), ITEM_BYTES, shop.disk_bytes() / lab.records)
         if LARGE in rows:
             _tenfold(lab, folder, shops)
         for workload in (it for it in WRITES if it in rows):
             if workload == TRANSFER and OLD_TRANSACTIONS in lab.missing:
-                shops.pop(ex.OLD)
+                shops.pop(OLD)
             lab.compare(workload, _load(lab, workload), shops)
 
 
-def _gets_beside_scans(lab: ex.Lab, shop: Shop) -> None:
+def _gets_beside_scans(lab: Lab, shop: Shop) -> None:
     def beside_scans(gets: Load) -> Sample:
         seconds = gets.warmup + gets.seconds + 1
         load = replace(_load(lab, SCAN), clients=4, warmup=0, seconds=seconds)
         with ThreadPoolExecutor() as threads:
             scans = threads.submit(shop.measure, load)
             sample = shop.measure(gets)
-        return replace(sample, errors=sample.errors + scans.result().errors)
+        # The nodes' CPU time includes the scans.
+        return replace(sample, errors=sample.errors + scans.result().errors, cpu_us=0)
 
     for name, rate in GETS_BESIDE_SCANS.items():
         gets = replace(_load(lab, GET), rate=rate)
         alone, beside = functools.partial(shop.measure, gets), functools.partial(beside_scans, gets)
-        lab.take_turns(name, {ex.ALONE: alone, ex.BESIDE_FOUR_SCANS: beside})
+        lab.take_turns(name, {ALONE: alone, BESIDE_FOUR_SCANS: beside})
 
 
-def _tenfold(lab: ex.Lab, folder: Path, small: dict[str, Shop]) -> None:
+def _tenfold(lab: Lab, folder: Path, small: dict[str, Shop]) -> None:
     """The large tables have servers of their own, so that both sizes can take turns."""
-    records = 10 * order_count(lab)
+    records = 10 * lab.records
     with contextlib.ExitStack() as stack:
-        large = _start(lab, stack, folder, [ex.HTTP, ex.POSTGRES], records)
+        large = _start(lab, stack, folder, [HTTP, POSTGRES], records)
         for workload in (QUERY, GET):
             load, turns = _load(lab, workload), {}
             of_large = replace(load, records=records)
@@ -159,25 +161,68 @@ def _tenfold(lab: ex.Lab, folder: Path, small: dict[str, Shop]) -> None:
             lab.take_turns(BY_SIZE.format(workload), turns)
 
 
-def slow_disk(lab: ex.Lab, _rows: set[str], folder: Path) -> None:
+def slow_disk(lab: Lab, _rows: set[str], folder: Path) -> None:
     """The gain from more callers shows how many reads are in flight, for queries and for gets."""
     disk = stator.SlowDisk(folder)
-    records = lab.records if lab.is_quick else SLOW_DISK_ORDERS
     memory = f"--memory={stator.SMALL_MEMORY}"
     with stator.node(lab.program, folder / "stator", memory, variables=disk.variables) as node:
-        node.client().fill(records, GET)
+        node.client().fill(lab.records, GET)
 
         def slowly(load: Load) -> Sample:
             with disk.enabled():
                 return _measure(node.client(), load)
 
-        gets = replace(lab.load(GET), records=records)
-        ex.check_delay(lab, slowly, gets)
+        gets = lab.load(GET)
+        check_delay(lab, slowly, gets)
         for load in (replace(gets, workload=QUERY), gets):
             lab.compare_callers(ON_SLOW_DISK.format(load.workload), load, slowly)
 
 
-EXPERIMENTS: dict[tuple[str, ...], ex.Experiment] = {
-    (*GROUP, BESIDE_SCANS, LARGE): orders,
-    (SLOW_DISK,): slow_disk,
+# Each workload with its bar and its goal relative to PostgreSQL. All also have the bar that they
+# lose nothing against the old build.
+WORKLOADS: dict[str, tuple[str, float | None, float | None]] = {
+    QUERY: ("A query for a customer's latest 25 orders.", 1.1, 2),
+    "shop-filter": ("A query that filters 50 orders.", 0.7, 1.2),
+    SCAN: ("A scan that counts the orders of one product.", 0.4, 1),
+    "shop-batch-get": ("A batch that gets 25 orders.", 1, 1.5),
+    "shop-batch-put": ("A batch that puts 25 orders.", 0.85, 1.5),
+    "shop-indexed-put": ("A put into a table with a global index.", 1.05, 1.5),
+    TRANSFER: ("A transaction that updates two accounts.", 0.75, 1.2),
+    GET: ("A strongly consistent get of an order.", None, 2.5),
+    "shop-put": ("A put that replaces an order.", None, 2),
+    "shop-hot-counter": ("An update that adds to one counter.", None, None),
 }
+
+
+def _targets() -> Iterator[Target]:
+    for row, (_, bar, goal) in WORKLOADS.items():
+        needs = OLD_TRANSACTIONS if row == TRANSFER else None
+        yield Target(row, row, HTTP, POSTGRES, bar, goal, "item_rate")
+        yield Target(row, row, HTTP, OLD, 0.97, None, "item_rate", needs=needs)
+    yield Target(DISK, DISK, POSTGRES, HTTP, 2.2, 3, ITEM_BYTES, needs=SORTED_FILES)
+    yield Target(DISK, DISK, OLD, HTTP, 0.97, None, ITEM_BYTES, needs=SORTED_FILES)
+    yield Target(LARGE, BY_SIZE.format("*"), TENFOLD.format(HTTP), HTTP, 0.6)
+    yield Target(LARGE, BY_SIZE.format("*"), TENFOLD.format(POSTGRES), POSTGRES)
+    for load in GETS_BESIDE_SCANS:
+        yield Target(BESIDE_SCANS, load, BESIDE_FOUR_SCANS, ALONE, 3, None, "p99_ms", "at most")
+
+
+EXPERIMENTS = [
+    Experiment(
+        orders,
+        {
+            **{row: summary for row, (summary, _, _) in WORKLOADS.items()},
+            DISK: "The disk space of an order.",
+            LARGE: "Queries and gets with ten times the orders.",
+            BESIDE_SCANS: "The p99 of gets during four scans.",
+        },
+        list(_targets()),
+        {"records": ORDERS},
+    ),
+    Experiment(
+        slow_disk,
+        {SLOW_DISK: "Queries and gets on one node with a slow disk, by 64 callers and by one."},
+        [Target(SLOW_DISK, ON_SLOW_DISK.format("*"), MANY_CALLERS, ONE_CALLER, 10, 30)],
+        {"records": SLOW_DISK_ORDERS},
+    ),
+]

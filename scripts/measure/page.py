@@ -1,0 +1,44 @@
+"""Writes docs/development/benchmarks.md. A row replaces only its own section."""
+
+import os
+import re
+from pathlib import Path
+
+from . import table
+from .experiment import Report
+from .lab import Lab
+from .processes import ROOT, run
+
+PAGE = ROOT / "docs/development/benchmarks.md"
+QUICK_PAGE = ROOT / "target/compare/benchmarks.md"
+INDEX = "| section | targets |\n|---|---|\n"
+
+
+def _machine(lab: Lab) -> str:
+    models = re.findall(r"model name\s*: (.*)", Path("/proc/cpuinfo").read_text())
+    cores = f"{len(os.sched_getaffinity(0))} cores"
+    return ", ".join([run([lab.program, "--version"]).strip(), cores, *models[:1]])
+
+
+def write(report: Report, lab: Lab, settings: str) -> None:
+    """Replaces the row's section and its charts, or appends them."""
+    page = QUICK_PAGE if lab.is_quick or lab.is_debug else PAGE
+    head, *texts = page.read_text().split("\n## ") if page.exists() else ["# Benchmarks\n\n"]
+    sections = dict(text.split("\n", 1) for text in texts)
+
+    page.with_suffix("").mkdir(parents=True, exist_ok=True)
+    for chart in re.findall(r"\((benchmarks/[\w-]+\.svg)\)", sections.get(report.row, "")):
+        (page.parent / chart).unlink(missing_ok=True)
+    result = "FAIL" if report.has(*table.NOT_MET) else "PASS"
+    parts = [report.method, f"**{result} {report.row}**, {_machine(lab)}; {settings}"]
+    parts += [table.verdicts(report.verdicts), report.figures]
+    for name, svg in report.plots.items():
+        (page.parent / f"benchmarks/{name}.svg").write_text(svg)
+        parts.append(f"![{name}](benchmarks/{name}.svg)")
+    sections[report.row] = "\n\n".join(filter(None, parts)) + "\n"
+
+    text = head.partition(INDEX)[0] + INDEX
+    for row, section in sections.items():
+        text += f"| [{row}](#{row}) | {'reached' if '**PASS' in section else 'missed'} |\n"
+    page.write_text(text + "".join(f"\n## {row}\n{it}" for row, it in sections.items()))
+    print(f"wrote the section {report.row} of {page}")

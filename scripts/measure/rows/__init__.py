@@ -1,0 +1,22 @@
+"""The rows. Each module has experiments, with their rows and targets."""
+
+from . import backups, client, console, growth, in_rust, local, paired, sdks, secure, shop
+
+_MODULES = (sdks, paired, shop, client, growth, secure, backups, console, local, in_rust)
+EXPERIMENTS = [experiment for module in _MODULES for experiment in module.EXPERIMENTS]
+ROWS = [row for experiment in EXPERIMENTS for row in experiment.rows]
+
+_PAIRED = ["paired-embedded", "paired-cluster"]
+_SPEED = ["put", "get", "cost", "followed", "get-eventual", "embedded", "one-writer", "query"]
+_BARS = [*in_rust.FIXED_SIZE, "http", "engines"]
+GROUPS = {
+    "shop": list(shop.GROUP),
+    "paired": _PAIRED,
+    "sdks": [row for it in sdks.EXPERIMENTS + shop.EXPERIMENTS for row in it.rows] + _PAIRED,
+    "compare": [*_SPEED, "callers", "latency"],
+    "puts": ["put", "callers", "cost", "followed", "growth", "embedded", "one-writer"],
+    "bars": _BARS,
+    # These take seconds with --quick, even on a debug build.
+    "smoke": [*_SPEED, "soak", *(it for it in _BARS if it != "seeds")],
+    "all": ROWS,
+}

@@ -1,0 +1,87 @@
+"""Two builds of `stator` in turns. Each build runs its own `stator bench`.
+
+Each round has new data, and the builds alternate in loading it first, so use an even number of
+rounds. The turns take one second, so that a change of the machine's speed affects both builds.
+"""
+
+import contextlib
+import statistics
+import tempfile
+from collections.abc import Callable, Iterator
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+
+from .. import stator
+from ..bench import Bench, Load, Sample
+from ..experiment import Experiment
+from ..lab import NEW, OLD, Lab, alternate
+from ..processes import wait_until_idle
+from ..table import Target
+
+Deployment = Callable[[Path, Path], contextlib.AbstractContextManager[Bench]]
+
+
+@contextlib.contextmanager
+def embedded(program: Path, data: Path) -> Iterator[Bench]:
+    yield Bench(program, ["--target", "embedded", "--dir", data])
+
+
+def _three_nodes(protocol: Callable[[stator.Nodes], Bench], has_index: bool) -> Deployment:
+    @contextlib.contextmanager
+    def deployment(program: Path, data: Path) -> Iterator[Bench]:
+        with stator.cluster(program, data) as nodes:
+            if has_index:
+                nodes.create_table("bench", "--global-index=by-pk=pk:S")
+            yield protocol(nodes)
+
+    return deployment
+
+
+DEPLOYMENTS: dict[str, tuple[str, Deployment]] = {
+    "embedded": ("embedded", embedded),
+    "cluster": ("with the Rust client", _three_nodes(stator.Nodes.client, has_index=False)),
+    "indexed": ("with a global index", _three_nodes(stator.Nodes.client, has_index=True)),
+    "http": ("over HTTP", _three_nodes(stator.Nodes.http, has_index=False)),
+    "http-indexed": ("over HTTP with an index", _three_nodes(stator.Nodes.http, has_index=True)),
+}
+
+
+def _mean(samples: list[Sample]) -> Sample:
+    return Sample(
+        rate=statistics.mean(it.rate for it in samples),
+        p50_ms=statistics.mean(it.p50_ms for it in samples),
+        p99_ms=statistics.mean(it.p99_ms for it in samples),
+        cpu_us=statistics.mean(it.cpu_us for it in samples),
+        errors=sum(it.errors for it in samples),
+    )
+
+
+def two_builds(deployment: Deployment, lab: Lab, _rows: set[str], folder: Path) -> None:
+    """Records the mean of the turns for each round."""
+    for number in range(lab.rounds):
+        with tempfile.TemporaryDirectory(dir=folder) as data, contextlib.ExitStack() as stack:
+            benches = {}
+            # The build that loads last serves about 4% fewer gets.
+            for build, program in alternate([(OLD, lab.old), (NEW, lab.program)], number):
+                benches[build] = stack.enter_context(deployment(program, Path(data, build)))
+                benches[build].fill(lab.records)
+            wait_until_idle()
+            of_round = replace(lab, rounds=lab.turns)
+            for workload in lab.workloads:
+                load = Load(workload, lab.records, clients=lab.clients)
+                turns = {build: partial(it.measure, load) for build, it in benches.items()}
+                of_round.take_turns(workload, turns, waits=False)
+        for series, samples in of_round.results.items():
+            lab.results.setdefault(series, []).append(_mean(samples))
+
+
+EXPERIMENTS = [
+    Experiment(
+        partial(two_builds, deployment),
+        {f"paired-{name}": f"Gets and puts beside the old build, {how}."},
+        [Target(f"paired-{name}", "*", NEW, OLD, 0.97, 1.2)],
+        {"rounds": 6},
+    )
+    for name, (how, deployment) in DEPLOYMENTS.items()
+]
