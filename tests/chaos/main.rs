@@ -5,8 +5,8 @@
 //!           callers ──▶ history ──▶ at the end: all partitions serve, replicas are equal, all items are linearizable
 //! ```
 //!
-//! `cargo test` runs a fixed plan in half a minute. `scripts/chaos.sh` runs for an hour, with one
-//! random plan after another. It prints the seed of each plan, which reproduces it. See
+//! `cargo test` runs a fixed plan in half a minute. `scripts/check/chaos.sh` runs for an hour, with
+//! one random plan after another. It prints the seed of each plan, which reproduces it. See
 //! [`options::Long`].
 //!
 //! Each round has a directory, which is kept if the round fails. It contains `plan.jsonl`,

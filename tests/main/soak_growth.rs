@@ -1,6 +1,7 @@
-//! Tests how `scripts/soak.sh` evaluates resource growth: a stable level passes, and a leak fails.
+//! Tests how the benchmark `soak` evaluates resource growth: a stable level passes, and a leak
+//! fails.
 
-#[path = "../../benches/bars/src/compare/levels.rs"]
+#[path = "../../benches/bars/src/levels.rs"]
 mod levels;
 
 use levels::{FILES_GROWTH_MAX, Levels, MEMORY_GROWTH_MAX};

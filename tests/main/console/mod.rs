@@ -1,4 +1,5 @@
-//! The console, as a browser without JavaScript uses it. `scripts/console.sh` tries a real one.
+//! The console, as a browser without JavaScript uses it. `scripts/check/console.sh` tries a real
+//! one.
 
 mod causes;
 mod forms;

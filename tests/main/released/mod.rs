@@ -1,8 +1,8 @@
 //! Programs, scripts and data of released versions keep working.
 //!
 //! `tests/released/COMMIT` contains what a released version offered and stored, as recorded by
-//! `scripts/released.sh`. These tests compare the current build with it. If one fails, change the
-//! build, not the record.
+//! `scripts/release/released.sh`. These tests compare the current build with it. If one fails,
+//! change the build, not the record.
 
 mod data;
 mod embedded;

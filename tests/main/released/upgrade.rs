@@ -1,7 +1,8 @@
 //! Upgrades a cluster node by node to the current program while clients write. It can go back until
 //! the last node is upgraded.
 //!
-//! `STATOR_RELEASED` must be the path of a released program, which `scripts/upgrade.sh` builds.
+//! `STATOR_RELEASED` must be the path of a released program, which `scripts/release/upgrade.sh`
+//! builds.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -140,7 +141,7 @@ fn assert_goes_back(dir: &Path, released: &str, database: &Database) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs the released program: run scripts/upgrade.sh"]
+#[ignore = "needs the released program: run scripts/release/upgrade.sh"]
 async fn rolling_upgrade_and_downgrade_under_load() {
     let released = std::env::var("STATOR_RELEASED").expect("STATOR_RELEASED: a program's path");
     let Some(_ports) = RecordedPorts::take() else { return };
@@ -209,7 +210,7 @@ async fn rolling_upgrade_and_downgrade_under_load() {
 
 /// The current program creates the first node's directory, and takes over the second one's.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs the released program: run scripts/upgrade.sh"]
+#[ignore = "needs the released program: run scripts/release/upgrade.sh"]
 async fn nodes_go_back_after_writing_large_compressible_items() {
     /// Enough for fifteen memtables and a second journal.
     const ITEMS: i64 = 1000;
@@ -253,7 +254,7 @@ async fn nodes_go_back_after_writing_large_compressible_items() {
 }
 
 #[test]
-#[ignore = "needs the released program: run scripts/upgrade.sh"]
+#[ignore = "needs the released program: run scripts/release/upgrade.sh"]
 fn a_cluster_with_one_copy_gets_three_after_its_upgrade() {
     let released = std::env::var("STATOR_RELEASED").expect("STATOR_RELEASED: a program's path");
     let Some(_ports) = RecordedPorts::take() else { return };
@@ -289,7 +290,7 @@ fn a_cluster_with_one_copy_gets_three_after_its_upgrade() {
 /// The first node gets no messages from the last one, and the node between them runs the released
 /// version. Version 0.1.0 cannot forward requests.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs the released program: run scripts/upgrade.sh"]
+#[ignore = "needs the released program: run scripts/release/upgrade.sh"]
 async fn no_request_fails_when_the_relay_node_runs_the_released_version() {
     let released = std::env::var("STATOR_RELEASED").expect("STATOR_RELEASED: a program's path");
     let Some(_ports) = RecordedPorts::take() else { return };
