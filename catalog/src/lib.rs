@@ -5,6 +5,7 @@
 //!
 //! - [`records`]: the records, and the items that store them. [`settings`], [`indexes`],
 //!   [`regions`]: parts of a table's record. [`nodes`]: the records of nodes.
+//! - `options`: the billing, capacity, tags and other options in a table's record.
 //! - [`security`]: the records of access keys and of revoked certificates.
 //! - [`archives`]: the settings and records for backups.
 //! - [`requests`]: the conditional writes that change records. [`client`]: sends them.
@@ -21,6 +22,8 @@ pub mod indexes;
 pub mod mirror;
 pub mod moves;
 pub mod nodes;
+#[doc(hidden)]
+pub mod options;
 pub mod placement;
 pub mod reconcile;
 pub mod records;

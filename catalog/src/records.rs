@@ -89,7 +89,7 @@ pub struct TableRecord {
     pub created_ms: u64,
     pub deletion_protection: bool,
     pub settings: SettingsRecord,
-    /// Settings that only DynamoDB's API uses, as JSON (`dynamodb::options`). Program versions that
+    /// Settings that only DynamoDB's API uses, as JSON (`crate::options`). Program versions that
     /// do not support these settings preserve them.
     pub options: Option<String>,
     /// The number of copies that the table should have. `None` if it follows the cluster's setting.

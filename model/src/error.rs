@@ -160,6 +160,18 @@ impl PartialEq for Inner {
     }
 }
 
+/// A `ValidationException` with DynamoDB's usual text for an invalid parameter.
+#[doc(hidden)]
+pub fn invalid_parameter(problem: impl std::fmt::Display) -> Error {
+    Error::validation(format!("One or more parameter values were invalid: {problem}"))
+}
+
+/// A `ValidationException` with DynamoDB's text for an invalid restore, export or import.
+#[doc(hidden)]
+pub fn invalid_request(problem: impl std::fmt::Display) -> Error {
+    Error::validation(format!("Invalid Request: {problem}"))
+}
+
 impl Error {
     /// Creates an error. [`Applied`] and [`Retry`] have the defaults of its kind.
     #[must_use]

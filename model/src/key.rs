@@ -25,7 +25,7 @@ use std::borrow::Borrow;
 
 use bytes::Bytes;
 
-use crate::error::{Cause, Error, ErrorCode, Result};
+use crate::error::{Cause, Error, ErrorCode, Result, invalid_parameter as invalid};
 use crate::limits::{PARTITION_KEY_BYTES_MAX, SORT_KEY_BYTES_MAX};
 use crate::schema::{KeyAttribute, KeySchema};
 use crate::value::{AttributeValue, Item};
@@ -323,10 +323,6 @@ fn too_long(part: KeyPart) -> Error {
         )),
     };
     error.with_cause(Cause::KeyTooLong)
-}
-
-fn invalid(what: std::fmt::Arguments<'_>) -> Error {
-    Error::validation(format!("One or more parameter values were invalid: {what}"))
 }
 
 /// Creates the error for a key attribute with the wrong type in an item.

@@ -28,6 +28,39 @@ macro_rules! convert_same_fields {
     )* };
 }
 
+/// Converts between messages and types with the same fields, which have no literals outside of
+/// their crate. The field in square brackets is a list of such messages.
+macro_rules! convert_growing {
+    ($(
+        $typed:ident <-> $message:ident { $($field:ident),* } $([$list:ident])?
+    )*) => { $(
+        #[allow(unused_variables, reason = "a message may have no fields")]
+        impl From<api::$typed> for v1::$message {
+            fn from(typed: api::$typed) -> Self {
+                Self {
+                    $($field: typed.$field,)*
+                    $($list: typed.$list.into_iter().map(Into::into).collect(),)?
+                }
+            }
+        }
+
+        #[allow(unused_variables, unused_mut, reason = "a message may have no fields")]
+        impl TryFrom<v1::$message> for api::$typed {
+            type Error = Error;
+
+            fn try_from(message: v1::$message) -> Result<Self> {
+                let mut typed = Self::default();
+                $(typed.$field = message.$field;)*
+                $(
+                    let list = message.$list.into_iter().map(TryInto::try_into);
+                    typed.$list = list.collect::<Result<_>>()?;
+                )?
+                Ok(typed)
+            }
+        }
+    )* };
+}
+
 mod backup;
 mod batch;
 mod expiry;
@@ -36,6 +69,7 @@ mod region;
 mod schema;
 mod stream;
 mod table;
+mod tags;
 mod transaction;
 mod write;
 

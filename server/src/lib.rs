@@ -11,8 +11,9 @@
 //! | protocols | `listener`, `console`, `dynamodb`, [`admin`] |
 //! | the entry of requests | `entry`, `health`, `parts`, `signature`, `request_head` |
 //! | background tasks | `recovery`, `controller`, `upkeep`, `feeds` |
+//! | PartiQL | `statements` |
 //! | access | `access`, `limits` |
-//! | tables and the cluster | `activity`, `transfers`, `backups`, `tables`, `regions`, `membership`, `verify`, `status` |
+//! | tables and the cluster | `activity`, `transfers`, `backups`, `insights`, `tags`, `tables`, `regions`, `membership`, `verify`, `status` |
 //! | items | `serve`, `routing`, `admission` |
 //! | knowledge of the cluster | `snapshots`, `peers`, `catalog`, `liveness`, `events`, `disk_pace`, `security`, `audit`, `context`, `wire` |
 //! | the process | `runtime`, `state`, `traces`, [`telemetry`], [`metrics`], `faults`, [`clock`], [`dir`], [`config`] |
@@ -67,6 +68,8 @@ mod feeds;
 mod formats;
 mod health;
 #[cfg(feature = "server")]
+mod insights;
+#[cfg(feature = "server")]
 mod limits;
 #[cfg(feature = "server")]
 mod listener;
@@ -98,9 +101,12 @@ mod serve;
 mod signature;
 mod snapshots;
 mod state;
+#[cfg(feature = "server")]
+mod statements;
 mod status;
 mod sync;
 mod tables;
+mod tags;
 pub mod telemetry;
 #[cfg(test)]
 mod testing;

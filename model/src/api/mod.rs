@@ -23,6 +23,7 @@ mod stored;
 pub mod streams;
 mod table;
 mod tables;
+pub mod tags;
 mod transactions;
 pub mod validate;
 
@@ -46,6 +47,10 @@ pub use regions::{ItemVersion, MergeItems, MergeItemsAnswer, ReplicaUpdate, Sour
 pub use stored::*;
 pub use streams::*;
 pub use tables::*;
+pub use tags::{
+    ListTagsOfResource, ListTagsOfResourceAnswer, TagResource, TagResourceAnswer, Tags,
+    UntagResource, UntagResourceAnswer,
+};
 pub use transactions::*;
 
 /// The attribute names that `#name` placeholders stand for. The keys include the `#`.

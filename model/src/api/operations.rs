@@ -3,6 +3,7 @@
 #[allow(clippy::wildcard_imports, reason = "the table names every request and answer")]
 use super::*;
 use crate::error::Result;
+use crate::policy::{Action, Need, Resource};
 use crate::size::value_size;
 use crate::stream::table_name_in;
 
@@ -56,16 +57,28 @@ pub enum Memory {
     Page,
 }
 
+macro_rules! need {
+    ($action:ident on Cluster, $table:ident) => {
+        Need::new(const { Action::named(stringify!($action)) }, Resource::Cluster)
+    };
+    ($action:ident on $resource:ident, $table:ident) => {
+        Need::new(const { Action::named(stringify!($action)) }, Resource::$resource($table))
+    };
+}
+
 macro_rules! define {
     (
         typed { $(
             $(#[$doc:meta])* $name:ident -> $answer:ident {
                 access: $access:ident, forwarded: $forwarded:literal, memory: $memory:ident,
+                permission: $action:ident on $resource:ident,
                 tables: { |$of_tables:pat_param| $tables:expr },
-                bytes: { |$of_bytes:pat_param| $bytes:expr },
+                $(bytes: { |$of_bytes:pat_param| $bytes:expr },)?
             } $wire:tt
         )* }
-        others { $($other:ident: $other_access:ident,)* }
+        others { $(
+            $other:ident: $other_access:ident, $other_action:ident on $other_resource:ident;
+        )* }
     ) => {
         /// A request of any operation.
         #[derive(Clone, Debug, PartialEq)]
@@ -112,6 +125,17 @@ macro_rules! define {
                 match self {
                     $(Self::$name => Access::$access,)*
                     $(Self::$other => Access::$other_access,)*
+                }
+            }
+
+            /// The permission for this operation on all items of a table, or on the cluster. Typed
+            /// requests and statements know their needs more exactly.
+            #[must_use]
+            pub fn need(self, table: Option<&str>) -> Need<'_> {
+                let table = table.unwrap_or("*");
+                match self {
+                    $(Self::$name => need!($action on $resource, table),)*
+                    $(Self::$other => need!($other_action on $other_resource, table),)*
                 }
             }
 
@@ -166,7 +190,7 @@ macro_rules! define {
             #[doc(hidden)]
             #[must_use]
             pub fn estimated_bytes(&self) -> usize {
-                match self { $(Self::$name($of_bytes) => $bytes,)* }
+                match self { $($(Self::$name($of_bytes) => $bytes,)?)* _ => 0 }
             }
         }
 

@@ -6,14 +6,16 @@
 //! | `access` | what the operation reads or writes: an [`Access`](super::Access) |
 //! | `forwarded` | whether a node may pass the request to the leader of a partition |
 //! | `memory` | the [`Memory`](super::Memory) that a node reserves for the request |
+//! | `permission` | the action that a policy must allow, and the kind of its resource |
 //! | `tables` | the names of all tables that the request uses |
-//! | `bytes` | the estimated size of a request that has not arrived as a message |
+//! | `bytes` | the estimated size of a request that has not arrived as a message, if it can be large |
 //! | `handler` | the part of a node, and its method, that serves the request |
 //! | `messages` | the protobuf messages of `stator.v1` |
 //! | `rpc` | the method of the gRPC service for clients, if it has one |
 //! | `peer_id` | the id in lanes and between nodes, if it has one. Forwarding needs an id |
 //!
-//! Operations without a typed request have only the column `access`.
+//! The rows under `others` have only `access` and `permission`. Their requests are protobuf
+//! messages or types of the server, so [`Request`](super::Request) has no variant for them.
 
 /// Calls the macro `$callback` with the table of all operations.
 #[doc(hidden)]
@@ -25,8 +27,8 @@ macro_rules! with_operations {
                 /// Creates a table.
                 CreateTable -> CreateTableAnswer {
                     access: ChangeTables, forwarded: false, memory: Message,
+                    permission: CreateTable on Table,
                     tables: { |it| [&it.table_name] },
-                    bytes: { |_| 0 },
                 } {
                     handler: tables.create_table,
                     messages: CreateTableRequest -> CreateTableResponse,
@@ -35,8 +37,8 @@ macro_rules! with_operations {
                 /// Describes a table.
                 DescribeTable -> DescribeTableAnswer {
                     access: ReadTables, forwarded: false, memory: Message,
+                    permission: DescribeTable on Table,
                     tables: { |it| [&it.table_name] },
-                    bytes: { |_| 0 },
                 } {
                     handler: tables.describe_table,
                     messages: DescribeTableRequest -> DescribeTableResponse,
@@ -45,8 +47,8 @@ macro_rules! with_operations {
                 /// Lists the names of tables.
                 ListTables -> ListTablesAnswer {
                     access: ReadTables, forwarded: false, memory: Message,
+                    permission: ListTables on Table,
                     tables: { |_| NO_TABLES },
-                    bytes: { |_| 0 },
                 } {
                     handler: tables.list_tables,
                     messages: ListTablesRequest -> ListTablesResponse,
@@ -55,8 +57,8 @@ macro_rules! with_operations {
                 /// Changes the settings of a table.
                 UpdateTable -> UpdateTableAnswer {
                     access: ChangeTables, forwarded: false, memory: Message,
+                    permission: UpdateTable on Table,
                     tables: { |it| [&it.table_name] },
-                    bytes: { |_| 0 },
                 } {
                     handler: tables.update_table,
                     messages: UpdateTableRequest -> UpdateTableResponse,
@@ -65,8 +67,8 @@ macro_rules! with_operations {
                 /// Deletes a table and its items.
                 DeleteTable -> DeleteTableAnswer {
                     access: ChangeTables, forwarded: false, memory: Message,
+                    permission: DeleteTable on Table,
                     tables: { |it| [&it.table_name] },
-                    bytes: { |_| 0 },
                 } {
                     handler: tables.delete_table,
                     messages: DeleteTableRequest -> DeleteTableResponse,
@@ -75,6 +77,7 @@ macro_rules! with_operations {
                 /// Puts an item, which replaces the item with the same key.
                 PutItem -> PutItemAnswer {
                     access: WriteItems, forwarded: true, memory: Message,
+                    permission: PutItem on Table,
                     tables: { |it| [&it.table_name] },
                     bytes: { |it| put_bytes(it) },
                 } {
@@ -85,8 +88,8 @@ macro_rules! with_operations {
                 /// Reads an item.
                 GetItem -> GetItemAnswer {
                     access: ReadItems, forwarded: true, memory: Message,
+                    permission: GetItem on Table,
                     tables: { |it| [&it.table_name] },
-                    bytes: { |_| 0 },
                 } {
                     handler: service.get_item,
                     messages: GetItemRequest -> GetItemResponse,
@@ -95,6 +98,7 @@ macro_rules! with_operations {
                 /// Updates attributes of an item, or creates it.
                 UpdateItem -> UpdateItemAnswer {
                     access: WriteItems, forwarded: true, memory: MessageTwice,
+                    permission: UpdateItem on Table,
                     tables: { |it| [&it.table_name] },
                     bytes: { |it| values_bytes(&it.expression_attribute_values) },
                 } {
@@ -105,6 +109,7 @@ macro_rules! with_operations {
                 /// Deletes an item.
                 DeleteItem -> DeleteItemAnswer {
                     access: WriteItems, forwarded: true, memory: MessageTwice,
+                    permission: DeleteItem on Table,
                     tables: { |it| [&it.table_name] },
                     bytes: { |it| values_bytes(&it.expression_attribute_values) },
                 } {
@@ -115,6 +120,7 @@ macro_rules! with_operations {
                 /// Reads the items with one partition key, ordered by sort key.
                 Query -> QueryAnswer {
                     access: ReadItems, forwarded: true, memory: Page,
+                    permission: Query on Table,
                     tables: { |it| [&it.table_name] },
                     bytes: { |it| values_bytes(&it.expression_attribute_values) },
                 } {
@@ -125,6 +131,7 @@ macro_rules! with_operations {
                 /// Reads the items of a table.
                 Scan -> ScanAnswer {
                     access: ReadItems, forwarded: true, memory: Page,
+                    permission: Scan on Table,
                     tables: { |it| [&it.table_name] },
                     bytes: { |it| values_bytes(&it.expression_attribute_values) },
                 } {
@@ -135,8 +142,8 @@ macro_rules! with_operations {
                 /// Reads up to 100 items by key.
                 BatchGetItem -> BatchGetItemAnswer {
                     access: ReadItems, forwarded: true, memory: Message,
+                    permission: BatchGetItem on Table,
                     tables: { |it| it.request_items.keys() },
-                    bytes: { |_| 0 },
                 } {
                     handler: service.batch_get_item,
                     messages: BatchGetItemRequest -> BatchGetItemResponse,
@@ -145,6 +152,7 @@ macro_rules! with_operations {
                 /// Puts and deletes up to 25 items.
                 BatchWriteItem -> BatchWriteItemAnswer {
                     access: WriteItems, forwarded: true, memory: Message,
+                    permission: BatchWriteItem on Table,
                     tables: { |it| it.request_items.keys() },
                     bytes: { |it| writes_bytes(it) },
                 } {
@@ -155,8 +163,8 @@ macro_rules! with_operations {
                 /// Lists streams.
                 ListStreams -> ListStreamsAnswer {
                     access: ReadTables, forwarded: false, memory: Message,
+                    permission: ListStreams on Stream,
                     tables: { |it| it.table_name.as_ref() },
-                    bytes: { |_| 0 },
                 } {
                     handler: service.list_streams,
                     messages: ListStreamsRequest -> ListStreamsResponse,
@@ -165,8 +173,8 @@ macro_rules! with_operations {
                 /// Describes a stream and its shards.
                 DescribeStream -> DescribeStreamAnswer {
                     access: ReadTables, forwarded: false, memory: Message,
+                    permission: DescribeStream on Stream,
                     tables: { |it| [table_name_in(&it.stream_arn)] },
-                    bytes: { |_| 0 },
                 } {
                     handler: service.describe_stream,
                     messages: DescribeStreamRequest -> DescribeStreamResponse,
@@ -175,8 +183,8 @@ macro_rules! with_operations {
                 /// Returns an iterator for a shard.
                 GetShardIterator -> GetShardIteratorAnswer {
                     access: ReadItems, forwarded: true, memory: Message,
+                    permission: GetShardIterator on Stream,
                     tables: { |it| [table_name_in(&it.stream_arn)] },
-                    bytes: { |_| 0 },
                 } {
                     handler: service.get_shard_iterator,
                     messages: GetShardIteratorRequest -> GetShardIteratorResponse,
@@ -185,8 +193,8 @@ macro_rules! with_operations {
                 /// Reads the next changes of a shard.
                 GetRecords -> GetRecordsAnswer {
                     access: ReadItems, forwarded: true, memory: Page,
+                    permission: GetRecords on Stream,
                     tables: { |it| [table_name_in(&it.shard_iterator)] },
-                    bytes: { |_| 0 },
                 } {
                     handler: service.get_records,
                     messages: GetRecordsRequest -> GetRecordsResponse,
@@ -195,8 +203,8 @@ macro_rules! with_operations {
                 /// Enables or disables the expiry of items.
                 UpdateTimeToLive -> UpdateTimeToLiveAnswer {
                     access: ChangeTables, forwarded: false, memory: Message,
+                    permission: UpdateTimeToLive on Table,
                     tables: { |it| [&it.table_name] },
-                    bytes: { |_| 0 },
                 } {
                     handler: tables.update_time_to_live,
                     messages: UpdateTimeToLiveRequest -> UpdateTimeToLiveResponse,
@@ -205,8 +213,8 @@ macro_rules! with_operations {
                 /// Describes the expiry settings of a table.
                 DescribeTimeToLive -> DescribeTimeToLiveAnswer {
                     access: ReadTables, forwarded: false, memory: Message,
+                    permission: DescribeTimeToLive on Table,
                     tables: { |it| [&it.table_name] },
-                    bytes: { |_| 0 },
                 } {
                     handler: tables.describe_time_to_live,
                     messages: DescribeTimeToLiveRequest -> DescribeTimeToLiveResponse,
@@ -215,8 +223,8 @@ macro_rules! with_operations {
                 /// Replicates the writes of another region to a partition. Not for clients.
                 MergeItems -> MergeItemsAnswer {
                     access: WriteItems, forwarded: true, memory: Message,
+                    permission: Replicate on Table,
                     tables: { |it| [&it.table_name] },
-                    bytes: { |_| 0 },
                 } {
                     handler: service.merge_items,
                     messages: MergeItemsRequest -> MergeItemsResponse,
@@ -225,8 +233,8 @@ macro_rules! with_operations {
                 /// Returns the next items and changes of a table.
                 Watch -> WatchAnswer {
                     access: ReadItems, forwarded: false, memory: Page,
+                    permission: GetRecords on Stream,
                     tables: { |it| [&it.table_name] },
-                    bytes: { |_| 0 },
                 } {
                     handler: service.watch,
                     messages: WatchRequest -> WatchResponse,
@@ -235,8 +243,8 @@ macro_rules! with_operations {
                 /// Creates a table with its own number of copies.
                 CreateTableWithCopies -> CreateTableAnswer {
                     access: ChangeTables, forwarded: false, memory: Message,
+                    permission: CreateTable on Table,
                     tables: { |it| [&it.table.table_name] },
-                    bytes: { |_| 0 },
                 } {
                     handler: tables.create_table_with_copies,
                     messages: CreateTableWithCopiesRequest -> CreateTableResponse,
@@ -245,6 +253,7 @@ macro_rules! with_operations {
                 /// Applies up to 100 actions on items: all of them or none.
                 TransactWriteItems -> TransactWriteItemsAnswer {
                     access: WriteItems, forwarded: false, memory: MessageTwice,
+                    permission: TransactWriteItems on Table,
                     tables: { |it| it.actions.iter().map(TransactAction::table_name) },
                     bytes: { |it| it.actions.iter().map(action_bytes).sum() },
                 } {
@@ -255,8 +264,8 @@ macro_rules! with_operations {
                 /// Reads up to 100 items at the same point in time.
                 TransactGetItems -> TransactGetItemsAnswer {
                     access: ReadItems, forwarded: false, memory: Message,
+                    permission: TransactGetItems on Table,
                     tables: { |it| it.gets.iter().map(|get| &get.table_name) },
-                    bytes: { |_| 0 },
                 } {
                     handler: service.transact_get_items,
                     messages: TransactGetItemsRequest -> TransactGetItemsResponse,
@@ -265,8 +274,8 @@ macro_rules! with_operations {
                 /// Enables or disables point-in-time recovery, or changes its period.
                 UpdateContinuousBackups -> ContinuousBackupsAnswer {
                     access: ChangeTables, forwarded: false, memory: Message,
+                    permission: UpdateContinuousBackups on Table,
                     tables: { |it| [&it.table_name] },
-                    bytes: { |_| 0 },
                 } {
                     handler: backups.update_continuous_backups,
                     messages: UpdateContinuousBackupsRequest -> ContinuousBackupsResponse,
@@ -275,8 +284,8 @@ macro_rules! with_operations {
                 /// Describes the point-in-time recovery of a table.
                 DescribeContinuousBackups -> ContinuousBackupsAnswer {
                     access: ReadTables, forwarded: false, memory: Message,
+                    permission: DescribeContinuousBackups on Table,
                     tables: { |it| [&it.table_name] },
-                    bytes: { |_| 0 },
                 } {
                     handler: backups.describe_continuous_backups,
                     messages: DescribeContinuousBackupsRequest -> ContinuousBackupsResponse,
@@ -285,8 +294,8 @@ macro_rules! with_operations {
                 /// Creates a backup of a table as it is now.
                 CreateBackup -> BackupDescription {
                     access: ChangeTables, forwarded: false, memory: Message,
+                    permission: CreateBackup on Table,
                     tables: { |it| [&it.table_name] },
-                    bytes: { |_| 0 },
                 } {
                     handler: backups.create_backup,
                     messages: CreateBackupRequest -> BackupDescription,
@@ -295,8 +304,8 @@ macro_rules! with_operations {
                 /// Describes a backup.
                 DescribeBackup -> BackupDescription {
                     access: ReadTables, forwarded: false, memory: Message,
+                    permission: DescribeBackup on Backup,
                     tables: { |it| [table_of_backup(&it.backup_arn)] },
-                    bytes: { |_| 0 },
                 } {
                     handler: backups.describe_backup,
                     messages: DescribeBackupRequest -> BackupDescription,
@@ -305,8 +314,8 @@ macro_rules! with_operations {
                 /// Deletes a backup.
                 DeleteBackup -> BackupDescription {
                     access: ChangeTables, forwarded: false, memory: Message,
+                    permission: DeleteBackup on Backup,
                     tables: { |it| [table_of_backup(&it.backup_arn)] },
-                    bytes: { |_| 0 },
                 } {
                     handler: backups.delete_backup,
                     messages: DeleteBackupRequest -> BackupDescription,
@@ -315,8 +324,8 @@ macro_rules! with_operations {
                 /// Lists backups, the oldest first.
                 ListBackups -> ListBackupsAnswer {
                     access: ReadTables, forwarded: false, memory: Message,
+                    permission: ListBackups on Table,
                     tables: { |it| it.table_name.as_ref() },
-                    bytes: { |_| 0 },
                 } {
                     handler: backups.list_backups,
                     messages: ListBackupsRequest -> ListBackupsResponse,
@@ -325,8 +334,8 @@ macro_rules! with_operations {
                 /// Reads the next objects of a backup, and checks them.
                 VerifyBackup -> VerifyBackupAnswer {
                     access: ReadTables, forwarded: false, memory: Page,
+                    permission: DescribeBackup on Backup,
                     tables: { |it| [table_of_backup(&it.backup_arn)] },
-                    bytes: { |_| 0 },
                 } {
                     handler: backups.verify_backup,
                     messages: VerifyBackupRequest -> VerifyBackupResponse,
@@ -335,8 +344,8 @@ macro_rules! with_operations {
                 /// Creates a table with the items of a backup.
                 RestoreTableFromBackup -> RestoreDescription {
                     access: ChangeTables, forwarded: false, memory: Message,
+                    permission: RestoreTableFromBackup on Backup,
                     tables: { |it| [table_of_backup(&it.backup_arn), &it.target_table_name] },
-                    bytes: { |_| 0 },
                 } {
                     handler: backups.restore_table_from_backup,
                     messages: RestoreTableFromBackupRequest -> RestoreDescription,
@@ -345,8 +354,8 @@ macro_rules! with_operations {
                 /// Creates a table with the items that another one had at a moment.
                 RestoreTableToPointInTime -> RestoreDescription {
                     access: ChangeTables, forwarded: false, memory: Message,
+                    permission: RestoreTableToPointInTime on Table,
                     tables: { |it| [&it.source_table_name, &it.target_table_name] },
-                    bytes: { |_| 0 },
                 } {
                     handler: backups.restore_table_to_point_in_time,
                     messages: RestoreTableToPointInTimeRequest -> RestoreDescription,
@@ -355,8 +364,8 @@ macro_rules! with_operations {
                 /// Describes the restore that creates a table.
                 DescribeRestore -> RestoreDescription {
                     access: ReadTables, forwarded: false, memory: Message,
+                    permission: DescribeTable on Table,
                     tables: { |it| [&it.table_name] },
-                    bytes: { |_| 0 },
                 } {
                     handler: backups.describe_restore,
                     messages: DescribeRestoreRequest -> RestoreDescription,
@@ -365,8 +374,8 @@ macro_rules! with_operations {
                 /// Lists the tables that another cluster has left in the store.
                 ListStoredTables -> ListStoredTablesAnswer {
                     access: ReadCluster, forwarded: false, memory: Message,
+                    permission: RestoreCluster on Cluster,
                     tables: { |_| NO_TABLES },
-                    bytes: { |_| 0 },
                 } {
                     handler: backups.list_stored_tables,
                     messages: ListStoredTablesRequest -> ListStoredTablesResponse,
@@ -376,8 +385,8 @@ macro_rules! with_operations {
                 /// settings.
                 RestoreStoredTable -> RestoreDescription {
                     access: ChangeTables, forwarded: false, memory: Message,
+                    permission: RestoreCluster on Cluster,
                     tables: { |it| [&it.target_table_name] },
-                    bytes: { |_| 0 },
                 } {
                     handler: backups.restore_stored_table,
                     messages: RestoreStoredTableRequest -> RestoreDescription,
@@ -386,8 +395,8 @@ macro_rules! with_operations {
                 /// Lists the other clusters that have a folder in a store.
                 ListStoredClusters -> ListStoredClustersAnswer {
                     access: ReadCluster, forwarded: false, memory: Message,
+                    permission: RestoreCluster on Cluster,
                     tables: { |_| NO_TABLES },
-                    bytes: { |_| 0 },
                 } {
                     handler: backups.list_stored_clusters,
                     messages: ListStoredClustersRequest -> ListStoredClustersResponse,
@@ -396,8 +405,8 @@ macro_rules! with_operations {
                 /// Lists the backups in the folder of a cluster, by table and time.
                 ListStoredBackups -> ListBackupsAnswer {
                     access: ReadCluster, forwarded: false, memory: Page,
+                    permission: RestoreCluster on Cluster,
                     tables: { |_| NO_TABLES },
-                    bytes: { |_| 0 },
                 } {
                     handler: backups.list_stored_backups,
                     messages: ListStoredBackupsRequest -> ListBackupsResponse,
@@ -406,8 +415,8 @@ macro_rules! with_operations {
                 /// Reads the next objects of a stored backup or moment, and checks them.
                 VerifyStoredTable -> VerifyBackupAnswer {
                     access: ReadCluster, forwarded: false, memory: Page,
+                    permission: RestoreCluster on Cluster,
                     tables: { |_| NO_TABLES },
-                    bytes: { |_| 0 },
                 } {
                     handler: backups.verify_stored_table,
                     messages: VerifyStoredTableRequest -> VerifyBackupResponse,
@@ -416,8 +425,8 @@ macro_rules! with_operations {
                 /// Deletes the next objects that another cluster has left in the backup store.
                 DeleteStoredBackups -> DeleteStoredBackupsAnswer {
                     access: ChangeCluster, forwarded: false, memory: Message,
+                    permission: DeleteStoredBackups on Cluster,
                     tables: { |_| NO_TABLES },
-                    bytes: { |_| 0 },
                 } {
                     handler: backups.delete_stored_backups,
                     messages: DeleteStoredBackupsRequest -> DeleteStoredBackupsResponse,
@@ -426,64 +435,93 @@ macro_rules! with_operations {
                 /// Restores the settings, revocations, keys and policies of another cluster.
                 RestoreStoredSettings -> RestoreStoredSettingsAnswer {
                     access: ChangeCluster, forwarded: false, memory: Message,
+                    permission: RestoreCluster on Cluster,
                     tables: { |_| NO_TABLES },
-                    bytes: { |_| 0 },
                 } {
                     handler: access.restore_stored_settings,
                     messages: RestoreStoredSettingsRequest -> RestoreStoredSettingsResponse,
                     rpc: [restore_stored_settings], peer_id: [],
                 }
+                /// Adds tags to a table, or replaces their values.
+                TagResource -> TagResourceAnswer {
+                    access: ChangeTables, forwarded: false, memory: Message,
+                    permission: TagResource on Table,
+                    tables: { |it| [&it.table_name] },
+                } {
+                    handler: tables.tag_resource,
+                    messages: TagResourceRequest -> TagResourceResponse,
+                    rpc: [tag_resource], peer_id: [],
+                }
+                /// Removes tags from a table.
+                UntagResource -> UntagResourceAnswer {
+                    access: ChangeTables, forwarded: false, memory: Message,
+                    permission: UntagResource on Table,
+                    tables: { |it| [&it.table_name] },
+                } {
+                    handler: tables.untag_resource,
+                    messages: UntagResourceRequest -> UntagResourceResponse,
+                    rpc: [untag_resource], peer_id: [],
+                }
+                /// Lists the tags of a table.
+                ListTagsOfResource -> ListTagsOfResourceAnswer {
+                    access: ReadTables, forwarded: false, memory: Message,
+                    permission: ListTagsOfResource on Table,
+                    tables: { |it| [&it.table_name] },
+                } {
+                    handler: tables.list_tags_of_resource,
+                    messages: ListTagsOfResourceRequest -> ListTagsOfResourceResponse,
+                    rpc: [list_tags_of_resource], peer_id: [],
+                }
             }
             others {
-                // gRPC passes these to DynamoDB's API.
-                ExecuteStatement: WriteItems,
-                ExecuteTransaction: WriteItems,
-                // Only DynamoDB's API over HTTP has these, but gRPC can also set and list tags.
-                BatchExecuteStatement: WriteItems,
-                TagResource: ChangeTables,
-                UntagResource: ChangeTables,
-                UpdateContributorInsights: ChangeTables,
-                PutResourcePolicy: ChangeTables,
-                DeleteResourcePolicy: ChangeTables,
-                ExportTableToPointInTime: ChangeTables,
-                ImportTable: ChangeTables,
-                StartBulkPutItems: ChangeTables,
-                CancelBulkOperation: ChangeTables,
-                DescribeExport: ReadTables,
-                DescribeImport: ReadTables,
-                DescribeBulkOperation: ReadTables,
-                ListTagsOfResource: ReadTables,
-                GetResourcePolicy: ReadTables,
-                DescribeContributorInsights: ReadTables,
-                DescribeKinesisStreamingDestination: ReadTables,
-                DescribeTableReplicaAutoScaling: ReadTables,
-                ListBulkOperations: ReadTables,
-                ListContributorInsights: ReadTables,
-                ListExports: ReadTables,
-                ListGlobalTables: ReadTables,
-                ListImports: ReadTables,
-                DescribeEndpoints: ReadCluster,
-                DescribeLimits: ReadCluster,
+                // Both gRPC and DynamoDB's API over HTTP have these.
+                ExecuteStatement: WriteItems, ExecuteStatement on Table;
+                ExecuteTransaction: WriteItems, ExecuteTransaction on Table;
+                // Only DynamoDB's API over HTTP has these.
+                BatchExecuteStatement: WriteItems, BatchExecuteStatement on Table;
+                UpdateContributorInsights: ChangeTables, UpdateContributorInsights on Table;
+                PutResourcePolicy: ChangeTables, PutResourcePolicy on Table;
+                DeleteResourcePolicy: ChangeTables, DeleteResourcePolicy on Table;
+                ExportTableToPointInTime: ChangeTables, ExportTableToPointInTime on Table;
+                ImportTable: ChangeTables, ImportTable on Table;
+                StartBulkPutItems: ChangeTables, StartBulkPutItems on Table;
+                CancelBulkOperation: ChangeTables, CancelBulkOperation on Table;
+                DescribeExport: ReadTables, DescribeExport on Table;
+                DescribeImport: ReadTables, DescribeImport on Table;
+                DescribeBulkOperation: ReadTables, DescribeBulkOperation on Table;
+                GetResourcePolicy: ReadTables, GetResourcePolicy on Table;
+                DescribeContributorInsights: ReadTables, DescribeContributorInsights on Table;
+                DescribeKinesisStreamingDestination:
+                    ReadTables, DescribeKinesisStreamingDestination on Table;
+                DescribeTableReplicaAutoScaling:
+                    ReadTables, DescribeTableReplicaAutoScaling on Table;
+                ListBulkOperations: ReadTables, ListBulkOperations on Table;
+                ListContributorInsights: ReadTables, ListContributorInsights on Table;
+                ListExports: ReadTables, ListExports on Table;
+                ListGlobalTables: ReadTables, ListGlobalTables on Table;
+                ListImports: ReadTables, ListImports on Table;
+                DescribeEndpoints: ReadCluster, DescribeEndpoints on Cluster;
+                DescribeLimits: ReadCluster, DescribeLimits on Cluster;
                 // Only gRPC has these.
-                DescribeRoutes: ReadTables,
-                SetTableCopies: ChangeTables,
-                ShareTable: ChangeTables,
-                DescribeCluster: ReadCluster,
-                ListRegions: ReadCluster,
-                VerifyPartition: ReadCluster,
-                AddRegion: ChangeCluster,
-                RemoveRegion: ChangeCluster,
-                Meet: ChangeCluster,
-                SetNodeState: ChangeCluster,
-                RemoveLostNodes: ChangeCluster,
-                SetClusterCopies: ChangeCluster,
-                SetThroughputEnforcement: ChangeCluster,
-                CreateKey: ChangeCluster,
-                ChangeKey: ChangeCluster,
-                ListKeys: ReadCluster,
-                RevokeCertificate: ChangeCluster,
-                RequireTls: ChangeCluster,
-                TrackExports: WriteItems,
+                DescribeRoutes: ReadTables, DescribeRoutes on Table;
+                SetTableCopies: ChangeTables, UpdateTable on Table;
+                ShareTable: ChangeTables, Replicate on Table;
+                DescribeCluster: ReadCluster, DescribeCluster on Cluster;
+                ListRegions: ReadCluster, ListRegions on Cluster;
+                VerifyPartition: ReadCluster, VerifyPartition on Cluster;
+                AddRegion: ChangeCluster, AddRegion on Cluster;
+                RemoveRegion: ChangeCluster, RemoveRegion on Cluster;
+                Meet: ChangeCluster, Replicate on Cluster;
+                SetNodeState: ChangeCluster, SetNodeState on Cluster;
+                RemoveLostNodes: ChangeCluster, RemoveLostNodes on Cluster;
+                SetClusterCopies: ChangeCluster, SetClusterCopies on Cluster;
+                SetThroughputEnforcement: ChangeCluster, SetThroughputEnforcement on Cluster;
+                CreateKey: ChangeCluster, ManageKeys on Cluster;
+                ChangeKey: ChangeCluster, ManageKeys on Cluster;
+                ListKeys: ReadCluster, ManageKeys on Cluster;
+                RevokeCertificate: ChangeCluster, ManageCertificates on Cluster;
+                RequireTls: ChangeCluster, ManageCertificates on Cluster;
+                TrackExports: WriteItems, BatchWriteItem on Table;
             }
         }
     };

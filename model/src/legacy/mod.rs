@@ -36,7 +36,7 @@ mod updates;
 
 use std::collections::BTreeMap;
 
-use crate::error::{Cause, Error, ErrorCode, Result};
+use crate::error::{Cause, Error, ErrorCode, Result, invalid_parameter as invalid};
 
 pub use conditions::{ComparisonOperator, Condition, ExpectedValue};
 pub use updates::{AttributeUpdate, UpdateAction};
@@ -163,9 +163,4 @@ pub fn refuse_mixing(legacy: &[(&str, bool)], expressions: &[(&str, bool)]) -> R
         "Can not use both expression and non-expression parameters in the same request: \
          Non-expression parameters: {{{legacy}}} Expression parameters: {{{expressions}}}"
     )))
-}
-
-/// Creates DynamoDB's error for an invalid parameter value.
-fn invalid(what: std::fmt::Arguments<'_>) -> Error {
-    Error::validation(format!("One or more parameter values were invalid: {what}"))
 }

@@ -101,11 +101,11 @@ impl Action {
     ];
 
     /// Finds an action while compiling, so that a misspelt name does not compile.
-    pub(super) const fn named(name: &str) -> Self {
+    pub(crate) const fn named(name: &str) -> Self {
         let mut at = 0;
         while !Self(at).name().as_bytes().eq_ignore_ascii_case(name.as_bytes()) {
             at += 1;
-            assert!(at < COUNT, "unknown action");
+            assert!(at <= Self::REPLICATE.0, "unknown action");
         }
         Self(at)
     }

@@ -1,6 +1,7 @@
-//! The permissions that each operation needs (S2).
+//! The permissions that a request needs (S2).
 //!
-//! The matches here have no default case, so a new operation does not compile without its action.
+//! By default, it needs the `permission` of its row in the table of operations, on each of its
+//! tables. This module has the requests whose needs depend on their keys or parameters.
 
 use std::slice::from_ref;
 
@@ -59,62 +60,6 @@ impl<'a> Need<'a> {
     }
 }
 
-impl OperationKind {
-    /// The permission for this operation on all items of a table, or on the cluster. Typed requests
-    /// and statements know their needs more exactly.
-    #[must_use]
-    pub fn need(self, table: Option<&str>) -> Need<'_> {
-        let name = table.unwrap_or("*");
-        let (table, stream, backup, cluster) = (
-            Resource::Table(name),
-            Resource::Stream(name),
-            Resource::Backup(name),
-            Resource::Cluster,
-        );
-        macro_rules! by_name {
-            ($($($kind:ident)+ => $resource:ident;)+ @ $($others:tt)*) => {
-                match self {
-                    $($(Self::$kind => (action!($kind), $resource),)+)+
-                    $($others)*
-                }
-            };
-        }
-        let (action, resource) = by_name! {
-            CreateTable DescribeTable ListTables UpdateTable DeleteTable PutItem GetItem UpdateItem
-            DeleteItem Query Scan BatchGetItem BatchWriteItem UpdateTimeToLive DescribeTimeToLive
-            TagResource UntagResource ListTagsOfResource PutResourcePolicy DeleteResourcePolicy
-            GetResourcePolicy DescribeContinuousBackups DescribeContributorInsights
-            DescribeKinesisStreamingDestination DescribeTableReplicaAutoScaling ListBackups
-            ListBulkOperations ListContributorInsights ListExports ListGlobalTables ListImports
-            TransactWriteItems TransactGetItems ExecuteStatement BatchExecuteStatement
-            ExecuteTransaction UpdateContinuousBackups CreateBackup RestoreTableToPointInTime
-            ExportTableToPointInTime DescribeExport ImportTable DescribeImport StartBulkPutItems
-            DescribeBulkOperation CancelBulkOperation UpdateContributorInsights => table;
-            DescribeBackup DeleteBackup RestoreTableFromBackup => backup;
-            ListStreams DescribeStream GetShardIterator GetRecords => stream;
-            DescribeEndpoints DescribeLimits DescribeCluster ListRegions VerifyPartition AddRegion
-            RemoveRegion SetNodeState RemoveLostNodes SetClusterCopies SetThroughputEnforcement
-            DeleteStoredBackups => cluster;
-            @
-            Self::CreateTableWithCopies => (action!(CreateTable), table),
-            Self::TrackExports => (action!(BatchWriteItem), table),
-            Self::SetTableCopies => (action!(UpdateTable), table),
-            Self::DescribeRoutes => (Action::DESCRIBE_ROUTES, table),
-            Self::VerifyBackup => (action!(DescribeBackup), backup),
-            Self::DescribeRestore => (action!(DescribeTable), table),
-            Self::ListStoredTables | Self::ListStoredClusters | Self::ListStoredBackups
-            | Self::VerifyStoredTable | Self::RestoreStoredTable | Self::RestoreStoredSettings
-                => (action!(RestoreCluster), cluster),
-            Self::Watch => (action!(GetRecords), stream),
-            Self::CreateKey | Self::ChangeKey | Self::ListKeys => (action!(ManageKeys), cluster),
-            Self::RevokeCertificate | Self::RequireTls => (action!(ManageCertificates), cluster),
-            Self::MergeItems | Self::ShareTable => (Action::REPLICATE, table),
-            Self::Meet => (Action::REPLICATE, cluster),
-        };
-        Need::new(action, resource)
-    }
-}
-
 impl Request {
     /// All permissions that the request needs. Only an invalid request has none.
     #[doc(hidden)]
@@ -148,32 +93,10 @@ impl Request {
             Self::RestoreTableFromBackup(it) => restore_needs(whole, &it.target_table_name),
             Self::RestoreTableToPointInTime(it) => restore_needs(whole, &it.target_table_name),
             Self::RestoreStoredSettings(_) => settings_needs(whole),
-            Self::UpdateContinuousBackups(_)
-            | Self::DescribeContinuousBackups(_)
-            | Self::CreateBackup(_)
-            | Self::DescribeBackup(_)
-            | Self::DeleteBackup(_)
-            | Self::ListBackups(_)
-            | Self::VerifyBackup(_)
-            | Self::DescribeRestore(_)
-            | Self::ListStoredTables(_)
-            | Self::RestoreStoredTable(_)
-            | Self::ListStoredClusters(_)
-            | Self::ListStoredBackups(_)
-            | Self::VerifyStoredTable(_)
-            | Self::DeleteStoredBackups(_)
-            | Self::CreateTable(_)
-            | Self::CreateTableWithCopies(_)
-            | Self::DescribeTable(_)
-            | Self::ListTables(_)
-            | Self::DeleteTable(_)
-            | Self::ListStreams(_)
-            | Self::DescribeStream(_)
-            | Self::GetShardIterator(_)
-            | Self::GetRecords(_)
-            | Self::UpdateTimeToLive(_)
-            | Self::DescribeTimeToLive(_)
-            | Self::MergeItems(_) => vec![whole],
+            _ => {
+                let others = self.table_names().into_iter().skip(1);
+                [whole].into_iter().chain(others.map(|name| self.kind().need(Some(name)))).collect()
+            }
         }
     }
 }

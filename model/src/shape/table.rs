@@ -610,6 +610,13 @@ static RESTORE_TABLE_TO_POINT_IN_TIME_INPUT: Shape = unbounded(Kind::Structure(&
     member("SSESpecificationOverride", &SSESPECIFICATION),
     member("VectorIndexOverride", &VECTOR_INDEX_LIST),
 ]));
+static TAG_RESOURCE_INPUT: Shape =
+    unbounded(Kind::Structure(&[member("ResourceArn", &TEXT), member("Tags", &TAG_LIST)]));
+static TAG_KEY_LIST: Shape = unbounded(Kind::List(&TEXT));
+static UNTAG_RESOURCE_INPUT: Shape =
+    unbounded(Kind::Structure(&[member("ResourceArn", &TEXT), member("TagKeys", &TAG_KEY_LIST)]));
+static LIST_TAGS_OF_RESOURCE_INPUT: Shape =
+    unbounded(Kind::Structure(&[member("ResourceArn", &TEXT), member("NextToken", &TEXT)]));
 static PARTIQL_STATEMENT: Shape = bounded(Kind::Text, 1, 8192);
 static PREPARED_STATEMENT_PARAMETERS: Shape = bounded(Kind::List(&VALUE), 1, i64::MAX);
 static PARTIQL_NEXT_TOKEN: Shape = bounded(Kind::Text, 1, 32768);
@@ -644,11 +651,6 @@ static BATCH_EXECUTE_STATEMENT_INPUT: Shape = unbounded(Kind::Structure(&[
     required("Statements", &PARTIQL_BATCH_REQUEST),
     member("ReturnConsumedCapacity", &RETURN_CONSUMED_CAPACITY),
 ]));
-static TAG_RESOURCE_INPUT: Shape =
-    unbounded(Kind::Structure(&[member("ResourceArn", &TEXT), member("Tags", &TAG_LIST)]));
-static TAG_KEY_LIST: Shape = unbounded(Kind::List(&TEXT));
-static UNTAG_RESOURCE_INPUT: Shape =
-    unbounded(Kind::Structure(&[member("ResourceArn", &TEXT), member("TagKeys", &TAG_KEY_LIST)]));
 static CONTRIBUTOR_INSIGHTS_ACTION: Shape = unbounded(Kind::Enum(&["ENABLE", "DISABLE"]));
 static CONTRIBUTOR_INSIGHTS_MODE: Shape =
     unbounded(Kind::Enum(&["ACCESSED_AND_THROTTLED_KEYS", "THROTTLED_KEYS"]));
@@ -753,8 +755,6 @@ static DESCRIBE_EXPORT_INPUT: Shape =
     unbounded(Kind::Structure(&[required("ExportArn", &STREAM_ARN)]));
 static DESCRIBE_IMPORT_INPUT: Shape =
     unbounded(Kind::Structure(&[required("ImportArn", &STREAM_ARN)]));
-static LIST_TAGS_OF_RESOURCE_INPUT: Shape =
-    unbounded(Kind::Structure(&[member("ResourceArn", &TEXT), member("NextToken", &TEXT)]));
 static GET_RESOURCE_POLICY_INPUT: Shape =
     unbounded(Kind::Structure(&[member("ResourceArn", &TEXT)]));
 static DESCRIBE_CONTRIBUTOR_INSIGHTS_INPUT: Shape = unbounded(Kind::Structure(&[
@@ -821,11 +821,12 @@ pub(super) fn request(operation: &str) -> Option<&'static Shape> {
         "ListBackups" => &LIST_BACKUPS_INPUT,
         "RestoreTableFromBackup" => &RESTORE_TABLE_FROM_BACKUP_INPUT,
         "RestoreTableToPointInTime" => &RESTORE_TABLE_TO_POINT_IN_TIME_INPUT,
+        "TagResource" => &TAG_RESOURCE_INPUT,
+        "UntagResource" => &UNTAG_RESOURCE_INPUT,
+        "ListTagsOfResource" => &LIST_TAGS_OF_RESOURCE_INPUT,
         "ExecuteStatement" => &EXECUTE_STATEMENT_INPUT,
         "ExecuteTransaction" => &EXECUTE_TRANSACTION_INPUT,
         "BatchExecuteStatement" => &BATCH_EXECUTE_STATEMENT_INPUT,
-        "TagResource" => &TAG_RESOURCE_INPUT,
-        "UntagResource" => &UNTAG_RESOURCE_INPUT,
         "UpdateContributorInsights" => &UPDATE_CONTRIBUTOR_INSIGHTS_INPUT,
         "ExportTableToPointInTime" => &EXPORT_TABLE_TO_POINT_IN_TIME_INPUT,
         "ImportTable" => &IMPORT_TABLE_INPUT,
@@ -834,7 +835,6 @@ pub(super) fn request(operation: &str) -> Option<&'static Shape> {
         "DescribeExport" => &DESCRIBE_EXPORT_INPUT,
         "DescribeImport" => &DESCRIBE_IMPORT_INPUT,
         "DescribeBulkOperation" => &CANCEL_BULK_OPERATION_INPUT,
-        "ListTagsOfResource" => &LIST_TAGS_OF_RESOURCE_INPUT,
         "GetResourcePolicy" => &GET_RESOURCE_POLICY_INPUT,
         "DescribeContributorInsights" => &DESCRIBE_CONTRIBUTOR_INSIGHTS_INPUT,
         "DescribeKinesisStreamingDestination" => &DESCRIBE_TABLE_INPUT,

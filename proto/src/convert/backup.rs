@@ -25,37 +25,6 @@ without_capacity! {
     RestoreStoredSettingsRequest => RestoreStoredSettingsResponse,
 }
 
-/// Converts between messages and types with the same fields, which have no literals outside of
-/// their crate. The field in square brackets is a list of such messages.
-macro_rules! convert_growing {
-    ($(
-        $typed:ident <-> $message:ident { $($field:ident),* } $([$list:ident])?
-    )*) => { $(
-        impl From<api::$typed> for v1::$message {
-            fn from(typed: api::$typed) -> Self {
-                Self {
-                    $($field: typed.$field,)*
-                    $($list: typed.$list.into_iter().map(Into::into).collect(),)?
-                }
-            }
-        }
-
-        impl TryFrom<v1::$message> for api::$typed {
-            type Error = Error;
-
-            fn try_from(message: v1::$message) -> Result<Self> {
-                let mut typed = Self::default();
-                $(typed.$field = message.$field;)*
-                $(
-                    let list = message.$list.into_iter().map(TryInto::try_into);
-                    typed.$list = list.collect::<Result<_>>()?;
-                )?
-                Ok(typed)
-            }
-        }
-    )* };
-}
-
 convert_growing! {
     UpdateContinuousBackups <-> UpdateContinuousBackupsRequest {
         table_name, enabled, recovery_days

@@ -6,7 +6,6 @@
 //! a hundred a second are sampled, however many arrive.
 
 pub(crate) mod history;
-pub(crate) mod insights;
 mod sample;
 
 use std::collections::BTreeMap;
@@ -16,6 +15,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use stator_catalog::indexes::entries_of;
+use stator_catalog::options::insights;
 use stator_consensus::NodeId;
 use stator_model::AttributeValue;
 use stator_model::key::{hash64, partition_prefix};

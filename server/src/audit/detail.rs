@@ -6,10 +6,13 @@ use stator_model::api::{
     Access, GlobalIndexUpdate, OperationKind, ReplicaUpdate, StreamSwitch, UpdateTable,
 };
 use stator_model::shape::{Document, Field};
+use stator_model::stream::table_arn;
 use stator_proto::policy::POLICY_BYTES_MAX;
 
 /// Each parameter has its own limit, so that a long one cannot hide the others.
 const PARAMETER_BYTES_MAX: usize = 1500;
+/// More elements do not fit into a parameter.
+const ELEMENTS_MAX: usize = 100;
 /// The longest description. A whole policy fits.
 pub(crate) const BYTES_MAX: usize = POLICY_BYTES_MAX + 200;
 
@@ -29,6 +32,15 @@ pub(crate) fn of_request(request: &Request) -> String {
         Request::UpdateContinuousBackups(it) => json!({"PointInTimeRecoverySpecification": {
             "PointInTimeRecoveryEnabled": it.enabled, "RecoveryPeriodInDays": it.recovery_days,
         }}),
+        Request::TagResource(it) => {
+            let tags = it.tags.iter().take(ELEMENTS_MAX);
+            let tags = tags.map(|(key, value)| json!({"Key": key, "Value": value}));
+            json!({"ResourceArn": table_arn(&it.table_name), "Tags": Value::from_iter(tags)})
+        }
+        Request::UntagResource(it) => {
+            let keys = Vec::from_iter(it.tag_keys.iter().take(ELEMENTS_MAX));
+            json!({"ResourceArn": table_arn(&it.table_name), "TagKeys": keys})
+        }
         Request::CreateBackup(it) => json!({"BackupName": it.backup_name}),
         Request::DeleteBackup(it) => json!({"BackupArn": it.backup_arn}),
         Request::RestoreTableFromBackup(it) => json!({
@@ -111,8 +123,6 @@ fn object(fields: &[Field<'_>]) -> Value {
 }
 
 fn to_json(document: &Document<'_>) -> Value {
-    /// More elements do not fit into a parameter.
-    const ELEMENTS_MAX: usize = 100;
     match document {
         Document::Boolean(it) => (*it).into(),
         Document::Number(it) => (*it).into(),

@@ -48,8 +48,6 @@ use stator_model::{Error, ErrorKind, Result};
 pub(crate) use self::plan::Planned;
 use self::records::{ArchiveRecord, Definition};
 pub(crate) use self::recovery::{recovery_not_enabled, table_not_found};
-#[cfg(feature = "server")]
-pub(crate) use self::restores::Source;
 pub(crate) use self::restores::failure_id;
 use self::store::BackupStore;
 use crate::clock::Clock;

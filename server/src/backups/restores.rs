@@ -1,8 +1,8 @@
 //! Starts and describes restores. A restore is a new table whose record names what to load.
 
-use serde_json::{Map, Value};
 use stator_backup::{Locator, StoreId, names};
 use stator_catalog::archives::Filling;
+use stator_catalog::options::TableOptions;
 use stator_catalog::records::TableRecord;
 use stator_catalog::settings::SettingsRecord;
 use stator_model::api::{
@@ -80,10 +80,10 @@ impl Source {
         let indexes = std::mem::take(&mut table.settings.indexes);
         table.settings = SettingsRecord { indexes, ..SettingsRecord::default() };
         table.deletion_protection = false;
-        let options = table.options.take().and_then(|json| serde_json::from_str(&json).ok());
-        table.options = options.map(|mut options: Map<_, _>| {
-            options.retain(|name, _| name != "tags" && name != "class");
-            Value::Object(options).to_string()
+        let options = TableOptions::of(table).ok().filter(|_| table.options.is_some());
+        table.options = options.and_then(|mut options| {
+            (options.tags, options.class) = Default::default();
+            options.to_json().ok()
         });
         self
     }

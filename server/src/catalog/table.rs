@@ -1,8 +1,6 @@
 //! A table as this node knows it from the catalog.
 
-use std::collections::BTreeMap;
-
-use serde::Deserialize;
+use stator_catalog::options::TableOptions;
 use stator_catalog::records::{
     CATALOG_GROUP, CATALOG_NAME, CATALOG_TABLE, PartitionRecord, TableRecord, catalog_schema,
 };
@@ -33,13 +31,8 @@ impl Table {
 
     /// Whether the table's tags allow strong reads of a global index over HTTP.
     pub(crate) fn has_opted_in(&self, index_name: &str) -> bool {
-        #[derive(Deserialize)]
-        struct Options {
-            tags: BTreeMap<String, String>,
-        }
-        let options = self.record.options.as_deref();
-        let options = options.and_then(|json| serde_json::from_str::<Options>(json).ok());
-        options.is_some_and(|options| index_tags::has_opted_in(&options.tags, index_name))
+        TableOptions::of(&self.record)
+            .is_ok_and(|it| index_tags::has_opted_in(&it.tags, index_name))
     }
 
     /// Returns the filter that hides expired items from reads. `None` if the table does not hide

@@ -4,8 +4,6 @@
 mod allowance;
 mod caller;
 mod pinned;
-#[cfg(feature = "server")]
-mod read_count;
 mod usage;
 
 use std::sync::Arc;
@@ -69,9 +67,6 @@ pub(crate) struct CallContext {
     allowance: Option<Arc<allowance::Allowance>>,
     /// Set if the caller's permissions may depend on the keys of tables.
     pinned: Option<Arc<pinned::PinnedTables>>,
-    /// Set if the caller asks how many items a statement reads.
-    #[cfg(feature = "server")]
-    read_count: Option<Arc<AtomicU64>>,
 }
 
 /// The partition for which a request was forwarded.
@@ -107,8 +102,6 @@ impl CallContext {
             meter: None,
             allowance: None,
             pinned: None,
-            #[cfg(feature = "server")]
-            read_count: None,
         }
     }
 

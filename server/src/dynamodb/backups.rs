@@ -1,6 +1,8 @@
 //! The operations on backups and point-in-time recovery. They have exceptions of their own.
 
 use serde_json::{Map, Value, json};
+use stator_catalog::options::TableOptions;
+use stator_catalog::options::restore::Overrides;
 use stator_model::api::{
     ContinuousBackupsAnswer, CreateBackup, DeleteBackup, DescribeBackup, DescribeContinuousBackups,
     ListBackups, OperationKind, Request, UpdateContinuousBackups,
@@ -11,12 +13,10 @@ use stator_model::{Error, Result};
 use super::capacity::seconds;
 use super::error::Refusal;
 use super::fields::Fields;
-use super::options::Options;
-use super::restores::{self, Overrides};
-use super::{Region, description};
+use super::{Region, description, options, restores};
+use crate::backups::Backups;
 use crate::backups::records::{BackupRecord, BackupState};
 use crate::context::CallContext;
-use crate::parts::NodeParts;
 
 /// A request about backups.
 #[derive(Debug)]
@@ -48,7 +48,7 @@ impl BackupCall {
             _ => return Ok(None),
         };
         request.validate()?;
-        Ok(Some(Self { request, overrides: Overrides::take(fields)? }))
+        Ok(Some(Self { request, overrides: restores::take_overrides(fields)? }))
     }
 
     /// Executes the request and writes the answer.
@@ -57,16 +57,15 @@ impl BackupCall {
     /// The operation fails.
     pub(super) async fn answer(
         &self,
-        node: &NodeParts,
+        backups: &Backups,
         region: Region<'_>,
         cx: &CallContext,
     ) -> Result<Vec<u8>, Refusal> {
-        Ok(self.run(node, region, cx).await.map_err(refusal)?.to_string().into_bytes())
+        Ok(self.run(backups, region, cx).await.map_err(refusal)?.to_string().into_bytes())
     }
 
-    async fn run(&self, node: &NodeParts, region: Region<'_>, cx: &CallContext) -> Result<Value> {
-        let backups = &node.backups;
-        let (source, target) = match &self.request {
+    async fn run(&self, backups: &Backups, region: Region<'_>, cx: &CallContext) -> Result<Value> {
+        let (mut source, target) = match &self.request {
             Request::UpdateContinuousBackups(it) => {
                 return Ok(recovery(&backups.update_continuous_backups(it, cx).await?));
             }
@@ -97,9 +96,10 @@ impl BackupCall {
             }
             other => return Err(super::operations::refused(other.operation())),
         };
-        let table = backups.start_restore(self.overrides.apply(source)?, target, cx).await?;
+        self.overrides.apply(&mut source.table)?;
+        let table = backups.start_restore(source, target, cx).await?;
         let mut written = description::describe(&table.describe());
-        Options::of(&table)?.describe(None, &mut written, node.clock.wall_ms());
+        options::describe(&TableOptions::of(&table)?, None, &mut written, table.created_ms);
         region.set_in_description(&mut written);
         restores::add_summary(&table, region, &mut written);
         Ok(json!({"TableDescription": written}))
@@ -191,8 +191,8 @@ fn source_table(backup: &BackupRecord, region: Region<'_>) -> Result<Value> {
     let record = backup.table.table()?;
     let mut table = record.describe();
     (table.item_count, table.size_bytes) = (backup.item_count, backup.size_bytes);
-    let (mut written, options) = (description::describe(&table), Options::of(&record)?);
-    options.describe(None, &mut written, backup.created_ms);
+    let (mut written, options) = (description::describe(&table), TableOptions::of(&record)?);
+    options::describe(&options, None, &mut written, backup.created_ms);
     region.set_in_description(&mut written);
     written["BillingMode"] =
         if options.is_on_demand() { "PAY_PER_REQUEST" } else { "PROVISIONED" }.into();

@@ -3,9 +3,8 @@
 //! moment later.
 
 use serde_json::Value;
+use stator_catalog::options::{OptionsChange, TableOptions};
 use stator_model::api::UpdateTable;
-
-use super::options::{Options, OptionsChange};
 
 /// The members of the description that DeleteTable returns.
 const OF_DELETED: [&str; 16] = [
@@ -45,7 +44,7 @@ fn remove(description: &mut Value, name: &str) {
 
 /// Adjusts a table description for CreateTable's answer: warm throughput is `UPDATING` if it was
 /// requested, and omitted otherwise.
-pub(super) fn create(description: &mut Value, options: &Options) {
+pub(super) fn create(description: &mut Value, options: &TableOptions) {
     for_each(description, |index, written| {
         if options.has_warm(index) {
             written["WarmThroughput"]["Status"] = "UPDATING".into();

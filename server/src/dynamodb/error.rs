@@ -55,20 +55,6 @@ impl Failure for Refusal {
     }
 }
 
-/// For callers that do not speak DynamoDB's API. Its own exceptions become a `ValidationException`.
-impl From<Refusal> for Error {
-    fn from(refusal: Refusal) -> Self {
-        match refusal {
-            Refusal::Error(error) => error,
-            Refusal::Serialization(message) => Self::validation(message),
-            Refusal::Named(_, message) | Refusal::Denied(Denial { message, .. }) => {
-                Self::validation(message)
-            }
-            Refusal::TooLarge => Self::validation("The request is longer than 16 MB"),
-        }
-    }
-}
-
 impl From<Denial> for Refusal {
     fn from(denial: Denial) -> Self {
         Self::Denied(denial)

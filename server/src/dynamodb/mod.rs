@@ -5,22 +5,18 @@
 //! HTTP/2, after the same admission control, and this module translates. A request takes these
 //! steps:
 //!
-//! 1. `reader` reads the body into a [`Document`](stator_model::shape::Document), guided by the
+//! 1. `reader` reads the body into a [`Document`], guided by the
 //!    generated shape of the operation ([`stator_model::shape`]). A value of the wrong JSON type
 //!    ends the request with a `SerializationException`.
 //! 2. [`check`] compares it with the bounds in the shape, and reports all violations together.
 //! 3. `typed` converts it to a request of [`stator_model::api`], with `items`, `legacy`,
-//!    `transactions` and `streams`. The call then passes the node's [`Entry`] once, under its own
-//!    name. `partiql` converts statements after that, when it has their table.
-//! 4. `table_call` does the operations on a table, which has settings and tags that the typed API
-//!    does not have. `tables` and `schema` read their parameters, and `changing` adjusts the table
-//!    description in the answer to a change.
-//!    `backups` and `restores` do the operations on backups, which show and change these settings.
-//!    `transfers` does exports, imports and bulk puts, and `insights` switches the sample of keys.
+//!    `transactions`, `streams` and `tags`. `partiql`, `insights` and `transfers` convert it to a
+//!    request of their feature. `table_call` and `backups` add the `options` of a table, which the
+//!    typed API does not have. `tables`, `schema` and `restores` read their parameters.
+//! 4. The call passes the node's [`Entry`] once, under its own name, and its handler serves it.
 //! 5. `answer`, `streams` and `description` write the answer as JSON, `error` an error.
-//!    `region` puts the client's region into its ARNs.
-//!
-//! `inside` takes these steps for gRPC and the console.
+//!    `region` puts the client's region into its ARNs, and `changing` adjusts the description of a
+//!    table in the answer to a change.
 //!
 //! `operations` lists which operations are supported, which report a disabled feature, and which
 //! are refused.
@@ -33,16 +29,13 @@ mod backups;
 mod capacity;
 mod changing;
 mod description;
-mod encryption;
 mod error;
 mod fields;
 mod fuzz;
-pub(crate) mod inside;
 mod insights;
 mod items;
 mod large;
 mod legacy;
-mod local_counts;
 mod operations;
 mod options;
 mod order;
@@ -66,9 +59,9 @@ mod typed;
 mod value;
 
 use serde_json::{Value, json};
-use stator_model::api::{Access, Answer, Memory, OperationKind, Request, ReturnConsumedCapacity};
+use stator_model::api::{Access, Answer, OperationKind, Request, ReturnConsumedCapacity};
 use stator_model::legacy::LegacyParameters;
-use stator_model::shape::check;
+use stator_model::shape::{Document, check};
 use stator_model::{Error, Result};
 use stator_proto::operation::Effect;
 
@@ -78,6 +71,7 @@ pub(crate) use self::error::Refusal;
 use self::fields::Fields;
 pub use self::fuzz::fuzz_request;
 use self::insights::InsightsCall;
+use self::partiql::JsonAnswer;
 use self::policies::PolicyCall;
 use self::region::GivenArn;
 pub(crate) use self::region::Region;
@@ -85,8 +79,12 @@ use self::table_call::TableCall;
 use self::transfers::TransferCall;
 use crate::audit::detail;
 use crate::context::CallContext;
-use crate::entry::{Action, Entry, Scope, Subject};
+use crate::entry::{Action, Entry, Scope};
 use crate::parts::NodeParts;
+use crate::statements::{
+    self, BatchExecuteStatement, ExecuteStatement, ExecuteTransaction, Statements,
+};
+use crate::tags::name_missing_arn;
 
 /// A parsed DynamoDB request.
 #[derive(Debug)]
@@ -101,6 +99,8 @@ pub(crate) struct Call {
     arns: TableArns,
     /// How the request named its stream, if it has one.
     stream: Option<GivenArn>,
+    /// How a request about tags named its table. The error for a missing table repeats it.
+    resource_arn: Option<Box<str>>,
     /// The parameters of a change, for the audit log.
     detail: String,
 }
@@ -127,9 +127,9 @@ enum Work {
     Transfer(Box<TransferCall>),
     Policy(PolicyCall),
     Insights(InsightsCall),
-    Statement(partiql::Execution),
-    Statements(partiql::Batch),
-    Transaction(partiql::Transaction),
+    Statement(ExecuteStatement),
+    Statements(BatchExecuteStatement),
+    Transaction(ExecuteTransaction),
 }
 
 impl Call {
@@ -153,6 +153,10 @@ impl Call {
         let mut fields = Fields::new(fields);
         let capacity = fields.text("ReturnConsumedCapacity");
         let capacity = capacity.and_then(|name| ReturnConsumedCapacity::from_name(&name));
+        let resource_arn = match fields.get("ResourceArn") {
+            Some(Document::Text(arn)) => Some(Box::from(&**arn)),
+            _ => None,
+        };
         let converted = match TransferCall::read(kind, &mut fields, body)? {
             Some(call) => Ok((Work::Transfer(call.into()), Default::default())),
             None => convert(kind, fields),
@@ -169,6 +173,7 @@ impl Call {
             capacity: capacity.unwrap_or_default(),
             arns,
             stream,
+            resource_arn,
             detail,
         })
     }
@@ -194,7 +199,7 @@ impl Call {
     }
 
     fn action(&self, body_bytes: usize) -> Action<'_> {
-        let about = |table| Scope::Other(Subject { table, ..Subject::default() });
+        let about = Scope::of_table;
         let scope = match &self.work {
             Work::Request(request) => return Action::of(request, body_bytes),
             Work::Constant(_) | Work::Endpoints => about(None),
@@ -207,19 +212,13 @@ impl Call {
             Work::Backup(call) => Scope::Request(&call.request),
             Work::Transfer(call) if call.table_name.is_none() => about(None),
             Work::Transfer(call) => Scope::Needs(call.needs(self.kind)),
-            Work::Insights(call) => match call.need_of_index(self.kind) {
-                Some(need) => Scope::Needs(vec![need]),
-                None => about(call.table_name.as_deref()),
-            },
+            Work::Insights(call) => call.scope(self.kind),
             Work::Policy(call) => about(Some(&call.table_name)),
-            Work::Statement(statement) => Scope::Needs(vec![statement.need()]),
-            Work::Statements(batch) => Scope::Needs(batch.needs()),
-            Work::Transaction(transaction) => Scope::Needs(transaction.needs()),
+            Work::Statement(it) => return Action::of_statements(it, body_bytes),
+            Work::Statements(it) => return Action::of_statements(it, body_bytes),
+            Work::Transaction(it) => return Action::of_statements(it, body_bytes),
         };
-        // A statement that writes may become an update.
-        let is_update = self.access() == Access::WriteItems;
-        let memory = if is_update { Memory::MessageTwice } else { self.kind.memory() };
-        Action { access: self.access(), memory, ..Action::new(self.kind, scope, body_bytes) }
+        Action::new(self.kind, scope, body_bytes)
     }
 
     /// Executes the request and writes the answer.
@@ -252,24 +251,29 @@ impl Call {
                 return Ok(json!({"Endpoints": [endpoint]}).to_string().into_bytes());
             }
             Work::Table(call) => {
-                return Box::pin(call.answer(operation, node, client.region, cx)).await;
+                Box::pin(call.answer(operation, &node.tables, client.region, cx)).await
             }
-            Work::Backup(call) => return Box::pin(call.answer(node, client.region, cx)).await,
+            Work::Backup(call) => {
+                return Box::pin(call.answer(&node.backups, client.region, cx)).await;
+            }
             Work::Transfer(call) => {
                 return Box::pin(call.answer(&node.backups, client.region, cx)).await;
             }
-            Work::Policy(call) => return Err(Box::pin(call.refusal(operation, node, cx)).await),
+            Work::Policy(call) => {
+                return Err(Box::pin(call.refusal(operation, &node.tables, cx)).await);
+            }
             Work::Request(request) => match serve(request, node, cx).await {
                 Ok(answer) => self.write(request, answer, node, client, cx).await,
-                Err(error) => Err(match &self.stream {
-                    Some(stream) => stream.restore_error(error),
-                    None => self.legacy.reword(error),
+                Err(error) => Err(match (&self.stream, &self.resource_arn) {
+                    (Some(stream), _) => stream.restore_error(error),
+                    (_, Some(arn)) => name_missing_arn(error, arn),
+                    _ => self.legacy.reword(error),
                 }),
             },
-            Work::Insights(call) => Box::pin(call.answer(node, cx)).await,
-            Work::Statement(statement) => Box::pin(statement.answer(node, cx)).await,
-            Work::Statements(batch) => Box::pin(batch.answer(node, cx)).await,
-            Work::Transaction(transaction) => Box::pin(transaction.answer(node, cx)).await,
+            Work::Insights(call) => Box::pin(call.answer(&node.tables, cx)).await,
+            Work::Statement(statement) => Box::pin(execute(statement, node, cx)).await,
+            Work::Statements(batch) => Box::pin(execute(batch, node, cx)).await,
+            Work::Transaction(transaction) => Box::pin(execute(transaction, node, cx)).await,
         };
         body.map_err(|error| error::worded(operation, error).into())
     }
@@ -310,31 +314,22 @@ impl Call {
 /// Serves a request. A filter on a secondary index follows DynamoDB's rules here, which differ from
 /// the typed API's.
 async fn serve(request: &Request, node: &NodeParts, cx: &CallContext) -> Result<Answer> {
-    let filters_index = match request {
-        Request::Scan(it) => it.index_name.is_some() && it.filter_expression.is_some(),
-        Request::Query(it) => it.index_name.is_some() && it.filter_expression.is_some(),
-        _ => false,
-    };
-    if filters_index {
-        return Box::pin(filter_index(request, node, cx)).await;
+    if statements::items::filters_index(request) {
+        return Box::pin(statements::items::serve(&node.service, request, cx)).await;
     }
     node.serve(request, cx).await
 }
 
-async fn filter_index(request: &Request, node: &NodeParts, cx: &CallContext) -> Result<Answer> {
-    if let Request::Scan(scan) = request
-        && let Ok(table) = node.service.table(&scan.table_name, cx).await
-        && let Some(scan) = scan.with_index_filter(table.schema())
-    {
-        return scan.filter(node.serve(&scan.unfiltered, cx).await?);
-    }
-    let answer = node.serve(request, cx).await?;
-    if let Request::Query(query) = request {
-        // Every other error of a query takes precedence, so this check comes after running it.
-        let table = node.service.table(&query.table_name, cx).await?;
-        query.check_index_filter(table.schema(), &table.global_indexes())?;
-    }
-    Ok(answer)
+/// Runs statements, and writes their answer.
+async fn execute(
+    request: &impl Statements<Answer: JsonAnswer>,
+    node: &NodeParts,
+    cx: &CallContext,
+) -> Result<Vec<u8>> {
+    let answer = request.run(&node.service, &node.admission, cx).await?;
+    let (bytes, consumed) = (answer.item_bytes(), cx.consumed_capacity());
+    let write = move || answer.write(&consumed).map_err(unwritable);
+    large::translate(&node.admission, bytes, write).await
 }
 
 /// Converts a failure to serialize the answer, such as an undecodable item, to an internal error.
@@ -386,10 +381,17 @@ fn convert_others(kind: OperationKind, mut fields: Fields<'_>) -> Result<Work> {
         return Ok(Work::Backup(call.into()));
     }
     match kind {
-        OperationKind::ExecuteStatement => partiql::Execution::read(fields).map(Work::Statement),
-        OperationKind::BatchExecuteStatement => partiql::Batch::read(fields).map(Work::Statements),
+        OperationKind::ExecuteStatement => {
+            ExecuteStatement::parse(partiql::input(fields)?).map(Work::Statement)
+        }
+        OperationKind::BatchExecuteStatement => {
+            let inputs = fields.structures("Statements").map(partiql::input);
+            BatchExecuteStatement::parse(inputs).map(Work::Statements)
+        }
         OperationKind::ExecuteTransaction => {
-            partiql::Transaction::read(fields).map(Work::Transaction)
+            let inputs = fields.structures("TransactStatements").map(partiql::input);
+            ExecuteTransaction::parse(inputs, fields.text("ClientRequestToken"))
+                .map(Work::Transaction)
         }
         OperationKind::DescribeEndpoints => Ok(Work::Endpoints),
         _ => typed::read(kind, fields).map(Work::Request),

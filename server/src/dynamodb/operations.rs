@@ -12,7 +12,7 @@ use stator_model::{Error, ErrorKind, Result};
 use super::policies;
 
 /// The prefix of the operation in `X-Amz-Target`.
-pub(super) const DYNAMODB: &str = "DynamoDB_20120810.";
+const DYNAMODB: &str = "DynamoDB_20120810.";
 const STREAMS: &str = "DynamoDBStreams_20120810.";
 
 /// Alternatives to refused operations.

@@ -1,287 +1,94 @@
-//! The settings of a table that Stator stores and returns: billing, capacity, table class,
-//! encryption, tags and insights. Only provisioned capacity (see `limits`) and [`index_tags`] can
-//! have an effect.
-//!
-//! The settings are stored as JSON in the table's catalog record (`TableRecord::options`), which
-//! only this module writes. Unknown fields are kept in `rest`, and missing ones get defaults, so
-//! that nodes of different versions can update the same record.
+//! Reads the options of a table from requests, and writes them into its description.
 
-mod change;
-mod restore;
+use serde_json::{Value, json};
+use stator_catalog::options::encryption::Encryption;
+use stator_catalog::options::{CLASSES, OptionsChange, TableOptions};
+use stator_model::{Error, Result, index_tags};
 
-use std::collections::{BTreeMap, BTreeSet};
+use super::capacity::{self, seconds};
+use super::fields::Fields;
+use super::schema::invalid;
 
-use serde::{Deserialize, Serialize};
-use serde_json::{Map, Value, json};
-use stator_catalog::records::TableRecord;
-use stator_model::{Error, ErrorKind, Result, index_tags};
-
-pub(super) use self::change::OptionsChange;
-use super::capacity::{Capacity, CapacityChange, CapacityOwner, seconds};
-use super::encryption;
-use super::schema;
-use super::tags::Tags;
-use crate::activity::insights::Switches;
-
-/// The stored options of a table. The default is on-demand billing.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default)]
-pub(super) struct Options {
-    table: Capacity,
-    /// The capacity of global indexes.
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    indexes: BTreeMap<String, Capacity>,
-    /// When the table last entered on-demand mode. `None` if its billing mode has never changed.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    on_demand_since_ms: Option<u64>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    class: Option<Class>,
-    /// The ARN of the table's KMS key. `None` with the default encryption.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    encryption_key: Option<String>,
-    #[serde(skip_serializing_if = "Tags::is_empty")]
-    pub(super) tags: Tags,
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    pub(super) insights: Switches,
-    /// Unknown JSON fields from newer versions of Stator, kept so that rewriting the record does
-    /// not lose them.
-    #[serde(flatten)]
-    rest: Map<String, Value>,
+/// Removes and parses the table-level options of a request.
+///
+/// # Errors
+/// `ValidationException` if a value is invalid.
+pub(super) fn take(fields: &mut Fields<'_>) -> Result<OptionsChange> {
+    let encryption = take_encryption(fields)?;
+    let class = fields.text("TableClass");
+    let is_known = |class: &String| CLASSES.contains(&class.as_str());
+    if class.as_ref().is_some_and(|class| !is_known(class)) {
+        return Err(Error::validation(format!(
+            "Invalid table-class parameter provided. Please try again with a valid table-class value: [{}].",
+            CLASSES.join(", ")
+        )));
+    }
+    let billing = fields.text("BillingMode");
+    let on_demand = billing.map(|mode| mode == "PAY_PER_REQUEST");
+    let table = capacity::take(fields);
+    Ok(OptionsChange { on_demand, table, class, encryption, ..OptionsChange::default() })
 }
 
-/// A table class that was set.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-struct Class {
-    name: String,
-    /// When the table class was last changed. `None` if it was set at creation.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    changed_ms: Option<u64>,
-    /// Unknown JSON fields from newer versions of Stator, kept so that rewriting the record does
-    /// not lose them.
-    #[serde(flatten)]
-    rest: Map<String, Value>,
+/// Removes and parses the request's `SSESpecification`, if it has one.
+///
+/// # Errors
+/// `ValidationException` if its fields contradict each other, or if `SSEType` is `AES256`.
+fn take_encryption(fields: &mut Fields<'_>) -> Result<Option<Encryption>> {
+    let Some(mut specification) = fields.structure("SSESpecification") else { return Ok(None) };
+    let is_enabled = specification.boolean("Enabled").unwrap_or_default();
+    let is_old = specification.text_is("SSEType", "AES256");
+    let (has_type, key) = (specification.has("SSEType"), specification.text("KMSMasterKeyId"));
+    let problem = match (is_enabled, has_type, &key) {
+        (false, true, _) => "SSEType can not be specified if Enabled is false",
+        (false, false, Some(_)) => "KMSMasterKeyId can not be specified if Enabled is false",
+        (true, ..) if is_old => "SSEType AES256 is not supported",
+        (true, false, Some(_)) => "SSEType KMS is required if KMSMasterKeyId is specified",
+        (true, ..) => return Ok(Some(Encryption::Kms(key))),
+        (false, ..) => return Ok(Some(Encryption::Default)),
+    };
+    Err(invalid(problem))
 }
 
-fn invalid<T>(problem: std::fmt::Arguments<'_>) -> Result<T> {
-    Err(schema::invalid(problem))
-}
-
-const NOT_ON_DEMAND: &str = "Neither ReadCapacityUnits nor WriteCapacityUnits can be specified";
-
-/// The reads per second of a partition in DynamoDB. A write counts as three reads.
-const PARTITION_READ_UNITS: u64 = 3000;
-const CLASSES: [&str; 2] = ["STANDARD", "STANDARD_INFREQUENT_ACCESS"];
-
-impl Options {
-    /// The options in a table's record.
-    ///
-    /// # Errors
-    /// `InternalServerError` if the stored JSON is invalid.
-    pub(super) fn of(record: &TableRecord) -> Result<Self> {
-        let Some(json) = &record.options else { return Ok(Self::default()) };
-        serde_json::from_str(json).map_err(|error| {
-            Error::internal(format!(
-                "the options of the table {} are invalid: {error}",
-                record.name
-            ))
-        })
-    }
-
-    /// Encodes the options for a table's record.
-    ///
-    /// # Errors
-    /// Serialization fails, which cannot happen with these field types.
-    pub(super) fn to_json(&self) -> Result<String> {
-        serde_json::to_string(self).map_err(|error| Error::internal(error.to_string()))
-    }
-
-    /// Returns the options after a change. `indexes` are the table's global indexes after it.
-    ///
-    /// # Errors
-    /// `ValidationException` if the change is invalid for the table's current options.
-    /// `ResourceNotFoundException` if it names an unknown index.
-    pub(super) fn with(
-        &self,
-        change: &OptionsChange,
-        record: &TableRecord,
-        indexes: &BTreeSet<String>,
-        now_ms: u64,
-    ) -> Result<Self> {
-        let was_on_demand = self.is_on_demand();
-        let on_demand = change.on_demand.unwrap_or(was_on_demand);
-        if on_demand && change.table.provisioned.is_some() {
-            return invalid(format_args!("{NOT_ON_DEMAND} when BillingMode is PAY_PER_REQUEST"));
-        }
-        let provisioned =
-            change.table.provisioned.or(self.table.provisioned).filter(|_| !on_demand);
-        if change.indexes.is_empty() {
-            change.table.check_changes(self.table.provisioned, CapacityOwner::Table)?;
-        }
-        let owner = (false, CapacityOwner::Table);
-        let table = self.table.with(&change.table, provisioned, owner, now_ms)?;
-        let mut new = Self { table, ..self.clone() };
-        if was_on_demand != on_demand {
-            // A table that started in on-demand mode uses its creation time.
-            let before = self.on_demand_since_ms.unwrap_or(record.created_ms);
-            new.on_demand_since_ms = Some(if on_demand { now_ms } else { before });
-        }
-        if let Some(name) = change.indexes.keys().find(|name| !indexes.contains(*name)) {
-            if record.key_schema.local_index(name).is_some() {
-                return Err(Error::validation(format!(
-                    "Cannot update an index that is not a GlobalSecondaryIndex: {name}"
-                )));
-            }
-            let text =
-                format!("Requested resource not found: Index {name} for table {}", record.name);
-            return Err(Error::new(ErrorKind::ResourceNotFound, text));
-        }
-        let lacks_units = |name: &&String| {
-            let requested = change.indexes.get(*name).and_then(|change| change.provisioned);
-            let old = self.index(name).provisioned;
-            !change.new_indexes.contains(*name) && requested.or(old).is_none()
-        };
-        let lacking = indexes.iter().filter(|name| !on_demand && lacks_units(name));
-        let lacking: Vec<&str> = lacking.map(String::as_str).collect();
-        if !lacking.is_empty() {
-            let lacking = lacking.join(",");
-            return invalid(format_args!(
-                "ProvisionedThroughput must be specified for index: {lacking}"
-            ));
-        }
-        new.indexes = BTreeMap::new();
-        for name in indexes {
-            let capacity = self.index_with(name, change, on_demand, now_ms)?;
-            new.indexes.insert(name.clone(), capacity);
-        }
-        if let Some(name) = &change.class {
-            let is_same = new.class.as_ref().map_or(CLASSES[0], |class| &class.name) == name;
-            if !is_same {
-                let rest = new.class.take().map(|class| class.rest).unwrap_or_default();
-                new.class = Some(Class { name: name.clone(), changed_ms: Some(now_ms), rest });
+/// Adds the options to the description of a table. `created_ms` is `None` if the table was not
+/// on demand when it was created, or is being created.
+pub(super) fn describe(
+    options: &TableOptions,
+    created_ms: Option<u64>,
+    written: &mut Value,
+    now_ms: u64,
+) {
+    capacity::describe(&options.table, written, now_ms);
+    // A table that was always provisioned has no `BillingModeSummary`.
+    if options.is_on_demand() || options.on_demand_since_ms.is_some() {
+        let mode = if options.is_on_demand() { "PAY_PER_REQUEST" } else { "PROVISIONED" };
+        // DynamoDB reports the mode in two members.
+        for (summary, member) in [
+            ("BillingModeSummary", "BillingMode"),
+            ("TableThroughputModeSummary", "TableThroughputMode"),
+        ] {
+            written[summary] = json!({ member: mode });
+            if let Some(since) = options.on_demand_since_ms.or(created_ms) {
+                written[summary]["LastUpdateToPayPerRequestDateTime"] = seconds(since);
             }
         }
-        if let Some(encryption) = &change.encryption {
-            new.encryption_key = encryption.key_after(self.encryption_key.as_deref())?;
-        }
-        Ok(new)
     }
-
-    /// The capacity of an index after a change.
-    fn index_with(
-        &self,
-        name: &str,
-        change: &OptionsChange,
-        on_demand: bool,
-        now_ms: u64,
-    ) -> Result<Capacity> {
-        let is_new = change.new_indexes.contains(name);
-        let old = if is_new { Capacity::default() } else { self.index(name) };
-        let Some(requested) = change.indexes.get(name) else {
-            let provisioned = old.provisioned.filter(|_| !on_demand);
-            let owner = (is_new, CapacityOwner::Index(name));
-            return old.with(&CapacityChange::default(), provisioned, owner, now_ms);
-        };
-        let has_units = requested.provisioned.is_some();
-        if on_demand && !is_new && (has_units || *requested == CapacityChange::default()) {
-            return invalid(format_args!(
-                "The only Updates for index: {name} when TableThroughputMode is PAY_PER_REQUEST can be to \
-                 OnDemandThroughput, WarmThroughput"
-            ));
+    if let Some(class) = &options.class {
+        let mut summary = json!({"TableClass": class.name});
+        if let Some(ms) = class.changed_ms {
+            summary["LastUpdateDateTime"] = seconds(ms);
         }
-        if on_demand && has_units {
-            return invalid(format_args!(
-                "{NOT_ON_DEMAND} for index: {name} when BillingMode is PAY_PER_REQUEST"
-            ));
-        }
-        let provisioned = requested.provisioned.or(old.provisioned).filter(|_| !on_demand);
-        if !on_demand && provisioned.is_none() {
-            return invalid(format_args!(
-                "Both ReadCapacityUnits and WriteCapacityUnits must be specified for index: {name}"
-            ));
-        }
-        requested.check_changes(old.provisioned, CapacityOwner::Index(name))?;
-        old.with(requested, provisioned, (is_new, CapacityOwner::Index(name)), now_ms)
+        written["TableClassSummary"] = summary;
     }
-
-    /// Returns the options that UpdateTable's answer shows. As in DynamoDB, most still have their
-    /// values from before the change.
-    pub(super) fn while_changing(&self, old: &Self, change: &OptionsChange, now_ms: u64) -> Self {
-        let mut shown = self.clone();
-        shown.table = self.table.while_changing(&old.table, &change.table, now_ms);
-        for (name, requested) in &change.indexes {
-            let place = shown.indexes.get_mut(name).filter(|_| !change.new_indexes.contains(name));
-            if let Some(capacity) = place {
-                *capacity = capacity.while_changing(&old.index(name), requested, now_ms);
-            }
-        }
-        if self.is_on_demand() {
-            shown.on_demand_since_ms = old.on_demand_since_ms;
-        }
-        shown.class.clone_from(&old.class);
-        shown.encryption_key = shown.encryption_key.or_else(|| old.encryption_key.clone());
-        shown
+    if let Some(key) = &options.encryption_key {
+        written["SSEDescription"] =
+            json!({"Status": "ENABLED", "SSEType": "KMS", "KMSMasterKeyArn": key});
     }
-
-    /// How many partitions DynamoDB creates a provisioned table with.
-    pub(super) fn first_partitions(&self) -> Option<u32> {
-        let [read, write] = self.table.provisioned?.map(i64::unsigned_abs);
-        let partitions = (read + 3 * write).div_ceil(PARTITION_READ_UNITS).max(1);
-        Some(u32::try_from(partitions).unwrap_or(u32::MAX))
-    }
-
-    pub(super) const fn is_on_demand(&self) -> bool {
-        self.table.provisioned.is_none()
-    }
-
-    /// Whether warm throughput was asked for, for the table or an index.
-    pub(super) fn has_warm(&self, index: Option<&str>) -> bool {
-        index
-            .map_or(Some(&self.table), |name| self.indexes.get(name))
-            .is_some_and(Capacity::has_warm)
-    }
-
-    /// Returns the capacity of an index, or the table's provisioned capacity if none is stored for
-    /// the index.
-    fn index(&self, name: &str) -> Capacity {
-        let of_table = || Capacity::provisioned(self.table.provisioned);
-        self.indexes.get(name).cloned().unwrap_or_else(of_table)
-    }
-
-    /// Adds the options to the description of a table. `created_ms` is `None` if the table was not
-    /// on demand when it was created, or is being created.
-    pub(super) fn describe(&self, created_ms: Option<u64>, written: &mut Value, now_ms: u64) {
-        self.table.describe(written, now_ms);
-        // A table that was always provisioned has no `BillingModeSummary`.
-        if self.is_on_demand() || self.on_demand_since_ms.is_some() {
-            let mode = if self.is_on_demand() { "PAY_PER_REQUEST" } else { "PROVISIONED" };
-            // DynamoDB reports the mode in two members.
-            for (summary, member) in [
-                ("BillingModeSummary", "BillingMode"),
-                ("TableThroughputModeSummary", "TableThroughputMode"),
-            ] {
-                written[summary] = json!({ member: mode });
-                if let Some(since) = self.on_demand_since_ms.or(created_ms) {
-                    written[summary]["LastUpdateToPayPerRequestDateTime"] = seconds(since);
-                }
-            }
-        }
-        if let Some(class) = &self.class {
-            let mut summary = json!({"TableClass": class.name});
-            if let Some(ms) = class.changed_ms {
-                summary["LastUpdateDateTime"] = seconds(ms);
-            }
-            written["TableClassSummary"] = summary;
-        }
-        if let Some(key) = &self.encryption_key {
-            written["SSEDescription"] = encryption::describe(key);
-        }
-        let indexes = written.get_mut("GlobalSecondaryIndexes").and_then(Value::as_array_mut);
-        for index in indexes.into_iter().flatten() {
-            let name = index["IndexName"].as_str().unwrap_or_default().to_owned();
-            self.index(&name).describe(index, now_ms);
-            if index_tags::has_opted_in(&self.tags, &name) {
-                index["StatorConsistentRead"] = true.into();
-            }
+    let indexes = written.get_mut("GlobalSecondaryIndexes").and_then(Value::as_array_mut);
+    for index in indexes.into_iter().flatten() {
+        let name = index["IndexName"].as_str().unwrap_or_default().to_owned();
+        capacity::describe(&options.index(&name), index, now_ms);
+        if index_tags::has_opted_in(&options.tags, &name) {
+            index["StatorConsistentRead"] = true.into();
         }
     }
 }

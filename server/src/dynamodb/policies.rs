@@ -8,7 +8,8 @@ use super::error::Refusal;
 use super::fields::Fields;
 use super::{operations, tags};
 use crate::context::CallContext;
-use crate::parts::NodeParts;
+use crate::tables::TableOperations;
+use crate::tags::not_found;
 
 pub(super) const GET: &str = "GetResourcePolicy";
 /// The operations that are refused once their table is found.
@@ -24,8 +25,7 @@ pub(super) struct PolicyCall {
 
 impl PolicyCall {
     pub(super) fn read(fields: &mut Fields<'_>) -> Result<Self> {
-        tags::require_arn(fields)?;
-        let arn = fields.text("ResourceArn").unwrap_or_default();
+        let arn = tags::take_arn(fields)?;
         let (table_name, is_of_stream) = tags::table_of(&arn)?;
         Ok(Self { table_name, arn, is_of_stream })
     }
@@ -34,17 +34,15 @@ impl PolicyCall {
     pub(super) async fn refusal(
         &self,
         operation: &str,
-        node: &NodeParts,
+        tables: &TableOperations,
         cx: &CallContext,
     ) -> Refusal {
         let has_stream = |table: &TableRecord| {
             table.settings.streams.iter().any(|it| self.arn.ends_with(&label(it.begun_ms)))
         };
-        match node.tables.existing_table(&self.table_name, cx).await {
+        match tables.existing_table(&self.table_name, cx).await {
             Err(error) => error.into(),
-            Ok(table) if self.is_of_stream && !has_stream(&table) => {
-                tags::not_found(&self.arn).into()
-            }
+            Ok(table) if self.is_of_stream && !has_stream(&table) => not_found(&self.arn).into(),
             Ok(_) if operation == GET => {
                 let text = "Resource-based policy not found for the provided ResourceArn";
                 Refusal::Named("PolicyNotFoundException", format!("{text}: {}", self.arn))

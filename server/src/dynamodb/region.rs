@@ -5,12 +5,11 @@
 //! module converts in both directions, so that nodes of all versions understand forwarded requests.
 
 use serde_json::Value;
+use stator_catalog::options::encryption::OWN_ACCOUNT;
 use stator_model::Error;
 use stator_model::api::{Answer, Request};
 use stator_model::error::ErrorCode;
 use stator_model::stream::{split_arn, table_arn};
-
-use super::encryption::OWN_ACCOUNT;
 
 /// The region of a request that is not signed for one of AWS's.
 const FALLBACK: &str = "us-east-1";

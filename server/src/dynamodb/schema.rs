@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+pub(super) use stator_model::error::invalid_parameter as invalid;
 use stator_model::limits::INDEX_KEY_ATTRIBUTES_MAX;
 use stator_model::schema::{
     GlobalIndex, IndexProjection, KeyAttribute, KeySchema, KeyType, LocalIndex, MoreKeys,
@@ -9,10 +10,6 @@ use stator_model::schema::{
 use stator_model::{Error, Result};
 
 use super::fields::Fields;
-
-pub(super) fn invalid(problem: impl std::fmt::Display) -> Error {
-    Error::validation(format!("One or more parameter values were invalid: {problem}"))
-}
 
 fn invalid_schema(problem: &str) -> Error {
     Error::validation(format!("Invalid KeySchema: {problem}"))

@@ -1,18 +1,18 @@
 //! Requests about tables.
 //!
-//! Each becomes a request of the typed API, plus [options](super::options) for the settings that
+//! Each becomes a request of the typed API, plus [options] for the settings that
 //! only DynamoDB's API has. A request that needs a feature which Stator does not have is refused.
 
 use std::collections::BTreeSet;
 
+use stator_catalog::options::{OptionsChange, TableOptions};
 use stator_model::api::{CreateTable, GlobalIndexUpdate, ListTables, StreamSwitch, UpdateTable};
 use stator_model::schema::StreamView;
 use stator_model::{Error, ErrorKind, Result};
 
 use super::fields::Fields;
-use super::options::{Options, OptionsChange};
 use super::schema::{Definitions, first_duplicate, invalid};
-use super::{replica_updates, tags};
+use super::{capacity, options, replica_updates, tags};
 
 /// UpdateTable parameters that must be the only change in a request, each with its name in error
 /// messages.
@@ -59,9 +59,9 @@ fn refuse_unsupported(fields: &mut Fields<'_>) -> Result<()> {
     }
 }
 
-pub(super) fn create_table(fields: &mut Fields<'_>) -> Result<(CreateTable, Options)> {
+pub(super) fn create_table(fields: &mut Fields<'_>) -> Result<(CreateTable, TableOptions)> {
     refuse_unsupported(fields)?;
-    let mut options = OptionsChange::take(fields)?;
+    let mut options = options::take(fields)?;
     options.check_billing()?;
     let mut definitions = Definitions::take(fields)?;
     let table_name = fields.table_name();
@@ -89,7 +89,7 @@ pub(super) fn create_table(fields: &mut Fields<'_>) -> Result<(CreateTable, Opti
     let mut global_indexes = Vec::new();
     for mut index in fields.structures("GlobalSecondaryIndexes") {
         let name = index.text("IndexName").unwrap_or_default();
-        options.add_index(&name, &mut index, true)?;
+        options.add_index(&name, capacity::take_of_index(&mut index), true)?;
         let index = definitions.global_index(name, &mut index)?;
         check_name(&index.name)?;
         global_indexes.push(index);
@@ -199,13 +199,13 @@ pub(super) fn update_table(fields: &mut Fields<'_>) -> Result<(UpdateTable, Opti
     let [changes_units, changes_warm, changes_stream, has_definitions] =
         ["ProvisionedThroughput", "WarmThroughput", "StreamSpecification", "AttributeDefinitions"]
             .map(|name| fields.has(name));
-    let mut options = OptionsChange::take(fields)?;
+    let mut options = options::take(fields)?;
     options.check_update()?;
     let mut definitions = Definitions::take(fields)?;
     let mut indexes = Vec::new();
     for (action, name, mut index) in index_actions(fields)? {
         match action {
-            "Update" => options.add_index(&name, &mut index, false)?,
+            "Update" => options.add_index(&name, capacity::take_of_index(&mut index), false)?,
             "Create" if changes_warm => {
                 return Err(invalid(
                     "Create global secondary index cannot be specified when updating WarmThroughput",
@@ -217,7 +217,7 @@ pub(super) fn update_table(fields: &mut Fields<'_>) -> Result<(UpdateTable, Opti
                 )));
             }
             "Create" => {
-                options.add_index(&name, &mut index, true)?;
+                options.add_index(&name, capacity::take_of_index(&mut index), true)?;
                 indexes
                     .push(GlobalIndexUpdate::Create(definitions.global_index(name, &mut index)?));
             }

@@ -1,19 +1,29 @@
 //! Tags of tables, and the ARNs by which the operations on tags name a table.
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use stator_model::api::DescribeTable;
-use stator_model::{Error, ErrorKind, Result};
+use stator_model::api::tags::{check_count, check_keys, check_tag, require_tags};
+use stator_model::api::{DescribeTable, ListTagsOfResource, TagResource, Tags, UntagResource};
+use stator_model::{Error, Result};
 
 use super::fields::Fields;
+use crate::tags::not_found;
 
-/// The maximum number of tags of a table.
-pub(super) const TAGS_MAX: usize = 50;
-const KEY_CHARS_MAX: usize = 128;
-const VALUE_CHARS_MAX: usize = 256;
+pub(super) fn tag_resource(mut fields: Fields<'_>) -> Result<TagResource> {
+    let arn = take_arn(&mut fields)?;
+    let tags = take(&mut fields)?;
+    require_tags(&tags)?;
+    Ok(TagResource::new(tagged_table(&arn)?, tags))
+}
 
-/// The tags of a table.
-pub(super) type Tags = BTreeMap<String, String>;
+pub(super) fn untag_resource(mut fields: Fields<'_>) -> Result<UntagResource> {
+    let arn = take_arn(&mut fields)?;
+    let keys = fields.texts("TagKeys");
+    check_keys(&keys)?;
+    Ok(UntagResource::new(tagged_table(&arn)?, keys))
+}
+
+pub(super) fn list_tags(mut fields: Fields<'_>) -> Result<ListTagsOfResource> {
+    Ok(ListTagsOfResource::new(tagged_table(&take_arn(&mut fields)?)?))
+}
 
 /// Takes the tags of a request.
 ///
@@ -23,12 +33,8 @@ pub(super) fn take(fields: &mut Fields<'_>) -> Result<Tags> {
     let mut tags = Tags::new();
     for mut tag in fields.structures("Tags") {
         let (key, value) = (tag.text("Key"), tag.text("Value"));
-        let key = key.ok_or_else(|| invalid("Key", "null"))?;
-        check_key(&key)?;
-        let value = value.ok_or_else(|| invalid("Value", "null"))?;
-        if !is_valid(&value, VALUE_CHARS_MAX) {
-            return Err(invalid("Value", &value));
-        }
+        check_tag(key.as_deref(), value.as_deref())?;
+        let (key, value) = key.zip(value).unwrap_or_default();
         if tags.insert(key.clone(), value).is_some() {
             return Err(Error::validation(format!(
                 "Duplicate Tag Keys provided as input: Duplicate Tag Key found {key}"
@@ -39,83 +45,27 @@ pub(super) fn take(fields: &mut Fields<'_>) -> Result<Tags> {
     Ok(tags)
 }
 
-/// Takes the keys of tags to delete.
-///
-/// # Errors
-/// `ValidationException` if a key is invalid, or if there are no keys or too many.
-pub(super) fn take_keys(fields: &mut Fields<'_>) -> Result<BTreeSet<String>> {
-    let keys = fields.texts("TagKeys");
-    if keys.is_empty() {
-        return Err(Error::validation("Atleast one Tag Key needs to be provided as Input."));
-    }
-    check_count(keys.len())?;
-    keys.iter().try_for_each(|key| check_key(key))?;
-    Ok(keys.into_iter().collect())
+/// Takes `ResourceArn`. DynamoDB checks its form later, after the tags.
+pub(super) fn take_arn(fields: &mut Fields<'_>) -> Result<String> {
+    let arn = fields.text("ResourceArn").filter(|arn| !arn.is_empty());
+    arn.ok_or_else(|| Error::validation("Invalid TableArn"))
 }
 
-/// Refuses more tags than a table can have.
-pub(super) fn check_count(count: usize) -> Result<()> {
-    if count > TAGS_MAX {
-        let text = "Number of Tags exceed the current limit for the provided ResourceArn";
-        return Err(Error::validation(text));
-    }
-    Ok(())
-}
-
-fn invalid(part: &str, text: &str) -> Error {
-    Error::validation(format!("The Tag {part} provided is invalid, {part}: {text}"))
-}
-
-fn check_key(key: &str) -> Result<()> {
-    if key.starts_with("aws:") {
-        let text = format!("Tag Key cannot be prefixed with aws:, Key: {key}");
-        return Err(Error::validation(text));
-    }
-    if key.is_empty() || !is_valid(key, KEY_CHARS_MAX) {
-        return Err(invalid("Key", key));
-    }
-    Ok(())
-}
-
-/// Whether a tag may contain this text: letters and digits of any script, spaces, and some other
-/// characters.
-fn is_valid(text: &str, chars_max: usize) -> bool {
-    let in_tag = |c: char| c.is_alphanumeric() || c.is_whitespace() || "+-=._:/@".contains(c);
-    text.chars().count() <= chars_max && text.chars().all(in_tag)
-}
-
-/// Refuses a request without `ResourceArn`. [`take_arn`] checks the ARN itself, after the tags.
-pub(super) fn require_arn(fields: &Fields<'_>) -> Result<()> {
-    if !fields.has("ResourceArn") || fields.text_is("ResourceArn", "") {
-        return Err(Error::validation("Invalid TableArn"));
-    }
-    Ok(())
-}
-
-/// Takes `ResourceArn`, and returns it with the name of the table.
-///
-/// # Errors
-/// `ValidationException` if it is not the ARN of a table or stream, `ResourceNotFoundException` if
-/// no table can have that name.
-pub(super) fn take_arn(fields: &mut Fields<'_>) -> Result<(String, String)> {
-    require_arn(fields)?;
-    let arn = fields.text("ResourceArn").unwrap_or_default();
-    match table_of(&arn)? {
+fn tagged_table(arn: &str) -> Result<String> {
+    match table_of(arn)? {
         // Streams have no tags of their own.
-        (_, true) => Err(not_found(&arn)),
-        (table_name, false) => Ok((table_name, arn)),
+        (_, true) => Err(not_found(arn)),
+        (table_name, false) => Ok(table_name),
     }
 }
 
 /// Returns the name of the table in an ARN, and whether the ARN is that of a stream.
 ///
 /// # Errors
-/// As [`take_arn`].
+/// `ValidationException` if it is not the ARN of a table or stream, `ResourceNotFoundException` if
+/// no table can have that name.
 pub(super) fn table_of(arn: &str) -> Result<(String, bool)> {
-    let invalid = |problem: &str| {
-        let text = format!("One or more parameter values were invalid: {problem}: {arn}");
-        Err(Error::validation(text))
-    };
+    let invalid = |problem: &str| Err(super::schema::invalid(format_args!("{problem}: {arn}")));
     if !arn.starts_with("arn:") {
         return invalid("ARNs must start with 'arn:'");
     }
@@ -133,10 +83,4 @@ pub(super) fn table_of(arn: &str) -> Result<(String, bool)> {
         ),
         _ => invalid("Provided Arn is not a DynamoDB resource arn"),
     }
-}
-
-/// The error for the ARN of a table that does not exist.
-pub(super) fn not_found(arn: &str) -> Error {
-    let text = format!("Requested resource not found: ResourceArn: {arn} not found");
-    Error::new(ErrorKind::ResourceNotFound, text)
 }

@@ -13,6 +13,7 @@ pub(super) mod reads;
 mod regions;
 mod streams;
 pub(super) mod tables;
+mod tags;
 mod transactions;
 mod translation;
 

@@ -11,7 +11,7 @@ use super::answer::{
 };
 use super::fields::Fields;
 use super::transactions::{self, TransactionBody};
-use super::{items, operations, streams, tables};
+use super::{items, operations, streams, tables, tags};
 
 /// Converts the fields of a request.
 pub(super) fn read(kind: OperationKind, mut fields: Fields<'_>) -> Result<Request> {
@@ -30,6 +30,9 @@ pub(super) fn read(kind: OperationKind, mut fields: Fields<'_>) -> Result<Reques
         Kind::ListTables => tables::list_tables(fields).into(),
         Kind::UpdateTimeToLive => update_time_to_live(fields).into(),
         Kind::DescribeTimeToLive => DescribeTimeToLive { table_name: fields.table_name() }.into(),
+        Kind::TagResource => tags::tag_resource(fields)?.into(),
+        Kind::UntagResource => tags::untag_resource(fields)?.into(),
+        Kind::ListTagsOfResource => tags::list_tags(fields)?.into(),
         Kind::ListStreams => streams::list_streams(fields).into(),
         Kind::DescribeStream => streams::describe_stream(fields)?.into(),
         Kind::GetShardIterator => streams::get_shard_iterator(fields)?.into(),
@@ -108,6 +111,11 @@ pub(super) fn write(
                 body["LastEvaluatedTableName"] = name.as_str().into();
             }
             body
+        }
+        Answer::TagResource(_) | Answer::UntagResource(_) => return Ok(Vec::new()),
+        Answer::ListTagsOfResource(it) => {
+            let tags = it.tags.iter().map(|(key, value)| json!({"Key": key, "Value": value}));
+            json!({"Tags": Vec::from_iter(tags)})
         }
         Answer::UpdateTimeToLive(it) => json!({
             "TimeToLiveSpecification": {"AttributeName": it.attribute_name, "Enabled": it.enabled},

@@ -4,6 +4,9 @@ use stator_model::Request;
 use stator_model::api::{Access, Memory, OperationKind};
 use stator_model::policy::Need;
 
+#[cfg(feature = "server")]
+use crate::statements::Statements;
+
 /// What a request is about to do.
 pub(crate) struct Action<'a> {
     /// The operation that the caller has named.
@@ -26,6 +29,13 @@ pub(crate) enum Scope<'a> {
     Other(Subject<'a>),
 }
 
+impl<'a> Scope<'a> {
+    /// A whole table, or the cluster.
+    pub(crate) const fn of_table(table: Option<&'a str>) -> Self {
+        Self::Other(Subject { table, sender: None })
+    }
+}
+
 /// What an operation without a typed request is about.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Subject<'a> {
@@ -38,6 +48,16 @@ impl<'a> Action<'a> {
     /// The action of a typed request.
     pub(crate) const fn of(request: &'a Request, bytes: usize) -> Self {
         Self::new(request.kind(), Scope::Request(request), bytes)
+    }
+
+    #[cfg(feature = "server")]
+    pub(crate) fn of_statements<S: Statements>(request: &'a S, bytes: usize) -> Self {
+        let action = Self::new(S::KIND, Scope::Needs(request.needs()), bytes);
+        if request.is_read() {
+            return Self { access: Access::ReadItems, ..action };
+        }
+        // A statement that writes may become an update.
+        Self { memory: Memory::MessageTwice, ..action }
     }
 
     pub(crate) const fn new(kind: OperationKind, scope: Scope<'a>, bytes: usize) -> Self {

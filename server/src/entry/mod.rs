@@ -142,6 +142,18 @@ impl Entry {
         self.enter(Action::of(request, bytes), cx, move |node| node.serve(request, cx))
     }
 
+    /// Enters with statements of PartiQL, and runs them.
+    #[cfg(feature = "server")]
+    pub(crate) fn execute<'a, S: crate::statements::Statements>(
+        &'a self,
+        request: &'a S,
+        bytes: usize,
+        cx: &'a CallContext,
+    ) -> BoxFuture<'a, Result<S::Answer>> {
+        let action = Action::of_statements(request, bytes);
+        Box::pin(self.enter(action, cx, |node| request.run(&node.service, &node.admission, cx)))
+    }
+
     /// Waits for the answered changes of tables that a request could notice. Requests for items
     /// depend only on their own tables. The future is boxed, so that other requests do not pay for
     /// it.
@@ -269,10 +281,6 @@ impl Entry {
     /// Why a load balancer should avoid this node, if it should.
     pub(crate) fn unavailable(&self) -> Option<&'static str> {
         self.node.unavailable()
-    }
-
-    pub(crate) fn admission(&self) -> &crate::admission::Admission {
-        &self.node.admission
     }
 
     pub(crate) fn config(&self) -> &NodeConfig {

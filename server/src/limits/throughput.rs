@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
-use serde::Deserialize;
+use stator_catalog::options::TableOptions;
 use stator_catalog::records::TableRecord;
 use stator_model::error::Retry;
 use stator_model::policy::Resource;
@@ -17,27 +17,12 @@ use crate::context::CallContext;
 const BURST_SECONDS: f64 = 300.0;
 const CACHED_MAX: usize = 4096;
 
-/// The units in a table's options, which `dynamodb::options` stores.
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct Provisioned {
-    table: Units,
-    indexes: BTreeMap<String, Units>,
-}
-
-#[derive(Clone, Copy, Default, Deserialize)]
-#[serde(default)]
-struct Units {
-    /// For reads and for writes. `None` in on-demand mode.
-    provisioned: Option<[u32; 2]>,
-}
-
-/// The units of tables, by the text of their options.
+/// The options of tables, by their stored text.
 #[derive(Default)]
-pub(super) struct ProvisionedCache(Mutex<BTreeMap<String, Arc<Provisioned>>>);
+pub(super) struct ProvisionedCache(Mutex<BTreeMap<String, Arc<TableOptions>>>);
 
 impl ProvisionedCache {
-    fn of(&self, table: &TableRecord) -> Arc<Provisioned> {
+    fn of(&self, table: &TableRecord) -> Arc<TableOptions> {
         let Some(options) = &table.options else { return Arc::default() };
         let mut cached = lock(&self.0);
         if let Some(known) = cached.get(options) {
@@ -46,7 +31,7 @@ impl ProvisionedCache {
         if cached.len() >= CACHED_MAX {
             cached.clear();
         }
-        let units = Arc::new(serde_json::from_str(options).unwrap_or_default());
+        let units = Arc::new(TableOptions::of(table).unwrap_or_default());
         cached.entry(options.clone()).or_insert(units).clone()
     }
 }
@@ -139,13 +124,13 @@ impl Limits {
     fn with_share<T>(
         &self,
         table: &TableRecord,
-        units: &Provisioned,
+        units: &TableOptions,
         index: Option<&str>,
         writes: bool,
         act: impl FnOnce(&mut Share) -> T,
     ) -> Option<T> {
         let of = index.map_or(Some(&units.table), |index| units.indexes.get(index))?;
-        let rate = f64::from(of.provisioned?[usize::from(writes)]);
+        let rate = of.provisioned?[usize::from(writes)] as f64;
         let size = Size { rate, capacity: BURST_SECONDS * rate };
         let age = self.clock.wall_ms().saturating_sub(table.created_ms) as f64 / 1000.0;
         let kind = if writes { "write" } else { "read" };

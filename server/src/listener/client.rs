@@ -1,7 +1,6 @@
 //! The gRPC service for clients. It decodes requests, passes them to the node, and encodes the
 //! answers.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -24,9 +23,9 @@ use super::answers::{Outgoing, Reservation};
 use super::connections::ConnectionState;
 use crate::admission::Limit;
 use crate::context::{CallContext, Caller};
-use crate::dynamodb::inside::{Statements, execute, set_or_list_tags};
 use crate::entry::{Action, Entry, Scope, Subject};
 use crate::parts::NodeParts;
+use crate::statements::Statements;
 
 mod methods;
 mod other_requests;
@@ -147,30 +146,23 @@ impl ClientService {
         Ok(response(answer, held))
     }
 
-    /// Processes statements of PartiQL. They enter the node as requests of DynamoDB's API.
-    pub(super) async fn answer_statements<Q: Statements>(
+    /// Processes statements of PartiQL.
+    pub(super) async fn answer_statements<S: Statements<Answer: Into<StatementResponse>>>(
         &self,
-        request: tonic::Request<Q>,
+        request: tonic::Request<impl prost::Message + TryInto<S, Error = Error>>,
     ) -> Result<Response<StatementResponse>, Status> {
         let (metadata, extensions, message) = request.into_parts();
         let cx = self.traced(self.context(&extensions, &metadata)?, &metadata);
         let result = async {
-            let (answer, effect) = execute(&self.entry, &message, &cx).await?;
+            let bytes = message.encoded_len();
+            let request =
+                self.entry.admit_decoding(bytes).and_then(|_permit| message.try_into())?;
+            let answer: StatementResponse = self.entry.execute(&request, bytes, &cx).await?.into();
+            let effect = if request.is_read() { Effect::Read } else { Effect::Write };
             let bytes = prost::Message::encoded_len(&answer);
             Ok(response(answer, reserve_answer(&self.entry, extensions.get(), effect, bytes)?))
         };
         result.await.map_err(|error| refusal(&error, &cx, &metadata))
-    }
-
-    /// Sets tags of the named table, or lists them. The request enters as one of DynamoDB's API.
-    async fn answer_tags(
-        &self,
-        request: tonic::Request<(String, Option<BTreeMap<String, String>>)>,
-    ) -> Result<BTreeMap<String, String>, Status> {
-        let (metadata, extensions, (table_name, new)) = request.into_parts();
-        let cx = self.traced(self.context(&extensions, &metadata)?, &metadata);
-        let tags = set_or_list_tags(&self.entry, table_name, new, &cx).await;
-        tags.map_err(|error| refusal(&error, &cx, &metadata))
     }
 
     fn traced(&self, cx: CallContext, metadata: &MetadataMap) -> CallContext {

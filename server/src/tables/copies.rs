@@ -13,6 +13,7 @@ use stator_model::schema::TableStatus;
 use stator_model::{Error, ErrorKind, Result};
 use stator_proto::v1;
 
+use super::operations::TableCreation;
 use super::{TableOperations, busy};
 use crate::context::CallContext;
 use crate::formats::WITH_MEMBER_CHANGES;
@@ -34,7 +35,9 @@ impl TableOperations {
             Some(_) => Some(self.storable_copies(request.copies, cx).await?),
             None => None,
         };
-        self.create_and_complete(&request.table, copies, cx).await
+        let table = &request.table;
+        let request = TableCreation { table, options: None, copies, reports_busy: false };
+        Ok(CreateTableAnswer { table: self.create(request, cx).await?.table })
     }
 
     pub(crate) async fn set_cluster_copies(

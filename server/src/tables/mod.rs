@@ -1,9 +1,11 @@
-//! The operations on tables, such as CreateTable. They change the catalog's records, and their
+//! The [`operations`] on tables, and their changes of the catalog's records. Their
 //! answers wait for the [`completion`] of the change by the controller.
 
 mod completion;
 mod copies;
 mod indexes;
+mod local_counts;
+pub(crate) mod operations;
 #[cfg(feature = "server")]
 mod sharing;
 mod time_to_live;
@@ -12,18 +14,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use stator_catalog::indexes::{IndexRecord, entries_of};
+use stator_catalog::options::TableOptions;
 use stator_catalog::placement::place;
 use stator_catalog::records::TableRecord;
 use stator_catalog::settings::SettingsRecord;
-use stator_model::api::{
-    CreateTable, CreateTableAnswer, DeleteTable, DeleteTableAnswer, DescribeTable,
-    DescribeTableAnswer, ListTables, ListTablesAnswer, StreamSwitch, UpdateTable,
-    UpdateTableAnswer,
-};
+use stator_model::api::{CreateTable, StreamSwitch, UpdateTable};
 use stator_model::error::ErrorCode;
-use stator_model::limits::{LIST_TABLES_MAX, TABLES_MAX};
-use stator_model::schema::{ReplicaStatus, TableDescription, TableStatus};
-use stator_model::{AttributeValue, Error, ErrorKind, Result};
+use stator_model::limits::TABLES_MAX;
+use stator_model::schema::{TableDescription, TableStatus};
+use stator_model::{Error, ErrorKind, Result};
 
 use self::completion::AnsweredChanges;
 use crate::catalog::state::Catalog;
@@ -56,26 +55,6 @@ pub(crate) struct TableOperations {
 }
 
 impl TableOperations {
-    pub(crate) async fn create_table(
-        &self,
-        request: &CreateTable,
-        cx: &CallContext,
-    ) -> Result<CreateTableAnswer> {
-        self.create_and_complete(request, None, cx).await
-    }
-
-    async fn create_and_complete(
-        &self,
-        request: &CreateTable,
-        copies: Option<u8>,
-        cx: &CallContext,
-    ) -> Result<CreateTableAnswer> {
-        let created = self.create_record(request, |first| first, None, copies, cx).await;
-        let record = self.await_rival_creation(&request.table_name, created, cx).await?;
-        self.complete(&record, cx).await;
-        Ok(CreateTableAnswer { table: record.describe() })
-    }
-
     /// Creates a table. The `settings` callback can adjust the initial settings that are derived
     /// from the request.
     pub(crate) async fn create_table_with(
@@ -148,46 +127,6 @@ impl TableOperations {
         Ok(record)
     }
 
-    pub(crate) async fn describe_table(
-        &self,
-        request: &DescribeTable,
-        cx: &CallContext,
-    ) -> Result<DescribeTableAnswer> {
-        let record = self.existing_table(&request.table_name, cx).await?;
-        Ok(DescribeTableAnswer { table: self.describe_with_counts(&record).await })
-    }
-
-    pub(crate) async fn list_tables(
-        &self,
-        request: &ListTables,
-        cx: &CallContext,
-    ) -> Result<ListTablesAnswer> {
-        let limit = request.limit.map_or(LIST_TABLES_MAX, |limit| limit as usize);
-        let after = request.exclusive_start_table_name.as_deref();
-        // One more than the limit shows whether there is a next page.
-        let items = self.service.records(cx).list("table", after, Some(limit + 1)).await?;
-        let mut table_names: Vec<String> = items
-            .iter()
-            .filter_map(|item| item.get("id").and_then(AttributeValue::as_s))
-            .map(str::to_owned)
-            .collect();
-        let more = table_names.len() > limit;
-        table_names.truncate(limit);
-        let last_evaluated_table_name = table_names.last().filter(|_| more).cloned();
-        Ok(ListTablesAnswer { table_names, last_evaluated_table_name })
-    }
-
-    pub(crate) async fn update_table(
-        &self,
-        request: &UpdateTable,
-        cx: &CallContext,
-    ) -> Result<UpdateTableAnswer> {
-        let new = self.change_table(request, |new| Ok(new.options.clone()), cx).await?;
-        let table = self.describe_with_counts(&new).await;
-        self.complete(&new, cx).await;
-        Ok(UpdateTableAnswer { table })
-    }
-
     /// Changes a table's record. `options` returns the options for the new record.
     pub(crate) async fn change_table(
         &self,
@@ -227,6 +166,24 @@ impl TableOperations {
             }
         }
         Err(busy(&self.existing_table(&request.table_name, cx).await?, "updated"))
+    }
+
+    /// Changes only the options of a table, and completes the change.
+    pub(crate) async fn change_options(
+        &self,
+        name: &str,
+        cx: &CallContext,
+        change: impl Fn(&mut TableOptions, &TableRecord) -> Result<()>,
+    ) -> Result<()> {
+        let options = |record: &TableRecord| {
+            let mut options = TableOptions::of(record)?;
+            change(&mut options, record)?;
+            options.to_json().map(Some)
+        };
+        let update = UpdateTable { table_name: name.to_owned(), ..UpdateTable::default() };
+        let record = self.change_table(&update, options, cx).await?;
+        self.complete(&record, cx).await;
+        Ok(())
     }
 
     /// Changes a table's record, and returns the new one. `change` is called again if another node
@@ -290,30 +247,6 @@ impl TableOperations {
         }
     }
 
-    pub(crate) async fn delete_table(
-        &self,
-        request: &DeleteTable,
-        cx: &CallContext,
-    ) -> Result<DeleteTableAnswer> {
-        let record = self.start_deletion(request, cx).await?;
-        let table = self.describe_with_counts(&record).await;
-        self.complete(&record, cx).await;
-        Ok(DeleteTableAnswer { table })
-    }
-
-    /// Starts to delete a table, and returns its last record.
-    pub(crate) async fn start_deletion(
-        &self,
-        request: &DeleteTable,
-        cx: &CallContext,
-    ) -> Result<TableRecord> {
-        let deleted = self.change_record(&request.table_name, "deleted", cx, once_deleted).await?;
-        // Only drop the cached record here. The catalog's leader removes the replicas in the
-        // background.
-        self.catalog.tables.remove(&deleted.name);
-        Ok(deleted)
-    }
-
     /// Describes a table, with the number and size of its items.
     pub(crate) async fn describe_with_counts(&self, record: &TableRecord) -> TableDescription {
         let mut table = record.describe();
@@ -338,35 +271,6 @@ impl TableOperations {
             let what = format!("Requested resource not found: Table: {name} not found");
             Error::new(ErrorKind::ResourceNotFound, what).with_code(ErrorCode::TableNotFound)
         })
-    }
-}
-
-/// Returns the table's record marked for deletion, or an error if the table is busy or protected.
-fn once_deleted(record: &TableRecord) -> Result<TableRecord> {
-    match record.status {
-        // As in DynamoDB, deleting a table that is already being deleted succeeds.
-        TableStatus::Deleting => return Ok(record.clone()),
-        TableStatus::Active => {}
-        _ => return Err(busy(record, "deleted")),
-    }
-    if record.deletion_protection {
-        return Err(Error::validation(
-            "Resource cannot be deleted as it is currently protected against deletion. Disable deletion protection first.",
-        )
-        .with_code(ErrorCode::TableProtected));
-    }
-    let regions = record.settings.regions.as_ref();
-    match regions.filter(|regions| regions.others().next().is_some()) {
-        Some(regions) if regions.status() == Some(ReplicaStatus::Creating) => {
-            Err(busy(record, "created"))
-        }
-        // Only mark this region as leaving. The table is deleted after the other regions have
-        // received its writes.
-        Some(regions) => {
-            let settings = record.settings.with_regions(regions.deleted());
-            Ok(TableRecord { settings, ..record.clone() })
-        }
-        None => Ok(TableRecord { status: TableStatus::Deleting, ..record.clone() }),
     }
 }
 

@@ -23,7 +23,7 @@ const OTHERS: [(&str, &str, &str); 10] = [
     ("Addresses in `--initial-nodes` or `--join`", "server/src/config", "NODES_MAX"),
     ("Origins in `--cors`", "server/src/config", "ORIGINS_MAX"),
     ("Size of a file of settings or access keys", "server/src/config", "FILE_BYTES_MAX"),
-    ("Tags of a table", "server/src/dynamodb", "TAGS_MAX"),
+    ("Tags of a table", "model/src/api", "TAGS_MAX"),
     ("Size of a request over HTTP", "model/src", "BATCH_BYTES_MAX"),
     ("Size of an item in Stator's encoding", "model/src", "LOGGED_WRITE_BYTES_MAX"),
     ("Size of the text of one item in a file for `stator load`", "files/src", "RECORD_BYTES_MAX"),

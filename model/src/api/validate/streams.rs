@@ -1,12 +1,12 @@
 //! Validation of the operations on streams.
 
 use crate::api::{DescribeStream, GetRecords, GetShardIterator, ListStreams, Watch};
-use crate::error::{Error, Result};
+use crate::error::{Error, Result, invalid_parameter};
 use crate::limits::{GET_RECORDS_MAX, LIST_TABLES_MAX};
 use crate::shape::{Document, check};
 
 fn invalid(problem: std::fmt::Arguments<'_>) -> Result<()> {
-    Err(Error::validation(format!("One or more parameter values were invalid: {problem}")))
+    Err(invalid_parameter(problem))
 }
 
 impl ListStreams {

@@ -7,7 +7,7 @@ use crate::api::{
     CreateTable, CreateTableWithCopies, DeleteTable, DescribeTable, GlobalIndexUpdate, ListTables,
     UpdateTable,
 };
-use crate::error::{Error, Result};
+use crate::error::{Error, Result, invalid_parameter};
 use crate::limits::{
     GLOBAL_INDEXES_MAX, INCLUDED_ATTRIBUTES_IN_ALL_MAX, INCLUDED_ATTRIBUTES_MAX,
     INDEX_KEY_ATTRIBUTES_MAX, LOCAL_INDEXES_MAX,
@@ -19,7 +19,7 @@ const SAME_NAME: &str =
     "Both the Hash Key and the Range Key element in the KeySchema have the same name";
 
 fn invalid<T>(what: &str) -> Result<T> {
-    Err(Error::validation(format!("One or more parameter values were invalid: {what}")))
+    Err(invalid_parameter(what))
 }
 
 /// Refuses an `INCLUDE` projection that lists no attributes or too many.

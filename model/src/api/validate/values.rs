@@ -2,7 +2,7 @@
 //! unlimited nesting. Values decoded from bytes are already checked by the decoder.
 
 use crate::codec::check_name;
-use crate::error::{Error, Result};
+use crate::error::{Result, invalid_parameter};
 use crate::limits::{TOP_LEVEL, deeper};
 use crate::value::AttributeValue;
 
@@ -32,5 +32,5 @@ fn check_at(value: &AttributeValue, level: usize) -> Result<()> {
         }
         _ => return Ok(()),
     };
-    Err(Error::validation(format!("One or more parameter values were invalid: {empty}")))
+    Err(invalid_parameter(empty))
 }

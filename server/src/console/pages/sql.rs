@@ -2,9 +2,9 @@
 
 use maud::{Markup, html};
 use stator_files::grid::columns;
+use stator_model::Result;
 use stator_model::api::OperationKind;
 use stator_model::partiql::{Diagnosis, Statement};
-use stator_model::{EncodedItem, Result};
 use stator_proto::v1::ExecuteStatementRequest;
 use tokio::time::Instant;
 
@@ -13,7 +13,7 @@ use crate::console::format::{duration, with_commands};
 use crate::console::layout::{Page, Section, error_box};
 use crate::console::pager::{Batch, Pager};
 use crate::console::visit::{Visit, name_missing_table};
-use crate::dynamodb::inside;
+use crate::statements::ExecuteStatement;
 
 const PAGE_ITEMS: u32 = 200;
 
@@ -72,7 +72,7 @@ async fn run(visit: &Visit<'_>, text: &str) -> Result<Markup> {
             limit: statement.is_read().then_some(limit),
             next_token: page.next.clone(),
         };
-        page.add(execute(visit, &request).await.map_err(|error| name_missing_table(error, name)))?;
+        page.add(execute(visit, request).await.map_err(|error| name_missing_table(error, name)))?;
     }
     let took = begun.elapsed();
     let may_link = visit.may(OperationKind::DescribeTable, Some(name));
@@ -102,9 +102,8 @@ async fn run(visit: &Visit<'_>, text: &str) -> Result<Markup> {
     })
 }
 
-async fn execute(visit: &Visit<'_>, request: &ExecuteStatementRequest) -> Result<Batch<String>> {
-    let cx = visit.data_context()?.with_read_count();
-    let (answer, _) = inside::execute(visit.entry(), request, &cx).await?;
-    let items = answer.items.into_iter().map(EncodedItem::from_bytes).collect();
-    Ok(Batch { items, read: cx.read_count(), next: answer.next_token })
+async fn execute(visit: &Visit<'_>, request: ExecuteStatementRequest) -> Result<Batch<String>> {
+    let (cx, bytes) = (visit.data_context()?, request.statement.len());
+    let page = visit.entry().execute(&ExecuteStatement::try_from(request)?, bytes, &cx).await?;
+    Ok(Batch { items: page.items, read: page.read_count, next: page.next_token })
 }

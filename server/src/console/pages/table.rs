@@ -1,21 +1,23 @@
 //! The overview of one table.
 
 use maud::{Markup, html};
-use serde_json::json;
+use stator_catalog::options::insights::switches;
 use stator_catalog::records::TableRecord;
 use stator_model::api::{DescribeRestore, OperationKind};
 use stator_model::schema::{KeyAttribute, TableDescription, TableStatus};
+use stator_model::shape::{Document, check};
 use stator_model::{Error, ErrorKind, Result};
 
 use super::{hot_keys, partitions};
-use crate::activity::insights::switches;
 use crate::advice::counted;
+use crate::audit::detail::of_parameters;
 use crate::console::Reply;
 use crate::console::format::{attribute_name, bytes, count, figure, moment};
 use crate::console::layout::{Page, badge, grid, tile};
 use crate::console::snapshot::Snapshot;
 use crate::console::visit::Visit;
-use crate::dynamodb::inside;
+use crate::entry::{Action, Scope};
+use crate::insights::operations::{InsightsTarget, UpdateInsights};
 
 const KEYS_SHOWN: usize = 10;
 
@@ -167,8 +169,15 @@ fn insights_form(table: &TableRecord) -> Markup {
 }
 
 pub(in crate::console) async fn switch_insights(visit: &Visit<'_>, name: &str) -> Result<Reply> {
-    let body = json!({"TableName": name, "ContributorInsightsAction": visit.form.get("action")});
-    let kind = OperationKind::UpdateContributorInsights;
-    inside::call(visit.entry(), kind, &body, &visit.data_context()?).await?;
+    const KIND: OperationKind = OperationKind::UpdateContributorInsights;
+    let (cx, wanted) = (visit.data_context()?, visit.form.get("action"));
+    let fields =
+        [Document::text("TableName", name), Document::text("ContributorInsightsAction", wanted)];
+    check(KIND.name(), &fields)?;
+    let target = InsightsTarget { table_name: name.to_owned(), index_name: String::new() };
+    let request = UpdateInsights { target, is_enabled: wanted == "ENABLE" };
+    let detail = &of_parameters(KIND, &fields);
+    let action = Action { detail, ..Action::new(KIND, Scope::of_table(Some(name)), 0) };
+    visit.entry().enter(action, &cx, |node| node.tables.update_insights(&request, &cx)).await?;
     Ok(Reply::Redirect(format!("/tables/{name}")))
 }

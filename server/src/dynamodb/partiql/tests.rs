@@ -1,12 +1,7 @@
-//! Requests that are refused before a table is needed, the tokens of pages, and the size of
-//! answers.
+//! Requests that are refused before a table is needed, and the size of answers.
 
-use proptest::prelude::*;
 use serde_json::{Value, json};
-use stator_model::partiql::ReadOptions;
-use stator_model::{AttributeValue, Item};
 
-use super::token;
 use crate::context::CallContext;
 use crate::dynamodb::tests::reads::{LONG, empty_node, wait_active};
 use crate::dynamodb::{Call, ClientInfo, Refusal, Region};
@@ -55,35 +50,6 @@ fn invalid_requests_are_refused() {
     let many = [r#"{"Statement":"SELECT * FROM music WHERE id = 'x'"}"#; 26].join(",");
     let why = refused("BatchExecuteStatement", &format!(r#"{{"Statements":[{many}]}}"#));
     assert!(why.ends_with("Member must have length less than or equal to 25"), "{why}");
-}
-
-/// Returns options that resume the statement's `part` after the key `name = 7`.
-fn start(name: &str, part: usize) -> ReadOptions {
-    let key = Item::from([(name.to_owned(), AttributeValue::from(7))]);
-    ReadOptions { part, exclusive_start_key: Some(key), ..ReadOptions::default() }
-}
-
-#[test]
-fn a_token_belongs_to_its_statement() {
-    let hash = |text, parameters: &[&str]| {
-        let parameters: Vec<_> =
-            parameters.iter().map(|text| AttributeValue::from(*text)).collect();
-        token::hash(text, &parameters)
-    };
-    let own = hash("SELECT * FROM music", &["a", "b"]);
-    let starts = [start("id", 0), ReadOptions { part: 49, ..ReadOptions::default() }];
-    for (start, is_split) in starts.into_iter().zip([false, true]) {
-        assert_eq!(token::read(&token::write(own, &start, is_split), own), Ok((start, is_split)));
-    }
-    let token = token::write(own, &start("id", 0), false);
-    for other in [
-        hash("SELECT * FROM  music", &["a", "b"]),
-        hash("SELECT * FROM music", &["a", "c"]),
-        hash("SELECT * FROM music", &["ab", ""]),
-    ] {
-        let error = token::read(&token, other).expect_err("another statement");
-        assert_eq!(error.message(), "NextToken does not match request");
-    }
 }
 
 async fn call(node: &Node, operation: &str, body: &Value, cx: &CallContext) -> Value {
@@ -150,26 +116,12 @@ async fn the_sort_keys_of_one_partition_key_are_on_one_page() {
     let list = numbers.join(",");
     for (condition, count, has_token) in [
         (format!("album = 0 AND track IN [{list}]"), 50, false),
-        (format!("album IN [{list}] AND track = 0"), super::PARTS_PER_PAGE, true),
+        (format!("album IN [{list}] AND track = 0"), 10, true),
     ] {
         let text = format!("SELECT * FROM music WHERE {condition}");
         let body = json!({"Statement": text, "ConsistentRead": true});
         let page = call(&node, "ExecuteStatement", &body, &cx()).await;
         let items = page["Items"].as_array().expect("items");
         assert_eq!((items.len(), page["NextToken"].is_string()), (count, has_token), "{condition}");
-    }
-}
-
-proptest! {
-    #[test]
-    fn a_damaged_token_is_invalid(name in "[a-z]{1,9}", at in any::<prop::sample::Index>(), new in "[A-Za-z0-9+/=]") {
-        let start = start(&name, 1);
-        let token = token::write(1, &start, false);
-        let at = at.index(token.len());
-        let damaged = format!("{}{new}{}", &token[..at], &token[at + 1..]);
-        match token::read(&damaged, 1) {
-            Ok((read, _)) => prop_assert_eq!((read, damaged), (start, token)),
-            Err(error) => prop_assert_eq!(error.message(), "Invalid NextToken"),
-        }
     }
 }

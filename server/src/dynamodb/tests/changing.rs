@@ -2,17 +2,23 @@
 //! DescribeTable.
 
 use serde_json::{Value, json};
+use stator_catalog::options::TableOptions;
 use stator_catalog::records::TableRecord;
 use stator_model::schema::{IndexStatus, TableDescription, TableStatus};
 
-use super::super::options::Options;
-use super::super::table_call::{TableCall, check_settled};
+use super::super::table_call::TableCall;
 use super::tables::{created, described, parse, record, units, updated};
+use crate::tables::operations::check_settled;
 
 const NOW_MS: u64 = 2_000_000;
 
 /// The answer to a request about the table `music`.
-fn answer(operation: &str, body: &Value, options: &Options, before: Option<&Options>) -> Value {
+fn answer(
+    operation: &str,
+    body: &Value,
+    options: &TableOptions,
+    before: Option<&TableOptions>,
+) -> Value {
     answer_about(TableStatus::Active, operation, body, options, before)
 }
 
@@ -21,8 +27,8 @@ fn answer_about(
     status: TableStatus,
     operation: &str,
     body: &Value,
-    options: &Options,
-    before: Option<&Options>,
+    options: &TableOptions,
+    before: Option<&TableOptions>,
 ) -> Value {
     let mut body = body.clone();
     body["TableName"] = "music".into();
@@ -32,7 +38,7 @@ fn answer_about(
     call.describe(&table, options, before, NOW_MS)
 }
 
-pub(super) fn update(before: &Options, body: &Value) -> Value {
+pub(super) fn update(before: &TableOptions, body: &Value) -> Value {
     let after = updated(before, body, NOW_MS).expect("valid");
     answer("UpdateTable", body, &after, Some(before))
 }

@@ -1,8 +1,8 @@
 //! Encryption keys in requests and in table descriptions.
 
 use serde_json::{Value, json};
+use stator_catalog::options::TableOptions;
 
-use super::super::options::Options;
 use super::changing::update;
 use super::refusal;
 use super::tables::{created, describe, updated};
@@ -16,7 +16,7 @@ fn with(specification: &Value) -> Value {
 }
 
 /// The ARN in the description of an encrypted table.
-fn key(options: &Options) -> String {
+fn key(options: &TableOptions) -> String {
     let described = describe(options)["SSEDescription"].clone();
     let key = described["KMSMasterKeyArn"].as_str().expect("an ARN").to_owned();
     assert_eq!(described, json!({"Status": "ENABLED", "SSEType": "KMS", "KMSMasterKeyArn": key}));

@@ -6,14 +6,14 @@ use stator_proto::json::item_from_dynamodb_json;
 use stator_proto::v1::ExecuteStatementRequest;
 
 use super::reads::{LONG, empty_node, send, wait_active};
-use crate::dynamodb::inside::execute;
 use crate::dynamodb::large::translate;
+use crate::statements::ExecuteStatement;
 use crate::testing::new_table;
 
 #[tokio::test]
 async fn only_a_few_large_answers_leave_the_runtime_at_once() {
     let node = empty_node().await;
-    let (admission, own) = (node.entry.admission(), std::thread::current().id());
+    let (admission, own) = (&*node.inner.admission, std::thread::current().id());
     let thread = |bytes| translate(admission, bytes, || Ok(std::thread::current().id()));
     assert_eq!(thread(1000).await, Ok(own));
     assert_ne!(thread(1 << 20).await.expect("translated"), own);
@@ -43,7 +43,8 @@ async fn large_answers_have_their_items() {
     }
     let request = ExecuteStatementRequest { statement: text.into(), ..Default::default() };
     let cx = node.inner.service.background_context(LONG);
-    let (answer, _) = execute(&node.entry, &request, &cx).await.expect("read");
+    let request = ExecuteStatement::try_from(request).expect("valid");
+    let answer = node.entry.execute(&request, 0, &cx).await.expect("read");
     let stored = EncodedItem::encode(&item_from_dynamodb_json(&item).expect("an item"));
-    assert!(answer.items == [stored.into_bytes()]);
+    assert!(answer.items == [stored]);
 }

@@ -2,6 +2,7 @@
 
 use serde_json::{Value, json};
 use stator_catalog::indexes::IndexRecord;
+use stator_catalog::options::{OptionsChange, TableOptions};
 use stator_catalog::records::{PartitionRecord, TableRecord};
 use stator_catalog::settings::SettingsRecord;
 use stator_consensus::GroupId;
@@ -11,14 +12,13 @@ use stator_model::schema::{
 use stator_model::shape::Shape;
 
 use super::super::fields::Fields;
-use super::super::options::{Options, OptionsChange};
-use super::super::{description, reader, tables, tags};
+use super::super::{description, options, reader, tables};
 use super::{read, refusal};
 
 const CREATED_MS: u64 = 1_000_000;
 
 /// A table with the index `by-year`.
-pub(super) fn record(options: Option<&Options>) -> TableRecord {
+pub(super) fn record(options: Option<&TableOptions>) -> TableRecord {
     let key = KeyAttribute { name: "id".to_owned(), key_type: KeyType::S };
     let index = IndexRecord::new(GlobalIndex::new("by-year", "year", KeyType::N), CREATED_MS);
     let index = IndexRecord { status: IndexStatus::Active, ..index };
@@ -61,7 +61,7 @@ pub(super) fn parse<T>(
 }
 
 /// The options of a table that is created with these members.
-pub(super) fn created(members: &Value) -> Options {
+pub(super) fn created(members: &Value) -> TableOptions {
     let mut body = json!({
         "TableName": "music",
         "AttributeDefinitions": [
@@ -86,20 +86,19 @@ pub(super) fn created(members: &Value) -> Options {
 
 /// Returns the options after applying the UpdateTable request `body` at `now_ms`.
 pub(super) fn updated(
-    options: &Options,
+    options: &TableOptions,
     body: &Value,
     now_ms: u64,
-) -> stator_model::Result<Options> {
+) -> stator_model::Result<TableOptions> {
     let mut body = body.clone();
     body["TableName"] = "music".into();
     let (_, change): (_, OptionsChange) = parse("UpdateTable", &body, tables::update_table)?;
-    let indexes = ["by-year".to_owned()].into();
-    options.with(&change, &record(Some(options)), &indexes, now_ms)
+    options.with(&change, &record(Some(options)), now_ms)
 }
 
-pub(super) fn describe(options: &Options) -> Value {
+pub(super) fn describe(options: &TableOptions) -> Value {
     let mut written = description::describe(&described());
-    options.describe(Some(CREATED_MS), &mut written, 3_000_000);
+    options::describe(options, Some(CREATED_MS), &mut written, 3_000_000);
     written
 }
 
@@ -109,7 +108,7 @@ pub(super) fn units(read: u64, write: u64) -> Value {
 
 #[test]
 fn a_table_without_options_is_on_demand() {
-    let described = describe(&Options::of(&record(None)).expect("options"));
+    let described = describe(&TableOptions::of(&record(None)).expect("options"));
     let summary =
         json!({"BillingMode": "PAY_PER_REQUEST", "LastUpdateToPayPerRequestDateTime": 1000.0});
     assert_eq!(described["BillingModeSummary"], summary);
@@ -267,7 +266,7 @@ fn options_survive_a_record_and_keep_what_later_versions_add() {
     let tags = json!([{"Key": "team", "Value": "a b"}]);
     let body = json!({"BillingMode": "PAY_PER_REQUEST", "Tags": tags, "TableClass": "STANDARD_INFREQUENT_ACCESS"});
     let options = created(&body);
-    assert_eq!(Options::of(&record(Some(&options))), Ok(options.clone()));
+    assert_eq!(TableOptions::of(&record(Some(&options))), Ok(options.clone()));
     assert_eq!(describe(&options)["TableClassSummary"]["TableClass"], "STANDARD_INFREQUENT_ACCESS");
     let mut later = record(Some(&options));
     let json = later.options.take().expect("options");
@@ -277,15 +276,15 @@ fn options_survive_a_record_and_keep_what_later_versions_add() {
         json.pointer_mut(place).expect("options")["later"] = json!([1]);
     }
     later.options = Some(json.to_string());
-    let read = Options::of(&later).expect("options");
+    let read = TableOptions::of(&later).expect("options");
     let changed = updated(&read, &json!({"TableClass": "STANDARD"}), 2_000_000).expect("changed");
     let written: Value = serde_json::from_str(&changed.to_json().expect("JSON")).expect("JSON");
     for place in places {
         assert_eq!(written.pointer(place).expect("options")["later"], json!([1]), "{place}");
     }
     assert_eq!(
-        Options::of(&TableRecord { options: Some("{}".to_owned()), ..later }),
-        Ok(Options::default())
+        TableOptions::of(&TableRecord { options: Some("{}".to_owned()), ..later }),
+        Ok(TableOptions::default())
     );
 }
 
@@ -349,8 +348,8 @@ fn only_arns_of_tables_have_tags() {
         assert_eq!(refusal("ListTagsOfResource", &body).1, text, "{arn}");
     }
     let arn = "arn:aws:dynamodb:local:000000000000:table/music";
-    let found = parse("ListTagsOfResource", &json!({"ResourceArn": arn}), tags::take_arn);
-    assert_eq!(found, Ok(("music".to_owned(), arn.to_owned())));
+    let found = read("ListTagsOfResource", &json!({"ResourceArn": arn}).to_string());
+    assert_eq!(found.expect("valid").table_name(), "music");
     // The ARNs of an index's internal table and of a stream are both reported as not found.
     for rest in [":by-year", "/stream/2026-01-31T08:00:00.000"] {
         let arn = format!("{arn}{rest}");

@@ -4,7 +4,6 @@ use prost::Message as _;
 use serde_json::json;
 use stator_model::api::*;
 use stator_model::{EncodedItem, Item, Request};
-use stator_proto::operation::encode_request;
 use stator_proto::v1;
 
 use crate::testing::new_table;
@@ -56,13 +55,27 @@ fn iterator() -> String {
     format!("{STREAM_ARN}|1")
 }
 
-macro_rules! typed_names {
-    (typed { $($(#[$doc:meta])* $name:ident -> $answer:ident $facts:tt $wiring:tt)* } others $others:tt) => {
+macro_rules! typed_rows {
+    (
+        typed { $(
+            $(#[$doc:meta])* $name:ident -> $answer:ident $facts:tt {
+                handler: $part:ident.$handler:ident, messages: $message:ident $($rest:tt)*
+            }
+        )* }
+        others $others:tt
+    ) => {
         const TYPED: &[&str] = &[$(stringify!($name)),*];
+
+        fn encode(request: Request) -> Vec<u8> {
+            match request {
+                $(Request::$name(it) => v1::$message::from(it).encode_to_vec(),)*
+                other => panic!("{other:?} has no row"),
+            }
+        }
     };
 }
 
-stator_model::with_operations!(typed_names);
+stator_model::with_operations!(typed_rows);
 
 /// A typed request for each row of the table of operations.
 pub(super) fn typed() -> Vec<Request> {
@@ -95,6 +108,9 @@ pub(super) fn typed() -> Vec<Request> {
         DescribeRestore::new("songs").into(),
         ListStoredTables::default().into(),
         stored.into(),
+        TagResource::new("songs", [("a".into(), "b".into())].into()).into(),
+        UntagResource::new("songs", vec!["a".into()]).into(),
+        ListTagsOfResource::new("songs").into(),
         ListStoredClusters::default().into(),
         ListStoredBackups::default().into(),
         VerifyStoredTable::default().into(),
@@ -140,58 +156,14 @@ pub(super) fn typed() -> Vec<Request> {
     requests
 }
 
-/// The message of an operation on backups. These have no id, because no node forwards them.
-fn of_backups(request: Request) -> Option<Vec<u8>> {
-    macro_rules! encode {
-        ($($name:ident: $message:ident),*) => {
-            match request {
-                $(Request::$name(it) => Some(v1::$message::from(it).encode_to_vec()),)*
-                _ => None,
-            }
-        };
-    }
-    encode! {
-        UpdateContinuousBackups: UpdateContinuousBackupsRequest,
-        DescribeContinuousBackups: DescribeContinuousBackupsRequest,
-        CreateBackup: CreateBackupRequest,
-        DescribeBackup: DescribeBackupRequest,
-        DeleteBackup: DeleteBackupRequest,
-        VerifyBackup: VerifyBackupRequest,
-        ListBackups: ListBackupsRequest,
-        RestoreTableFromBackup: RestoreTableFromBackupRequest,
-        RestoreTableToPointInTime: RestoreTableToPointInTimeRequest,
-        DescribeRestore: DescribeRestoreRequest,
-        ListStoredTables: ListStoredTablesRequest,
-        ListStoredClusters: ListStoredClustersRequest,
-        ListStoredBackups: ListStoredBackupsRequest,
-        VerifyStoredTable: VerifyStoredTableRequest,
-        DeleteStoredBackups: DeleteStoredBackupsRequest,
-        RestoreStoredSettings: RestoreStoredSettingsRequest,
-        RestoreStoredTable: RestoreStoredTableRequest
-    }
-}
-
 /// The encoded message of a gRPC call.
 pub(super) fn message(operation: &str) -> Vec<u8> {
     let table_name = "songs".to_owned();
     match (typed().into_iter().find(|it| it.kind().name() == operation), operation) {
-        (Some(Request::CreateTableWithCopies(it)), _) => {
-            v1::CreateTableWithCopiesRequest::from(it).encode_to_vec()
-        }
-        (Some(request), _) => {
-            let of_backups = of_backups(request.clone());
-            of_backups.unwrap_or_else(|| encode_request(request).expect("an id").1.into())
-        }
+        (Some(request), _) => encode(request),
         (None, "DescribeRoutes") => v1::DescribeRoutesRequest { table_name }.encode_to_vec(),
         (None, "SetTableCopies") => {
             v1::SetTableCopiesRequest { table_name, ..Default::default() }.encode_to_vec()
-        }
-        (None, "TagResource") => {
-            let tags = [("a".to_owned(), "b".to_owned())].into();
-            v1::TagResourceRequest { table_name, tags }.encode_to_vec()
-        }
-        (None, "ListTagsOfResource") => {
-            v1::ListTagsOfResourceRequest { table_name }.encode_to_vec()
         }
         (None, "TrackExports") => {
             v1::TrackExportsRequest { table_name, position: None }.encode_to_vec()

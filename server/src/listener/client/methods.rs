@@ -10,6 +10,7 @@ use super::ClientService;
 use super::pages::{Next, Pages};
 use crate::membership::description::{describe_cluster, describe_routes};
 use crate::membership::operations::set_node_state;
+use crate::statements::{ExecuteStatement, ExecuteTransaction};
 
 macro_rules! methods {
     (
@@ -21,6 +22,9 @@ macro_rules! methods {
             }
         )* }
         others $others:tt
+        untyped { $(
+            $untyped:ident: $message:ident -> $reply:ident, |$($argument:pat_param),*| $work:expr;
+        )* }
     ) => {
         #[tonic::async_trait]
         #[deny(clippy::missing_trait_methods)]
@@ -33,6 +37,15 @@ macro_rules! methods {
                     self.answer::<api::$operation>(request).await
                 }
             )?)*
+
+            $(
+                async fn $untyped(
+                    &self,
+                    request: tonic::Request<v1::$message>,
+                ) -> Result<Response<v1::$reply>, Status> {
+                    self.answer_other(request, |$($argument),*| Box::pin($work)).await
+                }
+            )*
 
             type QueryPagesStream = Pages<v1::QueryResponse>;
 
@@ -82,30 +95,14 @@ macro_rules! methods {
                 &self,
                 request: tonic::Request<v1::ExecuteStatementRequest>,
             ) -> Result<Response<v1::StatementResponse>, Status> {
-                self.answer_statements(request).await
+                self.answer_statements::<ExecuteStatement>(request).await
             }
 
             async fn execute_transaction(
                 &self,
                 request: tonic::Request<v1::ExecuteTransactionRequest>,
             ) -> Result<Response<v1::StatementResponse>, Status> {
-                self.answer_statements(request).await
-            }
-
-            async fn tag_resource(
-                &self,
-                request: tonic::Request<v1::TagResourceRequest>,
-            ) -> Result<Response<v1::TagResourceResponse>, Status> {
-                self.answer_tags(request.map(|it| (it.table_name, Some(it.tags)))).await?;
-                Ok(Response::new(v1::TagResourceResponse {}))
-            }
-
-            async fn list_tags_of_resource(
-                &self,
-                request: tonic::Request<v1::ListTagsOfResourceRequest>,
-            ) -> Result<Response<v1::ListTagsOfResourceResponse>, Status> {
-                let tags = self.answer_tags(request.map(|it| (it.table_name, None))).await?;
-                Ok(Response::new(v1::ListTagsOfResourceResponse { tags }))
+                self.answer_statements::<ExecuteTransaction>(request).await
             }
 
             async fn describe_routes(
@@ -116,36 +113,6 @@ macro_rules! methods {
                     Box::pin(async move {
                         describe_routes(&node.membership, &message.table_name, cx).await
                     })
-                })
-                .await
-            }
-
-            async fn add_region(
-                &self,
-                request: tonic::Request<v1::AddRegionRequest>,
-            ) -> Result<Response<v1::AddRegionResponse>, Status> {
-                self.answer_other(request, |node, message, cx| {
-                    Box::pin(node.regions.add_region(message, cx))
-                })
-                .await
-            }
-
-            async fn remove_region(
-                &self,
-                request: tonic::Request<v1::RemoveRegionRequest>,
-            ) -> Result<Response<v1::RemoveRegionResponse>, Status> {
-                self.answer_other(request, |node, message, cx| {
-                    Box::pin(node.regions.remove_region(message, cx))
-                })
-                .await
-            }
-
-            async fn list_regions(
-                &self,
-                request: tonic::Request<v1::ListRegionsRequest>,
-            ) -> Result<Response<v1::ListRegionsResponse>, Status> {
-                self.answer_other(request, |node, _, cx| {
-                    Box::pin(node.regions.list_regions(cx))
                 })
                 .await
             }
@@ -191,108 +158,40 @@ macro_rules! methods {
                 })
                 .await
             }
-
-            async fn set_cluster_copies(
-                &self,
-                request: tonic::Request<v1::SetClusterCopiesRequest>,
-            ) -> Result<Response<v1::SetClusterCopiesResponse>, Status> {
-                self.answer_other(request, |node, message, cx| {
-                    Box::pin(node.tables.set_cluster_copies(message, cx))
-                })
-                .await
-            }
-
-            async fn track_exports(
-                &self,
-                request: tonic::Request<v1::TrackExportsRequest>,
-            ) -> Result<Response<v1::TrackExportsResponse>, Status> {
-                self.answer_other(request, |node, message, cx| {
-                    Box::pin(node.backups.track_exports(message, cx))
-                })
-                .await
-            }
-
-            async fn set_table_copies(
-                &self,
-                request: tonic::Request<v1::SetTableCopiesRequest>,
-            ) -> Result<Response<v1::SetTableCopiesResponse>, Status> {
-                self.answer_other(request, |node, message, cx| {
-                    Box::pin(node.tables.set_table_copies(message, cx))
-                })
-                .await
-            }
-
-            async fn set_throughput_enforcement(
-                &self,
-                request: tonic::Request<v1::SetThroughputEnforcementRequest>,
-            ) -> Result<Response<v1::AdoptionResponse>, Status> {
-                self.answer_other(request, |node, message, cx| {
-                    Box::pin(node.access.set_throughput_enforcement(message, cx))
-                })
-                .await
-            }
-
-            async fn create_key(
-                &self,
-                request: tonic::Request<v1::CreateKeyRequest>,
-            ) -> Result<Response<v1::KeyResponse>, Status> {
-                self.answer_other(request, |node, message, cx| {
-                    Box::pin(node.access.create_key(message, cx))
-                })
-                .await
-            }
-
-            async fn change_key(
-                &self,
-                request: tonic::Request<v1::ChangeKeyRequest>,
-            ) -> Result<Response<v1::KeyResponse>, Status> {
-                self.answer_other(request, |node, message, cx| {
-                    Box::pin(node.access.change_key(message, cx))
-                })
-                .await
-            }
-
-            async fn list_keys(
-                &self,
-                request: tonic::Request<v1::ListKeysRequest>,
-            ) -> Result<Response<v1::ListKeysResponse>, Status> {
-                self.answer_other(request, |node, _, cx| {
-                    Box::pin(node.access.list_keys(cx))
-                })
-                .await
-            }
-
-            async fn revoke_certificate(
-                &self,
-                request: tonic::Request<v1::RevokeCertificateRequest>,
-            ) -> Result<Response<v1::AdoptionResponse>, Status> {
-                self.answer_other(request, |node, message, cx| {
-                    Box::pin(node.access.revoke_certificate(message, &node.membership, cx))
-                })
-                .await
-            }
-
-            async fn require_tls(
-                &self,
-                request: tonic::Request<v1::RequireTlsRequest>,
-            ) -> Result<Response<v1::AdoptionResponse>, Status> {
-                self.answer_other(request, |node, _, cx| {
-                    Box::pin(node.access.require_tls(cx))
-                })
-                .await
-            }
-
-            async fn verify_partition(
-                &self,
-                request: tonic::Request<v1::VerifyPartitionRequest>,
-            ) -> Result<Response<v1::VerifyPartitionResponse>, Status> {
-                self.answer_other(request, |node, message, cx| {
-                    Box::pin(node.verify.verify_partition(GroupId(message.group), cx))
-                })
-                .await
-            }
         }
     };
 }
 
-stator_model::with_operations!(methods);
+/// Adds the methods whose handlers take and return protobuf messages.
+macro_rules! all_methods {
+    ($($table:tt)*) => { methods! { $($table)* untyped {
+        add_region: AddRegionRequest -> AddRegionResponse,
+            |node, message, cx| node.regions.add_region(message, cx);
+        remove_region: RemoveRegionRequest -> RemoveRegionResponse,
+            |node, message, cx| node.regions.remove_region(message, cx);
+        list_regions: ListRegionsRequest -> ListRegionsResponse,
+            |node, _, cx| node.regions.list_regions(cx);
+        set_cluster_copies: SetClusterCopiesRequest -> SetClusterCopiesResponse,
+            |node, message, cx| node.tables.set_cluster_copies(message, cx);
+        track_exports: TrackExportsRequest -> TrackExportsResponse,
+            |node, message, cx| node.backups.track_exports(message, cx);
+        set_table_copies: SetTableCopiesRequest -> SetTableCopiesResponse,
+            |node, message, cx| node.tables.set_table_copies(message, cx);
+        set_throughput_enforcement: SetThroughputEnforcementRequest -> AdoptionResponse,
+            |node, message, cx| node.access.set_throughput_enforcement(message, cx);
+        create_key: CreateKeyRequest -> KeyResponse,
+            |node, message, cx| node.access.create_key(message, cx);
+        change_key: ChangeKeyRequest -> KeyResponse,
+            |node, message, cx| node.access.change_key(message, cx);
+        list_keys: ListKeysRequest -> ListKeysResponse,
+            |node, _, cx| node.access.list_keys(cx);
+        revoke_certificate: RevokeCertificateRequest -> AdoptionResponse,
+            |node, message, cx| node.access.revoke_certificate(message, &node.membership, cx);
+        require_tls: RequireTlsRequest -> AdoptionResponse,
+            |node, _, cx| node.access.require_tls(cx);
+        verify_partition: VerifyPartitionRequest -> VerifyPartitionResponse,
+            |node, message, cx| node.verify.verify_partition(GroupId(message.group), cx);
+    } } };
+}
+
+stator_model::with_operations!(all_methods);

@@ -63,3 +63,6 @@ pub(super) fn read(token: &str, hash: u64) -> Result<(ReadOptions, bool)> {
 pub(super) fn mismatch() -> Error {
     Error::validation("NextToken does not match request")
 }
+
+#[cfg(test)]
+mod tests;

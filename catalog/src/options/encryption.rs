@@ -1,21 +1,18 @@
 //! `SSESpecification`: the encryption key of a table. Stator stores and describes it, and does not
 //! encrypt.
 
-use serde_json::{Value, json};
 use stator_model::Result;
+use stator_model::error::invalid_parameter;
 use stator_model::key::hash64;
-
-use super::fields::Fields;
-use super::schema::invalid;
 
 /// The stored ARN prefix for keys that a request names by id or alias. Answers have the
 /// client's region instead.
-pub(super) const OWN_ACCOUNT: &str = "arn:aws:kms:local:000000000000";
+pub const OWN_ACCOUNT: &str = "arn:aws:kms:local:000000000000";
 const DEFAULT_KEY: &str = "alias/aws/dynamodb";
 
 /// The encryption that a request asks for.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) enum Encryption {
+pub enum Encryption {
     /// DynamoDB's own key. The table's description has no `SSEDescription`.
     Default,
     /// A KMS key. `None` selects `DEFAULT_KEY`.
@@ -23,26 +20,6 @@ pub(super) enum Encryption {
 }
 
 impl Encryption {
-    /// Removes and parses the request's `SSESpecification`, if it has one.
-    ///
-    /// # Errors
-    /// `ValidationException` if its fields contradict each other, or if `SSEType` is `AES256`.
-    pub(super) fn take(fields: &mut Fields<'_>) -> Result<Option<Self>> {
-        let Some(mut specification) = fields.structure("SSESpecification") else { return Ok(None) };
-        let is_enabled = specification.boolean("Enabled").unwrap_or_default();
-        let is_old = specification.text_is("SSEType", "AES256");
-        let (has_type, key) = (specification.has("SSEType"), specification.text("KMSMasterKeyId"));
-        let problem = match (is_enabled, has_type, &key) {
-            (false, true, _) => "SSEType can not be specified if Enabled is false",
-            (false, false, Some(_)) => "KMSMasterKeyId can not be specified if Enabled is false",
-            (true, ..) if is_old => "SSEType AES256 is not supported",
-            (true, false, Some(_)) => "SSEType KMS is required if KMSMasterKeyId is specified",
-            (true, ..) => return Ok(Some(Self::Kms(key))),
-            (false, ..) => return Ok(Some(Self::Default)),
-        };
-        Err(invalid(problem))
-    }
-
     /// Returns the ARN of the table's encryption key after this change. `old` is the current key's
     /// ARN.
     ///
@@ -53,7 +30,7 @@ impl Encryption {
         let Self::Kms(key) = self else { return Ok(None) };
         let new = key_arn(key.as_deref().unwrap_or(DEFAULT_KEY));
         if old.is_some_and(|old| key.is_none() || old == new) {
-            return Err(invalid(
+            return Err(invalid_parameter(
                 "Table is already encrypted with given KMSMasterKeyId. Use KMSMasterKeyId parameter if you want to change \
                  Master Key",
             ));
@@ -73,9 +50,4 @@ fn key_arn(key: &str) -> String {
         }
         None => format!("{account}:key/{}", key.strip_prefix("key/").unwrap_or(key)),
     }
-}
-
-/// Writes `SSEDescription`.
-pub(super) fn describe(key_arn: &str) -> Value {
-    json!({"Status": "ENABLED", "SSEType": "KMS", "KMSMasterKeyArn": key_arn})
 }

@@ -7,47 +7,46 @@
 use std::time::Duration;
 
 use futures::future::join_all;
-use serde_json::Value;
 use stator_model::api::Scan;
 use stator_model::limits::PAGE_BYTES_MAX;
 use stator_model::schema::TableDescription;
 
-use crate::parts::NodeParts;
+use super::TableOperations;
+use crate::serve::Service;
 
 /// The maximum number of items in the table. Those of an index may have `PAGE_BYTES_MAX` together.
 const ITEMS_MAX: u32 = 10_000;
 /// How long counting may delay the answer.
 const TIME_MAX: Duration = Duration::from_secs(1);
 
-/// Corrects `ItemCount` and `IndexSizeBytes` of the local indexes in the description of `table`.
-pub(super) async fn fill(node: &NodeParts, table: &TableDescription, description: &mut Value) {
-    let indexes = description.get_mut("LocalSecondaryIndexes").and_then(Value::as_array_mut);
-    let is_small = (1..=ITEMS_MAX.into()).contains(&table.item_count);
-    let Some(indexes) = indexes.filter(|_| is_small) else { return };
-    let counted = indexes.iter_mut().map(|index| async move {
-        let name = index["IndexName"].as_str().unwrap_or_default().to_owned();
-        if let Some((items, bytes)) = count(node, &table.table_name, name).await {
-            index["ItemCount"] = items.into();
-            index["IndexSizeBytes"] = bytes.into();
-        }
-    });
-    join_all(counted).await;
+impl TableOperations {
+    /// The items and bytes of each local index, in the order of the key schema, where they can be
+    /// counted.
+    pub(crate) async fn count_local_indexes(
+        &self,
+        table: &TableDescription,
+    ) -> Vec<Option<(u32, usize)>> {
+        let is_small = (1..=ITEMS_MAX.into()).contains(&table.item_count);
+        let indexes = if is_small { &table.key_schema.local_indexes[..] } else { &[] };
+        let name = &table.table_name;
+        join_all(indexes.iter().map(|index| count(&self.service, name, index.name.clone()))).await
+    }
 }
 
 /// Counts the items and bytes of an index. `None` if it is too large, or cannot be read in time.
-async fn count(node: &NodeParts, table_name: &str, index_name: String) -> Option<(u32, usize)> {
-    let cx = node.service.background_context(TIME_MAX);
+async fn count(service: &Service, table_name: &str, index_name: String) -> Option<(u32, usize)> {
+    let cx = service.background_context(TIME_MAX);
     let mut scan = Scan {
         table_name: table_name.to_owned(),
         index_name: Some(index_name),
         consistent_read: Some(false),
         ..Scan::default()
     };
-    let mut is_late = node.service.expiry(&cx);
+    let mut is_late = service.expiry(&cx);
     let (mut items, mut bytes) = (0, 0);
     loop {
         scan.limit = Some(ITEMS_MAX + 1 - items);
-        let page = node.service.scan(&scan, &cx).await.ok()?;
+        let page = service.scan(&scan, &cx).await.ok()?;
         items += page.scanned_count;
         for item in &page.items {
             bytes += item.stored_size().ok()?;

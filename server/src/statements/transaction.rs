@@ -1,23 +1,22 @@
 //! `ExecuteTransaction`: the statements run as one TransactGetItems or TransactWriteItems.
 
-use stator_model::api::{Answer, Request, TransactGetItems, TransactWriteItems};
+use stator_model::api::{
+    Answer, OperationKind, Request, TransactGetItems, TransactWriteItems, TransactWriteItemsAnswer,
+};
 use stator_model::error::{CancellationCode, CancellationReason};
 use stator_model::partiql::{TransactPlan, TransactStatement};
 use stator_model::policy::Need;
-use stator_model::{AttributeValue, Error, ErrorKind, Result};
+use stator_model::{EncodedItem, Error, ErrorKind, Result};
 
+use super::{StatementInput, Statements, items};
+use crate::admission::Admission;
 use crate::catalog::table::Table;
 use crate::context::CallContext;
-use crate::dynamodb::answer::to_json;
-use crate::dynamodb::fields::Fields;
-use crate::dynamodb::items::returns_old;
-use crate::dynamodb::transactions::TransactionBody;
-use crate::dynamodb::{large, unwritable};
-use crate::parts::NodeParts;
+use crate::serve::Service;
 
 /// The statements of a transaction.
 #[derive(Debug)]
-pub(crate) struct Transaction {
+pub(crate) struct ExecuteTransaction {
     /// The statements up to the first one that cannot be parsed.
     elements: Vec<Element>,
     /// The error of that statement. It waits, because earlier statements can have errors that only
@@ -33,57 +32,56 @@ struct Element {
     returns_old: bool,
 }
 
-impl Transaction {
-    pub(in crate::dynamodb) fn read(mut fields: Fields<'_>) -> Result<Self> {
-        let mut given: Vec<_> = fields.structures("TransactStatements").collect();
-        let parameters = given.iter_mut().map(parameters).collect::<Result<Vec<_>>>()?;
-        let mut elements = Vec::with_capacity(given.len());
-        let parsed = given.iter_mut().zip(parameters).try_for_each(|(fields, parameters)| {
-            let text = fields.text("Statement").unwrap_or_default();
-            let statement = TransactStatement::parse(&text, &parameters)?;
-            elements.push(Element { statement, returns_old: returns_old(fields) });
-            Ok(())
-        });
-        let parse_error = parsed.err().map(|error| of_statement(elements.len(), error));
-        Ok(Self { elements, parse_error, token: fields.text("ClientRequestToken") })
-    }
+pub(crate) enum TransactionAnswer {
+    /// The item of each statement, if it exists.
+    Read(Vec<Option<EncodedItem>>),
+    Write(TransactWriteItemsAnswer),
+}
 
-    /// Whether all statements only read.
-    pub(in crate::dynamodb) fn is_read(&self) -> bool {
+impl Statements for ExecuteTransaction {
+    const KIND: OperationKind = OperationKind::ExecuteTransaction;
+    type Answer = TransactionAnswer;
+
+    fn is_read(&self) -> bool {
         self.elements.iter().all(|element| element.statement.is_read())
     }
 
-    pub(in crate::dynamodb) fn needs(&self) -> Vec<Need<'_>> {
+    fn needs(&self) -> Vec<Need<'_>> {
         self.elements.iter().map(|element| element.statement.need()).collect()
     }
 
-    /// Runs the transaction and writes the answer.
-    pub(in crate::dynamodb) async fn answer(
+    async fn run(
         &self,
-        node: &NodeParts,
+        service: &Service,
+        _: &Admission,
         cx: &CallContext,
-    ) -> Result<Vec<u8>> {
-        let request = self.plan(node, cx).await?;
-        let answer = node.serve(&request, cx).await.map_err(|error| self.reword(error))?;
-        let consumed = cx.consumed_capacity();
-        let bytes = large::item_bytes(&answer);
-        let write = move || {
-            let body = match &answer {
-                Answer::TransactGetItems(it) => {
-                    TransactionBody::of_read(it.items.iter().map(Option::as_ref), &consumed)
-                }
-                Answer::TransactWriteItems(it) => {
-                    TransactionBody::of_write(it, &consumed).with_empty_responses()
-                }
-                _ => {
-                    return Err(Error::internal(
-                        "A transaction has the answer of another operation",
-                    ));
-                }
-            };
-            to_json(&body).map_err(unwritable)
-        };
-        large::translate(&node.admission, bytes, write).await
+    ) -> Result<Self::Answer> {
+        let request = self.plan(service, cx).await?;
+        match items::serve(service, &request, cx).await.map_err(|error| self.reword(error))? {
+            Answer::TransactGetItems(it) => Ok(TransactionAnswer::Read(it.items)),
+            Answer::TransactWriteItems(it) => Ok(TransactionAnswer::Write(it)),
+            _ => Err(Error::internal("A transaction has the answer of another operation")),
+        }
+    }
+}
+
+impl ExecuteTransaction {
+    pub(crate) fn parse(
+        inputs: impl Iterator<Item = Result<StatementInput>>,
+        token: Option<String>,
+    ) -> Result<Self> {
+        // The errors of parameters come first, and do not name their statement.
+        let check =
+            |it: StatementInput| TransactStatement::check_parameters(&it.parameters).map(|()| it);
+        let inputs = inputs.map(|input| check(input?)).collect::<Result<Vec<_>>>()?;
+        let mut elements = Vec::with_capacity(inputs.len());
+        let parsed = inputs.iter().try_for_each(|input| {
+            let statement = TransactStatement::parse(&input.text, &input.parameters)?;
+            elements.push(Element { statement, returns_old: input.returns_old });
+            Ok(())
+        });
+        let parse_error = parsed.err().map(|error| of_statement(elements.len(), error));
+        Ok(Self { elements, parse_error, token })
     }
 
     /// Turns the statements into one request.
@@ -91,12 +89,12 @@ impl Transaction {
     /// # Errors
     /// The first invalid statement refuses the request. If all are valid, missing tables and keys
     /// that do not fit their tables cancel it, each with its reason.
-    async fn plan(&self, node: &NodeParts, cx: &CallContext) -> Result<Request> {
+    async fn plan(&self, service: &Service, cx: &CallContext) -> Result<Request> {
         let (mut gets, mut actions) = (Vec::new(), Vec::new());
         let mut reasons = vec![CancellationReason::default(); self.elements.len()];
         for (at, Element { statement, returns_old }) in self.elements.iter().enumerate() {
             let plan = |table: &Table| statement.plan(table.schema(), *returns_old);
-            match node.service.prepare_for_table(statement.table_name(), cx, plan).await {
+            match service.prepare_for_table(statement.table_name(), cx, plan).await {
                 Ok((_, TransactPlan::Read(get))) => gets.push(get),
                 Ok((_, TransactPlan::Write(action))) => actions.push(action),
                 Ok(_) => return Err(Error::internal("A statement neither reads nor writes")),
@@ -137,13 +135,6 @@ impl Transaction {
         let reasons = reasons.map(|(element, reason)| element.statement.reword(reason.clone()));
         Error::transaction_canceled(reasons.collect())
     }
-}
-
-/// Reads the parameters of a statement. Their errors do not name the statement.
-fn parameters(fields: &mut Fields<'_>) -> Result<Vec<AttributeValue>> {
-    let parameters = fields.value_list("Parameters")?.unwrap_or_default();
-    TransactStatement::check_parameters(&parameters)?;
-    Ok(parameters)
 }
 
 /// Adds the position of a statement, counted from 0, to its error.

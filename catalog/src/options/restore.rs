@@ -1,0 +1,158 @@
+//! The indexes and options of a restored table, which can differ from those of the old one.
+
+use stator_model::error::invalid_request;
+use stator_model::schema::{GlobalIndex, IndexProjection, KeyAttribute, LocalIndex};
+use stator_model::{Error, Result};
+
+use super::capacity::{Capacity, CapacityChange, CapacityOwner};
+use super::{OptionsChange, TableOptions};
+use crate::indexes::IndexRecord;
+use crate::records::TableRecord;
+
+/// How the new table differs.
+#[derive(Debug, Default)]
+pub struct Overrides {
+    pub options: OptionsChange,
+    /// The indexes to restore. `None` for all.
+    pub local: Option<Vec<IndexOverride>>,
+    pub global: Option<Vec<IndexOverride>>,
+}
+
+/// An index to restore. It has the keys and the projection of an old one, and any name.
+#[derive(Debug)]
+pub struct IndexOverride {
+    pub name: String,
+    /// The name of each key, and whether it is a partition key.
+    pub keys: Vec<(String, bool)>,
+    /// DynamoDB's name for the projection's type, and its attributes in sorted order.
+    pub projection: (String, Vec<String>),
+    pub capacity: CapacityChange,
+}
+
+impl IndexOverride {
+    fn matches<'a>(
+        &self,
+        keys: impl Iterator<Item = (&'a KeyAttribute, bool)>,
+        projection: &IndexProjection,
+    ) -> bool {
+        let mut attributes = match projection {
+            IndexProjection::Include(names) => names.clone(),
+            _ => Vec::new(),
+        };
+        attributes.sort_unstable();
+        keys.map(|(key, is_partition)| (&key.name, is_partition))
+            .eq(self.keys.iter().map(|(name, is)| (name, *is)))
+            && (projection.name(), &attributes) == (&self.projection.0, &self.projection.1)
+    }
+
+    fn mismatch(&self) -> Error {
+        invalid_request(format_args!(
+            "Index {} does not match a secondary index that existed in the source table and cannot \
+             be created during the restore operation",
+            self.name
+        ))
+    }
+}
+
+impl Overrides {
+    /// Changes the table that a restore creates.
+    ///
+    /// # Errors
+    /// `ValidationException` if an index is new, or the capacity does not fit the billing mode.
+    pub fn apply(&self, table: &mut TableRecord) -> Result<()> {
+        if let Some(wanted) = &self.local {
+            let schema = &table.key_schema;
+            let find = |wanted: &IndexOverride| {
+                let is_same = |it: &&LocalIndex| {
+                    wanted.matches(
+                        [(&schema.partition, true), (&it.sort, false)].into_iter(),
+                        &it.projection,
+                    )
+                };
+                let old =
+                    schema.local_indexes.iter().find(is_same).ok_or_else(|| wanted.mismatch())?;
+                Ok(LocalIndex { name: wanted.name.clone(), ..old.clone() })
+            };
+            table.key_schema.local_indexes = wanted.iter().map(find).collect::<Result<_>>()?;
+        }
+        let old = std::mem::take(&mut table.settings.indexes);
+        let mut capacities = Vec::new();
+        for wanted in self.global.iter().flatten() {
+            let is_same = |it: &&IndexRecord| {
+                let partition = it.index.partition_keys().map(|key| (key, true));
+                wanted.matches(
+                    partition.chain(it.index.sort_keys().map(|key| (key, false))),
+                    &it.index.projection,
+                )
+            };
+            let found = old.iter().find(is_same).ok_or_else(|| wanted.mismatch())?;
+            let index = GlobalIndex { name: wanted.name.clone(), ..found.index.clone() };
+            capacities.push((wanted.name.as_str(), found.index.name.as_str(), wanted.capacity));
+            table.settings.indexes.push(IndexRecord { index, ..found.clone() });
+        }
+        if self.global.is_none() {
+            capacities.extend(
+                old.iter().map(|it| (&*it.index.name, &*it.index.name, CapacityChange::default())),
+            );
+            table.settings.indexes.clone_from(&old);
+        }
+        table.options =
+            Some(TableOptions::of(table)?.restored(&self.options, &capacities)?.to_json()?);
+        Ok(())
+    }
+}
+
+impl TableOptions {
+    /// The options of a copy of this table. Each global index comes with its new name, its old
+    /// name, and the capacity that the request gives it.
+    ///
+    /// # Errors
+    /// `ValidationException` if the capacities do not fit the billing mode.
+    fn restored(
+        &self,
+        change: &OptionsChange,
+        indexes: &[(&str, &str, CapacityChange)],
+    ) -> Result<Self> {
+        let on_demand = change.on_demand.unwrap_or(self.is_on_demand());
+        let problem = match (change.on_demand, change.table.provisioned) {
+            (Some(true), Some(_)) => {
+                "Cannot override ProvisionedThroughput if BillingMode is overridden to PAY_PER_REQUEST"
+            }
+            (Some(false), None) => {
+                "Must override ProvisionedThroughput if BillingMode is overridden to PROVISIONED"
+            }
+            (None, Some(_)) if on_demand => {
+                "Cannot override ProvisionedThroughput unless BillingMode is PROVISIONED"
+            }
+            _ => "",
+        };
+        if !problem.is_empty() {
+            return Err(invalid_request(problem));
+        }
+        let capacity = |old: &Capacity, wanted: &CapacityChange, owner| {
+            wanted.check_bounds(owner)?;
+            let provisioned = wanted.provisioned.or(old.provisioned).filter(|_| !on_demand);
+            if let (CapacityOwner::Index(name), None, false) = (owner, provisioned, on_demand) {
+                return Err(invalid_request(format_args!(
+                    "Must specify provisioned throughput for index {name}"
+                )));
+            }
+            let mut new = Capacity::default();
+            new.on_demand_max = old.on_demand_max.map(|limit| limit.filter(|_| on_demand));
+            new.with(wanted, provisioned, (true, owner), 0)
+        };
+        let mut new = Self {
+            table: capacity(&self.table, &change.table, CapacityOwner::Table)?,
+            ..Self::default()
+        };
+        for (name, old_name, wanted) in indexes {
+            let capacity = capacity(&self.index(old_name), wanted, CapacityOwner::Index(name))?;
+            new.indexes.insert((*name).to_owned(), capacity);
+        }
+        new.encryption_key = match &change.encryption {
+            Some(encryption) => encryption.key_after(None)?,
+            None => self.encryption_key.clone(),
+        };
+        Ok(new)
+    }
+}
