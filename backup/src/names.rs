@@ -56,6 +56,14 @@ pub fn partition(archive: &str, first_hash: u64, last_hash: u64) -> String {
     format!("{archive}/{first_hash:016x}-{last_hash:016x}")
 }
 
+/// The first and the last hash in the name of a [`partition`].
+#[doc(hidden)]
+#[must_use]
+pub fn hashes_of(partition: &str) -> Option<(u64, u64)> {
+    let (first, last) = partition.rsplit('/').next()?.split_once('-')?;
+    u64::from_str_radix(first, 16).ok().zip(u64::from_str_radix(last, 16).ok())
+}
+
 #[must_use]
 pub fn backup(cluster: &str, table_name: &str, id: &str) -> String {
     format!("{}/{id}.json", backups_of(cluster, table_name))

@@ -13,7 +13,7 @@
 //! | background tasks | `recovery`, `controller`, `upkeep`, `feeds` |
 //! | PartiQL | `statements` |
 //! | access | `access`, `limits` |
-//! | tables and the cluster | `activity`, `transfers`, `backups`, `insights`, `tags`, `tables`, `regions`, `membership`, `verify`, `status` |
+//! | tables and the cluster | `activity`, `cleanup`, `imports`, `exports`, `bulk`, `restores`, `backups`, `indexes`, `insights`, `tags`, `tables`, `regions`, `jobs`, `membership`, `verify`, `status` |
 //! | items | `serve`, `routing`, `admission` |
 //! | knowledge of the cluster | `snapshots`, `peers`, `catalog`, `liveness`, `events`, `disk_pace`, `security`, `audit`, `context`, `wire` |
 //! | the process | `runtime`, `state`, `traces`, [`telemetry`], [`metrics`], `faults`, [`clock`], [`dir`], [`config`] |
@@ -45,7 +45,10 @@ pub mod advice;
 #[cfg(feature = "server")]
 mod audit;
 mod backups;
+#[cfg(feature = "server")]
+mod bulk;
 mod catalog;
+mod cleanup;
 pub mod clock;
 pub mod config;
 #[cfg(feature = "server")]
@@ -59,6 +62,8 @@ mod dynamodb;
 mod entry;
 mod errors;
 mod events;
+#[cfg(feature = "server")]
+mod exports;
 #[cfg(feature = "faults")]
 mod faults;
 #[cfg(not(feature = "faults"))]
@@ -69,6 +74,10 @@ mod formats;
 mod health;
 #[cfg(feature = "server")]
 mod insights;
+#[cfg(feature = "server")]
+mod imports;
+mod indexes;
+mod jobs;
 #[cfg(feature = "server")]
 mod limits;
 #[cfg(feature = "server")]
@@ -89,6 +98,7 @@ mod regions;
 mod regions;
 #[cfg(feature = "server")]
 mod request_head;
+mod restores;
 mod routing;
 mod runtime;
 #[cfg(feature = "server")]
@@ -116,8 +126,6 @@ mod traces;
 #[cfg(not(feature = "otlp"))]
 #[path = "traces/no_otlp.rs"]
 mod traces;
-#[cfg(feature = "server")]
-mod transfers;
 mod upkeep;
 mod verify;
 mod wire;
@@ -131,7 +139,7 @@ pub use dynamodb::fuzz_request;
 pub use listener::FuzzService;
 pub use node::{FileStorage, Node, ReplicaChecksum, Sockets, StartError, Storage};
 #[cfg(feature = "faults")]
-pub use planted::{PlantedBug, plant};
+pub use planted::{PlantedBug, PlantedJobBug, plant, plant_in_jobs};
 pub use runtime::allow_blocking;
 #[cfg(feature = "server")]
 pub use signature::fuzz_signature;

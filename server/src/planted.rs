@@ -19,8 +19,20 @@ impl PlantedBug {
     pub const ALL: [Self; 2] = [Self::LostWriteSentAgain, Self::WriteOfReplacedLeaderSentAgain];
 }
 
+/// A bug that can be planted in the plan of a job.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum PlantedJobBug {
+    /// Cleanup: once a table uploads no more, the objects of its backups are deleted.
+    BackupOfEndedArchiveDeleted,
+    /// Export: a resume inside a partition repeats its first items.
+    ResumedExportRepeatsItems,
+}
+
 #[cfg(feature = "faults")]
 thread_local! {
+    static IN_JOBS: std::cell::Cell<Option<PlantedJobBug>> = const { std::cell::Cell::new(None) };
     static PLANTED: std::cell::Cell<Option<PlantedBug>> = const { std::cell::Cell::new(None) };
 }
 
@@ -40,5 +52,22 @@ pub(crate) fn planted(bug: PlantedBug) -> bool {
 #[cfg(not(feature = "faults"))]
 #[inline(always)]
 pub(crate) const fn planted(_: PlantedBug) -> bool {
+    false
+}
+
+/// Like [`plant`], for a bug in a job.
+#[cfg(feature = "faults")]
+#[doc(hidden)]
+pub fn plant_in_jobs(bug: Option<PlantedJobBug>) {
+    IN_JOBS.set(bug);
+}
+
+#[cfg(feature = "faults")]
+pub(crate) fn planted_in_jobs(bug: PlantedJobBug) -> bool {
+    IN_JOBS.get() == Some(bug)
+}
+
+#[cfg(not(feature = "faults"))]
+pub(crate) const fn planted_in_jobs(_: PlantedJobBug) -> bool {
     false
 }

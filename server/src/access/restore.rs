@@ -22,7 +22,7 @@ use super::AccessControl;
 use super::keys::KEYS_MAX;
 use super::revocation::REVOKED_MAX;
 use crate::advice::counted;
-use crate::backups::records::{Record, Stored};
+use crate::backups::record::{Record, Stored};
 use crate::backups::settings::ClusterSettings;
 use crate::backups::sources::ClusterFolder;
 use crate::config::is_name;

@@ -1,59 +1,62 @@
-//! The operations on backups, point-in-time recovery and restores.
+//! Backups and point-in-time recovery (PITR). The operations only change records, and jobs do the
+//! work. The leaders of partitions upload the items (`stator_replicas::archive`).
 //!
-//! They only change records, and the controller does the work (`controller::{backups, cleanup}`).
-//! The leaders of partitions upload and load the items (`stator_replicas::archive`).
-//!
-//! - `recovery`: enables and describes point-in-time recovery. `on_demand`: creates, lists and
-//!   deletes backups. `verify`: reads one to its end.
-//! - `restores`: creates tables from both.
-//! - [`sources`]: finds the folders of other clusters. `stored`, `stored_backups`, `stored_deletion`:
-//!   list, restore and delete their contents. [`settings`]: the object with settings and keys.
-//! - `plan`: chooses the objects of a moment.
-//! - [`checks`]: finds damage. [`space`]: protects the node's disk. `shifts`: warns of wrong times.
+//! - `operations`: creates, lists and deletes backups. `pitr`: enables and describes PITR.
+//!   `verify`: reads a backup to its end.
+//! - `plan` and `run`: complete backups, and end archives. [`moments`]: chooses their objects.
+//! - [`sources`]: finds the folders of other clusters. `stored_backups`, `stored_deletion`: list and
+//!   delete their contents. [`settings`]: the object with settings and keys.
+//! - `checks`: finds damage. [`space`]: protects the node's disk. `shifts`: warns of wrong times.
 //!   `last_upload`: runs when the node stops.
-//! - [`records`]: what the catalog and the store say about them. [`store`], `bucket`: where the
+//! - [`record`]: what the catalog and the store say about them. [`store`], `bucket`: where the
 //!   objects are.
 
 #[cfg(feature = "server")]
 pub(crate) mod bucket;
-pub(crate) mod checks;
+mod checks;
 mod last_upload;
-mod on_demand;
+pub(crate) mod moments;
+mod operations;
+mod pitr;
 mod plan;
-pub(crate) mod records;
-mod recovery;
-mod restores;
+pub(crate) mod record;
+mod run;
 pub(crate) mod settings;
 mod shifts;
 pub(crate) mod sources;
 pub(crate) mod space;
 pub(crate) mod store;
-mod stored;
 mod stored_backups;
 mod stored_deletion;
+#[cfg(test)]
+pub(crate) mod testing;
 mod verify;
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::FutureExt as _;
 use jiff::Timestamp;
 use stator_backup::{Store as _, document, names};
-use stator_catalog::archives::{ArchiveSetting, Failure};
+use stator_catalog::archives::ArchiveSetting;
 use stator_catalog::records::{Fields, TableRecord, record_key};
 use stator_machine::random;
 use stator_model::error::{ErrorCode, Retry};
 use stator_model::schema::TableStatus;
 use stator_model::{Error, ErrorKind, Result};
 
-pub(crate) use self::plan::Planned;
-use self::records::{ArchiveRecord, Definition};
-pub(crate) use self::recovery::{recovery_not_enabled, table_not_found};
-pub(crate) use self::restores::failure_id;
+use self::checks::run::{DamageJob, JumpJob, RoundJob};
+pub(crate) use self::moments::MomentObjects;
+pub(crate) use self::operations::in_use;
+pub(crate) use self::pitr::{pitr_not_enabled, table_not_found};
+use self::record::{ArchiveRecord, Definition};
+use self::run::BackupJob;
 use self::store::BackupStore;
 use crate::clock::Clock;
 use crate::clock::cluster::ClusterClock;
 use crate::config::NodeConfig;
 use crate::context::CallContext;
+use crate::jobs::{self, Runner, Task};
 use crate::metrics::Metrics;
 use crate::serve::Service;
 use crate::status::StatusReader;
@@ -61,7 +64,7 @@ use crate::tables::{TableOperations, busy};
 use stator_replicas::archive::{ArchiveOptions, Archives};
 
 /// The answer waits for a backup or a restore only if its table has at most this many items.
-const SMALL_ITEMS_MAX: u64 = 1000;
+pub(crate) const SMALL_ITEMS_MAX: u64 = 1000;
 /// If the folder's device is not known within this time, it counts as another disk.
 const DISK_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -72,7 +75,7 @@ pub(crate) struct Backups {
     pub(crate) sources: Vec<sources::SourceStore>,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) time: Arc<ClusterClock>,
-    pub(crate) checks: checks::Checks,
+    checks: checks::Checks,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) tables: Arc<TableOperations>,
     pub(crate) status: Arc<StatusReader>,
@@ -127,6 +130,41 @@ pub(crate) fn show_time(ms: u64) -> Timestamp {
 }
 
 impl Backups {
+    pub(crate) fn new(
+        store: Option<Arc<BackupStore>>,
+        sources: Vec<sources::SourceStore>,
+        time: Arc<ClusterClock>,
+        tables: Arc<TableOperations>,
+    ) -> Arc<Self> {
+        let (status, service) = (tables.status.clone(), tables.service.clone());
+        if let Some(store) = &store {
+            store.space.protect(&tables.config.data_dir, &status.resources.disk_space);
+        }
+        let (clock, metrics) = (time.clone(), status.metrics.clone());
+        let checks = checks::Checks::new(&tables.config);
+        Arc::new(Self { store, sources, clock, time, checks, metrics, tables, status, service })
+    }
+
+    pub(crate) fn tasks(self: &Arc<Self>, jobs: &Runner) -> Vec<Task> {
+        let config = &self.tables.config;
+        let mut tasks = vec![
+            ("the size of the backups", self.clone().measure_store().boxed()),
+            jobs.task("the surveys of backups", RoundJob::surveys(self.clone())),
+            jobs.task("the damage of backups", DamageJob(self.clone())),
+            jobs.task("the jumps of the clocks", JumpJob(self.clone())),
+            jobs.task("the control of backups", BackupJob(self.clone())),
+        ];
+        if config.scrub_rate.bytes() > 0 {
+            let scans = RoundJob::scans(self.clone(), config.scrub_rate.bytes());
+            tasks.push(jobs.task("the scans of backups", scans));
+        }
+        #[cfg(feature = "server")]
+        if let Some(store) = self.store.clone().filter(|_| config.backup_store.is_some()) {
+            tasks.push(("the check of the backup store", store.watch(self.status.clone()).boxed()));
+        }
+        tasks
+    }
+
     pub(crate) fn store(&self) -> Result<&BackupStore> {
         let none = || Error::validation(no_store()).with_code(ErrorCode::BackupStoreUnavailable);
         self.store.as_deref().ok_or_else(none)
@@ -161,9 +199,7 @@ impl Backups {
 
     /// Logs a failure, and makes `stator status` show it.
     pub(crate) async fn report(&self, id: &str, text: String, cx: &CallContext) -> Result<()> {
-        tracing::warn!("{text}");
-        let failure = Failure { id: id.to_owned(), text, at_ms: self.clock.wall_ms() };
-        self.service.records(cx).put_failure(&failure).await
+        jobs::report(&self.service, &*self.clock, id, text, cx).await
     }
 
     /// The folder of this cluster in the store.

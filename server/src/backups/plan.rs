@@ -1,174 +1,162 @@
-//! Chooses the objects that contain a moment, once the partitions have uploaded it.
+//! Decides the next step of an archive, and of each backup in progress.
 
-use std::time::Duration;
-
-use stator_backup::{Error as StoreError, History, Part};
+use stator_backup::names;
+use stator_catalog::archives::ArchiveSetting;
 use stator_catalog::records::TableRecord;
-use stator_model::Result;
 use stator_model::schema::TableStatus;
-use stator_replicas::archive::ArchiveEvent;
 
-use super::store::BackupStore;
-use super::{Backups, store_error};
-use crate::advice::counted;
-use crate::catalog::table::Table;
-use crate::context::CallContext;
-use crate::status::backups::Progress;
+use super::record::{BackupRecord, BackupState};
 
-const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
+/// A backup that has no record after this time has lost its request.
+const ABANDONED_AFTER_MS: u64 = 120_000;
+/// Ends the id of the last backup of a deleted table.
+pub(super) const LAST: &str = "-00000000";
+/// The longest pause before a last backup is checked again.
+const REPEAT_PAUSE_MAX_MS: u64 = 3_600_000;
 
-/// What the store has of a moment.
-pub(crate) enum Planned {
-    /// It is being uploaded. If a partition cannot upload, this has the reason.
-    Pending(
-        #[cfg_attr(not(feature = "server"), expect(dead_code, reason = "for exports"))]
-        Option<String>,
-    ),
-    Ready(Vec<Part>),
-    /// Why its objects will never exist.
-    Lost(String),
+#[derive(Debug, PartialEq)]
+pub(super) enum ArchiveStep {
+    /// Describe the archive in the store, and continue its backups.
+    Continue,
+    /// Replace PITR by a backup of the table's last moment.
+    StartLastBackup,
+    End,
 }
 
-impl Backups {
-    /// Chooses the objects for the moments from the first to the last one. The archive is given by
-    /// the name of its table, its folder, and the number of its partitions.
-    pub(crate) async fn plan(
-        &self,
-        (table_name, archive, partitions): (&str, &str, u32),
-        [first_ms, last_ms]: [u64; 2],
-        cx: &CallContext,
-    ) -> Result<Planned> {
-        let uploads =
-            |it: &TableRecord| it.settings.archive.as_ref().is_some_and(|it| it.folder == archive);
-        let source = self.service.table_record(table_name, cx).await?.filter(uploads);
-        let (is_uploading, problem) = match source {
-            Some(source) => {
-                let progress = self.status.progress_of(&source).await;
-                (self.is_uploading(source, &progress, last_ms, cx).await, progress.problem)
-            }
-            None => (Ok(false), None),
-        };
-        if is_uploading == Ok(true) {
-            return Ok(Planned::Pending(problem));
+pub(super) fn archive_step(table: &TableRecord, archive: &ArchiveSetting) -> ArchiveStep {
+    match archive.recovery {
+        None if archive.backups.is_empty() => ArchiveStep::End,
+        Some(_) if table.status == TableStatus::Deleting => ArchiveStep::StartLastBackup,
+        _ => ArchiveStep::Continue,
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) enum BackupStep {
+    Wait,
+    /// Check the objects, and write the manifest.
+    Check,
+    /// Remove the backup from its table's record.
+    Release,
+}
+
+pub(super) fn backup_step(id: &str, backup: Option<&BackupRecord>, now_ms: u64) -> BackupStep {
+    let age_ms = now_ms.saturating_sub(BackupRecord::created_ms_of(id).unwrap_or(0));
+    // The pauses double, so that a store which damages every copy gets only a few.
+    let pause_ms =
+        |it: &BackupRecord| it.moment_ms.saturating_sub(it.created_ms).min(REPEAT_PAUSE_MAX_MS);
+    match backup {
+        None if age_ms > ABANDONED_AFTER_MS => BackupStep::Release,
+        None => BackupStep::Wait,
+        Some(it) if it.state != BackupState::Creating => BackupStep::Release,
+        Some(it) if id.ends_with(LAST) && now_ms.abs_diff(it.moment_ms) < pause_ms(it) => {
+            BackupStep::Wait
         }
-        let store = self.store()?;
-        let plan = || async {
-            let histories = self.histories(store, archive, partitions).await?;
-            histories.iter().map(|history| history.plan(first_ms, last_ms)).collect()
-        };
-        // A listing can miss both the old and the new object that close an idle partition.
-        let planned = match plan().await {
-            Err(StoreError::NotRestorable(_)) => plan().await,
-            planned => planned,
-        };
-        match planned {
-            Err(error) if error.is_temporary() => Err(self.store_failed(error)),
-            // A partition that does not answer has uploaded the moment before, or will do so later.
-            Err(_) if is_uploading.is_err() => Ok(Planned::Pending(problem)),
-            Err(error) => Ok(Planned::Lost(error.to_string())),
-            Ok(parts) => Ok(Planned::Ready(parts)),
+        Some(_) => BackupStep::Check,
+    }
+}
+
+/// The step for a backup that cannot be completed.
+#[derive(Debug, PartialEq)]
+pub(super) enum Remedy<'a> {
+    Fail,
+    /// A table that is being deleted first gets a last backup.
+    StartLastBackup(&'a ArchiveSetting),
+    /// A last backup never fails.
+    Repeat,
+}
+
+pub(super) fn remedy<'a>(table: &'a TableRecord, id: &str) -> Remedy<'a> {
+    match table.settings.archive.as_ref().filter(|_| depends_on_backups(table)) {
+        Some(_) if id.ends_with(LAST) => Remedy::Repeat,
+        Some(it) if !it.backups.iter().any(|id| id.ends_with(LAST)) => Remedy::StartLastBackup(it),
+        _ => Remedy::Fail,
+    }
+}
+
+/// Whether the items of a table will exist only in its backups. Partitions that do not know the
+/// archive by now never upload to it.
+pub(super) fn depends_on_backups(table: &TableRecord) -> bool {
+    table.status == TableStatus::Deleting
+        && table.settings.taken_up >= table.settings.archive_version
+}
+
+/// Whether each hash is in exactly one of these sorted folders of partitions.
+pub(super) fn covers_all_hashes(folders: &[String]) -> bool {
+    let end = folders.iter().try_fold(0, |next, folder| {
+        let (first, last) = names::hashes_of(folder)?;
+        (u128::from(first) == next).then_some(u128::from(last) + 1)
+    });
+    end == Some(1 << 64)
+}
+
+#[cfg(test)]
+mod tests {
+    use TableStatus::{Active, Deleting};
+
+    use super::*;
+    use crate::backups::testing::{FOLDER, backup, setting};
+    use crate::status::testing::table;
+
+    const LAST_ID: &str = "0-00000000";
+
+    #[test]
+    fn an_archive_ends_when_nothing_needs_it() {
+        for (status, archive, step) in [
+            (Active, setting(None, &[]), ArchiveStep::End),
+            (Active, setting(Some(1), &[]), ArchiveStep::Continue),
+            (Deleting, setting(Some(1), &[]), ArchiveStep::StartLastBackup),
+            (Deleting, setting(None, &[LAST_ID]), ArchiveStep::Continue),
+        ] {
+            assert_eq!(
+                archive_step(&TableRecord { status, ..table("music", 1, 1) }, &archive),
+                step
+            );
         }
     }
 
-    /// Counts a failure of the store.
-    pub(crate) fn store_failed(&self, error: StoreError) -> stator_model::Error {
-        self.metrics.backups.record(ArchiveEvent::StoreFailed);
-        store_error(error)
-    }
-
-    /// Whether a partition has yet to upload a moment. It is asked to do so now.
-    async fn is_uploading(
-        &self,
-        source: TableRecord,
-        progress: &Progress,
-        moment_ms: u64,
-        cx: &CallContext,
-    ) -> Result<bool> {
-        let is_behind = progress.archives().map(|it| it.is_none_or(|it| it.latest_ms < moment_ms));
-        let behind: Vec<_> =
-            is_behind.enumerate().filter_map(|(at, is)| is.then_some(at)).collect();
-        // The partitions of a table that is being deleted get no more settings.
-        let is_stuck = source.status == TableStatus::Deleting
-            && source.settings.taken_up < source.settings.archive_version;
-        if behind.is_empty() || is_stuck {
-            return Ok(false);
+    #[test]
+    fn a_backup_holds_its_table_until_it_has_ended() {
+        for (id, state, now_ms, step) in [
+            ("0-1", None, ABANDONED_AFTER_MS, BackupStep::Wait),
+            ("0-1", None, ABANDONED_AFTER_MS + 1, BackupStep::Release),
+            ("0-1", Some(BackupState::Creating), 1000, BackupStep::Check),
+            ("0-1", Some(BackupState::Deleted), 1000, BackupStep::Release),
+            (LAST_ID, Some(BackupState::Creating), 1999, BackupStep::Wait),
+            (LAST_ID, Some(BackupState::Creating), 2000, BackupStep::Check),
+        ] {
+            assert_eq!(backup_step(id, state.map(backup).as_ref(), now_ms), step, "{id} {now_ms}");
         }
-        // A new leader does not know yet that somebody waits.
-        let is_unaware = |at: &usize| {
-            progress.partitions[*at].as_ref().is_none_or(|it| it.wanted_ms < moment_ms)
-        };
-        let unaware = behind.into_iter().filter(is_unaware).collect();
-        let cx = cx.for_an_attempt(CLOSE_TIMEOUT, self.clock.monotonic_ns());
-        self.service.close_time(&Table { record: source }.into(), unaware, moment_ms, &cx).await?;
-        Ok(true)
     }
 
-    /// The last moment up to `limit_ms` that the store has of all partitions of an archive.
-    pub(crate) async fn stored_latest_ms(
-        &self,
-        store: &BackupStore,
-        archive: &str,
-        partitions: u32,
-        limit_ms: u64,
-    ) -> stator_backup::Result<u64> {
-        common_end_ms(&self.histories(store, archive, partitions).await?, archive, limit_ms)
+    #[test]
+    fn a_deleted_table_keeps_one_backup() {
+        let (one, both) = (setting(None, &["0-1"]), setting(None, &["0-1", LAST_ID]));
+        for (status, archive, id, expected) in [
+            (Active, &one, "0-1", Remedy::Fail),
+            (Deleting, &one, "0-1", Remedy::StartLastBackup(&one)),
+            (Deleting, &both, "0-1", Remedy::Fail),
+            (Deleting, &both, LAST_ID, Remedy::Repeat),
+        ] {
+            let mut table = TableRecord { status, ..table("music", 1, 1) };
+            table.settings.archive = Some(archive.clone());
+            assert_eq!(remedy(&table, id), expected);
+        }
     }
 
-    /// Lists the objects of each partition of an archive.
-    pub(super) async fn histories(
-        &self,
-        store: &BackupStore,
-        archive: &str,
-        partitions: u32,
-    ) -> stator_backup::Result<Vec<History>> {
-        read_histories(store, &partition_folders(store, archive, partitions).await?).await
-    }
-}
-
-/// The folders of all partitions of an archive.
-pub(super) async fn partition_folders(
-    store: &BackupStore,
-    archive: &str,
-    partitions: u32,
-) -> stator_backup::Result<Vec<String>> {
-    let folders = store.folders(archive).await?;
-    if folders.len() != partitions as usize {
-        return Err(StoreError::NotRestorable(format!(
-            "the folder {archive} of the backup store has {} of {partitions}",
-            folders.len(),
-            partitions = counted(partitions, "partition")
-        )));
-    }
-    Ok(folders)
-}
-
-pub(super) async fn read_histories(
-    store: &BackupStore,
-    folders: &[String],
-) -> stator_backup::Result<Vec<History>> {
-    let mut histories = Vec::new();
-    for some in folders.chunks(16) {
-        let read = some.iter().map(|folder| History::read(store, folder));
-        histories.extend(futures::future::try_join_all(read).await?);
-    }
-    Ok(histories)
-}
-
-/// The last moment up to `limit_ms` that all partitions of an archive have.
-pub(super) fn common_end_ms(
-    histories: &[History],
-    archive: &str,
-    mut limit_ms: u64,
-) -> stator_backup::Result<u64> {
-    // A gap of one partition may contain the last moment of another one.
-    loop {
-        let ends = histories.iter().map(|history| history.latest_ms(limit_ms));
-        let Some(end_ms) = ends.min().flatten() else {
-            let text = format!("the folder {archive} has no complete copy of the table");
-            return Err(StoreError::NotRestorable(text));
-        };
-        if std::mem::replace(&mut limit_ms, end_ms) == end_ms {
-            return Ok(end_ms);
+    #[test]
+    fn folders_have_no_gap_and_no_overlap() {
+        for (ranges, is_whole) in [
+            (&[(0, u64::MAX)][..], true),
+            (&[(0, 4), (5, 6), (7, u64::MAX)], true),
+            (&[], false),
+            (&[(0, 4)], false),
+            (&[(0, 4), (6, u64::MAX)], false),
+            (&[(0, 4), (4, u64::MAX)], false),
+        ] {
+            let folders =
+                Vec::from_iter(ranges.iter().map(|it| names::partition(FOLDER, it.0, it.1)));
+            assert_eq!(covers_all_hashes(&folders), is_whole, "{ranges:?}");
         }
     }
 }

@@ -1,8 +1,11 @@
-//! The object with a cluster's settings, revocations, keys and policies. `controller::settings`
-//! uploads it, and `access::restore` restores it.
+//! The object with a cluster's settings, revocations, keys and policies. `run` uploads it, and
+//! `access::restore` restores it.
 //!
 //! It has no secret: that of a key follows from its id and from `cluster.secret`, which only signs
 //! the object.
+
+#[cfg(feature = "server")]
+pub(crate) mod run;
 
 use std::time::Duration;
 
@@ -14,7 +17,7 @@ use stator_model::api::RecordedTable;
 use stator_tls::ClusterSecret;
 
 use super::Backups;
-use super::records::{Record, Stored};
+use super::record::{Record, Stored};
 use crate::context::CallContext;
 
 /// How long the answer to a change waits for its upload.

@@ -4,9 +4,10 @@ use stator_backup::{Error as StoreError, Locator, document, names};
 use stator_model::Result;
 
 use super::Backups;
-use super::records::{ArchiveRecord, Record, RestoreJob, Stored};
+use super::record::{ArchiveRecord, Record, Stored};
 use crate::clock::jumps::{JUMPS_KIND, ShiftedPeriods};
 use crate::context::CallContext;
+use crate::jobs::records::restore::RestoreRecord;
 
 /// A node that was paused sends old times for a moment, which looks like a jump.
 const JUMP_MIN_MS: u64 = 2000;
@@ -67,9 +68,9 @@ impl Backups {
     }
 
     /// Like [`Self::own_shift`], for a restore from any cluster. A backup needs no right clock.
-    pub(super) async fn shift_of(
+    pub(crate) async fn shift_of(
         &self,
-        job: &RestoreJob,
+        job: &RestoreRecord,
         locator: Option<&str>,
         cx: &CallContext,
     ) -> Result<Option<String>> {

@@ -19,7 +19,7 @@ use crate::context::CallContext;
 use crate::formats::WITH_CHECKED_BACKUPS;
 
 /// A call that pages begins no further element after this time.
-pub(super) const PAGE_TIME: Duration = Duration::from_secs(1);
+pub(crate) const PAGE_TIME: Duration = Duration::from_secs(1);
 /// A page of clusters ends after it has so many tables.
 const PAGE_TABLES: usize = 1000;
 /// A new cluster raises its format within about two seconds.
@@ -89,7 +89,7 @@ impl ClusterFolder {
     }
 
     /// The names of the folders in a folder, whose name ends with a slash.
-    pub(super) async fn names_in(&self, folder: &str) -> stator_backup::Result<Vec<String>> {
+    pub(crate) async fn names_in(&self, folder: &str) -> stator_backup::Result<Vec<String>> {
         let listed = self.store().folders(folder.trim_end_matches('/')).await?;
         Ok(listed.iter().filter_map(|it| it.strip_prefix(folder)).map(str::to_owned).collect())
     }

@@ -53,7 +53,7 @@ impl SpaceGuard {
 }
 
 /// The id of the failure that has turned a table's recovery off, or delays its last backup.
-pub(crate) fn recovery_failure_id(table_name: &str) -> String {
+pub(crate) fn pitr_failure_id(table_name: &str) -> String {
     format!("{URGENT}recovery/{table_name}")
 }
 

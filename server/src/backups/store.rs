@@ -63,23 +63,7 @@ impl BackupStore {
         is_in_memory: bool,
         is_alone: bool,
     ) -> Result<Option<Self>, ConfigError> {
-        let new = |url, folder, objects| {
-            let (data_dir, shares_disk) = (config.data_dir.clone(), OnceLock::new());
-            let folder_calls = Arc::new(Semaphore::new(FOLDER_CALLS_MAX));
-            Ok(Some(Self {
-                url,
-                folder,
-                creates_folder: true,
-                data_dir,
-                space: SpaceGuard::default(),
-                folder_calls,
-                shares_disk,
-                objects,
-            }))
-        };
-        let remote = |url: &str, objects: Arc<dyn ObjectStore>| {
-            new(url.trim_end_matches('/').to_owned(), None, objects.into())
-        };
+        let remote = |url, objects| Ok(Some(Self::with_objects(url, objects)));
         let folder = match config.backup_store.as_deref() {
             None if is_in_memory => return remote("memory", Arc::new(InMemory::new())),
             None if is_alone => config.data_dir.join("backups"),
@@ -94,7 +78,28 @@ impl BackupStore {
             })?,
         };
         let folder = std::path::absolute(&folder).unwrap_or(folder);
-        new(folder.display().to_string(), Some(folder), OnceLock::new())
+        let store = Self::at(folder.display().to_string());
+        Ok(Some(Self { folder: Some(folder), data_dir: config.data_dir.clone(), ..store }))
+    }
+
+    /// A store that is not a folder, so it uses no thread and no file of the node.
+    pub(crate) fn with_objects(url: &str, objects: Arc<dyn ObjectStore>) -> Self {
+        Self { objects: objects.into(), ..Self::at(url.trim_end_matches('/').to_owned()) }
+    }
+
+    fn at(url: String) -> Self {
+        let (folder, data_dir, space, shares_disk, objects) = Default::default();
+        let folder_calls = Arc::new(Semaphore::new(FOLDER_CALLS_MAX));
+        Self {
+            url,
+            folder,
+            creates_folder: true,
+            data_dir,
+            space,
+            folder_calls,
+            shares_disk,
+            objects,
+        }
     }
 
     /// Opens one of the `restore_stores`.

@@ -10,11 +10,11 @@ use stator_model::api::{
 };
 use tokio::time::Instant;
 
-use super::plan::partition_folders;
-use super::records::BackupRecord;
+use super::moments::partition_folders;
+use super::record::{ArchiveRecord, BackupRecord};
 use super::sources::{ClusterFolder, PAGE_TIME};
 use super::verify::count_records;
-use super::{Backups, recovery_not_enabled};
+use super::{Backups, pitr_not_enabled};
 use crate::context::CallContext;
 
 /// The most backups in a page.
@@ -109,23 +109,23 @@ impl Backups {
             }
             Ok(Some(answer))
         };
-        self.in_time_at(store.url(), cx, verify).await?.ok_or_else(|| recovery_not_enabled(name))
+        self.in_time_at(store.url(), cx, verify).await?.ok_or_else(|| pitr_not_enabled(name))
     }
 }
 
 impl ClusterFolder {
-    pub(super) fn manifest_of(&self, arn: &str) -> String {
+    pub(crate) fn manifest_of(&self, arn: &str) -> String {
         let (table, id) = split_backup_arn(arn).unwrap_or_default();
         names::backup(&self.name, table, id)
     }
 
     /// The ids of a table's backups, in the order of their creation.
-    pub(super) async fn backup_ids(&self, table: &str) -> stator_backup::Result<BTreeSet<String>> {
+    pub(crate) async fn backup_ids(&self, table: &str) -> stator_backup::Result<BTreeSet<String>> {
         let listed = self.store().list(&names::backups_of(&self.name, table)).await?;
         Ok(listed.iter().filter_map(|object| id_of(&object.name)).map(str::to_owned).collect())
     }
 
-    pub(super) async fn backup(
+    pub(crate) async fn backup(
         &self,
         manifest: &str,
     ) -> stator_backup::Result<(BackupRecord, Vec<Part>)> {
@@ -139,7 +139,7 @@ impl ClusterFolder {
     }
 
     /// The last backup of a table up to a moment, with the name of its manifest.
-    pub(super) async fn last_backup(
+    pub(crate) async fn last_backup(
         &self,
         table: &str,
         limit_ms: u64,
@@ -157,6 +157,33 @@ impl ClusterFolder {
             }
         }
         Ok(None)
+    }
+
+    /// The newest archive with recovery that a table has begun up to a moment, or else its oldest.
+    pub(crate) async fn archive(
+        &self,
+        name: &str,
+        limit_ms: u64,
+    ) -> stator_backup::Result<Option<ArchiveRecord>> {
+        let listed = self.store().list(&names::descriptions_of(&self.name, name)).await?;
+        let descriptions: BTreeSet<_> = listed.into_iter().map(|object| object.name).collect();
+        let mut later = None;
+        for description in descriptions.iter().rev() {
+            let archive: ArchiveRecord = document::get(self.store(), description).await?;
+            let Some((_, since_ms)) = archive.recovery else { continue };
+            // A later table of this name may have only backups, or had no recovery yet.
+            if let Some(ended_ms) = archive.ended_ms.filter(|ended_ms| *ended_ms < limit_ms) {
+                let backup = self.last_backup(name, limit_ms).await?;
+                if later.is_some() || backup.is_some_and(|(it, _)| it.moment_ms > ended_ms) {
+                    break;
+                }
+            }
+            if since_ms <= limit_ms {
+                return Ok(Some(archive));
+            }
+            later = Some(archive);
+        }
+        Ok(later)
     }
 
     /// A backup is available only if the store has all its objects.

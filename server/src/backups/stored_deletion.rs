@@ -11,8 +11,8 @@ use stator_model::api::{DeleteStoredBackups, DeleteStoredBackupsAnswer, split_ba
 use tokio::time::Instant;
 
 use super::Backups;
-use super::on_demand::in_use;
-use super::records::{BackupRecord, BackupState};
+use super::operations::in_use;
+use super::record::{BackupRecord, BackupState};
 use super::sources::PAGE_TIME;
 use super::store::BackupStore;
 use crate::context::CallContext;

@@ -8,7 +8,7 @@ use stator_model::api::{VerifyBackup, VerifyBackupAnswer};
 use stator_model::{EncodedItem, Result};
 use tokio::time::Instant;
 
-use super::records::BackupState;
+use super::record::BackupState;
 use super::{Backups, store_error};
 use crate::context::CallContext;
 

@@ -20,10 +20,10 @@ use stator_proto::v1::Liveness;
 use stator_replicas::lifecycle::MemberChange;
 use tokio::time::{Instant, sleep};
 
-use super::ReconcileTask;
 use super::comparisons::Comparisons;
-use super::replicas::ReplicaTask;
+use super::replicas::ReplicaJob;
 use crate::formats::WITH_MEMBER_CHANGES;
+use crate::jobs::{self, Job};
 use crate::verify::Verify;
 use crate::wire::{from_configurations, to_member_change};
 
@@ -52,9 +52,8 @@ struct Observation {
     full: Vec<NodeId>,
 }
 
-/// Moves replicas.
-pub(crate) struct MoveTask {
-    nodes: Nodes,
+/// The state between passes.
+pub(crate) struct MoveMemory {
     controller: Controller,
     observed: Observation,
     /// When the observation last changed, or a step succeeded.
@@ -64,42 +63,56 @@ pub(crate) struct MoveTask {
     rested: Instant,
 }
 
-/// Calls the nodes of the cluster for the controller.
-struct Nodes {
-    replicas: ReplicaTask,
+/// Moves replicas.
+pub(crate) struct MoveJob {
+    replicas: ReplicaJob,
     comparisons: Comparisons,
 }
 
-impl ReconcileTask for MoveTask {
-    const NAME: &'static str = "moves";
+impl Job for MoveJob {
+    type Record = ();
+    type Memory = Option<MoveMemory>;
     const INTERVAL: Duration = Duration::from_millis(500);
     const RECHECK_INTERVAL: Duration = Duration::ZERO;
 
-    async fn step(&mut self) -> Result<bool> {
-        let ReplicaTask { service, catalog, resources, .. } = &self.nodes.replicas;
+    async fn list(&self) -> Result<Vec<(String, ())>> {
+        Ok(jobs::whole_cluster())
+    }
+
+    async fn step(&self, (): (), memory: &mut Self::Memory) -> Result<bool> {
+        let ReplicaJob { config, service, catalog, resources, .. } = &self.replicas;
+        let now = Instant::now();
+        let memory = memory.get_or_insert_with(|| MoveMemory {
+            controller: Controller::new(config.replace_after),
+            observed: Observation::default(),
+            changed: now,
+            next_pass: now,
+            rested: now,
+        });
         while service.leads_catalog() && catalog.written_format() >= WITH_MEMBER_CHANGES {
             let (observed, begun) = (self.observe(), Instant::now());
-            if observed != self.observed {
-                let is_urgent = observed.unreachable != self.observed.unreachable;
-                self.next_pass = if is_urgent { begun } else { self.next_pass.min(self.rested) };
-                (self.observed, self.changed) = (observed, begun);
+            if observed != memory.observed {
+                let is_urgent = observed.unreachable != memory.observed.unreachable;
+                memory.next_pass =
+                    if is_urgent { begun } else { memory.next_pass.min(memory.rested) };
+                (memory.observed, memory.changed) = (observed, begun);
             }
-            if begun < self.next_pass {
+            if begun < memory.next_pass {
                 break;
             }
-            self.nodes.replicas.retry_skipped().await;
+            self.replicas.retry_skipped().await;
             let now = Duration::from_nanos(resources.runtime.clock.monotonic_ns());
-            match self.controller.pass(&self.nodes.replicas, &self.nodes, now).await? {
-                Progress::Advanced => self.changed = Instant::now(),
+            match memory.controller.pass(&self.replicas, self, now).await? {
+                Progress::Advanced => memory.changed = Instant::now(),
                 Progress::Waiting => {
-                    let pause = (self.changed.elapsed() / 4).max(begun.elapsed());
+                    let pause = (memory.changed.elapsed() / 4).max(begun.elapsed());
                     sleep(pause.clamp(PAUSE_MIN, WAITING_PAUSE_MAX)).await;
                 }
                 Progress::Settled => {
                     let now = Instant::now();
-                    self.rested = now + (begun.elapsed() * REST_FACTOR).min(REST_MAX);
-                    let due = now + self.changed.elapsed().min(SETTLED_PAUSE_MAX);
-                    self.next_pass = due.max(self.rested);
+                    memory.rested = now + (begun.elapsed() * REST_FACTOR).min(REST_MAX);
+                    let due = now + memory.changed.elapsed().min(SETTLED_PAUSE_MAX);
+                    memory.next_pass = due.max(memory.rested);
                     break;
                 }
             }
@@ -107,29 +120,20 @@ impl ReconcileTask for MoveTask {
         Ok(true)
     }
 
-    fn reset(&mut self) {
-        self.controller = Controller::new(self.nodes.replicas.config.replace_after);
-        (self.observed, self.rested) = (Observation::default(), Instant::now());
-        self.nodes.comparisons.clear();
+    fn resign(&self) {
+        self.comparisons.clear();
     }
 }
 
-impl MoveTask {
-    pub(crate) fn new(replicas: ReplicaTask, verify: Arc<Verify>) -> Self {
-        let (service, now) = (replicas.service.clone(), Instant::now());
-        let executor = replicas.resources.runtime.executor.clone();
-        Self {
-            controller: Controller::new(replicas.config.replace_after),
-            nodes: Nodes { replicas, comparisons: Comparisons::new(verify, service, executor) },
-            observed: Observation::default(),
-            changed: now,
-            next_pass: now,
-            rested: now,
-        }
+impl MoveJob {
+    pub(crate) fn new(replicas: ReplicaJob, verify: Arc<Verify>) -> Self {
+        let (service, executor) =
+            (replicas.service.clone(), replicas.resources.runtime.executor.clone());
+        Self { replicas, comparisons: Comparisons::new(verify, service, executor) }
     }
 
     fn observe(&self) -> Observation {
-        let ReplicaTask { config, service, status, peers, resources, .. } = &self.nodes.replicas;
+        let ReplicaJob { config, service, status, peers, resources, .. } = &self.replicas;
         let now_ns = resources.runtime.clock.monotonic_ns();
         let is_overdue = |node| {
             let silence = Duration::from_millis(status.liveness.of(node, now_ns).1);
@@ -148,13 +152,13 @@ impl MoveTask {
     }
 }
 
-impl Groups for Nodes {
+impl Groups for MoveJob {
     fn catalog(&self) -> TableRecord {
         self.replicas.service.catalog_table().record.clone()
     }
 
     async fn report(&self, of: NodeId) -> Option<NodeReport> {
-        let ReplicaTask { resources, status, .. } = &self.replicas;
+        let ReplicaJob { resources, status, .. } = &self.replicas;
         let report = async || status.report_of(of, &[], CALL_TIMEOUT).await.ok().map(from_report);
         if of == resources.own {
             return report().await;
@@ -176,7 +180,7 @@ impl Groups for Nodes {
     }
 
     async fn change_members(&self, at: NodeId, steps: &[Step]) -> Vec<(GroupId, Configuration)> {
-        let ReplicaTask { resources, lifecycle, peers, .. } = &self.replicas;
+        let ReplicaJob { resources, lifecycle, peers, .. } = &self.replicas;
         let changes = steps.iter().cloned();
         let changes: Vec<_> = changes
             .map(|Step { group, expected, change }| MemberChange { group, expected, change })

@@ -25,17 +25,15 @@ use stator_replicas::lifecycle::{Lifecycle, ReplicaName};
 use stator_replicas::runtime::until;
 use tokio::time::{Instant, timeout};
 
-use super::ReconcileTask;
 use super::closing::Closing;
 use crate::catalog::state::Catalog;
 use crate::config::NodeConfig;
 use crate::formats::WITH_TRANSACTIONS;
+use crate::jobs::{self, CATALOG_TIMEOUT, Job};
 use crate::peers::Peers;
 use crate::serve::Service;
 use crate::status::StatusReader;
 
-/// The timeout of a read or write of the catalog.
-const CATALOG_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a node may take to report the state of its replicas or to apply settings.
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a node may take to create or remove replicas.
@@ -48,7 +46,7 @@ const RETRY_TIMEOUT: Duration = Duration::from_millis(500);
 const ALONE_TIMEOUT: Duration = Duration::from_millis(5);
 
 /// Creates and removes the replicas of all tables.
-pub(crate) struct ReplicaTask {
+pub(crate) struct ReplicaJob {
     /// The nodes that did not answer in the last pass.
     pub(crate) skipped: Mutex<BTreeSet<NodeId>>,
     pub(crate) closing: Closing,
@@ -61,18 +59,23 @@ pub(crate) struct ReplicaTask {
     pub(crate) resources: Arc<Resources>,
 }
 
-impl ReconcileTask for ReplicaTask {
-    const NAME: &'static str = "replicas";
+impl Job for ReplicaJob {
+    type Record = ();
+    type Memory = ();
     const INTERVAL: Duration = Duration::from_millis(500);
     const IS_URGENT: bool = true;
 
-    async fn step(&mut self) -> Result<bool> {
+    async fn list(&self) -> Result<Vec<(String, ())>> {
+        Ok(jobs::whole_cluster())
+    }
+
+    async fn step(&self, (): (), (): &mut ()) -> Result<bool> {
         self.retry_skipped().await;
-        reconcile(&*self).await
+        reconcile(self).await
     }
 }
 
-impl ReplicaTask {
+impl ReplicaJob {
     fn skipped(&self) -> MutexGuard<'_, BTreeSet<NodeId>> {
         self.skipped.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -116,7 +119,7 @@ impl ReplicaTask {
     }
 }
 
-impl Cluster for ReplicaTask {
+impl Cluster for ReplicaJob {
     fn records(&self) -> impl Records {
         self.service.records(&self.service.background_context(CATALOG_TIMEOUT))
     }

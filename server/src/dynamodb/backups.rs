@@ -15,7 +15,7 @@ use super::error::Refusal;
 use super::fields::Fields;
 use super::{Region, description, options, restores};
 use crate::backups::Backups;
-use crate::backups::records::{BackupRecord, BackupState};
+use crate::backups::record::{BackupRecord, BackupState};
 use crate::context::CallContext;
 
 /// A request about backups.

@@ -17,7 +17,7 @@ pub(super) fn describe(table: &TableDescription) -> Value {
     let arn = table_arn(&table.table_name);
     let mut description = json!({
         "TableName": table.table_name,
-        "TableId": crate::backups::records::table_uuid(table.table_id),
+        "TableId": crate::backups::record::table_uuid(table.table_id),
         "TableArn": arn,
         "TableStatus": table.status.name(),
         "CreationDateTime": table.created_ms as f64 / 1000.0,

@@ -10,7 +10,7 @@
 //!    ends the request with a `SerializationException`.
 //! 2. [`check`] compares it with the bounds in the shape, and reports all violations together.
 //! 3. `typed` converts it to a request of [`stator_model::api`], with `items`, `legacy`,
-//!    `transactions`, `streams` and `tags`. `partiql`, `insights` and `transfers` convert it to a
+//!    `transactions`, `streams` and `tags`. `partiql`, `insights` and `bulk` convert it to a
 //!    request of their feature. `table_call` and `backups` add the `options` of a table, which the
 //!    typed API does not have. `tables`, `schema` and `restores` read their parameters.
 //! 4. The call passes the node's [`Entry`] once, under its own name, and its handler serves it.
@@ -26,6 +26,7 @@
 mod answer;
 mod arns;
 mod backups;
+mod bulk;
 mod capacity;
 mod changing;
 mod description;
@@ -54,7 +55,6 @@ mod tags;
 mod tests;
 mod tokens;
 mod transactions;
-mod transfers;
 mod typed;
 mod value;
 
@@ -67,6 +67,7 @@ use stator_proto::operation::Effect;
 
 use self::arns::TableArns;
 use self::backups::BackupCall;
+use self::bulk::BulkCall;
 pub(crate) use self::error::Refusal;
 use self::fields::Fields;
 pub use self::fuzz::fuzz_request;
@@ -76,7 +77,6 @@ use self::policies::PolicyCall;
 use self::region::GivenArn;
 pub(crate) use self::region::Region;
 use self::table_call::TableCall;
-use self::transfers::TransferCall;
 use crate::audit::detail;
 use crate::context::CallContext;
 use crate::entry::{Action, Entry, Scope};
@@ -124,7 +124,7 @@ enum Work {
     Request(Request),
     Table(TableCall),
     Backup(Box<BackupCall>),
-    Transfer(Box<TransferCall>),
+    Bulk(Box<BulkCall>),
     Policy(PolicyCall),
     Insights(InsightsCall),
     Statement(ExecuteStatement),
@@ -157,8 +157,8 @@ impl Call {
             Some(Document::Text(arn)) => Some(Box::from(&**arn)),
             _ => None,
         };
-        let converted = match TransferCall::read(kind, &mut fields, body)? {
-            Some(call) => Ok((Work::Transfer(call.into()), Default::default())),
+        let converted = match BulkCall::read(kind, &mut fields, body)? {
+            Some(call) => Ok((Work::Bulk(call.into()), Default::default())),
             None => convert(kind, fields),
         };
         let (mut work, legacy) = converted.map_err(|error| error::of_request(operation, error))?;
@@ -210,8 +210,8 @@ impl Call {
             Work::Table(call) if call.request.kind() == self.kind => Scope::Request(&call.request),
             Work::Table(call) => about(Some(call.request.table_name())),
             Work::Backup(call) => Scope::Request(&call.request),
-            Work::Transfer(call) if call.table_name.is_none() => about(None),
-            Work::Transfer(call) => Scope::Needs(call.needs(self.kind)),
+            Work::Bulk(call) if call.table_name.is_none() => about(None),
+            Work::Bulk(call) => Scope::Needs(call.needs(self.kind)),
             Work::Insights(call) => call.scope(self.kind),
             Work::Policy(call) => about(Some(&call.table_name)),
             Work::Statement(it) => return Action::of_statements(it, body_bytes),
@@ -256,7 +256,7 @@ impl Call {
             Work::Backup(call) => {
                 return Box::pin(call.answer(&node.backups, client.region, cx)).await;
             }
-            Work::Transfer(call) => {
+            Work::Bulk(call) => {
                 return Box::pin(call.answer(&node.backups, client.region, cx)).await;
             }
             Work::Policy(call) => {

@@ -10,7 +10,7 @@ use stator_model::{Error, Result};
 use super::capacity::{self, seconds};
 use super::fields::Fields;
 use super::{Region, options};
-use crate::backups::records::RestoreJob;
+use crate::jobs::records::restore::RestoreRecord;
 
 pub(super) fn from_backup(fields: &mut Fields<'_>) -> RestoreTableFromBackup {
     let [arn, target] =
@@ -42,7 +42,7 @@ pub(super) fn to_point_in_time(fields: &mut Fields<'_>) -> Result<RestoreTableTo
 
 /// Adds `RestoreSummary` to the description of a table, while it is being restored.
 pub(super) fn add_summary(table: &TableRecord, region: Region<'_>, written: &mut Value) {
-    let Some(job) = RestoreJob::of(table) else { return };
+    let Some(job) = RestoreRecord::of(table) else { return };
     let mut summary = json!({
         "SourceTableArn": region.table_arn(&job.source_name),
         "RestoreDateTime": seconds(job.moment_ms),

@@ -18,7 +18,7 @@ pub(crate) struct BackupMetrics {
     /// Those that have completed, and those that have failed.
     pub(crate) backups: [Counter; 2],
     pub(crate) restores: [Counter; 2],
-    pub(crate) transfers: [Counter; 2],
+    pub(crate) bulk_jobs: [Counter; 2],
     pub(crate) deleted_objects: Counter,
 }
 
@@ -45,7 +45,7 @@ impl BackupMetrics {
                 "result",
                 results,
             ),
-            transfers: t.labelled(
+            bulk_jobs: t.labelled(
                 "transfers",
                 "Finished exports, imports and bulk puts",
                 "result",

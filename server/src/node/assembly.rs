@@ -251,20 +251,8 @@ pub(super) fn assemble_node(
     if let Some((audit, file)) = storage.audit.as_ref().zip(config.audit_log.as_ref()) {
         audit.space.watch(file.metadata(), &config.data_dir, &resources.disk_space);
     }
-    if let Some(store) = &storage.backup_store {
-        store.space.protect(&config.data_dir, &resources.disk_space);
-    }
-    let backups = Arc::new(Backups {
-        time: time.clone(),
-        checks: crate::backups::checks::Checks::new(&config),
-        store: storage.backup_store,
-        sources: storage.source_stores,
-        clock: clock.clone(),
-        metrics: metrics.clone(),
-        tables: tables.clone(),
-        status: status.clone(),
-        service: service.clone(),
-    });
+    let backups =
+        Backups::new(storage.backup_store, storage.source_stores, time.clone(), tables.clone());
     let context = VerifyContext {
         catalog: catalog.clone(),
         metrics: metrics.clone(),

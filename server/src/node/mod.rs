@@ -15,6 +15,7 @@ mod assembly;
 mod checksums;
 #[cfg(feature = "server")]
 mod fuzz;
+mod jobs;
 mod loops;
 mod metered_disk;
 mod open;

@@ -56,10 +56,13 @@ pub(super) async fn open_storage(
 ) -> Result<(OpenStorage, Inventory), StartError> {
     let faults = Faults::of(&config).map_err(refused)?;
     #[cfg(feature = "server")]
-    crate::transfers::AllowedBuckets::check(&config).map_err(refused)?;
+    crate::bulk::AllowedBuckets::check(&config).map_err(refused)?;
     let catalog = super::assembly::catalog_nodes(identity);
     let is_alone = catalog == [identity.own];
-    let backup_store = BackupStore::open(&config, dir.is_none(), is_alone).map_err(refused)?;
+    let backup_store = match storage.backup_objects() {
+        Some(objects) => Some(BackupStore::with_objects("memory", objects)),
+        None => BackupStore::open(&config, dir.is_none(), is_alone).map_err(refused)?,
+    };
     let backup_store = backup_store.map(Arc::new);
     let source_stores = SourceStore::open_all(backup_store.clone(), &config).map_err(refused)?;
     let steady = dir.as_ref().and_then(|dir| Steady::read(dir.path())).unwrap_or_default();

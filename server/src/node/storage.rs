@@ -37,6 +37,12 @@ pub trait Storage: Send + Sync + 'static {
         kind: EngineKind,
         options: &EngineOptions,
     ) -> stator_storage::Result<Opened>;
+
+    /// The objects that replace the backup store of the settings, for a simulation.
+    #[doc(hidden)]
+    fn backup_objects(&self) -> Option<Arc<dyn object_store::ObjectStore>> {
+        None
+    }
 }
 
 /// The `Storage` that uses real files in the data directory.

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use futures::FutureExt as _;
-use futures::future::BoxFuture;
 use stator_replicas::runtime::until;
 use stator_replicas::snapshots::outgoing::{self, Order};
 use stator_replicas::transactions::Transactions;
@@ -13,16 +12,8 @@ use stator_storage::engine::CompressionState;
 use tokio::sync::mpsc::UnboundedReceiver;
 
 use super::Node;
-use crate::controller;
-use crate::controller::backups::BackupTask;
-use crate::controller::checks::{DamageTask, JumpTask, RoundTask};
-use crate::controller::cleanup::CleanupTask;
-use crate::controller::indexes::IndexTask;
-use crate::controller::moves::MoveTask;
-use crate::controller::replicas::ReplicaTask;
-#[cfg(feature = "server")]
-use crate::controller::{region_endpoints::EndpointTask, regions::RegionTask};
 use crate::feeds::FeedRoutes;
+use crate::jobs::Task;
 use crate::membership::clocks::ClockWatch;
 use crate::parts::NodeParts;
 use crate::recovery::damage::DamageWatch;
@@ -89,29 +80,8 @@ impl Node {
             lifecycle: node.lifecycle.clone(),
             resources: resources.clone(),
         };
-        let replicas = || ReplicaTask {
-            skipped: Default::default(),
-            closing: Default::default(),
-            config: config.clone(),
-            catalog: node.catalog.clone(),
-            resources: resources.clone(),
-            peers: peers.clone(),
-            status: status.clone(),
-            lifecycle: node.lifecycle.clone(),
-            service: service.clone(),
-        };
-        let indexes = IndexTask {
-            tables: node.tables.clone(),
-            status: status.clone(),
-            service: service.clone(),
-        };
         let rebuild = rebuild::run(node.lifecycle.clone(), dir.clone(), self.old_engine.clone());
-        macro_rules! control {
-            ($task:expr) => {
-                controller::run(node.catalog.clone(), service.clone(), $task).boxed()
-            };
-        }
-        let mut tasks: Vec<(&'static str, BoxFuture<'static, ()>)> = vec![
+        let mut tasks: Vec<Task> = vec![
             ("the sending of snapshots", snapshots.boxed()),
             ("the membership", node.membership.clone().run().boxed()),
             ("the exchange of rosters", node.membership.clone().exchange_rosters().boxed()),
@@ -121,42 +91,13 @@ impl Node {
             ("the search for damage", damage.run().boxed()),
             ("the freeing of disk space", reclaim.run().boxed()),
             ("the verification", node.verify.clone().run().boxed()),
-            ("the size of the backups", node.backups.clone().measure_store().boxed()),
-            // These run on the node that leads the catalog.
-            ("the control of replicas", control!(replicas())),
-            ("the control of indexes", control!(indexes)),
-            ("the surveys of backups", control!(RoundTask::surveys(node.backups.clone()))),
-            ("the damage of backups", control!(DamageTask::new(node.backups.clone()))),
-            ("the jumps of the clocks", control!(JumpTask::new(node.backups.clone()))),
-            ("the control of backups", control!(BackupTask::new(node.backups.clone()))),
-            ("the cleanup of backups", control!(CleanupTask::new(node.backups.clone()))),
         ];
-        #[cfg(feature = "server")]
-        tasks.push((
-            "the control of exports and imports",
-            control!(controller::transfers::TransferTask::new(
-                node.backups.clone(),
-                config.clone()
-            )),
-        ));
-        #[cfg(feature = "server")]
-        if peers.is_some() && dir.is_some() {
-            let task = controller::settings::SettingsTask::new(node.backups.clone());
-            tasks.push(("the backup of settings", control!(task)));
-        }
-        #[cfg(feature = "server")]
-        if let Some(store) = node.backups.store.clone().filter(|_| config.backup_store.is_some()) {
-            tasks.push(("the check of the backup store", store.watch(status.clone()).boxed()));
-        }
+        tasks.extend(super::jobs::tasks(node));
         if let Some(dir) = dir
             && resources.engine.compression() == CompressionState::Off
         {
             let task = compression::run(dir.clone(), resources.clone(), loops.applier.clone());
             tasks.push(("the switch to compression", task.boxed()));
-        }
-        if config.scrub_rate.bytes() > 0 {
-            let scans = RoundTask::scans(node.backups.clone(), config.scrub_rate.bytes());
-            tasks.push(("the scans of backups", control!(scans)));
         }
         let routes = FeedRoutes {
             clock: node.clock.clone(),
@@ -179,21 +120,6 @@ impl Node {
             }
         }
         if peers.is_some() {
-            #[cfg(feature = "server")]
-            tasks.push((
-                "the control of regions",
-                control!(RegionTask {
-                    tables: Default::default(),
-                    regions: node.regions.clone(),
-                    status: status.clone(),
-                    service: service.clone(),
-                }),
-            ));
-            #[cfg(feature = "server")]
-            tasks.push((
-                "the endpoints of regions",
-                control!(EndpointTask { regions: node.regions.clone(), service: service.clone() }),
-            ));
             let events = EventWatch {
                 state: state.clone(),
                 catalog: node.catalog.clone(),
@@ -202,8 +128,6 @@ impl Node {
             };
             tasks.push(("the log of events", events.run().boxed()));
             tasks.push(("the check of lag", catch_up::run(node.membership.clone()).boxed()));
-            let moves = MoveTask::new(replicas(), node.verify.clone());
-            tasks.push(("the moves of replicas", control!(moves)));
             tasks.push(("the balance of leaders", node.balancer().run().boxed()));
             let disk_pace = DiskWatch {
                 disk_pace: status.disk_pace.clone(),

@@ -7,9 +7,10 @@
 //! ```
 //!
 //! A *survey* lists an archive, and reads only its documents and its suspect objects. It recomputes
-//! the damage each time, so putting an object back clears it. `controller::checks` runs both.
+//! the damage each time, so putting an object back clears it. `run` has the jobs of both.
 
 mod objects;
+pub(super) mod run;
 mod survey;
 
 use std::sync::Arc;
@@ -24,7 +25,7 @@ use stator_model::Result;
 
 pub(crate) use self::objects::{Depth, ObjectCheck};
 use super::Backups;
-use super::records::{ArchiveRecord, BackupRecord, BackupState, Record, Stored};
+use super::record::{ArchiveRecord, BackupRecord, BackupState, Record, Stored};
 use crate::config::NodeConfig;
 use crate::context::CallContext;
 use crate::errors::unavailable;

@@ -15,7 +15,7 @@ use stator_model::Result;
 
 use super::objects::{Depth, ObjectCheck, damage};
 use crate::backups::Backups;
-use crate::backups::records::{ArchiveRecord, BackupRecord, BackupState, Stored};
+use crate::backups::record::{ArchiveRecord, BackupRecord, BackupState, Stored};
 use crate::catalog::table::Table;
 use crate::status::backups::{Progress, period_start_ms};
 use crate::status::damage::{DamageRecord, DamagedBackups, LostMoments};

@@ -1,0 +1,24 @@
+//! The shared parts of *bulk jobs*: exports, imports and bulk puts. They move items between a table
+//! and files in the backup store or in listed buckets.
+//!
+//! A request stores a [`BulkRecord`] in the catalog. The job records its progress there, so the next
+//! leader continues.
+//!
+//! - `operations` stores and cancels jobs. `plan` decides which ones run, and when one gives up.
+//!   `run` begins and ends an attempt.
+//! - `buckets` decides where files may be, and `files` reaches them.
+
+mod buckets;
+mod files;
+mod operations;
+mod plan;
+mod run;
+
+pub(crate) use self::buckets::AllowedBuckets;
+pub(crate) use self::files::{JobFiles, OBJECTS_MAX};
+pub(crate) use self::operations::Request;
+pub(crate) use self::plan::{INVALID_ITEMS, Stop, Turn};
+pub(crate) use self::run::{Attempt, BulkMemory, BulkQueue, POLL_INTERVAL, context};
+pub(crate) use crate::jobs::records::bulk::{
+    BulkRecord, Csv, Export, Input, Location, Progress, State, Work,
+};

@@ -1,0 +1,13 @@
+//! Writes the items of a moment, or the changes between two moments, in DynamoDB's layout.
+//!
+//! It reads only the archive, so it costs the table nothing. The name and the contents of each file
+//! follow from the recorded progress, so a repeated step overwrites its own file. The summary is
+//! written last.
+
+mod layout;
+mod operations;
+mod plan;
+mod run;
+
+pub(crate) use self::plan::Window;
+pub(crate) use self::run::ExportJob;

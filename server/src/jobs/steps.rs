@@ -1,0 +1,249 @@
+//! Starts, retries and cancels the steps of one job.
+//!
+//! All steps run inside the job's task, so none outlives it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::future::poll_fn;
+use std::pin::pin;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
+use prometheus_client::metrics::counter::Counter;
+use stator_model::backoff::Backoff;
+use stator_model::{Error, Result};
+use tokio::time::Instant;
+
+use super::{Concurrency, Job};
+
+/// `stator status` shows a step that has failed for this long.
+pub(super) const REPORT_AFTER: Duration = Duration::from_secs(60);
+/// Unfinished work has recovered if it runs this long without a failure. One success shows nothing,
+/// because it may only prepare the step that fails.
+const RECOVERED_AFTER: Duration = Duration::from_secs(30);
+/// The name under which a failure of the whole job is kept.
+const WHOLE_JOB: &str = "";
+
+/// The memory of a record, and the result of its step.
+type Stepped<J> = (<J as Job>::Memory, Result<bool>);
+
+/// The steps of a job, by the names of their records.
+pub(super) struct Steps<'a, J: Job> {
+    name: &'static str,
+    job: &'a J,
+    failures: &'a Counter,
+    running: BTreeMap<String, BoxFuture<'a, Stepped<J>>>,
+    memories: BTreeMap<String, J::Memory>,
+    failing: BTreeMap<String, Failing>,
+    /// Whether a step of this pass has left something to do.
+    has_work: bool,
+}
+
+/// The failures of a step since it last recovered.
+struct Failing {
+    first: Instant,
+    last: Instant,
+    error: Error,
+    retries: u32,
+}
+
+impl Failing {
+    fn is_old(&self) -> bool {
+        self.last.elapsed() >= RECOVERED_AFTER
+    }
+}
+
+impl<'a, J: Job> Steps<'a, J> {
+    pub(super) fn new(name: &'static str, job: &'a J, failures: &'a Counter) -> Self {
+        let (running, memories, failing) = Default::default();
+        Self { name, job, failures, running, memories, failing, has_work: false }
+    }
+
+    /// Starts the next step for each record. Returns whether nothing is left to do.
+    pub(super) async fn pass(&mut self) -> bool {
+        let job = self.job;
+        let records = match self.run_during(job.list()).await {
+            Ok(records) => records,
+            Err(error) => {
+                self.record_failure(WHOLE_JOB, error);
+                return false;
+            }
+        };
+        let listed: BTreeSet<_> = records.iter().map(|(name, _)| name).collect();
+        self.running.retain(|name, _| listed.contains(name));
+        self.memories.retain(|name, _| listed.contains(name));
+        self.failing.retain(|name, it| {
+            let has_recovered = self.running.contains_key(name) && it.is_old();
+            listed.contains(name) && !has_recovered
+        });
+        self.has_work = false;
+        let (at_once, left_running) = match J::CONCURRENCY {
+            Concurrency::AtMost(count) => (count, 0),
+            Concurrency::AcrossPasses => (usize::MAX, usize::MAX),
+        };
+        let backoff = Backoff::new(J::RETRY_PAUSE_MAX / 16, J::RETRY_PAUSE_MAX);
+        let must_wait = |it: &Failing| it.last.elapsed() < backoff.pause_after(it.retries);
+        for (name, record) in records {
+            if self.running.contains_key(&name) || self.failing.get(&name).is_some_and(must_wait) {
+                continue;
+            }
+            let mut memory = self.memories.remove(&name).unwrap_or_default();
+            let step = async move {
+                let result = job.step(record, &mut memory).await;
+                (memory, result)
+            };
+            self.running.insert(name, step.boxed());
+            self.run_until_at_most(at_once - 1).await;
+        }
+        self.run_until_at_most(left_running).await;
+        !self.has_work && self.running.is_empty() && self.failing.is_empty()
+    }
+
+    /// Waits for `other`, and lets the steps continue meanwhile.
+    pub(super) async fn run_during<T>(&mut self, other: impl Future<Output = T>) -> T {
+        let mut other = pin!(other);
+        poll_fn(|cx| {
+            self.poll_steps(cx);
+            other.as_mut().poll(cx)
+        })
+        .await
+    }
+
+    async fn run_until_at_most(&mut self, count: usize) {
+        poll_fn(|cx| {
+            self.poll_steps(cx);
+            if self.running.len() <= count { Poll::Ready(()) } else { Poll::Pending }
+        })
+        .await;
+    }
+
+    fn poll_steps(&mut self, cx: &mut Context<'_>) {
+        let mut ended = Vec::new();
+        self.running.retain(|name, step| {
+            step.poll_unpin(cx).map(|stepped| ended.push((name.clone(), stepped))).is_pending()
+        });
+        for (name, (memory, result)) in ended {
+            self.has_work |= result != Ok(true);
+            match result {
+                Ok(false) if !self.failing.get(&name).is_some_and(Failing::is_old) => {}
+                Ok(_) => _ = self.failing.remove(&name),
+                Err(error) => self.record_failure(&name, error),
+            }
+            self.memories.insert(name, memory);
+        }
+    }
+
+    fn record_failure(&mut self, record: &str, error: Error) {
+        self.failures.inc();
+        let last = Instant::now();
+        let (first, retries) = self
+            .failing
+            .get(record)
+            .map_or((last, 0), |it| (it.first, it.retries.saturating_add(1)));
+        if retries == 0 && record == WHOLE_JOB {
+            tracing::warn!(task = self.name, %error, "cannot read the catalog");
+        } else {
+            tracing::debug!(task = self.name, record, %error, "a step has failed: will retry");
+        }
+        self.failing.insert(record.to_owned(), Failing { first, last, error, retries });
+    }
+
+    /// Describes a step that keeps failing.
+    pub(super) fn lasting_failure(&self) -> Option<String> {
+        let (record, Failing { error, .. }) =
+            self.failing.iter().find(|(_, it)| it.last - it.first >= REPORT_AFTER)?;
+        let place = if record == WHOLE_JOB { String::new() } else { format!(", for {record}") };
+        Some(format!("repeated failures in {}{place}: {}", self.name, error.message()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::sync::watch;
+    use tokio::time::sleep;
+
+    use super::*;
+
+    /// Each record names what its step does. The memory counts the steps.
+    struct Scripted<const IS_LONG: bool>(watch::Sender<Vec<&'static str>>);
+
+    impl<const IS_LONG: bool> Job for Scripted<IS_LONG> {
+        type Record = &'static str;
+        type Memory = u32;
+        const INTERVAL: Duration = Duration::from_secs(16);
+        const CONCURRENCY: Concurrency =
+            if IS_LONG { Concurrency::AcrossPasses } else { Concurrency::AtMost(2) };
+
+        async fn list(&self) -> Result<Vec<(String, &'static str)>> {
+            Ok(self.0.borrow().iter().zip(1..).map(|(it, at)| (format!("#{at}"), *it)).collect())
+        }
+
+        async fn step(&self, record: &'static str, count: &mut u32) -> Result<bool> {
+            *count += 1;
+            match record {
+                "fail" => return Err(Error::validation("broken")),
+                "alternate" if *count % 2 == 1 => return Err(Error::validation("broken")),
+                "alternate" | "continue" => return Ok(false),
+                "sleep" => sleep(Duration::from_secs(10)).await,
+                _ => {}
+            }
+            Ok(true)
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_failing_step_is_retried_less_and_less_often_and_reported_until_it_succeeds() {
+        let (job, failures) =
+            (Scripted::<false>(watch::Sender::new(vec!["fail", "end"])), Counter::default());
+        let mut steps = Steps::new("the test", &job, &failures);
+        for _ in 0..64 {
+            assert_eq!(steps.lasting_failure(), None);
+            assert!(!steps.pass().await);
+            sleep(Duration::from_secs(1)).await;
+        }
+        // It has failed after 0, 1, 3, 7, 15, 31, 47 and 63 seconds.
+        assert_eq!((failures.get(), steps.memories["#2"]), (8, 64));
+        let line = "repeated failures in the test, for #1: broken";
+        assert_eq!(steps.lasting_failure().as_deref(), Some(line));
+        job.0.send_replace(vec!["end"]);
+        sleep(Duration::from_secs(16)).await;
+        assert!(steps.pass().await);
+        assert_eq!((steps.lasting_failure(), steps.memories.len()), (None, 1));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_success_between_failures_does_not_hide_them() {
+        let (job, failures) = (Scripted::<false>(watch::Sender::new(vec![])), Counter::default());
+        let mut steps = Steps::new("the test", &job, &failures);
+        for (record, is_reported) in [("alternate", true), ("continue", false)] {
+            job.0.send_replace(vec![record]);
+            for _ in 0..90 {
+                steps.pass().await;
+                sleep(Duration::from_secs(1)).await;
+            }
+            assert_eq!(steps.lasting_failure().is_some(), is_reported);
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_pass_runs_a_limited_number_of_steps_at_once() {
+        let (job, begun) =
+            (Scripted::<false>(watch::Sender::new(vec!["sleep"; 5])), Instant::now());
+        assert!(Steps::new("the test", &job, &Counter::default()).pass().await);
+        assert_eq!(begun.elapsed().as_secs(), 30);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_long_step_continues_across_passes_until_its_record_is_deleted() {
+        let (job, failures) =
+            (Scripted::<true>(watch::Sender::new(vec!["sleep"; 2])), Counter::default());
+        let mut steps = Steps::new("the test", &job, &failures);
+        for _ in 0..2 {
+            assert!(!steps.pass().await);
+            steps.run_during(sleep(Duration::from_secs(6))).await;
+            job.0.send_replace(vec!["sleep"]);
+        }
+        assert_eq!(steps.memories, [("#1".to_owned(), 1)].into());
+    }
+}

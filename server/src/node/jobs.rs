@@ -1,0 +1,57 @@
+//! Registers the jobs of all features.
+
+use crate::cleanup::CleanupJob;
+use crate::controller::moves::MoveJob;
+use crate::controller::replicas::ReplicaJob;
+use crate::indexes::IndexJob;
+use crate::jobs::{Runner, Task};
+use crate::parts::NodeParts;
+use crate::restores::RestoreJob;
+
+pub(super) fn tasks(node: &NodeParts) -> Vec<Task> {
+    let NodeParts { config, peers, service, status, resources, backups, .. } = node;
+    let jobs = Runner {
+        catalog: node.catalog.clone(),
+        clock: node.clock.clone(),
+        metrics: node.metrics.clone(),
+        service: service.clone(),
+    };
+    let replicas = || ReplicaJob {
+        skipped: Default::default(),
+        closing: Default::default(),
+        config: config.clone(),
+        catalog: node.catalog.clone(),
+        resources: resources.clone(),
+        peers: peers.clone(),
+        status: status.clone(),
+        lifecycle: node.lifecycle.clone(),
+        service: service.clone(),
+    };
+    let indexes =
+        IndexJob { tables: node.tables.clone(), status: status.clone(), service: service.clone() };
+    let mut tasks = vec![
+        jobs.task("the control of replicas", replicas()),
+        jobs.task("the control of indexes", indexes),
+        jobs.task("the control of restores", RestoreJob(backups.clone())),
+        jobs.task("the cleanup of backups", CleanupJob(backups.clone())),
+    ];
+    tasks.extend(backups.tasks(&jobs));
+    #[cfg(feature = "server")]
+    {
+        let queue = crate::bulk::BulkQueue::new(backups.clone());
+        tasks.push(jobs.task("the control of exports", crate::exports::ExportJob(queue.clone())));
+        tasks.push(jobs.task("the control of imports", crate::imports::ImportJob(queue)));
+        if peers.is_some() && node.dir.is_some() {
+            let settings = crate::backups::settings::run::SettingsJob(backups.clone());
+            tasks.push(jobs.task("the backup of settings", settings));
+        }
+    }
+    if peers.is_some() {
+        #[cfg(feature = "server")]
+        tasks.extend(node.regions.tasks(&jobs, status.clone()));
+        tasks.push(
+            jobs.task("the moves of replicas", MoveJob::new(replicas(), node.verify.clone())),
+        );
+    }
+    tasks
+}
