@@ -12,9 +12,9 @@ use stator_replicas::comparison::Compared;
 use stator_replicas::{HostEvent, Replica};
 use stator_storage::item::Region;
 use stator_storage::partition::{Member, PartitionSpec};
+use stator_test_support::wait::{PATIENCE, Wait, until};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
-use tokio::time::Instant;
 
 use crate::catalog::table::Table;
 use crate::config::NodeConfig;
@@ -110,14 +110,13 @@ pub(crate) fn new_table(name: &str) -> CreateTable {
 
 /// Waits until a node can use a new table. On a busy machine, CreateTable answers before that.
 pub(crate) async fn usable_table(node: &Node, name: &str) -> Arc<Table> {
-    let (service, time) = (&node.inner.service, Duration::from_secs(60));
-    let deadline = Instant::now() + time;
+    let service = &node.inner.service;
+    let wait = Wait::start();
     loop {
-        match service.table(name, &service.background_context(time)).await {
+        match service.table(name, &service.background_context(PATIENCE)).await {
             Ok(table) => return table,
-            Err(error) => assert!(Instant::now() < deadline, "{error}"),
+            Err(error) => wait.again(error.to_string()).await,
         }
-        tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }
 
@@ -147,9 +146,5 @@ pub(crate) fn metric(node: &Node, name: &str) -> u64 {
 
 /// Polls a condition, and fails the test after a minute.
 pub(crate) async fn wait_until(what: &str, condition: impl Fn() -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(60);
-    while !condition() {
-        assert!(Instant::now() < deadline, "timed out: {what}");
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
+    until(what, async || condition()).await;
 }

@@ -10,6 +10,7 @@ use futures::future::join_all;
 use rustix::process::Signal;
 use stator::{Client, GrpcTransport, KeyType, RetryPolicy};
 use stator_test_support::process::PATIENCE;
+use stator_test_support::wait::Wait;
 use tokio::time::{Instant, sleep};
 
 use crate::cluster::Cluster;
@@ -88,7 +89,7 @@ impl Register {
 
     /// Returns the position of the node that leads the register's partition.
     async fn leader(&self) -> Result<usize, String> {
-        let deadline = Instant::now() + PATIENCE;
+        let wait = Wait::start();
         loop {
             let report = self.transport.describe_cluster().await;
             let partitions = report.map(|report| report.partitions).unwrap_or_default();
@@ -96,10 +97,7 @@ impl Register {
             if let Some(leader) = own.and_then(|own| own.leader_node_id) {
                 return Ok(usize::try_from(leader).expect("small") - 1);
             }
-            if Instant::now() > deadline {
-                return Err("the register has no leader".to_owned());
-            }
-            sleep(Duration::from_millis(20)).await;
+            wait.try_again("the register has no leader")?.await;
         }
     }
 

@@ -15,6 +15,7 @@ use stator_proto::v1::DescribeClusterResponse;
 use stator_sim::rng::Rng;
 use stator_test_support::process::{PATIENCE, Running, finish, program, runs};
 use stator_test_support::relay::{Relay, Way};
+use stator_test_support::wait::Wait;
 use stator_test_support::workload::call_log::CallLog;
 use stator_test_support::workload::callers::{self, Callers};
 use tokio::sync::watch;
@@ -221,18 +222,16 @@ impl Cluster<'_> {
                         == running
                 })
         };
-        let deadline = Instant::now() + PATIENCE;
+        let wait = Wait::start().every_ms(100);
         loop {
             let described = transport.describe_cluster().await;
             if described.as_ref().is_ok_and(is_healed) {
                 return Ok(());
             }
-            if Instant::now() > deadline {
-                return Err(format!(
-                    "the nodes {running:?} do not have all copies: {described:#?}"
-                ));
-            }
-            sleep(Duration::from_millis(100)).await;
+            wait.try_again(format!(
+                "the nodes {running:?} do not have all copies: {described:#?}"
+            ))?
+            .await;
         }
     }
 }

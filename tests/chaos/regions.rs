@@ -16,6 +16,7 @@ use stator::{Client, GlobalIndex, GrpcTransport, KeyType};
 use stator_sim::rng::Rng;
 use stator_test_support::process::{PATIENCE, finish, program};
 use stator_test_support::relay::Way;
+use stator_test_support::wait::Wait;
 use stator_test_support::workload::call_log::CallLog;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, sleep_until};
@@ -197,16 +198,13 @@ async fn cut(ways: [Way; 2], cuts: Vec<(u64, u64)>) {
 
 /// Waits until both regions have the same items, and returns them.
 async fn wait_until_equal([one, other]: &[Region; 2]) -> Result<BTreeMap<String, String>, String> {
-    let deadline = Instant::now() + 2 * PATIENCE;
+    let wait = Wait::at_most(2 * PATIENCE).every_ms(100);
     loop {
         let (here, there) = (one.all().await, other.all().await);
         if here.is_ok() && here == there {
             return here;
         }
-        if Instant::now() > deadline {
-            return Err(format!("the regions do not converge: {here:?} and {there:?}"));
-        }
-        sleep(Duration::from_millis(100)).await;
+        wait.try_again(format!("the regions do not converge: {here:?} and {there:?}"))?.await;
     }
 }
 

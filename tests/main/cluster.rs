@@ -1,82 +1,15 @@
 //! `stator cluster` with real processes, some of which are killed.
 
 use std::fs;
-use std::path::{Path, PathBuf};
-use std::process::Command;
 
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
+use stator_test_support::cluster::{Cluster, cluster};
 use stator_test_support::process::{
-    Database, Running, directory, eventually, finish, program, runs, signal, texts,
+    Database, Running, eventually, finish, program, runs, signal, texts,
 };
-
-pub(crate) fn cluster(dir: &Path, arguments: &[&str]) -> Command {
-    let mut command = program(dir);
-    command.args(["cluster", "--json"]).args(arguments);
-    command
-}
-
-pub(crate) struct Cluster {
-    pub(crate) supervisor: Running,
-    pub(crate) database: Database,
-    pub(crate) dir: TempDir,
-}
-
-impl Cluster {
-    #[track_caller]
-    pub(crate) fn start(arguments: &[&str]) -> Self {
-        Self::start_in(directory(), arguments)
-    }
-
-    #[track_caller]
-    pub(crate) fn start_in(dir: TempDir, arguments: &[&str]) -> Self {
-        let all_arguments = [&["--base-port", "0"], arguments].concat();
-        let supervisor = Running::start(cluster(dir.path(), &all_arguments));
-        let endpoints = texts(&supervisor.ready["endpoints"]).join(",");
-        Self { supervisor, database: Database::at(endpoints), dir }
-    }
-
-    pub(crate) fn pids(&self) -> Vec<u64> {
-        numbers(&self.supervisor.ready["pids"])
-    }
-
-    pub(crate) fn data(&self) -> PathBuf {
-        self.supervisor.ready["dir"].as_str().expect("a directory").into()
-    }
-
-    /// Reads `cluster.json`.
-    pub(crate) fn record(&self) -> Value {
-        let text = fs::read(self.data().join("cluster.json")).expect("cluster.json exists");
-        serde_json::from_slice(&text).expect("valid JSON")
-    }
-
-    pub(crate) fn create_table(&self) {
-        self.database.run(&["table", "create", "music", "--key", "artist:S", "--wait"]).ok();
-    }
-
-    /// Puts an item, and repeats it if the outcome is unknown, because the item stays the same.
-    pub(crate) fn put(&self, artist: &str) {
-        let item = json!({ "artist": artist, "n": 1 }).to_string();
-        let mut last = None;
-        let put = eventually(|| {
-            let ended = self.database.run(&["item", "put", "music", "--item", &item]);
-            let done = ended.code == Some(0);
-            last = Some(ended);
-            done
-        });
-        assert!(put, "{last:?}");
-    }
-
-    pub(crate) fn count(&self) -> Value {
-        self.database.run(&["scan", "music", "--count"]).json()["count"].clone()
-    }
-}
-
-fn numbers(list: &Value) -> Vec<u64> {
-    list.as_array().expect("a list").iter().map(|n| n.as_u64().expect("numbers")).collect()
-}
 
 #[test]
 fn a_killed_node_is_restarted_while_the_cluster_serves() {
@@ -283,7 +216,7 @@ fn a_joined_node_gets_replicas_of_new_tables() {
     let cluster = Cluster::start(&["--no-restart"]);
     let mut joined = start_joining_node(&cluster, "127.0.0.1:0", true);
     assert_eq!(joined.ready["node"], json!(4));
-    let endpoint = joined.ready["endpoint"].as_str().expect("an endpoint").to_owned();
+    let endpoint = joined.endpoint().to_owned();
     let nodes = || {
         let output = cluster.database.run(&["status", "--output", "json"]);
         let output = if output.code == Some(0) { output.json() } else { Value::Null };

@@ -4,9 +4,8 @@ use std::fs;
 use std::net::TcpListener;
 
 use serde_json::json;
+use stator_test_support::cluster::{Cluster, cluster};
 use stator_test_support::process::{directory, finish};
-
-use crate::cluster::{Cluster, cluster};
 
 #[test]
 fn a_cluster_refuses_invalid_settings() {

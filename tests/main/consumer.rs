@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use stator::consumer::{Consumer, Stopper};
+use stator_test_support::wait::Wait;
 
 use stator::{AttributeValue, Client, ItemChange, KeyType, StreamView};
 use tokio::task::JoinHandle;
@@ -33,7 +34,7 @@ impl ReceivedChanges {
 
     /// Waits until every item has had this value.
     async fn wait(&self, value: i64) {
-        let deadline = Instant::now() + TIMEOUT;
+        let wait = Wait::start();
         loop {
             let all = {
                 let received = self.0.lock().expect("no panic");
@@ -44,8 +45,8 @@ impl ReceivedChanges {
             if all {
                 return;
             }
-            assert!(Instant::now() < deadline, "{value}: {:?}", self.0.lock());
-            sleep(Duration::from_millis(10)).await;
+            let why = format!("{value}: {:?}", self.0.lock());
+            wait.again(why).await;
         }
     }
 

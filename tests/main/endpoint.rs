@@ -32,7 +32,7 @@ fn ten_thousand_idle_connections_take_little_memory() {
     let mut command = serve(dir.path(), "data");
     command.args(["--max-connections", "12000"]);
     let node = Running::start(command);
-    let address = node.ready["endpoint"].as_str().expect("an endpoint").replace("http://", "");
+    let address = node.endpoint().replace("http://", "");
     let before = memory(node.pid());
     let open = |_| {
         let mut stream = TcpStream::connect(&address).expect("connects");

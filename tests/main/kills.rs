@@ -3,9 +3,9 @@
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
 
 use stator::{Client, KeyType};
+use stator_test_support::wait::Wait;
 use tempfile::TempDir;
 
 use stator_test_support::process::{PATIENCE, Running, directory, serve};
@@ -18,7 +18,7 @@ fn start(dir: &TempDir) -> (Running, Client) {
     let mut command = serve(dir.path(), "data");
     command.args(["--engine", "sled"]);
     let node = Running::start(command);
-    let client = Client::connect(node.ready["endpoint"].as_str().expect("an endpoint"));
+    let client = Client::connect(node.endpoint());
     (node, client.expect("a client"))
 }
 
@@ -45,10 +45,9 @@ async fn a_killed_node_on_sled_keeps_every_acknowledged_write() {
         });
         let writers: Vec<_> = writers.collect();
         let wanted = acknowledged.lock().expect("no panic").len() + WRITES;
-        let deadline = Instant::now() + PATIENCE;
+        let wait = Wait::start();
         while acknowledged.lock().expect("no panic").len() < wanted {
-            assert!(Instant::now() < deadline, "fewer than {WRITES} writes were acknowledged");
-            tokio::time::sleep(Duration::from_millis(5)).await;
+            wait.again(format!("fewer than {WRITES} writes were acknowledged")).await;
         }
         node.kill();
         for writer in writers {

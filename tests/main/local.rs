@@ -15,10 +15,6 @@ fn local(dir: &Path, arguments: &[&str]) -> Command {
     command
 }
 
-fn endpoint(server: &Running) -> &str {
-    server.ready["endpoint"].as_str().expect("an endpoint")
-}
-
 /// The disk space of the files below a path.
 fn bytes_on_disk(path: &Path) -> u64 {
     let inside = std::fs::read_dir(path).into_iter().flatten().flatten();
@@ -32,9 +28,9 @@ fn it_takes_the_command_line_of_dynamodb_local_and_writes_no_file() {
     let arguments = ["-jar", "DynamoDBLocal.jar", "-inMemory", "-sharedDb", "-cors", "*"];
     let server = Running::start(local(dir.path(), &arguments));
     crate::console::Port::of(&server, "admin").get("/").shows(200, "1 node · 0 tables");
-    let health = http_get(endpoint(&server).trim_start_matches("http://"), "/");
+    let health = http_get(server.endpoint().trim_start_matches("http://"), "/");
     assert!(health.starts_with("HTTP/1.1 400"), "{health}");
-    let database = Database::at(endpoint(&server));
+    let database = server.database();
     database.run(&["table", "create", "one", "--key", "id:S"]).ok();
     database.run(&["item", "put", "one", "--item", r#"{"id":"a"}"#]).ok();
     let put = r#"[{"Put": {"TableName": "one", "Item": {"id": {"S": "b"}}}}]"#;
@@ -45,7 +41,7 @@ fn it_takes_the_command_line_of_dynamodb_local_and_writes_no_file() {
 
     let mut joiner = program(database.dir());
     joiner.args(["serve", "--listen", "127.0.0.1:0", "--admin-listen", "off", "--join"]);
-    joiner.arg(endpoint(&server).trim_start_matches("http://"));
+    joiner.arg(server.endpoint().trim_start_matches("http://"));
     assert!(finish(joiner, "").err.contains("server for tests"));
 
     assert_eq!(std::fs::read_dir(dir.path()).expect("a directory").count(), 0);
@@ -60,7 +56,7 @@ fn a_folder_keeps_the_data_beside_other_files() {
     std::fs::write(dir.path().join("shared-local-instance.db"), "other").expect("written");
     let server = Running::start(local(dir.path(), &["-dbPath", "."]));
     assert!(bytes_on_disk(dir.path()) < 3 << 20, "{}", bytes_on_disk(dir.path()));
-    let database = Database::at(endpoint(&server));
+    let database = server.database();
     database.run(&["table", "create", "one", "--key", "id:S"]).ok();
     database.run(&["item", "put", "one", "--item", r#"{"id":"a","n":1}"#]).ok();
     let mut killed = server;
@@ -68,7 +64,7 @@ fn a_folder_keeps_the_data_beside_other_files() {
 
     let server = Running::start(local(dir.path(), &["--dir", "."]));
     let get = ["item", "get", "one", "--key", r#"{"id":"a"}"#, "--output", "json"];
-    assert_eq!(Database::at(endpoint(&server)).run(&get).json()["n"], 1);
+    assert_eq!(server.database().run(&get).json()["n"], 1);
 }
 
 #[tokio::test]
@@ -113,7 +109,7 @@ fn a_single_node_listens_on_all_interfaces_until_another_one_joins() {
         command
     };
     let server = Running::start(serve("one", &["--listen", "0.0.0.0:0", "--insecure"]));
-    let address = endpoint(&server).replace("http://0.0.0.0", "127.0.0.1");
+    let address = server.endpoint().replace("http://0.0.0.0", "127.0.0.1");
     let database = Database::at(format!("http://{address}"));
     database.run(&["table", "create", "one", "--key", "id:S"]).ok();
     database.run(&["item", "put", "one", "--item", r#"{"id":"a"}"#]).ok();

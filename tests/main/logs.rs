@@ -22,7 +22,7 @@ pub(crate) fn three_nodes(
         prepare(id, &mut command);
         nodes.push(Running::start(command));
     }
-    let database = Database::at(Port::of(&nodes[0], "endpoint").0);
+    let database = nodes[0].database();
     database.run(&["table", "create", "songs", "--key", "id:S", "--wait"]).ok();
     assert!(eventually(|| {
         let status = database.run(&["status", "--output", "json"]).json();

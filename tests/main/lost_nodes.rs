@@ -8,13 +8,9 @@ use stator_test_support::process::{
 
 const ITEMS: usize = 12;
 
-fn endpoint(node: &Running) -> &str {
-    node.ready["endpoint"].as_str().expect("an endpoint")
-}
-
 fn start(dir: &Path, data: &str, member: Option<&Running>) -> Running {
     let mut command = serve(dir, data);
-    let address = member.map(|member| endpoint(member).trim_start_matches("http://"));
+    let address = member.map(|member| member.endpoint().trim_start_matches("http://"));
     command.args(address.into_iter().flat_map(|address| ["--join", address]));
     Running::start(command)
 }
@@ -35,7 +31,7 @@ fn one_survivor_of_three_restores_the_cluster() {
     let mut first = start(dir, "first", None);
     let mut second = start(dir, "second", Some(&first));
     let survivor = start(dir, "survivor", Some(&first));
-    let database = Database::at(endpoint(&survivor));
+    let database = survivor.database();
     let create = |name, copies| {
         let options = ["--key", "id:S", "--partitions", "3", "--stream", "KEYS_ONLY", "--wait"];
         database.run(&[&["table", "create", name, "--copies", copies], &options[..]].concat()).ok();
@@ -78,7 +74,7 @@ fn one_survivor_of_three_restores_the_cluster() {
     // removed, and change nothing.
     let returned = [("first", &first), ("second", &second)].map(|(data, dead)| {
         let mut command = program(dir);
-        let address = endpoint(dead).trim_start_matches("http://");
+        let address = dead.endpoint().trim_start_matches("http://");
         command.args(["serve", "--listen", address, "--admin-listen", "off", "--data-dir", data]);
         std::thread::spawn(move || finish(command, ""))
     });
@@ -92,7 +88,7 @@ fn one_survivor_of_three_restores_the_cluster() {
     assert_eq!(survivor.terminate().0, Some(0));
     let mut survivor = start(dir, "survivor", None);
     let others = ["fourth", "fifth"].map(|data| start(dir, data, Some(&survivor)));
-    let database = Database::at(endpoint(&others[0]));
+    let database = others[0].database();
     assert!(eventually(|| database.run(&["status", "--check"]).code == Some(0)));
     assert_eq!(count(&database, "cache"), kept + ITEMS);
     survivor.kill();

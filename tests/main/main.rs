@@ -1,4 +1,4 @@
-//! End-to-end tests of the embedded database, and of the program as users run it.
+//! End-to-end tests of the embedded database, of nodes, and of the program as users run it.
 //!
 //! Programs use free ports and directories of their own. Tests wait for conditions with a timeout,
 //! and only end processes that they started.
@@ -32,6 +32,7 @@ mod first_command;
 mod fuzz;
 #[cfg(feature = "cli")]
 mod health;
+mod in_process;
 #[cfg(feature = "cli")]
 mod joining;
 #[cfg(feature = "cli")]
@@ -53,6 +54,8 @@ mod regions;
 mod released;
 #[cfg(feature = "cli")]
 mod security;
+#[cfg(feature = "cli")]
+mod server;
 mod soak_growth;
 mod split_shards;
 #[cfg(feature = "cli")]

@@ -2,12 +2,8 @@
 
 use rustix::process::Signal;
 use serde_json::{Value, json};
-use stator_test_support::process::{
-    CommandResult, Database, Node, PATIENCE, eventually, finish, lines, program, runs, signal,
-    texts,
-};
-
-use crate::cluster::Cluster;
+use stator_test_support::cluster::Cluster;
+use stator_test_support::process::{Database, Node, PATIENCE, eventually, lines, runs, signal};
 
 /// One field of all nodes in `stator node list`.
 fn listed(database: &Database, field: &str) -> Value {
@@ -24,26 +20,6 @@ fn copies(database: &Database, table: &str) -> Value {
 fn create(database: &Database, table: &str, more: &[&str]) {
     let create = ["table", "create", table, "--key", "artist:S", "--partitions", "1", "--wait"];
     database.run(&[&create, more].concat()).ok();
-}
-
-#[track_caller]
-fn wait_until_healthy(database: &Database) {
-    let check = || database.run(&["status", "--check"]);
-    assert!(eventually(|| check().code == Some(0)), "{:?}", check());
-}
-
-impl Cluster {
-    fn change(&self, arguments: &[&str]) -> CommandResult {
-        let mut command = program(self.dir.path());
-        command.arg("cluster").args(arguments);
-        finish(command, "")
-    }
-
-    /// Makes the commands use the nodes that `cluster.json` lists.
-    fn use_current_nodes(&mut self) {
-        let endpoints = texts(&self.record()["endpoints"]);
-        self.database = Database::at(endpoints.join(","));
-    }
 }
 
 #[test]
@@ -129,7 +105,7 @@ fn a_local_cluster_grows_and_loses_its_founder() {
     assert_eq!(supervisor.terminate().0, Some(0));
     cluster = Cluster::start_in(dir, &["--nodes", "1", "--no-restart"]);
     assert_eq!(listed(&cluster.database, "node"), json!([2, 3, 4]));
-    wait_until_healthy(&cluster.database);
+    cluster.database.wait_until_healthy();
     assert_eq!(copies(&cluster.database, "music"), json!([3, 3, null]));
 
     // A dead node is removed at once. Its replicas need a new node.
@@ -144,7 +120,7 @@ fn a_local_cluster_grows_and_loses_its_founder() {
     cluster.change(&["add-node"]).ok();
     cluster.use_current_nodes();
     cluster.database.run(&["node", "remove", "2"]).ok();
-    wait_until_healthy(&cluster.database);
+    cluster.database.wait_until_healthy();
     assert_eq!(listed(&cluster.database, "node"), json!([3, 4, 5]));
     assert_eq!(cluster.count(), json!(1));
 

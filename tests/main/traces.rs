@@ -8,7 +8,7 @@ use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
 use opentelemetry_proto::tonic::trace::v1::Span;
 use prost::Message as _;
 use serde_json::json;
-use stator_test_support::process::{Database, PATIENCE, Running, directory, eventually, serve};
+use stator_test_support::process::{PATIENCE, Running, directory, eventually, serve};
 
 use crate::console::Port;
 use crate::logs::three_nodes;
@@ -103,7 +103,7 @@ fn a_missing_collector_is_reported_and_delays_no_request() {
         .env("OTEL_EXPORTER_OTLP_TIMEOUT", "100")
         .env("NO_PROXY", "127.0.0.1");
     let node = Running::start(command);
-    let database = Database::at(Port::of(&node, "endpoint").0);
+    let database = node.database();
     assert!(eventually(|| database
         .run(&["status"])
         .ok()

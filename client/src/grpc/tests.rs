@@ -13,6 +13,7 @@ use stator_model::api::*;
 use stator_model::key::{HASH_NAME, hash64, partition_prefix};
 use stator_model::{AttributeValue, EncodedItem, Item};
 use stator_proto::metadata::{DETAIL_BYTES_MAX, EXCEPTION, REQUEST_ID};
+use stator_test_support::wait::Wait;
 use tokio::io::AsyncReadExt as _;
 use tokio::net::TcpListener;
 use tonic::Status;
@@ -117,14 +118,10 @@ async fn two_nodes() -> (Arc<Fake>, Arc<Fake>, GrpcTransport) {
 
 /// Polls until `what` returns true. Panics after 5 s.
 async fn until(mut what: impl FnMut() -> bool) {
-    let all = async {
-        while !what() {
-            tokio::time::sleep(Duration::from_millis(2)).await;
-        }
-    };
-    tokio::time::timeout(Duration::from_secs(5), all)
-        .await
-        .expect("the condition never became true");
+    let wait = Wait::at_most(Duration::from_secs(5)).every_ms(2);
+    while !what() {
+        wait.again("the condition never became true").await;
+    }
 }
 
 #[tokio::test]

@@ -8,6 +8,17 @@ use crate::node::Token;
 use crate::toy::Request;
 use crate::world::{MS, SECOND, World};
 
+/// Counts the requests that are done, and those that were throttled. No other result is allowed.
+#[track_caller]
+fn done_and_throttled(world: &World, tokens: &[Token]) -> (usize, usize) {
+    let count = |result| {
+        tokens.iter().filter(|token| world.history.result(**token) == Some(&result)).count()
+    };
+    let (done, throttled) = (count(OpResult::Done), count(OpResult::Refused(Refusal::Throttled)));
+    assert_eq!(done + throttled, tokens.len());
+    (done, throttled)
+}
+
 #[test]
 fn a_waiting_request_expires() {
     let config = Config { leases: false, ..Config::default() };
@@ -38,12 +49,7 @@ fn requests_over_the_limit_are_throttled_and_not_applied() {
         .map(|value| world.submit(1, GROUP, Request::Big { key: value as u8, value, len: 1000 }))
         .collect();
     world.run(SECOND);
-    let count_results = |result: &OpResult| {
-        tokens.iter().filter(|token| world.history.result(**token) == Some(result)).count()
-    };
-    let (done, throttled) =
-        (count_results(&OpResult::Done), count_results(&OpResult::Refused(Refusal::Throttled)));
-    assert_eq!(done + throttled, tokens.len());
+    let (done, throttled) = done_and_throttled(&world, &tokens);
     assert!(done >= 14 && throttled >= 14, "{done} done, {throttled} throttled");
     assert!(world.counts.messages > messages_before);
     heal_and_check(&mut world);
@@ -74,12 +80,7 @@ fn outcomes_count_against_the_limit_of_bytes_in_flight() {
         let first = 2 + 40 * nth as u64;
         let tokens: Vec<Token> = (first..first + 38).map(submit).collect();
         world.run(SECOND);
-        let count_results = |result: &OpResult| {
-            tokens.iter().filter(|token| world.history.result(**token) == Some(result)).count()
-        };
-        let (done, throttled) =
-            (count_results(&OpResult::Done), count_results(&OpResult::Refused(Refusal::Throttled)));
-        assert_eq!(done + throttled, tokens.len());
+        let (done, throttled) = done_and_throttled(&world, &tokens);
         assert!(done >= 14 && throttled >= 14, "{nth}: {done} done, {throttled} throttled");
     }
     heal_and_check(&mut world);

@@ -1,26 +1,16 @@
 use std::fs;
 use std::sync::mpsc::channel;
 
+use stator_test_support::wait::{PATIENCE, eventually};
 use tokio::time::Instant;
 
 use super::*;
-
-/// A timeout that no passing test reaches.
-const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Replaces the fault file.
 fn write_faults(file: &Path, text: &str) {
     let new = file.with_extension("new");
     fs::write(&new, text).expect("written");
     fs::rename(&new, file).expect("replaced");
-}
-
-fn eventually(what: &str, is: impl Fn() -> bool) {
-    let begun = Instant::now();
-    while !is() {
-        assert!(begun.elapsed() < PATIENCE, "{what}");
-        std::thread::sleep(Duration::from_millis(5));
-    }
 }
 
 fn of(file: &Path) -> Result<Faults, String> {
@@ -42,7 +32,7 @@ fn faults_follow_changes_of_the_file() {
     faults.before_create().expect("there is room");
 
     write_faults(&file, "sync_delay_ms = 80\ndisk_full = true\nwall_clock_offset_ms = -7200000");
-    eventually("the disk is full", || faults.is_disk_full());
+    assert!(eventually(|| faults.is_disk_full()), "the disk is full");
     assert!(behind() > 7_000_000);
     let full = faults.before_create().expect_err("no room");
     assert_eq!(full.kind(), io::ErrorKind::StorageFull);
@@ -51,7 +41,7 @@ fn faults_follow_changes_of_the_file() {
     assert!(begun.elapsed() >= Duration::from_millis(80));
 
     write_faults(&file, "");
-    eventually("there is room again", || faults.before_create().is_ok());
+    assert!(eventually(|| faults.before_create().is_ok()), "there is room again");
     assert!(behind() < 60_000);
 
     write_faults(&file, "disk_ful = true");

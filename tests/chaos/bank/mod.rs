@@ -20,10 +20,9 @@ use std::time::Duration;
 use futures::TryStreamExt as _;
 use stator::{Client, GrpcTransport, Item};
 use stator_sim::rng::Rng;
-use stator_test_support::process::PATIENCE;
+use stator_test_support::wait::Wait;
 use stator_test_support::workload::callers::TABLE;
 use tokio::task::JoinHandle;
-use tokio::time::{Instant, sleep};
 
 use self::ledger::{ACCOUNTS, Account, Ledger, OPENING_BALANCE};
 use self::teller::{RECEIPTS, Teller, account_key, number, read_accounts};
@@ -60,12 +59,11 @@ async fn persist<T, F>(what: &str, call: impl Fn() -> F) -> Result<T, String>
 where
     F: Future<Output = stator::Result<T>>,
 {
-    let deadline = Instant::now() + PATIENCE;
+    let wait = Wait::start().every_ms(50);
     loop {
         match call().await {
             Ok(value) => return Ok(value),
-            Err(error) if Instant::now() > deadline => return Err(format!("{what}: {error}")),
-            Err(_) => sleep(Duration::from_millis(50)).await,
+            Err(error) => wait.try_again(format!("{what}: {error}"))?.await,
         }
     }
 }
@@ -113,19 +111,17 @@ impl Bank {
     /// Waits until more transfers and audits have succeeded.
     async fn wait_until_served(&self) -> Result<(), String> {
         let before = self.shared.ledger().progress();
-        let deadline = Instant::now() + PATIENCE;
+        let wait = Wait::start();
         loop {
             let (transfers, audits) = self.shared.ledger().progress();
             let (transfers, audits) = (transfers - before.0, audits - before.1);
             if transfers >= 10 && audits >= 2 {
                 return Ok(());
             }
-            if Instant::now() > deadline {
-                return Err(format!(
-                    "after the last fault: {transfers} transfers, {audits} audits"
-                ));
-            }
-            sleep(Duration::from_millis(20)).await;
+            wait.try_again(format!(
+                "after the last fault: {transfers} transfers, {audits} audits"
+            ))?
+            .await;
         }
     }
 

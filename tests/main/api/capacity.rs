@@ -1,13 +1,12 @@
 //! The capacity that requests consume.
 
-use std::time::Duration;
-
 use stator::api::GetItem;
 use stator::request::read::QueryBuilder;
 use stator::{
     Client, ConsumedCapacity, GlobalIndex, IndexProjection, Item, KeyType, ReturnConsumedCapacity,
     Select,
 };
+use stator_test_support::wait::Wait;
 
 use super::deployments::{Deployment, table_name};
 use super::items::item;
@@ -57,15 +56,14 @@ fn units(consumed: Option<ConsumedCapacity>) -> [f64; 3] {
 /// Waits until an eventually consistent read of all items consumes this much, because replicas and
 /// global indexes lag a little.
 async fn wait_for_units(query: QueryBuilder, expected: [f64; 3]) {
-    let mut consumed = [0.0; 3];
-    for _ in 0..500 {
-        consumed = units(query.clone().send().await.expect("read").consumed_capacity);
+    let wait = Wait::start();
+    loop {
+        let consumed = units(query.clone().send().await.expect("read").consumed_capacity);
         if consumed == expected {
             return;
         }
-        tokio::time::sleep(Duration::from_millis(20)).await;
+        wait.again(format!("it consumes {consumed:?}, not {expected:?}")).await;
     }
-    panic!("it consumes {consumed:?}, not {expected:?}");
 }
 
 pub(crate) async fn writes_report_their_capacity(deployment: Deployment) {

@@ -9,7 +9,8 @@ use stator::{
     Client, ErrorCode, ErrorKind, EventName, Item, ItemChange, KeyType, ShardIteratorType, Since,
     StreamView, WatchFrom, Watched, Watching,
 };
-use tokio::time::{Instant, sleep, timeout};
+use stator_test_support::wait::Wait;
+use tokio::time::{sleep, timeout};
 
 use super::deployments::{Deployment, TIMEOUT, table_name};
 use super::tables::assert_refused;
@@ -137,15 +138,14 @@ pub(crate) async fn expired_items_are_deleted(deployment: Deployment) {
     let ttl = client.update_time_to_live().table_name(&name).attribute_name("n");
     ttl.clone().send().await.expect("expiry enabled");
     put(&client, &name, 3, now + 1).await;
-    let deadline = Instant::now() + TIMEOUT;
+    let wait = Wait::start().every_ms(50);
     loop {
         let left = client.scan().table_name(&name).send().await.expect("a page").items;
         if left.len() == 1 {
             assert_eq!(left[0]["id"], 2.into());
             break;
         }
-        assert!(Instant::now() < deadline, "{left:?}");
-        sleep(Duration::from_millis(50)).await;
+        wait.again(format!("{left:?}")).await;
     }
     let response =
         client.describe_time_to_live().table_name(&name).send().await.expect("described");

@@ -1,13 +1,12 @@
 //! Nodes with wrong wall clocks must not delete items too early.
 
 use std::path::Path;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use stator::{Client, GrpcTransport, KeyType, Number};
-use stator_server::config::EngineKind;
-use tokio::time::sleep;
+use stator_test_support::wait::Wait;
 
-use super::deployments::{self, Nodes, TIMEOUT};
+use super::deployments::{self, TIMEOUT};
 use super::items::get;
 
 const HOURS_MS: i64 = 3600 * 1000;
@@ -29,10 +28,9 @@ async fn put(client: &Client, id: &str, ends: u64) {
 }
 
 async fn wait_deleted(client: &Client, id: &str) {
-    let deadline = Instant::now() + TIMEOUT;
+    let wait = Wait::start().every_ms(50);
     while get(client, "music", id).await.is_some() {
-        assert!(Instant::now() < deadline, "{id} does not expire");
-        sleep(Duration::from_millis(50)).await;
+        wait.again(format!("{id} does not expire")).await;
     }
 }
 
@@ -41,7 +39,7 @@ fn the_wrong_clock_of_a_leader_deletes_nothing() {
     deployments::run(async {
         let dir = tempfile::tempdir().expect("a directory");
         (0..3).for_each(|node| set_clock(dir.path(), node, 0));
-        let nodes = Nodes::start_with_config(EngineKind::Fjall, "clocks", 3, |node, config| {
+        let nodes = deployments::start_with("clocks", 3, |node, config| {
             config.faults = Some(dir.path().join(node.to_string()));
         });
         let nodes = nodes.await;
@@ -62,7 +60,7 @@ fn the_wrong_clock_of_a_leader_deletes_nothing() {
             let leader = partition.and_then(|it| it.leader_node_id).expect("a leader");
             let number = usize::try_from(leader).expect("a number") - 1;
             set_clock(dir.path(), number, ahead_ms);
-            let deadline = Instant::now() + TIMEOUT;
+            let wait = Wait::start().every_ms(50);
             loop {
                 let cluster = described().await;
                 assert!(!cluster.clocks_disagree, "two clocks agree");
@@ -75,11 +73,7 @@ fn the_wrong_clock_of_a_leader_deletes_nothing() {
                 {
                     break;
                 }
-                assert!(
-                    Instant::now() < deadline,
-                    "the clock of {leader} is not noticed: {wrong:?}"
-                );
-                sleep(Duration::from_millis(50)).await;
+                wait.again(format!("the clock of {leader} is not noticed: {wrong:?}")).await;
             }
             // The deletion of this item shows that the leader has looked for expired items after
             // the clock changed.
@@ -88,6 +82,5 @@ fn the_wrong_clock_of_a_leader_deletes_nothing() {
             assert!(get(&client, "music", "in an hour").await.is_some(), "deleted too early");
             set_clock(dir.path(), number, 0);
         }
-        nodes.stop().await;
     });
 }

@@ -4,10 +4,10 @@
 //! deletes their files.
 
 use std::collections::BTreeSet;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, LazyLock, Mutex, Weak};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
@@ -21,9 +21,12 @@ use stator_proto::peer::v1::Operation;
 #[cfg(feature = "cli")]
 use stator_server::config::LogFormat;
 use stator_server::config::{ByteSize, EngineKind, NodeConfig};
-use stator_server::{Node, Sockets};
+use stator_test_support::wait::Wait;
+use tempfile::TempDir;
 use tokio::runtime::Runtime;
 use tokio::sync::OnceCell;
+
+use crate::in_process::{Cluster, small_node};
 
 /// The general timeout of tests.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
@@ -75,9 +78,9 @@ pub(crate) fn run(test: impl Future<Output = ()>) {
 struct Databases {
     memory: OnceCell<Database>,
     disk: OnceCell<Database>,
-    single_node: OnceCell<Nodes>,
-    sled: OnceCell<Nodes>,
-    cluster: OnceCell<Nodes>,
+    single_node: OnceCell<Cluster>,
+    sled: OnceCell<Cluster>,
+    cluster: OnceCell<Cluster>,
 }
 
 impl Databases {
@@ -100,21 +103,21 @@ impl Deployment {
                 memory.get_or_init(open).await.client()
             }
             Self::Disk => {
-                let open = || async { stator::open(directory("disk")).await.expect("opens") };
+                let open = || async {
+                    stator::open(directory("disk").keep().join("data")).await.expect("opens")
+                };
                 disk.get_or_init(open).await.client()
             }
             Self::SingleNode => {
-                let node = single_node.get_or_init(|| Nodes::start("served", 1)).await;
+                let node = single_node.get_or_init(|| start("served", 1)).await;
                 long_timeout_client(Recorder(node.transport()))
             }
             Self::Sled => {
-                let start = || Nodes::start_on(EngineKind::Sled, "sled", 1);
+                let start = || start_with("sled", 1, |_, config| config.engine = EngineKind::Sled);
                 sled.get_or_init(start).await.client()
             }
-            Self::Cluster => cluster.get_or_init(|| Nodes::start("cluster", 3)).await.client(),
-            Self::AnyNode => {
-                cluster.get_or_init(|| Nodes::start("cluster", 3)).await.round_robin_client()
-            }
+            Self::Cluster => cluster.get_or_init(|| start("cluster", 3)).await.client(),
+            Self::AnyNode => cluster.get_or_init(|| start("cluster", 3)).await.round_robin_client(),
         }
     }
 
@@ -145,22 +148,17 @@ pub(crate) fn table_name() -> String {
 
 /// Waits until a table is deleted.
 pub(crate) async fn wait_until_deleted(client: &Client, table: &str) {
-    let deadline = Instant::now() + TIMEOUT;
+    let wait = Wait::start();
     loop {
         match client.describe_table().table_name(table).send().await {
             Err(error) if error.is_resource_not_found() => return,
-            response => {
-                assert!(Instant::now() < deadline, "the table was not deleted: {response:?}");
-            }
+            response => wait.again(format!("the table was not deleted: {response:?}")).await,
         }
-        tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }
 
-/// Returns the path of a new directory for this process. Deletes those of processes that have
-/// ended.
-fn directory(name: &str) -> PathBuf {
-    static DIRECTORIES: AtomicUsize = AtomicUsize::new(0);
+/// Creates a directory for this process. Deletes those of processes that have ended.
+fn directory(name: &str) -> TempDir {
     let tmp = Path::new(env!("CARGO_TARGET_TMPDIR"));
     if let Ok(entries) = std::fs::read_dir(tmp) {
         for entry in entries.flatten() {
@@ -173,75 +171,33 @@ fn directory(name: &str) -> PathBuf {
             }
         }
     }
-    let number = DIRECTORIES.fetch_add(1, Ordering::Relaxed);
-    tmp.join(format!("api-{}-{number}-{name}", std::process::id()))
+    let prefix = format!("api-{}-{name}-", std::process::id());
+    TempDir::with_prefix_in(prefix, tmp).expect("a directory")
 }
 
-/// Nodes with listeners, in this process.
-pub(crate) struct Nodes {
-    nodes: Vec<Option<Node>>,
-    configs: Vec<NodeConfig>,
+/// Starts nodes, which form a cluster if there are several, and waits until they serve.
+pub(crate) async fn start(name: &str, count: usize) -> Cluster {
+    start_with(name, count, |_, _| {}).await
 }
 
-impl Nodes {
-    /// Starts nodes, which form a cluster if there are several, and waits until they serve.
-    pub(crate) async fn start(name: &str, count: usize) -> Self {
-        Self::start_on(EngineKind::Fjall, name, count).await
-    }
-
-    async fn start_on(engine: EngineKind, name: &str, count: usize) -> Self {
-        Self::start_with_config(engine, name, count, |_, _| {}).await
-    }
-
-    /// Starts nodes with settings that the caller changes.
-    pub(crate) async fn start_with_config(
-        engine: EngineKind,
-        name: &str,
-        count: usize,
-        configure: impl Fn(usize, &mut NodeConfig),
-    ) -> Self {
-        let any = NodeConfig {
-            listen: ([127, 0, 0, 1], 0).into(),
-            admin_listen: None,
-            min_free: ByteSize::mib(1),
-            memory: ByteSize::mib(128),
-            log_segment: ByteSize::mib(16),
-            engine,
-            ..NodeConfig::default()
-        };
-        let mut sockets = Vec::new();
-        for _ in 0..count {
-            sockets.push(Sockets::bind(&any).await.expect("a port"));
+/// Like [`start`], with settings that the caller changes.
+pub(crate) async fn start_with(
+    name: &str,
+    count: usize,
+    set_up: impl Fn(usize, &mut NodeConfig),
+) -> Cluster {
+    let common =
+        NodeConfig { log_segment: ByteSize::mib(16), engine: EngineKind::Fjall, ..small_node() };
+    let set_up = |number, config: &mut NodeConfig| {
+        if count == 1 {
+            config.initial_nodes.clear();
         }
-        let addresses: Vec<_> =
-            sockets.iter().map(|bound| bound.address().expect("an address")).collect();
-        let founders: Vec<_> = addresses.iter().map(ToString::to_string).collect();
-        let mut started = Self { nodes: Vec::new(), configs: Vec::new() };
-        for (number, (sockets, address)) in sockets.into_iter().zip(addresses).enumerate() {
-            let mut config = NodeConfig {
-                data_dir: directory(&format!("{name}-{number}")),
-                listen: address,
-                initial_nodes: if count > 1 { founders.clone() } else { Vec::new() },
-                ..any.clone()
-            };
-            configure(number, &mut config);
-            started.nodes.push(Some(Node::serve(config.clone(), sockets).await.expect("starts")));
-            started.configs.push(config);
-        }
-        for node in started.nodes.iter().flatten() {
-            node.wait_ready(TIMEOUT).await.expect("ready");
-        }
-        started
-    }
+        set_up(number, config);
+    };
+    Cluster::start_in(directory(name), &common, count, set_up).await
+}
 
-    pub(crate) fn endpoint(&self, number: usize) -> String {
-        format!("http://{}", self.configs[number].listen)
-    }
-
-    fn endpoints(&self) -> Vec<String> {
-        (0..self.configs.len()).map(|number| self.endpoint(number)).collect()
-    }
-
+impl Cluster {
     /// Returns a client that knows all nodes and finds the leaders.
     pub(crate) fn client(&self) -> Client {
         long_timeout_client(self.transport())
@@ -260,55 +216,6 @@ impl Nodes {
     fn round_robin_client(&self) -> Client {
         let nodes = self.endpoints().into_iter().map(single_node_transport).collect();
         long_timeout_client(RoundRobin { nodes, turn: AtomicUsize::new(0) })
-    }
-
-    /// Stops a node like a crash, except that its threads finish what they are doing.
-    pub(crate) async fn crash(&mut self, number: usize) {
-        let node = self.nodes[number].take().expect("the node runs");
-        // Joining threads would block the runtime.
-        tokio::task::spawn_blocking(move || drop(node)).await.expect("dropped");
-    }
-
-    /// Stops a node gracefully.
-    pub(crate) async fn shut_down(&mut self, number: usize) {
-        self.nodes[number].take().expect("the node runs").shutdown().await;
-    }
-
-    /// Restarts a node with its directory and address, and waits until it serves.
-    pub(crate) async fn restart(&mut self, number: usize) {
-        self.restart_without_waiting(number).await;
-        let node = self.nodes[number].as_ref().expect("it was just started");
-        node.wait_ready(TIMEOUT).await.expect("ready");
-    }
-
-    /// Restarts a node with its directory and address.
-    pub(crate) async fn restart_without_waiting(&mut self, number: usize) {
-        let config = self.configs[number].clone();
-        let deadline = Instant::now() + TIMEOUT;
-        let node = loop {
-            let started = match Sockets::bind(&config).await {
-                Ok(sockets) => Node::serve(config.clone(), sockets).await,
-                Err(error) => Err(error),
-            };
-            match started {
-                Ok(node) => break node,
-                // Old connections may block the port for a moment.
-                Err(error) if Instant::now() >= deadline => {
-                    panic!("the node does not start: {error}")
-                }
-                Err(_) => tokio::time::sleep(Duration::from_millis(50)).await,
-            }
-        };
-        self.nodes[number] = Some(node);
-    }
-
-    pub(crate) async fn stop(mut self) {
-        for number in 0..self.nodes.len() {
-            if self.nodes[number].is_some() {
-                self.crash(number).await;
-            }
-            let _ = std::fs::remove_dir_all(&self.configs[number].data_dir);
-        }
     }
 }
 

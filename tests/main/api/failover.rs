@@ -7,8 +7,9 @@ use std::time::{Duration, Instant};
 
 use futures::future::join_all;
 use stator::{Client, KeyType, Number, TableStatus};
+use stator_test_support::wait::Wait;
 
-use super::deployments::{self, Nodes, TIMEOUT, wait_until_deleted};
+use super::deployments::{self, TIMEOUT, wait_until_deleted};
 use super::items::get;
 
 async fn create(client: &Client, table: &str) {
@@ -29,10 +30,9 @@ impl WriterState {
     /// Waits for this many more acknowledged writes.
     async fn wait_for_writes(&self, more: usize) {
         let expected = self.acknowledged.load(Ordering::Relaxed) + more;
-        let deadline = Instant::now() + TIMEOUT;
+        let wait = Wait::start();
         while self.acknowledged.load(Ordering::Relaxed) < expected {
-            assert!(Instant::now() < deadline, "fewer than {more} writes were acknowledged");
-            tokio::time::sleep(Duration::from_millis(5)).await;
+            wait.again(format!("fewer than {more} writes were acknowledged")).await;
         }
     }
 }
@@ -79,7 +79,7 @@ async fn all_ids(client: &Client, table: &str) -> BTreeSet<String> {
 #[test]
 fn a_cluster_survives_a_crashed_node() {
     deployments::run(async {
-        let mut nodes = Nodes::start("crash", 3).await;
+        let mut nodes = deployments::start("crash", 3).await;
         let client = nodes.client();
         create(&client, "music").await;
         for number in 0..3 {
@@ -107,20 +107,20 @@ fn a_cluster_survives_a_crashed_node() {
                 assert!(lost.is_empty(), "acknowledged and lost: {lost:?}");
             }
             nodes.restart(number).await;
+            nodes.node(number).wait_ready(TIMEOUT).await.expect("ready");
         }
         // The restarted node has caught up.
         let direct = nodes.client_of(0);
         let item = direct.put_item().table_name("music").item("id", "after").send().await;
         item.expect("put");
         assert!(get(&nodes.client_of(1), "music", "after").await.is_some());
-        nodes.stop().await;
     });
 }
 
 #[test]
 fn tables_are_created_and_deleted_while_a_node_is_down() {
     deployments::run(async {
-        let mut nodes = Nodes::start("away", 3).await;
+        let mut nodes = deployments::start("away", 3).await;
         let client = nodes.client();
         create(&client, "before").await;
         client.put_item().table_name("before").item("id", "a").send().await.expect("put");
@@ -134,6 +134,7 @@ fn tables_are_created_and_deleted_while_a_node_is_down() {
         let put = client.put_item().table_name("before").item("id", "new").send().await;
         put.expect("put");
         nodes.restart(2).await;
+        nodes.node(2).wait_ready(TIMEOUT).await.expect("ready");
 
         // The restarted node serves the new tables, and not the old one.
         let direct = nodes.client_of(2);
@@ -154,14 +155,13 @@ fn tables_are_created_and_deleted_while_a_node_is_down() {
         let described =
             direct.describe_table().table_name("during").send().await.expect("described");
         assert_eq!(described.table.status, TableStatus::Active);
-        nodes.stop().await;
     });
 }
 
 #[test]
 fn a_graceful_stop_fails_no_request() {
     deployments::run(async {
-        let mut nodes = Nodes::start("orderly", 3).await;
+        let mut nodes = deployments::start("orderly", 3).await;
         let client = nodes.client();
         create(&client, "music").await;
         let counted = |client: Client| async move {
@@ -179,29 +179,27 @@ fn a_graceful_stop_fails_no_request() {
         };
         let callers = (0..4).map(|_| tokio::spawn(counted(nodes.client_of(1))));
         let callers: Vec<_> = callers.collect();
-        nodes.shut_down(0).await;
+        nodes.stop(0).await;
         let counted: u64 =
             join_all(callers).await.into_iter().map(|count| count.expect("no panic")).sum();
         let found = get(&nodes.client_of(2), "music", "count").await.expect("an item");
         assert_eq!(found["n"].as_n().and_then(Number::to_u64), Some(counted));
-        nodes.stop().await;
     });
 }
 
 #[test]
 fn without_a_majority_nothing_is_acknowledged() {
     deployments::run(async {
-        let mut nodes = Nodes::start("minority", 3).await;
+        let mut nodes = deployments::start("minority", 3).await;
         let client = nodes.client();
         create(&client, "music").await;
         client.put_item().table_name("music").item("id", "a").send().await.expect("put");
         let alone = nodes.client_of(2);
         let eventual = alone.get_item().table_name("music").key("id", "a").consistent_read(false);
         // A follower receives committed entries a little later.
-        let deadline = Instant::now() + TIMEOUT;
+        let wait = Wait::start();
         while eventual.clone().send().await.expect("read").item.is_none() {
-            assert!(Instant::now() < deadline, "the follower never returns the item");
-            tokio::time::sleep(Duration::from_millis(5)).await;
+            wait.again("the follower never returns the item").await;
         }
         nodes.crash(0).await;
         nodes.crash(1).await;
@@ -215,13 +213,12 @@ fn without_a_majority_nothing_is_acknowledged() {
             alone.get_item().table_name("music").key("id", "a").timeout(brief).send().await;
         assert!(strong.expect_err("there is no majority").is_unavailable());
         assert!(eventual.send().await.expect("an eventual read needs no majority").item.is_some());
-        nodes.restart_without_waiting(0).await;
+        nodes.restart(0).await;
         let put = alone.put_item().table_name("music").item("id", "b").timeout(TIMEOUT);
         let deadline = Instant::now() + TIMEOUT;
         while let Err(error) = put.clone().send().await {
             assert!(Instant::now() < deadline, "{error}");
         }
         assert!(get(&alone, "music", "a").await.is_some());
-        nodes.stop().await;
     });
 }

@@ -8,6 +8,7 @@ use stator::{
     AttributeValue, Client, ErrorKind, GlobalIndex, IndexProjection, IndexStatus, Item, KeyType,
     Select,
 };
+use stator_test_support::wait::Wait;
 
 use super::deployments::{Deployment, table_name};
 use super::tables::assert_refused;
@@ -40,17 +41,17 @@ fn names(items: &[Item]) -> Vec<&str> {
 
 /// Waits until the index returns these songs for a label, because it lags a little.
 async fn wait_for_songs(client: &Client, table: &str, label: &str, expected: &[&str]) {
-    let mut found = Vec::new();
-    for _ in 0..500 {
+    let wait = Wait::start();
+    loop {
         let query = client.query().table_name(table).index_name("by-label");
         let query = query.key_condition_expression("label = :l");
-        found = query.expression_attribute_values(":l", label).send().await.expect("read").items;
+        let found =
+            query.expression_attribute_values(":l", label).send().await.expect("read").items;
         if names(&found) == expected {
             return;
         }
-        tokio::time::sleep(Duration::from_millis(20)).await;
+        wait.again(format!("{label} has {:?}, not {expected:?}", names(&found))).await;
     }
-    panic!("{label} has {:?}, not {expected:?}", names(&found));
 }
 
 pub(crate) async fn a_global_index_finds_items_by_other_keys(deployment: Deployment) {
@@ -181,14 +182,14 @@ pub(crate) async fn the_keys_of_an_index_may_have_several_attributes(deployment:
             .expression_attribute_values(":c", "CH")
             .expression_attribute_values(":t", "Bern")
     };
-    let mut found = Vec::new();
-    for _ in 0..500 {
-        found = query("").send().await.expect("read").items;
+    let wait = Wait::start();
+    let found = loop {
+        let found = query("").send().await.expect("read").items;
         if found.len() == 4 {
-            break;
+            break found;
         }
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+        wait.again(format!("the index has {:?}", names(&found))).await;
+    };
     assert_eq!(names(&found), ["Cliff", "Fire", "Beep", "Anvil"]);
     let near = query(" AND street = :s AND house > :h").expression_attribute_values(":s", "Gasse");
     let near = near.expression_attribute_values(":h", 0);

@@ -2,11 +2,10 @@
 
 use std::fs;
 
-use stator_test_support::process::{Database, Running, directory, eventually, serve};
+use stator_test_support::process::{Running, directory, eventually, serve};
 
 use super::disaster::run;
 use super::*;
-use crate::console::Port;
 
 #[test]
 fn the_status_and_each_restore_warn_of_the_moments_that_a_jump_has_shifted() {
@@ -18,7 +17,7 @@ fn the_status_and_each_restore_warn_of_the_moments_that_a_jump_has_shifted() {
             .args(["--backup-store=store", "--backup-interval=1s"])
             .env("STATOR_FAULTS", &faults);
         let node = Running::start(command);
-        let database = Database::at(Port::of(&node, "endpoint").0);
+        let database = node.database();
         (node, database)
     };
     fs::write(&faults, "wall_clock_offset_ms = -1000000").expect("written");

@@ -17,7 +17,7 @@ fn start(dir: &Path, flag: &str) -> (Running, Database) {
     let mut command = serve(dir, "data");
     command.args(["--backup-store=store", flag]);
     let node = Running::start(command);
-    let database = Database::at(Port::of(&node, "endpoint").0);
+    let database = node.database();
     (node, database)
 }
 
@@ -94,7 +94,7 @@ async fn the_background_checks_of_a_cluster_find_each_kind_of_damage() {
 async fn a_failed_verify_restore_backup_or_export_starts_a_new_copy() {
     let dir = directory();
     let (node, database) = start(dir.path(), NO_SCANS);
-    let http = Node::at(node.ready["endpoint"].as_str().expect("a URL"), &dir.path().join("store"));
+    let http = Node::at(node.endpoint(), &dir.path().join("store"));
     let cases = [
         ("one", "backup verify one"),
         ("two", "restore two --as failed"),
@@ -134,7 +134,7 @@ async fn damage_shows_everywhere_after_a_restart_until_it_is_repaired_or_deleted
     drop(node);
 
     let (node, database) = start(dir.path(), NO_SCANS);
-    let http = Node::at(node.ready["endpoint"].as_str().expect("a URL"), dir.path());
+    let http = Node::at(node.endpoint(), dir.path());
     assert_shown(&database, "music");
     let listed = http.call("ListBackups", &json!({})).await;
     assert_eq!(listed["BackupSummaries"][0]["BackupStatus"], "DELETED");
@@ -222,7 +222,7 @@ fn the_scans_keep_to_their_rate() {
     let mut command = serve(dir.path(), "data");
     command.args(["--scrub-rate=4KiB", "--backup-interval=1s"]);
     let node = Running::start(command);
-    let database = Database::at(Port::of(&node, "endpoint").0);
+    let database = node.database();
     run(&database, "table create music --key id:N --partitions 1 --wait");
     run(&database, &format!("item put music --item {}", json!({"id": 1, "a": noise(100_000)})));
     run(&database, "backup create music");
@@ -255,7 +255,7 @@ fn a_local_database_of_format_6_records_its_first_damage() {
     let mut command = stator_test_support::process::program(dir.path());
     command.args(["local", "--json", "--port", "0", "--dir", "data"]);
     let node = Running::start(command);
-    let database = Database::at(Port::of(&node, "endpoint").0);
+    let database = node.database();
     database.run(&["backup", "verify", "music-kept"]).refused(1);
     assert_eq!(first_state(&database, "music"), "damaged");
     run(&database, "backup delete music-kept --yes");

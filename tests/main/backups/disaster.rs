@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use rustix::process::Signal;
 use stator::{KeyType, Since};
-use stator_test_support::process::{Database, Running, directory, eventually, signal, texts};
+use stator_test_support::cluster::cluster;
+use stator_test_support::process::{Database, Running, directory, eventually, signal};
 
 use super::bucket::Bucket;
 use super::*;
@@ -22,12 +23,12 @@ pub(super) async fn start_with(
     variables: &[(&str, &str)],
 ) -> (Running, Database, Client) {
     let arguments = ["--base-port", "0", "--no-restart", "--backup-store", store];
-    let mut command = crate::cluster::cluster(dir, &arguments);
+    let mut command = cluster(dir, &arguments);
     command.env("STATOR_BACKUP_INTERVAL", "1s").env("AWS_EC2_METADATA_DISABLED", "true");
     command.env("STATOR_REQUEST_TIMEOUT", "60s").envs(variables.iter().copied());
     command.env("AWS_ACCESS_KEY_ID", "dummy").env("AWS_SECRET_ACCESS_KEY", "dummy");
     let supervisor = Running::start(command);
-    let endpoints = texts(&supervisor.ready["endpoints"]);
+    let endpoints = supervisor.endpoints();
     let client = Client::connect(endpoints.clone()).expect("connects");
     (supervisor, Database::at(endpoints.join(",")), client)
 }
@@ -145,8 +146,8 @@ async fn a_lost_cluster_comes_back_from_a_bucket() {
 #[test]
 fn a_local_cluster_needs_no_setting_and_says_that_backups_share_its_disk() {
     let dir = directory();
-    let supervisor = Running::start(crate::cluster::cluster(dir.path(), &["--base-port", "0"]));
-    let database = Database::at(texts(&supervisor.ready["endpoints"]).join(","));
+    let supervisor = Running::start(cluster(dir.path(), &["--base-port", "0"]));
+    let database = supervisor.database();
     run(&database, "table create notes --key id:N --wait");
     let created = database.run(&["backup", "create", "notes", "--name", "first"]);
     assert!(created.err.contains("on the same disk"), "{created:?}");

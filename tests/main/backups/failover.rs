@@ -2,7 +2,7 @@
 
 use rustix::process::Signal;
 use serde_json::json;
-use stator_test_support::process::{Database, Running, directory, signal, texts};
+use stator_test_support::process::{Database, Running, directory, signal};
 
 use super::bucket::Bucket;
 use super::disaster::{run, start};
@@ -17,7 +17,7 @@ const INPUT: &str = "a/b/items/in";
 fn leader_and_other(supervisor: &Running, database: &Database, store: &Bucket) -> (u64, Node) {
     let status = database.run(&["status", "--output", "json"]).json();
     let leader = status["catalog_leader"].as_u64().expect("a leader") as usize - 1;
-    let other = &texts(&supervisor.ready["endpoints"])[(leader + 1) % 3];
+    let other = &supervisor.endpoints()[(leader + 1) % 3];
     let process = supervisor.ready["pids"][leader].as_u64().expect("a process");
     (process, Node::at(other, store.root.path()))
 }

@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use stator_machine::socket::Dialer;
 use stator_test_support::process::{Running, serve};
 use stator_test_support::secure::{Signed, exchange};
+use stator_test_support::wait::Wait;
 
 use super::*;
 
@@ -25,7 +26,7 @@ impl Node {
         let mut command = serve(dir, "data");
         command.env("STATOR_REQUEST_TIMEOUT", "60s");
         let process = Running::start(command);
-        let endpoint = process.ready["endpoint"].as_str().expect("an endpoint");
+        let endpoint = process.endpoint();
         let node = Self::at(endpoint, &dir.join("data/backups"));
         Self { _process: Some(process), ..node }
     }
@@ -48,7 +49,8 @@ impl Node {
     /// The description of a job, as soon as it meets a condition.
     pub(super) async fn wait(&self, kind: &str, started: &Value, is: fn(&Value) -> bool) -> Value {
         let inner = |answer: &Value| answer.as_object().and_then(|it| it.values().next().cloned());
-        let (name, begun) = (format!("{kind}Arn"), std::time::Instant::now());
+        let name = format!("{kind}Arn");
+        let wait = Wait::start();
         let arn = inner(started).and_then(|it| it.get(&name).cloned());
         let request = json!({name: arn.unwrap_or_else(|| panic!("{started}"))});
         loop {
@@ -56,8 +58,7 @@ impl Node {
             if is(&job) {
                 return job;
             }
-            assert!(begun.elapsed() < PATIENCE, "{job}");
-            tokio::time::sleep(Duration::from_millis(20)).await;
+            wait.again(job.to_string()).await;
         }
     }
 

@@ -5,6 +5,7 @@ mod clocks;
 mod copying;
 mod damage;
 mod disaster;
+mod exports_and_imports;
 mod failover;
 mod http;
 mod loading;
@@ -15,7 +16,6 @@ mod requests;
 mod space;
 mod stopping;
 mod stores;
-mod transfers;
 mod trouble;
 
 use std::path::{Path, PathBuf};
@@ -24,6 +24,7 @@ use std::time::Duration;
 use futures::TryStreamExt as _;
 use stator::{Client, Item};
 use stator_test_support::process::PATIENCE;
+use stator_test_support::wait::Wait;
 
 /// A moment after all earlier writes, and before all later ones.
 async fn moment() -> u64 {
@@ -52,10 +53,9 @@ async fn items(client: &Client, table: &str) -> Vec<Item> {
 
 /// Waits until a backup can be read to its end.
 async fn await_backup(client: &Client, arn: &str) {
-    let begun = std::time::Instant::now();
+    let wait = Wait::start();
     while let Err(error) = client.verify_backup().backup_arn(arn).send().await {
-        assert!(begun.elapsed() < PATIENCE, "the backup is not complete: {error}");
-        tokio::time::sleep(Duration::from_millis(20)).await;
+        wait.again(format!("the backup is not complete: {error}")).await;
     }
 }
 

@@ -19,7 +19,7 @@ impl Cluster {
         command.args(flags.split(' ')).args(["--backup-interval=1s", "--request-timeout=60s"]);
         command.env("AWS_EC2_METADATA_DISABLED", "true");
         let node = Running::start(command);
-        Self(Database::at(node.ready["endpoint"].as_str().expect("an endpoint")), node)
+        Self(node.database(), node)
     }
 
     /// Runs a command whose arguments have no spaces.

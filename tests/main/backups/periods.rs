@@ -15,7 +15,7 @@ fn start_after(dir: &Path, days: u64) -> (Running, Database, Client) {
     let mut command = serve(dir, "data");
     command.arg("--backup-store=store").env("STATOR_FAULTS", faults);
     let node = Running::start(command);
-    let endpoint = node.ready["endpoint"].as_str().expect("an endpoint");
+    let endpoint = node.endpoint();
     let (database, client) = (Database::at(endpoint), Client::connect([endpoint]).expect("a URL"));
     (node, database, client)
 }

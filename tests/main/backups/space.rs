@@ -2,7 +2,8 @@
 
 use serde_json::json;
 use stator::KeyType;
-use stator_test_support::process::{Database, Running, eventually, texts};
+use stator_test_support::cluster::cluster;
+use stator_test_support::process::{Database, Running, eventually};
 use stator_test_support::small_disk::SmallDisk;
 
 use super::disaster::run;
@@ -62,10 +63,10 @@ async fn a_first_copy_that_cannot_fit_fails_and_leaves_no_objects() {
 #[tokio::test(flavor = "multi_thread")]
 async fn exports_and_logs_of_a_local_cluster_stop_before_its_writes() {
     let Some(disk) = SmallDisk::mount(500) else { return };
-    let mut command = crate::cluster::cluster(disk.path(), &["--base-port", "0"]);
+    let mut command = cluster(disk.path(), &["--base-port", "0"]);
     command.env("STATOR_MIN_FREE", "128MiB").env("STATOR_LOG_REQUESTS", "true");
     let cluster = Running::start(command);
-    let endpoints = texts(&cluster.ready["endpoints"]);
+    let endpoints = cluster.endpoints();
     let logs = Vec::from_iter(files(disk.path()).into_iter().filter(|it| it.ends_with("node.log")));
     let store = logs[0].ancestors().nth(2).expect("the cluster's folder").join("backups");
     let (node, database) = (Node::at(&endpoints[0], &store), Database::at(endpoints.join(",")));
@@ -110,7 +111,7 @@ fn the_audit_log_keeps_only_changes_when_space_is_short() {
     let mut command = stator_test_support::process::serve(disk.path(), "data");
     command.args(["--min-free=128MiB", "--audit-log=audit.log", "--audit-items"]);
     let node = Running::start(command);
-    let database = Database::at(crate::console::Port::of(&node, "endpoint").0);
+    let database = node.database();
     run(&database, "table create music --key id:N --partitions 1 --wait");
     disk.fill_to(MIN_FREE * 5 / 4);
     assert!(eventually(|| {

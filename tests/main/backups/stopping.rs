@@ -1,25 +1,21 @@
 //! A clean stop uploads the last changes.
 
 use rustix::process::Signal;
-use stator_test_support::process::{
-    Database, Running, directory, eventually, runs, serve, signal, texts,
-};
+use stator_test_support::cluster::cluster;
+use stator_test_support::process::{Running, directory, eventually, runs, serve, signal};
 
 use super::disaster::run;
-use crate::console::Port;
 
 #[test]
 fn a_planned_move_loses_no_item_however_the_nodes_are_stopped() {
     for (nodes, signals_nodes) in [("1", false), ("3", false), ("3", true)] {
         let dir = directory();
         let store = format!("--backup-store={}/store", dir.path().display());
-        let mut command = crate::cluster::cluster(
-            dir.path(),
-            &["--base-port", "0", "--no-restart", "--nodes", nodes, &store],
-        );
+        let mut command =
+            cluster(dir.path(), &["--base-port", "0", "--no-restart", "--nodes", nodes, &store]);
         command.env("STATOR_BACKUP_INTERVAL", "5m");
         let cluster = Running::start(command);
-        let database = Database::at(texts(&cluster.ready["endpoints"]).join(","));
+        let database = cluster.database();
         for table in ["music", "notes"] {
             run(&database, &format!("table create {table} --key id:N --partitions 3 --wait"));
             run(&database, &format!("table update {table} --recovery 1"));
@@ -39,7 +35,7 @@ fn a_planned_move_loses_no_item_however_the_nodes_are_stopped() {
         let mut command = serve(dir.path(), "new");
         command.arg(&store);
         let node = Running::start(command);
-        let restored = run(&Database::at(Port::of(&node, "endpoint").0), "restore --all");
+        let restored = run(&node.database(), "restore --all");
         assert_eq!(restored.matches(": 1 item").count(), 2, "{nodes} nodes: {restored}");
     }
 }
@@ -48,7 +44,7 @@ fn a_planned_move_loses_no_item_however_the_nodes_are_stopped() {
 fn a_node_stops_without_its_store_and_says_so() {
     let dir = directory();
     let node = Running::start(serve(dir.path(), "data"));
-    let database = Database::at(Port::of(&node, "endpoint").0);
+    let database = node.database();
     run(&database, "table create music --key id:N --partitions 1 --wait");
     run(&database, "table update music --recovery 1");
     run(&database, "backup create music");

@@ -30,7 +30,7 @@ fn command(dir: &Path, store: &str) -> std::process::Command {
 
 fn start(command: std::process::Command, buckets: &Path) -> (Running, Node, Database) {
     let process = Running::start(command);
-    let endpoint = process.ready["endpoint"].as_str().expect("an endpoint").to_owned();
+    let endpoint = process.endpoint().to_owned();
     (process, Node::at(&endpoint, buckets), Database::at(endpoint))
 }
 
@@ -48,7 +48,7 @@ fn assert_failed(job: &Value, code: &str, why: &str) {
 fn assert_warns(store: &str, text: &str) {
     let dir = directory();
     let node = Running::start(command(dir.path(), store));
-    let database = Database::at(node.ready["endpoint"].as_str().expect("an endpoint"));
+    let database = node.database();
     let warns = |all: &str| all.lines().any(|line| line.contains("WARN") && line.contains(text));
     let status = || database.run(&["status"]);
     assert!(eventually(|| warns(&status().out)), "{:?}", status());

@@ -6,7 +6,6 @@ use std::path::Path;
 use stator_test_support::process::{Database, Running, directory, eventually, serve};
 
 use super::{files, object_in};
-use crate::console::Port;
 use crate::faults::full_disk::metric;
 use crate::logs::three_nodes;
 
@@ -14,7 +13,7 @@ fn start(dir: &Path) -> (Running, Database) {
     let mut command = serve(dir, "data");
     command.args(["--backup-store=store", "--backup-interval=1s", "--change-log-budget=64KiB"]);
     let node = Running::start(command);
-    let database = Database::at(node.ready["endpoint"].as_str().expect("an endpoint"));
+    let database = node.database();
     database
         .run(&["table", "create", "music", "--key", "id:N", "--partitions", "1", "--wait"])
         .ok();
@@ -27,7 +26,7 @@ fn new_node(dir: &Path) -> (Running, Database) {
     let mut command = serve(dir, "new");
     command.args(["--backup-store", "store"]);
     let node = Running::start(command);
-    let database = Database::at(node.ready["endpoint"].as_str().expect("an endpoint"));
+    let database = node.database();
     (node, database)
 }
 
@@ -229,7 +228,7 @@ fn changes_beyond_the_budget_leave_a_gap_and_later_moments_are_whole() {
 fn a_node_without_a_store_names_the_setting() {
     let dir = directory();
     let (nodes, _) = three_nodes(dir.path(), |_, _| {});
-    let joined = Database::at(Port::of(&nodes[1], "endpoint").0);
+    let joined = nodes[1].database();
     let error = joined.run(&["backup", "create", "songs"]).refused(1);
     assert!(error.contains("give all nodes of the cluster the same --backup-store"), "{error}");
 }

@@ -7,7 +7,7 @@ use rustix::process::Signal;
 use serde_json::{Value, json};
 
 use super::{music, put};
-use stator_test_support::process::{eventually, signal};
+use stator_test_support::process::{Database, eventually, signal};
 
 #[test]
 fn a_loaded_dump_equals_the_original() {
@@ -110,15 +110,20 @@ fn an_interrupted_load_is_resumed() {
     assert_eq!(database.run(&["scan", "early", "--count"]).json()["count"], json!(2500));
 }
 
-#[test]
-fn an_interrupted_dump_is_resumed() {
-    let node = music();
-    let database = &node.database;
+/// Puts 20 items, and dumps them into the file `whole`. Returns its text.
+fn fill_and_dump(database: &Database) -> String {
     for n in 0..20 {
         put(database, &json!({ "artist": format!("a{n}"), "song": "x" }));
     }
     database.run(&["dump", "music", "--out", "whole"]).ok();
-    let whole = fs::read_to_string(database.dir().join("whole")).expect("read");
+    fs::read_to_string(database.dir().join("whole")).expect("read")
+}
+
+#[test]
+fn an_interrupted_dump_is_resumed() {
+    let node = music();
+    let database = &node.database;
+    let whole = fill_and_dump(database);
     let lines: Vec<&str> = whole.split_inclusive('\n').collect();
     // The state of a dump that was killed while it wrote its eighth item.
     let part: String = lines[..8].concat();
@@ -138,11 +143,7 @@ fn an_interrupted_dump_is_resumed() {
 fn a_dump_and_its_loads_do_not_disturb_each_other() {
     let node = music();
     let database = &node.database;
-    for n in 0..20 {
-        put(database, &json!({ "artist": format!("a{n}"), "song": "x" }));
-    }
-    database.run(&["dump", "music", "--out", "whole"]).ok();
-    let whole = fs::read_to_string(database.dir().join("whole")).expect("read");
+    let whole = fill_and_dump(database);
     let (header, _) = whole.split_once('\n').expect("a header");
     // The state of a dump that was interrupted before its first page.
     fs::write(database.dir().join("part"), format!("{header}\n")).expect("written");

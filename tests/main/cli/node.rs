@@ -25,7 +25,7 @@ fn using_the_admin_port_as_endpoint_is_explained() {
 #[test]
 fn endpoints_come_from_the_flag_or_the_cluster_in_the_directory() {
     let node = Node::start();
-    let endpoint = node.process.ready["endpoint"].as_str().expect("an endpoint");
+    let endpoint = node.process.endpoint();
     let dir = directory();
     let list = |arguments: &[&str]| {
         let mut command = program(dir.path());
@@ -114,7 +114,7 @@ fn a_node_logs_json_on_request() {
             command.env("STATOR_LOG_FORMAT", "json");
         }
         let node = Running::start(command);
-        let database = Database::at(node.ready["endpoint"].as_str().expect("an endpoint"));
+        let database = node.database();
         database.run(&["table", "create", "music", "--key", "artist:S", "--wait"]).ok();
         // The item is so large that one of the writes takes a millisecond on any machine.
         let item = json!({ "artist": "a", "notes": "x".repeat(390_000) }).to_string();

@@ -11,8 +11,7 @@ pub(super) fn music(arguments: &[&str]) -> (Running, Port, Database) {
     let mut command = program(dir.path());
     command.args(["local", "--json", "--port", "0"]).args(arguments);
     let server = Running::start(command);
-    let (console, database) =
-        (Port::of(&server, "admin"), Database::at(Port::of(&server, "endpoint").0));
+    let (console, database) = (Port::of(&server, "admin"), server.database());
     let fields = [("name", "music"), ("key", "artist"), ("sort", "year"), ("sort_type", "number")];
     console.post("/tables", &fields).shows(200, "Sort key year N");
     (server, console, database)

@@ -11,8 +11,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use serde_json::{Value, json};
+use serde_json::json;
 use stator::{Client, GrpcTransport};
+use stator_test_support::cluster::cluster;
 use tokio::runtime::Runtime;
 use tokio::task::JoinHandle;
 
@@ -36,13 +37,13 @@ impl Node {
     fn start(mib: u64, configure: impl Fn(&mut Command)) -> Option<Self> {
         let disk = SmallDisk::mount(mib)?;
         let process = Running::start(command(&disk, configure));
-        let node = Self { database: Database::at(endpoint(&process)), process, disk };
+        let node = Self { database: process.database(), process, disk };
         node.database.run(&["table", "create", "music", "--key", "id:S", "--wait"]).ok();
         Some(node)
     }
 
     fn client(&self) -> Client {
-        let transport = GrpcTransport::builder().endpoint(endpoint(&self.process)).build();
+        let transport = GrpcTransport::builder().endpoint(self.process.endpoint()).build();
         Client::new(transport.expect("an endpoint"))
     }
 
@@ -85,10 +86,6 @@ fn command(disk: &SmallDisk, configure: impl Fn(&mut Command)) -> Command {
     command.env("STATOR_LOG_BUDGET", "32MiB");
     configure(&mut command);
     command
-}
-
-fn endpoint(process: &Running) -> String {
-    process.ready["endpoint"].as_str().expect("an endpoint").to_owned()
 }
 
 #[test]
@@ -318,7 +315,7 @@ fn a_node_starts_and_ends_on_a_full_disk() {
     node.process.kill();
     for _ in 0..2 {
         let process = Running::start(command(&node.disk, |_| {}));
-        node.database = Database::at(endpoint(&process));
+        node.database = process.database();
         node.process = process;
         assert!(node.disk.free() < 4 << 20);
         for id in acknowledged.iter().map(String::as_str).chain(["early"]) {
@@ -329,7 +326,7 @@ fn a_node_starts_and_ends_on_a_full_disk() {
     }
     node.disk.free_space();
     node.process = Running::start(command(&node.disk, |_| {}));
-    node.database = Database::at(endpoint(&node.process));
+    node.database = node.process.database();
     assert!(eventually(|| node.put("after").code == Some(0)));
 }
 
@@ -353,16 +350,12 @@ struct SharedDisk {
 impl SharedDisk {
     fn start() -> Option<Self> {
         let disk = SmallDisk::mount(320)?;
-        let mut command = stator_test_support::process::program(disk.path());
-        command.args(["cluster", "--json", "--base-port", "0", "--dir", "data"]);
+        let mut command = cluster(disk.path(), &["--base-port", "0", "--dir", "data"]);
         command.env("STATOR_LOG_BUDGET", "32MiB");
         let cluster = Running::start(command);
-        let list = cluster.ready["endpoints"].as_array().cloned().expect("endpoints");
-        let endpoints: Vec<String> =
-            list.iter().filter_map(Value::as_str).map(ToOwned::to_owned).collect();
-        let database = Database::at(endpoints.join(","));
+        let database = cluster.database();
         database.run(&["table", "create", "music", "--key", "id:S", "--wait"]).ok();
-        let transport = GrpcTransport::builder().endpoints(endpoints).build();
+        let transport = GrpcTransport::builder().endpoints(cluster.endpoints()).build();
         let client = Client::new(transport.expect("endpoints"));
         let runtime = Runtime::new().expect("a runtime");
         Some(Self { cluster, client, database, runtime, disk })

@@ -21,9 +21,9 @@ impl Cluster {
     fn start() -> Option<Self> {
         let mut cluster = Self::default();
         (0..3).try_for_each(|_| cluster.add_node())?;
-        let database = cluster.database(3);
+        let database = cluster.newest();
         database.run(&["table", "create", "music", "--key", "id:S", "--partitions", "3"]).ok();
-        cluster.wait_until_healthy();
+        database.wait_until_healthy();
         cluster.assert_writes("before");
         Some(cluster)
     }
@@ -31,24 +31,16 @@ impl Cluster {
     fn add_node(&mut self) -> Option<()> {
         let disk = SmallDisk::mount(200)?;
         let mut command = serve(disk.path(), "data");
-        if !self.nodes.is_empty() {
-            command.args(["--join", self.endpoint(self.nodes.len()).trim_start_matches("http://")]);
+        if let Some((newest, _)) = self.nodes.last() {
+            command.args(["--join", newest.endpoint().trim_start_matches("http://")]);
         }
         self.nodes.push((Running::start(command), disk));
         Some(())
     }
 
-    fn endpoint(&self, node: usize) -> &str {
-        self.nodes[node - 1].0.ready["endpoint"].as_str().expect("an endpoint")
-    }
-
-    fn database(&self, node: usize) -> Database {
-        Database::at(self.endpoint(node))
-    }
-
     /// The newest node, which the tests never stop.
     fn newest(&self) -> Database {
-        self.database(self.nodes.len())
+        self.nodes.last().expect("a node").0.database()
     }
 
     fn status(&self, node: usize) -> Value {
@@ -58,12 +50,6 @@ impl Cluster {
             last.insert(self.newest().run(&["status", "--output", "json"])).code == Some(0)
         });
         last.expect("at least one try").json()["nodes"][node - 1].take()
-    }
-
-    #[track_caller]
-    fn wait_until_healthy(&self) {
-        let status = || self.newest().run(&["status", "--check"]);
-        assert!(eventually(|| status().code == Some(0)), "{:?}", status());
     }
 
     /// Fills a node's disk, and waits until `stator status` reports it.

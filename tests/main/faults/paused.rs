@@ -7,9 +7,10 @@ use futures::future::join_all;
 use rustix::process::Signal;
 use serde_json::Value;
 use stator::{Client, GrpcTransport, KeyType};
+use stator_test_support::cluster::cluster;
 
 use stator_test_support::process::{
-    Database, Node, PATIENCE, Running, directory, eventually, program, signal, texts,
+    Database, Node, PATIENCE, Running, directory, eventually, signal,
 };
 
 /// The number of cancelled requests, their callers, and their timeout. `h2` would close the
@@ -64,10 +65,9 @@ fn cancelled_requests_do_not_end_those_of_other_callers() {
 #[test]
 fn a_new_table_is_usable_at_once_while_a_node_is_paused() {
     let dir = directory();
-    let mut command = program(dir.path());
-    command.args(["cluster", "--json", "--base-port", "0"]);
+    let command = cluster(dir.path(), &["--base-port", "0"]);
     let cluster = Running::start(command);
-    let database = Database::at(texts(&cluster.ready["endpoints"]).remove(0));
+    let database = Database::at(cluster.endpoints().remove(0));
     let paused = cluster.ready["pids"][2].as_u64().expect("a process id");
     signal(paused, Signal::STOP);
     let is_missed = || {

@@ -6,7 +6,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use stator_test_support::process::{Database, Running, directory, finish, program, serve};
+use stator_test_support::process::{Running, directory, finish, program, serve};
 use stator_test_support::small_disk::SmallDisk;
 
 /// Reads all files in a directory, except for the lock, which contains the id of the last process.
@@ -30,7 +30,7 @@ fn contents(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
 /// Creates a data directory with an item, by running a node and stopping it gracefully.
 fn create_data_dir(dir: &Path) -> PathBuf {
     let node = Running::start(serve(dir, "data"));
-    let database = Database::at(node.ready["endpoint"].as_str().expect("an endpoint"));
+    let database = node.database();
     database.run(&["table", "create", "music", "--key", "id:S", "--wait"]).ok();
     for n in 0..20 {
         let item = format!(r#"{{"id": "{n}", "text": "{}"}}"#, "needle".repeat(20));

@@ -11,11 +11,12 @@ use std::net::TcpStream;
 use flate2::read::GzDecoder;
 use serde_json::{Value, json};
 use stator::Client;
+use stator_test_support::cluster::Cluster;
 use tempfile::TempDir;
 
 use super::ports::RecordedPorts;
 use super::{V0_1_0, V0_1_1, V0_1_2, recorded};
-use stator_test_support::process::{Database, Running, directory, eventually, program, texts};
+use stator_test_support::process::{Database, directory, eventually, program, texts};
 
 /// The contents of an archive, in a new directory.
 pub(super) fn unpack(release: &str, name: &str) -> TempDir {
@@ -27,55 +28,36 @@ pub(super) fn unpack(release: &str, name: &str) -> TempDir {
     dir
 }
 
-/// A stored cluster or server that was started again.
-pub(super) struct Cluster {
-    pub(super) supervisor: Running,
-    pub(super) dir: TempDir,
+/// Starts a stored cluster again.
+#[track_caller]
+pub(super) fn start(release: &str, archive: &str, arguments: &[&str]) -> Cluster {
+    let dir = unpack(release, archive);
+    let mut command = program(dir.path());
+    command.args(["cluster", "--json", "--dir", "data"]).args(arguments);
+    // The stored changes are older than the default retention.
+    command.env("STATOR_STREAM_RETENTION", "876000h");
+    Cluster::run(command, dir)
 }
 
-impl Cluster {
-    #[track_caller]
-    pub(super) fn start(release: &str, archive: &str, arguments: &[&str]) -> Self {
-        let dir = unpack(release, archive);
-        let mut command = program(dir.path());
-        command.args(["cluster", "--json", "--dir", "data"]).args(arguments);
-        // The stored changes are older than the default retention.
-        command.env("STATOR_STREAM_RETENTION", "876000h");
-        Self { supervisor: Running::start(command), dir }
+/// Compares tables with their recorded dumps, whose names begin with `prefix`.
+pub(super) fn assert_has_tables(cluster: &Cluster, prefix: &str, tables: &[&str]) {
+    for table in tables {
+        let stored = stored_items(cluster, &format!("{prefix}{table}.jsonl"));
+        assert!(
+            !stored.is_empty() && dump(&cluster.database, table) == stored,
+            "{table} has changed"
+        );
     }
+}
 
-    pub(super) fn database(&self) -> Database {
-        let ready = &self.supervisor.ready;
-        let all = || texts(&ready["endpoints"]).join(",");
-        Database::at(ready["endpoint"].as_str().map_or_else(all, ToOwned::to_owned))
-    }
+pub(super) fn stored_json(cluster: &Cluster, name: &str) -> Value {
+    let file = File::open(cluster.dir.path().join(name)).expect("a file of the archive");
+    serde_json::from_reader(file).expect("JSON")
+}
 
-    /// Compares tables with their recorded dumps, whose names begin with `prefix`.
-    pub(super) fn assert_has_tables(&self, prefix: &str, tables: &[&str]) {
-        for table in tables {
-            let stored = self.stored(&format!("{prefix}{table}.jsonl"));
-            assert!(
-                !stored.is_empty() && dump(&self.database(), table) == stored,
-                "{table} has changed"
-            );
-        }
-    }
-
-    pub(super) fn stored_json(&self, name: &str) -> Value {
-        let file = File::open(self.dir.path().join(name)).expect("a file of the archive");
-        serde_json::from_reader(file).expect("JSON")
-    }
-
-    /// Reads the recorded output of the released version.
-    pub(super) fn stored(&self, name: &str) -> BTreeSet<String> {
-        items(&fs::read_to_string(self.dir.path().join(name)).expect("a file of the archive"))
-    }
-
-    /// Stops the cluster gracefully, so that the next start also reads its last writes.
-    pub(super) fn end(self) {
-        let (code, stderr) = self.supervisor.terminate();
-        assert_eq!(code, Some(0), "{stderr}");
-    }
+/// Reads the recorded output of the released version.
+pub(super) fn stored_items(cluster: &Cluster, name: &str) -> BTreeSet<String> {
+    items(&fs::read_to_string(cluster.dir.path().join(name)).expect("a file of the archive"))
 }
 
 /// The items of a table, without the first and the last line of the dump.
@@ -96,9 +78,9 @@ fn by_label(database: &Database) -> BTreeSet<String> {
 
 /// Checks the items, the indexes, the stream and the expiry against the recorded answers.
 pub(super) fn assert_has_all_data(cluster: &Cluster) {
-    let database = cluster.database();
-    cluster.assert_has_tables("", &["music", "sessions", "blobs"]);
-    assert_eq!(by_label(&database), cluster.stored("by-label.json"));
+    let database = &cluster.database;
+    assert_has_tables(cluster, "", &["music", "sessions", "blobs"]);
+    assert_eq!(by_label(database), stored_items(cluster, "by-label.json"));
     let artist = ["query", "music", "--key-condition", "artist = :a", "--values"];
     let artist = [&artist[..], &[r#"{":a":"artist 3"}"#, "--output", "json"]].concat();
     let sorted = |arguments: &[&str]| {
@@ -108,7 +90,7 @@ pub(super) fn assert_has_all_data(cluster: &Cluster) {
     };
     let by_year = database.run(&[&artist[..], &["--index", "by-year"]].concat()).lines();
     assert!(by_year.len() >= 4 && by_year == sorted(&artist), "{by_year:?}");
-    let changes = cluster.stored("changes.txt");
+    let changes = stored_items(cluster, "changes.txt");
     let count = changes.len().to_string();
     let output = database.run(&["changes", "music", "--output", "json", "--limit", &count]).ok();
     assert_eq!(output.lines().map(ToOwned::to_owned).collect::<BTreeSet<_>>(), changes);
@@ -118,11 +100,11 @@ pub(super) fn assert_has_all_data(cluster: &Cluster) {
 
 /// Checks that the cluster accepts writes, and that it updates its global index.
 fn assert_accepts_writes(cluster: &Cluster) {
-    let database = cluster.database();
+    let database = &cluster.database;
     let item = r#"{"artist":"artist 3","song":"new","year":1,"label":"label 1"}"#;
     database.run(&["item", "put", "music", "--item", item]).ok();
-    let stored = cluster.stored("by-label.json").len();
-    assert!(eventually(|| by_label(&database).len() == stored + 1));
+    let stored = stored_items(cluster, "by-label.json").len();
+    assert!(eventually(|| by_label(database).len() == stored + 1));
 }
 
 fn assert_rebuilds_index(database: &Database) {
@@ -173,7 +155,7 @@ pub(super) fn contains(answer: &Value, released: &Value) -> bool {
 
 /// Checks the members, the copies, and the settings of tables that only DynamoDB's API shows.
 fn assert_has_members_and_settings(cluster: &Cluster) {
-    let database = cluster.database();
+    let database = &cluster.database;
     let status = database.run(&["status", "--output", "json"]).json();
     let nodes = status["nodes"].as_array().expect("a list");
     assert_eq!(nodes.iter().map(|node| &node["node"]).collect::<Vec<_>>(), [1, 2, 4], "{status}");
@@ -182,18 +164,18 @@ fn assert_has_members_and_settings(cluster: &Cluster) {
         assert!(eventually(|| describe()["copies"] == copies), "{}", describe());
     }
     for table in ["music", "sessions"] {
-        let released = cluster.stored_json(&format!("describe-{table}.json"));
+        let released = stored_json(cluster, &format!("describe-{table}.json"));
         let describe = || call("DescribeTable", &json!({ "TableName": table }));
         assert!(eventually(|| contains(&describe(), &released)), "{}\n{released}", describe());
     }
     // Programs may have stored the released ARN.
-    let arn = &cluster.stored_json("describe-sessions.json")["Table"]["TableArn"];
+    let arn = &stored_json(cluster, "describe-sessions.json")["Table"]["TableArn"];
     let tags = call("ListTagsOfResource", &json!({ "ResourceArn": arn }));
-    assert_eq!(tags, cluster.stored_json("tags.json"));
+    assert_eq!(tags, stored_json(cluster, "tags.json"));
 }
 
 fn check_cluster(release: &str, archive: &str) {
-    let cluster = Cluster::start(release, archive, &[]);
+    let cluster = start(release, archive, &[]);
     assert_has_all_data(&cluster);
     if archive.starts_with("changed-members") {
         assert_has_members_and_settings(&cluster);
@@ -201,18 +183,18 @@ fn check_cluster(release: &str, archive: &str) {
     assert_accepts_writes(&cluster);
     // This takes longer than all other checks together, so one archive of a release stands for all.
     if release == V0_1_0 || archive == "changed-members-fjall" {
-        assert_rebuilds_index(&cluster.database());
+        assert_rebuilds_index(&cluster.database);
     }
     cluster.end();
 }
 
 fn check_regions(release: &str, archive: &str) {
-    let cluster = Cluster::start(release, archive, &["--regions", "eu,us", "--base-port", "7600"]);
+    let cluster = start(release, archive, &["--regions", "eu,us", "--base-port", "7600"]);
     let regions = cluster.supervisor.ready["regions"].as_array().expect("a list");
     let region = |region: &Value| Database::at(texts(&region["endpoints"]).join(","));
     let [eu, us] = [region(&regions[0]), region(&regions[1])];
-    assert_eq!(dump(&eu, "albums"), cluster.stored("eu.jsonl"));
-    assert_eq!(dump(&us, "albums"), cluster.stored("us.jsonl"));
+    assert_eq!(dump(&eu, "albums"), stored_items(&cluster, "eu.jsonl"));
+    assert_eq!(dump(&us, "albums"), stored_items(&cluster, "us.jsonl"));
     for (from, to) in [(&eu, &us), (&us, &eu)] {
         let item = json!({"artist": "new", "title": from.endpoints()}).to_string();
         from.run(&["item", "put", "albums", "--item", &item]).ok();

@@ -4,7 +4,6 @@
 //! If `STATOR_RECORD=DIR` is set, the test writes such a directory to DIR instead.
 
 use std::path::Path;
-use std::time::{Duration, Instant};
 
 use futures::TryStreamExt as _;
 use stator::api::TimeToLiveStatus;
@@ -12,10 +11,10 @@ use stator::{
     Client, Database, ErrorKind, GlobalIndex, IndexProjection, Item, KeyType, OpenOptions,
     StreamView, put,
 };
+use stator_test_support::wait::Wait;
 
 use super::RELEASES;
 use super::data::unpack;
-use stator_test_support::process::PATIENCE;
 
 const SONGS: i64 = 60;
 
@@ -91,14 +90,13 @@ async fn check(release: &str) {
     assert_eq!(by_artist, expected(&|n| n % 7 == 3));
     // The global index was not complete when the directory was written. It continues from there.
     let labelled = expected(&|n| n % 4 != 0 && n % 3 == 1);
-    let started = Instant::now();
+    let wait = Wait::start();
     loop {
         let by_label = years(&client, "by-label", "label = :v", "label 1").await;
         if by_label == labelled {
             break;
         }
-        assert!(started.elapsed() < PATIENCE, "{by_label:?}");
-        tokio::time::sleep(Duration::from_millis(10)).await;
+        wait.again(format!("{by_label:?}")).await;
     }
     let ttl = client.describe_time_to_live().table_name("music").send().await.expect("described");
     assert_eq!((ttl.status, ttl.hides_expired), (TimeToLiveStatus::Enabled, true));

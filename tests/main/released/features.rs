@@ -4,10 +4,14 @@ use std::fs;
 use std::time::UNIX_EPOCH;
 
 use serde_json::{Value, json};
-use stator_test_support::process::{Running, eventually, program, serve};
+use stator_test_support::cluster::Cluster;
+use stator_test_support::process::{eventually, program, serve};
 
 use super::V0_1_2;
-use super::data::{Cluster, archives, assert_has_all_data, call, contains, dump, items, unpack};
+use super::data::{
+    archives, assert_has_all_data, assert_has_tables, call, contains, dump, items, start,
+    stored_items, stored_json, unpack,
+};
 use super::ports::RecordedPorts;
 
 const BANK: [&str; 2] = ["savings", "current"];
@@ -23,16 +27,16 @@ fn start_in_the_past(release: &str, archive: &str) -> Cluster {
     fs::write(&faults, format!("wall_clock_offset_ms = {offset_ms}")).expect("written");
     let mut command = program(dir.path());
     command.args(["cluster", "--json", "--dir", "data"]).env("STATOR_FAULTS", faults);
-    Cluster { supervisor: Running::start(command), dir }
+    Cluster::run(command, dir)
 }
 
 fn check_transactions(release: &str, archive: &str) {
     let cluster = start_in_the_past(release, archive);
-    let database = cluster.database();
-    for request in cluster.stored("tokens.txt") {
+    let database = &cluster.database;
+    for request in stored_items(&cluster, "tokens.txt") {
         database.run(&["transact", &request, "--timeout", "60"]).ok();
     }
-    cluster.assert_has_tables("", &BANK);
+    assert_has_tables(&cluster, "", &BANK);
     // No lock is left.
     let delete = |table, id: u8| json!({"Delete": {"TableName": table, "Key": {"id": {"N": id.to_string()}}}});
     let all: Value = (0..20).flat_map(|id| BANK.map(|table| delete(table, id))).collect();
@@ -41,20 +45,20 @@ fn check_transactions(release: &str, archive: &str) {
 }
 
 fn check_access(release: &str, archive: &str) {
-    let cluster = Cluster::start(release, archive, &["--secure"]);
-    let database = cluster.database();
+    let cluster = start(release, archive, &["--secure"]);
+    let database = &cluster.database;
     let path = |name: &str| cluster.dir.path().join(name).display().to_string();
     let run = |command: &str, identity: &[&str]| {
         database.run(&[&command.split(' ').collect::<Vec<_>>(), identity].concat())
     };
     let admin = ["--certs-dir", &path("data/certs")];
     let keys = run("key list --output json", &admin).json();
-    assert!(contains(&keys, &cluster.stored_json("keys.json")), "{keys}");
-    assert_eq!(items(&run("dump music", &admin).ok()), cluster.stored("music.jsonl"));
+    assert!(contains(&keys, &stored_json(&cluster, "keys.json")), "{keys}");
+    assert_eq!(items(&run("dump music", &admin).ok()), stored_items(&cluster, "music.jsonl"));
     let refusal = run("table list --timeout 2", &["--certs-dir", &path("revoked")]);
     assert!(refusal.code != Some(0) && refusal.err.contains("revoked"), "{refusal:?}");
     fs::copy(path("data/certs/ca.crt"), path("keys/ca.crt")).expect("copied");
-    for line in cluster.stored("access.txt") {
+    for line in stored_items(&cluster, "access.txt") {
         let [key, result, command] = line.split('|').collect::<Vec<_>>()[..] else {
             panic!("{line}")
         };
@@ -68,22 +72,22 @@ fn check_access(release: &str, archive: &str) {
 }
 
 fn assert_restores_backup(cluster: &Cluster, table: &str) {
-    let (database, name) = (cluster.database(), format!("{table}-kept"));
+    let (database, name) = (&cluster.database, format!("{table}-kept"));
     database.run(&["backup", "verify", &name]).ok();
     database.run(&["restore", "--backup", &name, "--as", &name]).ok();
-    assert_eq!(dump(&database, &name), cluster.stored(&format!("kept/{table}.jsonl")));
+    assert_eq!(dump(database, &name), stored_items(cluster, &format!("kept/{table}.jsonl")));
 }
 
 fn check_backups(release: &str, archive: &str) {
-    let cluster = Cluster::start(release, archive, &[]);
+    let cluster = start(release, archive, &[]);
     assert_has_all_data(&cluster);
     assert_restores_backup(&cluster, "music");
     assert_restores_backup(&cluster, "blobs");
     // A new backup continues the released archive.
-    let database = cluster.database();
+    let database = &cluster.database;
     database.run(&["backup", "create", "music", "--name", "today"]).ok();
     database.run(&["restore", "--backup", "today", "--as", "today"]).ok();
-    assert_eq!(dump(&database, "today"), cluster.stored("music.jsonl"));
+    assert_eq!(dump(database, "today"), stored_items(&cluster, "music.jsonl"));
     cluster.end();
 }
 
@@ -95,9 +99,9 @@ fn v0_1_2_store_restores_each_moment() {
         let store = dir.path().join("data/backups").display().to_string();
         let mut command = serve(dir.path(), "new");
         command.args(["--backup-store", &store]);
-        let cluster = Cluster { supervisor: Running::start(command), dir };
+        let cluster = Cluster::run(command, dir);
         let time = jiff::Timestamp::from_second(second.parse().expect("a number")).expect("a time");
-        let database = cluster.database();
+        let database = &cluster.database;
         let ended =
             database.run(&["restore", "--all", "--from", &store, "--to", &time.to_string()]);
         // The only backup of `blobs` is later than the first moment.
@@ -106,7 +110,7 @@ fn v0_1_2_store_restores_each_moment() {
             "{ended:?}"
         );
         let tables = ["music", "sessions", "savings", "current", "gone"];
-        cluster.assert_has_tables(&format!("moments/{second}/"), &tables[..count]);
+        assert_has_tables(&cluster, &format!("moments/{second}/"), &tables[..count]);
     }
 }
 
@@ -114,11 +118,11 @@ fn check_local(release: &str, archive: &str) {
     let dir = unpack(release, archive);
     let mut command = program(dir.path());
     command.args(["local", "--json", "-port", "7600", "-dbPath", "data", "-sharedDb"]);
-    let server = Cluster { supervisor: Running::start(command), dir };
+    let server = Cluster::run(command, dir);
     let tables = ["music", "sessions", "blobs", "savings", "current"];
-    server.assert_has_tables("", &tables);
+    assert_has_tables(&server, "", &tables);
     let describe = || call("DescribeTable", &json!({"TableName": "sessions"}));
-    let released = server.stored_json("describe-sessions.json");
+    let released = stored_json(&server, "describe-sessions.json");
     assert!(eventually(|| contains(&describe(), &released)), "{}\n{released}", describe());
     assert_restores_backup(&server, "music");
     server.end();
@@ -130,8 +134,8 @@ fn v0_1_2_embedded_benchmark() {
     fs::rename(dir.path().join("data"), dir.path().join("stator-local")).expect("renamed");
     let mut command = program(dir.path());
     command.args(["local", "--json", "--port", "0", "--dir", "."]);
-    let server = Cluster { supervisor: Running::start(command), dir };
-    server.assert_has_tables("", &["bench"]);
+    let server = Cluster::run(command, dir);
+    assert_has_tables(&server, "", &["bench"]);
     server.end();
 }
 
@@ -140,8 +144,8 @@ fn v0_1_2_killed_in_a_gap_of_the_journal() {
     let mut dir = unpack(V0_1_2, "journal-gap-killed");
     // The second start finds a journal with batches from before and after the gap.
     for _ in 0..2 {
-        let mut node = Cluster { supervisor: Running::start(serve(dir.path(), "data")), dir };
-        node.assert_has_tables("", &["rounds"]);
+        let mut node = Cluster::run(serve(dir.path(), "data"), dir);
+        assert_has_tables(&node, "", &["rounds"]);
         node.supervisor.kill();
         dir = node.dir;
     }

@@ -92,7 +92,7 @@ fn each_host_gets_a_folder_and_a_node_of_another_authority_cannot_join() {
         command
     };
     let first = Running::start(node("first", "certs/one.example"));
-    let endpoint = first.ready["endpoint"].as_str().expect("an endpoint");
+    let endpoint = first.endpoint();
     let join = format!("--join={}", &endpoint["https://".len()..]);
     let mut second = node("second", "certs/two.example");
     second.arg(&join);

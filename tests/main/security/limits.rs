@@ -152,7 +152,7 @@ async fn the_flags_of_stator_local_limit_an_index_and_the_rate() {
         Running::start(command)
     };
     let call = async |server: &Running, operation, body: &Value| {
-        call_plain(server.ready["endpoint"].as_str().expect("an endpoint"), operation, body).await
+        call_plain(server.endpoint(), operation, body).await
     };
     let server = start("--enforce-throughput");
     let mut table = provisioned(10_000);

@@ -16,8 +16,10 @@ use std::path::{Path, PathBuf};
 
 use serde_json::{Value, json};
 use stator::{AccessKey, Client, GrpcTransport, GrpcTransportBuilder, RetryPolicy};
+use stator_test_support::cluster::cluster;
 use stator_test_support::process::{CommandResult, Running, directory, finish, program, texts};
 use stator_test_support::secure::{Signed, dialer, exchange};
+use stator_test_support::wait::until;
 use tempfile::TempDir;
 
 /// `stator cluster --secure`, in the default directory. So commands are its administrator.
@@ -54,8 +56,7 @@ impl Drop for Secure {
 impl Secure {
     fn start(nodes: u8, variables: &[(&str, &str)]) -> Self {
         let dir = directory();
-        let mut command = program(dir.path());
-        command.args(["cluster", "--secure", "--json", "--parent-pipe", "--base-port", "0"]);
+        let mut command = cluster(dir.path(), &["--secure", "--parent-pipe", "--base-port", "0"]);
         command.arg(format!("--nodes={nodes}")).env("STATOR_TABLE_PARTITIONS", "1");
         command.envs(variables.iter().copied());
         let running = Running::start(command);
@@ -163,13 +164,4 @@ fn body_of(answer: &str) -> Value {
 /// The name of the exception in an answer of DynamoDB's API. Empty if it has none.
 pub(crate) fn exception(answer: &Value) -> &str {
     answer["__type"].as_str().and_then(|name| name.rsplit('#').next()).unwrap_or_default()
-}
-
-/// Polls a condition, and fails the test after a minute.
-async fn until(what: &str, mut is_met: impl AsyncFnMut() -> bool) {
-    let begun = std::time::Instant::now();
-    while !is_met().await {
-        assert!(begun.elapsed() < stator_test_support::process::PATIENCE, "timed out: {what}");
-        tokio::time::sleep(std::time::Duration::from_millis(20)).await;
-    }
 }

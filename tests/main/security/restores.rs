@@ -17,7 +17,7 @@ impl<'a> Node<'a> {
     }
 
     fn endpoint(&self) -> &str {
-        self.1.ready["endpoint"].as_str().expect("an endpoint")
+        self.1.endpoint()
     }
 
     fn run(&self, line: &str) -> CommandResult {

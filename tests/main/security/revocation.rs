@@ -54,7 +54,7 @@ fn require_tls_exits_with_4_while_a_node_cannot_store_its_rules() {
     let mut command = serve(dir, "data");
     command.args(["--certs-dir=certs", "--request-timeout=60s"]);
     let node = Running::start(command);
-    let endpoint = node.ready["endpoint"].as_str().expect("a URL");
+    let endpoint = node.endpoint();
     let cert =
         |line: &str| run(dir, &format!("cert {line} --certs-dir certs --endpoints {endpoint}"));
     cert("require-tls").ok();

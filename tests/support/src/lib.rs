@@ -1,6 +1,8 @@
 //! Helpers for the tests and benchmarks of all crates.
 //!
 //! - [`process`]: runs the program, as a node or as a command.
+//! - [`cluster`]: a cluster of real processes.
+//! - [`wait`]: waits for a condition.
 //! - [`relay`]: a connection between nodes that can be blocked.
 //! - [`secure`]: certificates, and signed requests.
 //! - [`small_disk`]: a file system that a test can fill.
@@ -10,11 +12,13 @@
 
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 
+pub mod cluster;
 pub mod keys;
 pub mod process;
 pub mod relay;
 pub mod secure;
 pub mod small_disk;
+pub mod wait;
 #[cfg(feature = "workload")]
 pub mod workload;
 

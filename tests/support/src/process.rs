@@ -7,14 +7,14 @@ use std::process::{Child, ChildStdin, Command, Stdio};
 use std::sync::mpsc::{Receiver, channel};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process, test_kill_process};
 use serde_json::Value;
 use tempfile::TempDir;
 
-/// The general timeout of tests. It is much longer than necessary, because the machine can be busy.
-pub const PATIENCE: Duration = Duration::from_secs(60);
+use crate::wait::Wait;
+pub use crate::wait::{PATIENCE, eventually};
 
 /// Creates a directory in which programs run.
 pub fn directory() -> TempDir {
@@ -142,7 +142,7 @@ pub fn lines(output: impl Read + Send + 'static) -> Receiver<String> {
 /// Waits for a process, and kills it after a timeout.
 fn end(child: &mut Child, patience: Duration) -> Option<Option<i32>> {
     let mut ended = None;
-    let in_time = within(patience, || {
+    let in_time = Wait::at_most(patience).eventually(|| {
         ended = child.try_wait().expect("waited");
         ended.is_some()
     });
@@ -151,22 +151,6 @@ fn end(child: &mut Child, patience: Duration) -> Option<Option<i32>> {
         let _ = child.wait();
     }
     ended.map(|status| status.code())
-}
-
-/// Polls a condition, and returns whether it becomes true within `PATIENCE`.
-pub fn eventually(is: impl FnMut() -> bool) -> bool {
-    within(PATIENCE, is)
-}
-
-fn within(patience: Duration, mut is: impl FnMut() -> bool) -> bool {
-    let begun = Instant::now();
-    while begun.elapsed() < patience {
-        if is() {
-            return true;
-        }
-        std::thread::sleep(Duration::from_millis(10));
-    }
-    false
 }
 
 /// How many bytes of a process's log a failed test prints.
@@ -218,6 +202,24 @@ impl Running {
                 panic!("{command:?} was not ready; its output: {}", err.take_all());
             }
         }
+    }
+
+    /// The endpoint of a single node.
+    pub fn endpoint(&self) -> &str {
+        self.ready["endpoint"].as_str().expect("an endpoint")
+    }
+
+    /// The endpoints of a node, of a cluster, or of the first of several regions.
+    pub fn endpoints(&self) -> Vec<String> {
+        let ready = self.ready["regions"].get(0).unwrap_or(&self.ready);
+        ready["endpoint"]
+            .as_str()
+            .map_or_else(|| texts(&ready["endpoints"]), |one| vec![one.to_owned()])
+    }
+
+    /// Returns a handle that runs commands against [`Self::endpoints`].
+    pub fn database(&self) -> Database {
+        Database::at(self.endpoints().join(","))
     }
 
     /// The process id.
@@ -318,6 +320,13 @@ impl Database {
         self.run_with(arguments, "")
     }
 
+    /// Waits until `stator status --check` finds no problem.
+    #[track_caller]
+    pub fn wait_until_healthy(&self) {
+        let check = || self.run(&["status", "--check"]);
+        assert!(eventually(|| check().code == Some(0)), "{:?}", check());
+    }
+
     /// Starts a command whose standard output and error are pipes.
     #[track_caller]
     pub fn start(&self, arguments: &[&str]) -> Child {
@@ -351,8 +360,7 @@ impl Node {
     pub fn start() -> Self {
         let dir = directory();
         let process = Running::start(serve(dir.path(), "data"));
-        let endpoint = process.ready["endpoint"].as_str().expect("an endpoint").to_owned();
-        Self { process, database: Database::at(endpoint), _dir: dir }
+        Self { database: process.database(), process, _dir: dir }
     }
 }
 

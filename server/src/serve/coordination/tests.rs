@@ -13,6 +13,7 @@ use stator_model::schema::StreamView;
 use stator_model::{EncodedItem, Item};
 use stator_replicas::transactions::Work;
 use stator_storage::partition::transactions::{Commit, Owner, Part, Running, Step, StepOutcome};
+use stator_test_support::wait::until;
 
 use super::*;
 use crate::Node;
@@ -62,15 +63,6 @@ async fn http(node: &Node, operation: &str, body: String) -> String {
     post(node.inner.config.listen, &target, &body, "close").await
 }
 
-async fn until(is_true: impl Fn() -> bool) {
-    let wait = async {
-        while !is_true() {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-    };
-    tokio::time::timeout(PATIENCE, wait).await.expect("in time");
-}
-
 impl Cluster {
     async fn start() -> Self {
         Self::start_with(NodeConfig::default()).await
@@ -82,7 +74,10 @@ impl Cluster {
         for name in ["home", "other"] {
             call(&nodes[0], new_table(name)).await.expect("created");
         }
-        until(|| nodes.iter().all(|it| it.inner.catalog.written_format() == NEWEST)).await;
+        until("the newest format", async || {
+            nodes.iter().all(|it| it.inner.catalog.written_format() == NEWEST)
+        })
+        .await;
         for dir in nodes.iter().map(|node| node.inner.membership.dir.as_ref().expect("on disk")) {
             assert_eq!(dir.identity().format, 4, "older programs must refuse the directory");
         }
@@ -189,7 +184,10 @@ async fn an_attempt_ends_as_its_home_has_decided_whoever_meets_its_lock() {
     drop(lock("left").await);
     cluster.commit(lock("swept").await).await;
     let other = cluster.leader("other").await.1;
-    until(|| !other.locks.has_records() && !home.locks.has_records()).await;
+    until("the release of the locks", async || {
+        !other.locks.has_records() && !home.locks.has_records()
+    })
+    .await;
     assert_eq!(
         [cluster.value("other", "left").await, cluster.value("other", "swept").await],
         [0, 5]
@@ -233,7 +231,7 @@ async fn a_running_attempt_causes_conflicts_and_shows_in_the_status() {
     assert_eq!(batch.expect("partly done").unprocessed_items, [delete("other")].into());
     assert_eq!(cluster.value("home", "a").await, 0);
 
-    until(|| metric(node, "stator_old_locks") == 1).await;
+    until("an old lock", async || metric(node, "stator_old_locks") == 1).await;
     let counts = node.inner.status.report_here(&[]).await.transactions.expect("counted");
     assert!(counts.old_locks == 1 && counts.conflicts >= 2 && counts.aborts > 0, "{counts:?}");
     let mut groups = node.inner.status.report_here(&[]).await.groups;
@@ -289,8 +287,10 @@ async fn full_disks_refuse_new_transactions_but_let_a_prepared_one_finish() {
     let full = tempfile::NamedTempFile::new().expect("a file");
     std::fs::write(&full, "disk_full = true").expect("written");
     full.persist(&faults).expect("replaced");
-    until(|| cluster.nodes.iter().all(|it| it.inner.resources.disk_space.refusal().is_some()))
-        .await;
+    until("full disks", async || {
+        cluster.nodes.iter().all(|it| it.inner.resources.disk_space.refusal().is_some())
+    })
+    .await;
 
     let both = vec![add("home", "b", 1).into(), add("other", "b", 1).into()];
     for actions in [both[..1].to_vec(), both] {

@@ -1,6 +1,0 @@
-//! Helpers shared by the tests.
-
-pub(crate) mod baseline;
-pub(crate) mod cluster;
-pub(crate) mod engine;
-pub(crate) mod raw_client;

@@ -1,0 +1,337 @@
+//! DynamoDB's API over HTTP, as SDKs use it.
+
+mod capacity;
+mod http;
+mod legacy;
+mod partiql;
+mod tables;
+mod transactions;
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use serde_json::{Value, json};
+use stator_server::Node;
+use stator_test_support::wait::Wait;
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::net::TcpStream;
+use tokio::time::{Instant, sleep, timeout};
+use tonic::codegen::http::Request;
+
+use crate::in_process::{Cluster, TEST_TIMEOUT, get};
+use crate::server::hostile::calls::one_node;
+use crate::server::support::raw_client::tcp;
+
+/// A client's connection, which is kept alive.
+pub(crate) struct Client(pub(crate) BufReader<TcpStream>);
+
+pub(crate) struct Answer {
+    pub(crate) status: u16,
+    headers: Vec<(String, String)>,
+    pub(crate) body: Vec<u8>,
+}
+
+impl Answer {
+    pub(crate) fn header(&self, name: &str) -> Option<&str> {
+        self.headers.iter().find(|(other, _)| other == name).map(|(_, value)| value.as_str())
+    }
+
+    pub(crate) fn json(&self) -> Value {
+        serde_json::from_slice(&self.body).expect("JSON")
+    }
+}
+
+impl Client {
+    pub(crate) async fn to(node: &Node) -> Self {
+        Self(BufReader::new(tcp(node).await))
+    }
+
+    pub(crate) async fn send(&mut self, head: &str, body: &[u8]) -> Answer {
+        let is_typed = head.contains("content-type: ");
+        let kind = if is_typed { "" } else { "\r\ncontent-type: application/x-amz-json-1.0" };
+        let length = body.len();
+        let head = format!("{head}{kind}\r\nhost: node\r\ncontent-length: {length}\r\n\r\n");
+        self.0.write_all(head.as_bytes()).await.expect("written");
+        // The node may answer before it has read everything.
+        let _ = self.0.write_all(body).await;
+        timeout(TEST_TIMEOUT, self.read()).await.expect("in time")
+    }
+
+    pub(crate) async fn read(&mut self) -> Answer {
+        let mut lines = Vec::new();
+        loop {
+            let mut line = String::new();
+            self.0.read_line(&mut line).await.expect("a line");
+            match line.trim_end() {
+                "" => break,
+                line => lines.push(line.to_owned()),
+            }
+        }
+        let status = lines[0].split(' ').nth(1).and_then(|status| status.parse().ok());
+        let headers = lines[1..].iter().filter_map(|line| line.split_once(": "));
+        let headers = headers.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
+        let mut answer = Answer { status: status.expect("a status"), headers, body: Vec::new() };
+        let length = answer.header("content-length").and_then(|length| length.parse().ok());
+        answer.body = vec![0; length.expect("a length")];
+        self.0.read_exact(&mut answer.body).await.expect("a body");
+        answer
+    }
+
+    pub(crate) async fn call(&mut self, operation: &str, body: &Value) -> Answer {
+        let of_streams = ["ListStreams", "DescribeStream", "GetShardIterator", "GetRecords"];
+        let service = if of_streams.contains(&operation) { "DynamoDBStreams" } else { "DynamoDB" };
+        let head = format!("POST / HTTP/1.1\r\nx-amz-target: {service}_20120810.{operation}");
+        self.send(&head, body.to_string().as_bytes()).await
+    }
+
+    /// Sends a request that must succeed, and returns the answer. Retries while the table is being
+    /// changed.
+    pub(crate) async fn ok(&mut self, operation: &str, body: Value) -> Value {
+        let deadline = Instant::now() + TEST_TIMEOUT;
+        loop {
+            let answer = self.call(operation, &body).await;
+            if answer.body.is_empty() {
+                return Value::Null;
+            }
+            let json = answer.json();
+            let is_busy = json["__type"]
+                .as_str()
+                .is_some_and(|kind| kind.ends_with("#ResourceInUseException"));
+            if !is_busy || Instant::now() > deadline {
+                assert_eq!(answer.status, 200, "{operation} {body}: {json}");
+                return json;
+            }
+            sleep(Duration::from_millis(20)).await;
+        }
+    }
+
+    /// Sends a request that must fail, and returns the error message.
+    async fn refused(&mut self, operation: &str, body: Value) -> String {
+        let answer = self.call(operation, &body).await;
+        assert_eq!(answer.status, 400, "{operation} {body}: {}", answer.json());
+        answer.json()["message"].as_str().expect("a message").to_owned()
+    }
+
+    pub(crate) async fn wait_active(&mut self, table: &str) -> Value {
+        let wait = Wait::at_most(10 * TEST_TIMEOUT);
+        loop {
+            let described = self.ok("DescribeTable", json!({"TableName": table})).await;
+            if described["Table"]["TableStatus"] == "ACTIVE" {
+                return described["Table"].clone();
+            }
+            wait.again(described.to_string()).await;
+        }
+    }
+}
+
+fn song(id: &str, year: u32) -> Value {
+    json!({"id": {"S": id}, "year": {"N": year.to_string()}, "tags": {"SS": ["a", "b"]}})
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn tables_and_items_over_http() {
+    let cluster = Cluster::start(1, |_| {}).await;
+    let mut client = Client::to(&cluster.node(0)).await;
+    let created = client
+        .ok(
+            "CreateTable",
+            json!({
+                "TableName": "songs",
+                "BillingMode": "PAY_PER_REQUEST",
+                "AttributeDefinitions": [
+                    {"AttributeName": "id", "AttributeType": "S"},
+                    {"AttributeName": "year", "AttributeType": "N"},
+                ],
+                "KeySchema": [
+                    {"AttributeName": "id", "KeyType": "HASH"},
+                    {"AttributeName": "year", "KeyType": "RANGE"},
+                ],
+                "StreamSpecification": {"StreamEnabled": true, "StreamViewType": "NEW_IMAGE"},
+            }),
+        )
+        .await;
+    let arn = created["TableDescription"]["TableArn"].clone();
+    let table = client.wait_active("songs").await;
+    assert_eq!(table["KeySchema"][1], json!({"AttributeName": "year", "KeyType": "RANGE"}));
+    assert_eq!(table["AttributeDefinitions"][1]["AttributeType"], "N");
+    assert_eq!(table["StreamSpecification"]["StreamViewType"], "NEW_IMAGE");
+
+    let put = json!({"TableName": arn, "Item": song("x", 1971), "ReturnValues": "ALL_OLD"});
+    assert_eq!(client.ok("PutItem", put.clone()).await, json!({}));
+    assert_eq!(client.ok("PutItem", put).await["Attributes"], song("x", 1971));
+    let key = json!({"id": {"S": "x"}, "year": {"N": "1971"}});
+    let read =
+        client.ok("GetItem", json!({"TableName": "songs", "Key": key, "ConsistentRead": true}));
+    assert_eq!(read.await, json!({"Item": song("x", 1971)}));
+    let updated = client.ok("UpdateItem", json!({
+        "TableName": "songs", "Key": key, "UpdateExpression": "SET plays = if_not_exists(plays, :zero) + :one",
+        "ExpressionAttributeValues": {":zero": {"N": "0"}, ":one": {"N": "1"}}, "ReturnValues": "UPDATED_NEW",
+    }));
+    assert_eq!(updated.await, json!({"Attributes": {"plays": {"N": "1"}}}));
+
+    let failed = json!({
+        "TableName": "songs", "Key": key, "ConditionExpression": "plays > :one",
+        "ExpressionAttributeValues": {":one": {"N": "1"}}, "ReturnValuesOnConditionCheckFailure": "ALL_OLD",
+    });
+    let failed = client.call("DeleteItem", &failed).await;
+    assert_eq!(failed.status, 400);
+    let kind = "com.amazonaws.dynamodb.v20120810#ConditionalCheckFailedException";
+    assert_eq!(failed.json()["__type"], kind);
+    assert_eq!(failed.json()["message"], "The conditional request failed");
+    assert_eq!(failed.json()["Item"]["plays"], json!({"N": "1"}));
+
+    let writes: Vec<_> =
+        (1..=5).map(|year| json!({"PutRequest": {"Item": song("y", year)}})).collect();
+    let written = client.ok("BatchWriteItem", json!({"RequestItems": {"songs": writes}})).await;
+    assert_eq!(written, json!({"UnprocessedItems": {}}));
+    let mut query = json!({
+        "TableName": "songs", "KeyConditionExpression": "id = :id AND #y < :y", "Limit": 3, "ConsistentRead": true,
+        "ExpressionAttributeNames": {"#y": "year"}, "ScanIndexForward": false,
+        "ExpressionAttributeValues": {":id": {"S": "y"}, ":y": {"N": "5"}},
+    });
+    let page = client.ok("Query", query.clone()).await;
+    assert_eq!(page["Items"][0], song("y", 4));
+    assert_eq!((&page["Count"], &page["ScannedCount"]), (&json!(3), &json!(3)));
+    query["ExclusiveStartKey"] = page["LastEvaluatedKey"].clone();
+    let page = client.ok("Query", query).await;
+    assert_eq!((&page["Items"], page.get("LastEvaluatedKey")), (&json!([song("y", 1)]), None));
+    let count =
+        client.ok("Scan", json!({"TableName": "songs", "Select": "COUNT", "ConsistentRead": true}));
+    assert_eq!(count.await, json!({"Count": 6, "ScannedCount": 6}));
+    let keys = json!([key, {"id": {"S": "none"}, "year": {"N": "1"}}]);
+    let found = client.ok(
+        "BatchGetItem",
+        json!({"RequestItems": {"songs": {
+            "Keys": keys, "ConsistentRead": true, "ProjectionExpression": "plays",
+        }}}),
+    );
+    let expected = json!({"Responses": {"songs": [{"plays": {"N": "1"}}]}, "UnprocessedKeys": {}});
+    assert_eq!(found.await, expected);
+
+    let ttl = json!({"AttributeName": "ends", "Enabled": true});
+    let enabled = client
+        .ok("UpdateTimeToLive", json!({"TableName": "songs", "TimeToLiveSpecification": ttl}));
+    assert_eq!(enabled.await, json!({"TimeToLiveSpecification": ttl}));
+    let ttl = client.ok("DescribeTimeToLive", json!({"TableName": "songs"})).await;
+    assert_eq!(ttl["TimeToLiveDescription"]["AttributeName"], "ends");
+    let protect = json!({"TableName": "songs", "DeletionProtectionEnabled": true});
+    let protected = client.ok("UpdateTable", protect).await;
+    assert_eq!(protected["TableDescription"]["DeletionProtectionEnabled"], true);
+    let refused = client.refused("DeleteTable", json!({"TableName": "songs"})).await;
+    assert!(refused.contains("protected against deletion"), "{refused}");
+    client
+        .ok("UpdateTable", json!({"TableName": "songs", "DeletionProtectionEnabled": false}))
+        .await;
+    assert_eq!(client.ok("ListTables", json!({})).await, json!({"TableNames": ["songs"]}));
+    let deleted = client.ok("DeleteTable", json!({"TableName": "songs"})).await;
+    let deleted = &deleted["TableDescription"];
+    assert_eq!(deleted["TableStatus"], "DELETING");
+    assert_eq!((deleted.get("KeySchema"), deleted.get("CreationDateTime")), (None, None));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn answers_have_the_headers_that_sdks_check() {
+    let cluster = one_node(|_| {}).await;
+    let mut client = Client::to(&cluster.node(0)).await;
+    let answer =
+        client.call("GetItem", &json!({"TableName": "music", "Key": {"id": {"S": "song"}}})).await;
+    assert_eq!(answer.header("content-type"), Some("application/x-amz-json-1.0"));
+    let crc = crc32fast::hash(&answer.body).to_string();
+    assert_eq!(answer.header("x-amz-crc32"), Some(crc.as_str()));
+    assert_eq!(answer.header("server"), Some("Stator"));
+    let missing =
+        client.call("GetItem", &json!({"TableName": "none", "Key": {"id": {"S": "a"}}})).await;
+    let error = json!({
+        "__type": "com.amazonaws.dynamodb.v20120810#ResourceNotFoundException",
+        "message": "Requested resource not found",
+    });
+    assert_eq!((missing.status, missing.json()), (400, error));
+    let health = client.send("GET / HTTP/1.1", b"").await;
+    assert_eq!((health.status, health.body.as_slice()), (200, b"healthy: node ".as_slice()));
+    let endpoints = client.ok("DescribeEndpoints", json!({})).await;
+    assert_eq!(endpoints["Endpoints"][0]["Address"], "node");
+    for other in ["PUT / HTTP/1.1", "POST /other HTTP/1.1"] {
+        let answer = client.send(other, b"").await;
+        assert_eq!(
+            (answer.status, answer.body.as_slice()),
+            (404, &b"<UnknownOperationException/>\n"[..])
+        );
+    }
+}
+
+/// Browsers let any page send form-like requests without a CORS preflight. Such requests have an
+/// `Origin` header.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn web_pages_are_refused() {
+    let cluster = one_node(|_| {}).await;
+    let node = cluster.node(0);
+    let origin = "origin: http://example.com";
+    let mut client = Client::to(&node).await;
+    let head = format!("POST / HTTP/1.1\r\n{origin}\r\nx-amz-target: DynamoDB_20120810.ListTables");
+    let refused = client.send(&head, b"{}").await;
+    assert_eq!(refused.status, 400);
+    assert_eq!(refused.json()["message"], "Requests from web pages are refused");
+
+    let path = "/stator.v1.Stator/DeleteTable";
+    // The node may close a connection whose request it has not read.
+    let mut client = Client::to(&node).await;
+    let refused = client.send(&format!("POST {path} HTTP/1.1\r\n{origin}"), &[0; 5]).await;
+    assert_eq!(refused.json()["message"], "Requests from web pages are refused");
+    let (client, connection) = h2::client::handshake(tcp(&node).await).await.expect("a handshake");
+    tokio::spawn(connection);
+    let request =
+        Request::post(format!("http://node{path}")).header("origin", "http://example.com");
+    let request = request.body(()).expect("a request");
+    let mut client = client.ready().await.expect("ready");
+    let (response, _) = client.send_request(request, true).expect("sent");
+    let response = timeout(TEST_TIMEOUT, response).await.expect("in time").expect("an answer");
+    let message = response.headers()["grpc-message"].to_str().expect("a text");
+    assert!(message.contains("web%20pages"), "{message}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn long_bodies_are_refused_and_the_node_keeps_serving() {
+    let cluster = one_node(|_| {}).await;
+    let node = cluster.node(0);
+    let mut client = Client::to(&node).await;
+    let put = "POST / HTTP/1.1\r\nx-amz-target: DynamoDB_20120810.PutItem";
+    let long = vec![b' '; (16 << 20) + 1];
+    assert_eq!(client.send(put, &long).await.status, 413);
+    let mut client = Client::to(&node).await;
+    // A body of exactly the limit is read, and fails only because it is not JSON.
+    let answer = client.send(put, &long[1..]).await;
+    assert_eq!(
+        (
+            answer.status,
+            answer.json()["__type"].as_str().map(|kind| kind.ends_with("#SerializationException"))
+        ),
+        (400, Some(true))
+    );
+    assert_eq!(get(&node, "music", "song").await.as_deref(), Some("kept"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn http_2_reaches_the_same_endpoint() {
+    let cluster = one_node(|_| {}).await;
+    let (client, connection) =
+        h2::client::handshake(tcp(&cluster.node(0)).await).await.expect("a handshake");
+    tokio::spawn(connection);
+    let mut client = client.ready().await.expect("ready");
+    let request = Request::post("http://node/")
+        .header("content-type", "application/x-amz-json-1.0")
+        .header("x-amz-target", "DynamoDB_20120810.ListTables");
+    let request = request.body(()).expect("a request");
+    let (response, mut body) = client.send_request(request, false).expect("sent");
+    body.send_data(Bytes::from_static(b"{}"), true).expect("sent");
+    let head = Request::head("http://node/").body(()).expect("a request");
+    let (health, _) = client.ready().await.expect("ready").send_request(head, true).expect("sent");
+    let health = timeout(TEST_TIMEOUT, health).await.expect("in time").expect("an answer");
+    assert!(health.status() == 200 && health.body().is_end_stream());
+    let response = timeout(TEST_TIMEOUT, response).await.expect("in time").expect("an answer");
+    assert_eq!(response.status(), 200);
+    let data = response.into_body().data().await.expect("data").expect("whole");
+    assert_eq!(
+        serde_json::from_slice::<Value>(&data).expect("JSON"),
+        json!({"TableNames": ["music"]})
+    );
+}

@@ -1,0 +1,9 @@
+//! Tests of nodes that run in one process, with real sockets and files.
+
+mod api;
+mod dynamodb;
+mod faults;
+mod hostile;
+mod membership;
+mod support;
+mod tables;
