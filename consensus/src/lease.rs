@@ -16,9 +16,10 @@
 //! - A lease is valid only after the replica has applied the read index that granted it.
 //! - Once a leadership transfer may have started, the leader has no lease for the rest of its term.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
-use std::sync::{Arc, PoisonError, RwLock};
 
+use stator_model::sync::RwLock;
 use stator_storage::mutation::{Mutation, planted};
 
 use crate::types::{Configuration, NodeId};
@@ -120,12 +121,12 @@ impl ReplicaView {
     /// started.
     #[must_use]
     pub fn configuration(&self) -> Option<Arc<Configuration>> {
-        self.configuration.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.configuration.read().clone()
     }
 
     /// Sets the configuration in effect.
     pub fn set_configuration(&self, configuration: Arc<Configuration>) {
-        *self.configuration.write().unwrap_or_else(PoisonError::into_inner) = Some(configuration);
+        *self.configuration.write() = Some(configuration);
     }
 
     pub(crate) fn set_serves(&self, serves: bool) {

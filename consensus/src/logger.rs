@@ -61,8 +61,9 @@ impl slog::Serializer for Line {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::{Arc, Mutex};
+    use std::sync::Arc;
 
+    use stator_model::sync::Mutex;
     use tracing::span::{Attributes, Id};
     use tracing::{Event, Metadata, Subscriber};
 
@@ -80,7 +81,7 @@ mod tests {
         }
 
         fn event(&self, event: &Event<'_>) {
-            self.levels.lock().expect("no panic").push(*event.metadata().level());
+            self.levels.lock().push(*event.metadata().level());
         }
 
         fn new_span(&self, _: &Attributes<'_>) -> Id {
@@ -110,7 +111,7 @@ mod tests {
                 slog::warn!(logger, "a warning"; "term" => 3);
                 slog::info!(logger, "a vote");
             });
-            levels.lock().expect("no panic").clone()
+            levels.lock().clone()
         };
         assert_eq!(logged_down_to(Level::DEBUG), [Level::ERROR, Level::WARN, Level::DEBUG]);
         assert_eq!(logged_down_to(Level::WARN), [Level::ERROR, Level::WARN]);

@@ -48,6 +48,8 @@ pub mod size;
 #[doc(hidden)]
 pub mod spelling;
 pub mod stream;
+#[doc(hidden)]
+pub mod sync;
 pub mod value;
 pub mod write;
 

@@ -8,13 +8,14 @@ mod single;
 
 use std::io;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll, ready};
 
 use hyper_util::rt::TokioIo;
 use stator_machine::socket::{Dialer, Socket};
 use stator_machine::{Machine, MachineFuture};
+use stator_model::sync::Mutex;
 use tonic::body::Body;
 use tonic::codegen::Service;
 use tonic::codegen::http::header::AUTHORIZATION;
@@ -184,7 +185,7 @@ impl Connection {
 
 impl Latest {
     fn connection(&self) -> Connection {
-        let mut latest = self.connection.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut latest = self.connection.lock();
         if let Some(dialer) = self.dialer.as_ref().filter(|_| latest.needs_reconnect()) {
             *latest = Connection::new(connect_lazy(&self.endpoint, dialer));
         }

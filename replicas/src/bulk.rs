@@ -10,10 +10,11 @@
 //! takes effect only with the next step, so the step that starves can delay its caller by seconds.
 
 use std::panic::resume_unwind;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::MutexGuard;
 use std::time::{Duration, Instant};
 
 use rustix::time::{ClockId, clock_gettime};
+use stator_model::sync::Mutex;
 
 /// A smaller step is not worth a thread.
 const BYTES_MIN: u64 = 128 << 10;
@@ -56,7 +57,7 @@ impl Starvation {
 }
 
 fn starvation() -> MutexGuard<'static, Starvation> {
-    STARVATION.lock().unwrap_or_else(PoisonError::into_inner)
+    STARVATION.lock()
 }
 
 /// Runs a step that handles about `bytes`, and blocks until it has ended. No request may wait for

@@ -2,10 +2,10 @@
 //! read all records to find a change.
 
 use std::collections::{BTreeSet, VecDeque};
-use std::sync::{Mutex, PoisonError};
 
 use bytes::Bytes;
 use stator_consensus::Configuration;
+use stator_model::sync::Mutex;
 use stator_storage::machine::Committed;
 use stator_storage::partition::entry::Entry;
 
@@ -36,14 +36,14 @@ pub struct ChangedKeys {
 impl CatalogChanges {
     /// Records entries that the engine contains. Call this before their writes are answered.
     pub(crate) fn record(&self, entries: &[Committed]) {
-        let mut journal = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut journal = self.0.lock();
         entries.iter().for_each(|entry| journal.record(entry));
     }
 
     /// Returns what has changed after entry `index`. `applied` is the replica's applied index,
     /// which a snapshot moves without entries.
     pub fn since(&self, index: u64, applied: u64) -> ChangedKeys {
-        let journal = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let journal = self.0.lock();
         let is_known = journal.last >= applied && (journal.after..=journal.last).contains(&index);
         let later = journal.keys.iter().rev().take_while(|(at, _)| *at > index);
         ChangedKeys {

@@ -1,9 +1,9 @@
 //! Stores the result of the last comparison of a group's replicas.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, PoisonError};
 
 use stator_consensus::{Configuration, Member, ReplicaId};
+use stator_model::sync::Mutex;
 
 /// The result of comparing the checksums of a group's replicas.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -66,7 +66,7 @@ pub struct Compared {
 
 impl Compared {
     pub fn last(&self) -> Comparison {
-        self.last.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.last.lock().clone()
     }
 
     /// Whether the local replica failed the last comparison. If so, it serves no requests, so that
@@ -78,7 +78,7 @@ impl Compared {
     /// Records a comparison, unless a later one is known. `own` is the local replica. Returns the
     /// previous comparison if the result has changed.
     pub fn note(&self, new: Comparison, own: ReplicaId) -> Option<Comparison> {
-        let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = self.last.lock();
         if new.index < last.index || *last == new {
             return None;
         }

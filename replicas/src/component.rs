@@ -13,9 +13,11 @@
 //! [`Mailbox::hold`]: crate::mailbox::Mailbox::hold
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
+
+use stator_model::sync::Mutex;
 
 use crate::clock::{Clock, Now};
 use crate::mailbox::{Drained, Hold, Inbox, Runner};
@@ -80,7 +82,7 @@ struct Running<C: Component> {
 
 impl<C: Component> Runner<C::Event> for Shared<C> {
     fn step(&self, hold: &Hold<C::Event>) -> bool {
-        let Ok(mut running) = self.running.try_lock() else { return false };
+        let Some(mut running) = self.running.try_lock() else { return false };
         let Some(running) = running.as_mut().filter(|it| !it.has_panicked) else { return false };
         let Running { component, events, .. } = running;
         if !hold.take(events, |waiting| component.is_quick(waiting)) {
@@ -106,7 +108,7 @@ impl<C: Component> Shared<C> {
     /// The loop of the component's own thread.
     fn run(&self, inbox: &mut Inbox<C::Event>) {
         loop {
-            let mut running = self.running.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut running = self.running.lock();
             let Some(it) = running.as_mut().filter(|it| !it.has_panicked) else { return };
             let drained = inbox.drain(&mut it.events, Some(Duration::ZERO));
             if drained == Drained::Closed {
@@ -126,7 +128,7 @@ struct DropComponent<C: Component>(Arc<Shared<C>>);
 
 impl<C: Component> Drop for DropComponent<C> {
     fn drop(&mut self) {
-        let running = self.0.running.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let running = self.0.running.lock().take();
         drop(running);
     }
 }

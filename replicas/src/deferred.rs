@@ -4,7 +4,8 @@
 //! that meets a lock releases them.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, PoisonError};
+
+use stator_model::sync::Mutex;
 
 use crate::{HostEvent, Replica};
 
@@ -19,7 +20,7 @@ pub struct Deferred {
 impl Replica {
     /// Keeps an event until [`Replica::release_deferred`], which the caller must make sure of.
     pub fn defer(&self, event: HostEvent) {
-        let mut events = self.deferred.events.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut events = self.deferred.events.lock();
         events.push(event);
         self.deferred.has_events.store(true, Ordering::SeqCst);
     }
@@ -30,7 +31,7 @@ impl Replica {
         if !self.deferred.has_events.load(Ordering::SeqCst) {
             return false;
         }
-        let mut events = self.deferred.events.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut events = self.deferred.events.lock();
         // A closed mailbox drops them, which their senders notice.
         events.drain(..).for_each(|event| _ = self.host.leave(event));
         self.deferred.has_events.store(false, Ordering::SeqCst);

@@ -12,10 +12,11 @@
 use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
 use stator_consensus::Event;
+use stator_model::sync::Mutex;
 use stator_storage::engine::Engine;
 use stator_storage::log::Log;
 use stator_storage::machine::GroupId;
@@ -44,18 +45,18 @@ pub struct EngineLosses {
 
 impl EngineLosses {
     fn behind(&self) -> MutexGuard<'_, BTreeSet<GroupId>> {
-        self.behind.lock().unwrap_or_else(PoisonError::into_inner)
+        self.behind.lock()
     }
 
     /// Call this before the engine is reopened, with the replicas that may lose data.
     pub fn begin(&self, groups: impl Iterator<Item = GroupId>, now_ns: u64) {
         self.behind().extend(groups);
-        *self.reopened_ns.lock().unwrap_or_else(PoisonError::into_inner) = Some(now_ns);
+        *self.reopened_ns.lock() = Some(now_ns);
         self.reopened.fetch_add(1, Ordering::SeqCst);
     }
 
     pub fn has_reopened_within(&self, time: Duration, now_ns: u64) -> bool {
-        let last_ns = *self.reopened_ns.lock().unwrap_or_else(PoisonError::into_inner);
+        let last_ns = *self.reopened_ns.lock();
         last_ns.is_some_and(|last_ns| Duration::from_nanos(now_ns.saturating_sub(last_ns)) < time)
     }
 

@@ -95,8 +95,3 @@ pub use recorder::{Recorder, SnapshotStep};
 pub use registry::{Replica, Replicas};
 pub use wiring::Resources;
 pub use write_times::WriteTimes;
-
-/// Locks a mutex, also if a thread has panicked while it held it.
-fn lock<T>(mutex: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
-}

@@ -18,9 +18,11 @@
 //! Events are taken in the order in which they were added. Waking the consumer costs a system call
 //! and a context switch. A producer can avoid both with a [`Hold`].
 
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, Condvar, MutexGuard, OnceLock, PoisonError, Weak};
 use std::task::{Context, Poll, Waker};
 use std::time::{Duration, Instant};
+
+use stator_model::sync::Mutex;
 
 pub use self::hold::{Hold, Runner};
 
@@ -85,7 +87,7 @@ struct Shared<T> {
 impl<T> Shared<T> {
     /// Ignores a poisoned lock: no panic can leave the state inconsistent.
     fn lock(&self) -> MutexGuard<'_, State<T>> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// Returns the state, unless the mailbox is closed.

@@ -2,10 +2,11 @@
 //! their hosts.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
 use stator_consensus::{Configuration, GroupId, GroupStatus, ReplicaView};
+use stator_model::sync::{Mutex, RwLock};
 use stator_storage::partition::transactions::LockTable;
 use stator_storage::partition::{DataGeneration, PartitionSpec};
 use tokio::sync::oneshot;
@@ -147,7 +148,7 @@ impl Replicas {
     /// Resolves when the log has synced the group's tombstone.
     pub fn tombstone(&self, group: GroupId) -> oneshot::Receiver<()> {
         let (synced, wait) = oneshot::channel();
-        let mut waiting = self.tombstones.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut waiting = self.tombstones.lock();
         let waiting = waiting.entry(group).or_default();
         // Remove callers that have stopped waiting.
         waiting.retain(|waiter: &oneshot::Sender<()>| !waiter.is_closed());
@@ -157,7 +158,7 @@ impl Replicas {
 
     /// Call this when the log has synced the group's tombstone.
     pub fn note_tombstone(&self, group: GroupId) {
-        let mut waiting = self.tombstones.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut waiting = self.tombstones.lock();
         for waiter in waiting.remove(&group).unwrap_or_default() {
             let _ = waiter.send(());
         }
@@ -165,67 +166,62 @@ impl Replicas {
 
     /// Call this when the permanent removal of a group starts.
     pub fn note_removed(&self, group: GroupId) {
-        let mut removed = self.removed.write().unwrap_or_else(PoisonError::into_inner);
+        let mut removed = self.removed.write();
         removed.entry(group).or_insert(false);
     }
 
     /// Records that the removal of a group is durable, and forgets the group's status and failure.
     pub fn note_gone(&self, group: GroupId) {
-        self.removed.write().unwrap_or_else(PoisonError::into_inner).insert(group, true);
-        self.failed.write().unwrap_or_else(PoisonError::into_inner).remove(&group);
-        self.states.write().unwrap_or_else(PoisonError::into_inner).remove(&group);
+        self.removed.write().insert(group, true);
+        self.failed.write().remove(&group);
+        self.states.write().remove(&group);
     }
 
     /// Records that the group's last replica on this node was added by entry `added_at`. The
     /// removal of an earlier one does not apply to it.
     pub fn note_added(&self, group: GroupId, added_at: u64) {
-        let mut groups = self.added_at.write().unwrap_or_else(PoisonError::into_inner);
+        let mut groups = self.added_at.write();
         let last = groups.entry(group).or_default();
         if added_at > *last {
             *last = added_at;
-            self.removed.write().unwrap_or_else(PoisonError::into_inner).remove(&group);
+            self.removed.write().remove(&group);
         }
     }
 
     /// The index of the entry that added the group's last replica on this node. 0 for a founding
     /// replica, or if there was none.
     pub fn added_at(&self, group: GroupId) -> u64 {
-        self.added_at
-            .read()
-            .unwrap_or_else(PoisonError::into_inner)
-            .get(&group)
-            .copied()
-            .unwrap_or(0)
+        self.added_at.read().get(&group).copied().unwrap_or(0)
     }
 
     /// The groups whose replica runs, has failed, or is being created or removed.
     pub(crate) fn groups(&self) -> BTreeSet<GroupId> {
         let mut groups = BTreeSet::new();
-        groups.extend(self.running.read().unwrap_or_else(PoisonError::into_inner).keys());
-        groups.extend(self.failed.read().unwrap_or_else(PoisonError::into_inner).keys());
-        groups.extend(self.removed.read().unwrap_or_else(PoisonError::into_inner).keys());
-        groups.extend(self.added_at.read().unwrap_or_else(PoisonError::into_inner).keys());
+        groups.extend(self.running.read().keys());
+        groups.extend(self.failed.read().keys());
+        groups.extend(self.removed.read().keys());
+        groups.extend(self.added_at.read().keys());
         groups.retain(|group| !self.is_gone(*group));
         groups
     }
 
     pub fn was_removed(&self, group: GroupId) -> bool {
-        self.removed.read().unwrap_or_else(PoisonError::into_inner).contains_key(&group)
+        self.removed.read().contains_key(&group)
     }
 
     pub fn is_gone(&self, group: GroupId) -> bool {
-        let removed = self.removed.read().unwrap_or_else(PoisonError::into_inner);
+        let removed = self.removed.read();
         removed.get(&group).copied().unwrap_or(false)
     }
 
     pub fn insert(&self, replica: Arc<Replica>) {
-        let mut running = self.running.write().unwrap_or_else(PoisonError::into_inner);
-        self.failed.write().unwrap_or_else(PoisonError::into_inner).remove(&replica.spec.group);
+        let mut running = self.running.write();
+        self.failed.write().remove(&replica.spec.group);
         running.insert(replica.spec.group, replica);
     }
 
     pub fn get(&self, group: GroupId) -> Option<Arc<Replica>> {
-        self.running.read().unwrap_or_else(PoisonError::into_inner).get(&group).cloned()
+        self.running.read().get(&group).cloned()
     }
 
     /// The name of a partition for the log. Only a running replica knows its table.
@@ -234,34 +230,34 @@ impl Replicas {
     }
 
     pub fn remove(&self, group: GroupId) -> Option<Arc<Replica>> {
-        self.running.write().unwrap_or_else(PoisonError::into_inner).remove(&group)
+        self.running.write().remove(&group)
     }
 
     pub fn all(&self) -> Vec<Arc<Replica>> {
-        self.running.read().unwrap_or_else(PoisonError::into_inner).values().cloned().collect()
+        self.running.read().values().cloned().collect()
     }
 
     /// The replicas for which `is_wanted` returns true, ordered by group. It must not use the
     /// registry.
     pub fn matching(&self, is_wanted: impl Fn(&Replica) -> bool) -> Vec<Arc<Replica>> {
-        let running = self.running.read().unwrap_or_else(PoisonError::into_inner);
+        let running = self.running.read();
         running.values().filter(|replica| is_wanted(replica)).cloned().collect()
     }
 
     /// Removes a replica that stopped on a fault, and records the reason.
     pub fn failed(&self, group: GroupId, reason: String) {
         self.remove(group);
-        self.failed.write().unwrap_or_else(PoisonError::into_inner).insert(group, reason);
+        self.failed.write().insert(group, reason);
     }
 
     /// The replicas that stopped on a fault, with the reasons.
     pub fn failures(&self) -> Vec<(GroupId, String)> {
-        let failed = self.failed.read().unwrap_or_else(PoisonError::into_inner);
+        let failed = self.failed.read();
         failed.iter().map(|(group, reason)| (*group, reason.clone())).collect()
     }
 
     pub fn has_failed(&self, group: GroupId) -> bool {
-        self.failed.read().unwrap_or_else(PoisonError::into_inner).contains_key(&group)
+        self.failed.read().contains_key(&group)
     }
 
     /// Records that a host starts or stops waiting for the log. Call this only when that changes.
@@ -279,32 +275,32 @@ impl Replicas {
     }
 
     pub fn set_hosts(&self, hosts: Vec<HostMailbox>) {
-        *self.hosts.write().unwrap_or_else(PoisonError::into_inner) = hosts;
+        *self.hosts.write() = hosts;
     }
 
     /// Sends an event to every host.
     pub fn send_to_hosts(&self, event: impl Fn() -> HostEvent) {
-        for host in self.hosts.read().unwrap_or_else(PoisonError::into_inner).iter() {
+        for host in self.hosts.read().iter() {
             host.push(event());
         }
     }
 
     /// Runs or wakes the hosts that have waiting events.
     pub fn run_hosts(&self) {
-        for host in self.hosts.read().unwrap_or_else(PoisonError::into_inner).iter() {
+        for host in self.hosts.read().iter() {
             host.run();
         }
     }
 
     /// The last applied entry of each replica.
     pub fn applied(&self) -> Vec<(GroupId, u64)> {
-        let running = self.running.read().unwrap_or_else(PoisonError::into_inner);
+        let running = self.running.read();
         running.iter().map(|(group, replica)| (*group, replica.view.applied())).collect()
     }
 
     /// Whether a host is overloaded and should not get more work for the moment.
     pub fn is_flooded(&self) -> bool {
-        let hosts = self.hosts.read().unwrap_or_else(PoisonError::into_inner);
+        let hosts = self.hosts.read();
         hosts.iter().any(|host| host.len() > HOST_FLOODED)
     }
 
@@ -318,7 +314,7 @@ impl Replicas {
     /// Wakes the feeds of groups that have applied entries.
     pub(crate) fn wake_feeds(&self, groups: impl ExactSizeIterator<Item = GroupId>) {
         if groups.len() > 0 {
-            let running = self.running.read().unwrap_or_else(PoisonError::into_inner);
+            let running = self.running.read();
             let replicas = groups.filter_map(|group| running.get(&group));
             replicas.for_each(|replica| replica.feeds.applied.notify_waiters());
         }
@@ -326,25 +322,25 @@ impl Replicas {
 
     /// Records the states that a host reports for its groups.
     pub fn set_states(&self, states: impl Iterator<Item = (GroupId, GroupStatus)>) {
-        self.states.write().unwrap_or_else(PoisonError::into_inner).extend(states);
+        self.states.write().extend(states);
     }
 
     /// The state of a group, as last reported by its host.
     pub fn state(&self, group: GroupId) -> Option<GroupStatus> {
-        self.states.read().unwrap_or_else(PoisonError::into_inner).get(&group).cloned()
+        self.states.read().get(&group).cloned()
     }
 
     /// Whether other nodes have the data of all replicas here, so that this node can rebuild its
     /// engine from them.
     pub fn have_others_data(&self) -> bool {
-        let running = self.running.read().unwrap_or_else(PoisonError::into_inner);
+        let running = self.running.read();
         !running.is_empty() && running.values().all(|replica| replica.has_other_voters())
     }
 
     /// Counts the local replicas whose leader is on `node`, except for partitions without other
     /// voters.
     pub fn led_by(&self, node: stator_consensus::NodeId) -> usize {
-        let running = self.running.read().unwrap_or_else(PoisonError::into_inner);
+        let running = self.running.read();
         let leads = |replica: &&Arc<Replica>| replica.is_led_by(node) && replica.has_other_voters();
         running.values().filter(leads).count()
     }

@@ -13,17 +13,18 @@ mod leadership;
 mod tasks;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, join_all};
 use stator_consensus::GroupId;
+use stator_model::sync::Mutex;
 use tokio::sync::Notify;
 
 pub(crate) use self::leadership::Leaderships;
 pub(crate) use self::tasks::{Duty, LedPartition, LedPartitions, TaskName, Tasks};
-use crate::{Replica, Resources, lock};
+use crate::{Replica, Resources};
 
 /// How often to check which partitions this node leads. [`Rechecks`] do not wait for it.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -37,7 +38,7 @@ pub(crate) struct Rechecks {
 
 impl Rechecks {
     pub(crate) fn add(&self, group: GroupId) {
-        lock(&self.groups).insert(group);
+        self.groups.lock().insert(group);
         self.has_grown.notify_one();
     }
 }
@@ -94,7 +95,7 @@ impl Supervisor {
             while let Some(left) = POLL_INTERVAL.checked_sub(runtime.since(polled))
                 && runtime.timeout(left, self.rechecks.has_grown.notified()).await.is_some()
             {
-                let groups = std::mem::take(&mut *lock(&self.rechecks.groups));
+                let groups = std::mem::take(&mut *self.rechecks.groups.lock());
                 for group in groups {
                     let replica = self.node.replicas.get(group);
                     if let Some(replica) = replica.filter(|it| self.node.leads(it)) {

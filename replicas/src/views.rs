@@ -5,10 +5,10 @@
 //! is dropped after a short time, even if the leader never asks for the checksum.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use stator_consensus::GroupId;
+use stator_model::sync::Mutex;
 use stator_storage::partition::PartitionView;
 
 /// How long a view is kept.
@@ -33,7 +33,7 @@ impl Views {
     pub fn keep(&self, group: GroupId, index: u64, view: Option<PartitionView>, now_ns: u64) {
         self.sweep(now_ns);
         let kept = StoredView { view, since_ns: now_ns };
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.0.lock();
         all.insert((group, index), kept);
         if all.len() > VIEWS_MAX
             && let Some(oldest) =
@@ -46,13 +46,13 @@ impl Views {
     /// Takes the view of an entry, if the entry was applied here recently. The inner `None` means
     /// that the replica did not have all its data.
     pub fn take(&self, group: GroupId, index: u64) -> Option<Option<PartitionView>> {
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.0.lock();
         all.remove(&(group, index)).map(|kept| kept.view)
     }
 
     /// Drops the views that are older than `VIEW_LIFETIME`.
     pub fn sweep(&self, now_ns: u64) {
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.0.lock();
         all.retain(|_, kept| {
             Duration::from_nanos(now_ns.saturating_sub(kept.since_ns)) < VIEW_LIFETIME
         });

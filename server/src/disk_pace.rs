@@ -1,9 +1,10 @@
 //! The speed of the log's disk. `upkeep::disk_pace` compares it to that of other nodes.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use stator_model::sync::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
@@ -23,11 +24,11 @@ struct SyncTimes {
 
 impl Syncs {
     pub(crate) fn begin(&self) {
-        self.lock().begun = Some(Instant::now());
+        self.0.lock().begun = Some(Instant::now());
     }
 
     pub(crate) fn end(&self, took: Duration) {
-        let mut times = self.lock();
+        let mut times = self.0.lock();
         times.begun = None;
         times.took += took;
         times.count += 1;
@@ -36,13 +37,9 @@ impl Syncs {
     /// Returns the mean sync time since the last call, or the age of the running sync if that is
     /// greater. `None` if there was no sync.
     fn take(&self) -> Option<Duration> {
-        let mut times = self.lock();
+        let mut times = self.0.lock();
         let mean = std::mem::take(&mut times.took).checked_div(std::mem::take(&mut times.count));
         mean.max(times.begun.map(|begun| begun.elapsed()))
-    }
-
-    fn lock(&self) -> MutexGuard<'_, SyncTimes> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

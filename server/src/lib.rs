@@ -17,7 +17,7 @@
 //! | items | `serve`, `routing`, `admission` |
 //! | knowledge of the cluster | `snapshots`, `peers`, `catalog`, `liveness`, `events`, `disk_pace`, `security`, `audit`, `context`, `wire` |
 //! | the process | `runtime`, `state`, `traces`, [`telemetry`], [`metrics`], `faults`, [`clock`], [`dir`], [`config`] |
-//! | definitions | `advice`, `errors`, `formats`, `planted`, `sync`, [`text`] |
+//! | definitions | `advice`, `errors`, `formats`, `planted`, [`text`] |
 //!
 //! # Invariants
 //! - Several nodes can run in one process: there is no global state.
@@ -73,10 +73,10 @@ mod feeds;
 mod formats;
 mod health;
 #[cfg(feature = "server")]
-mod insights;
-#[cfg(feature = "server")]
 mod imports;
 mod indexes;
+#[cfg(feature = "server")]
+mod insights;
 mod jobs;
 #[cfg(feature = "server")]
 mod limits;
@@ -114,7 +114,6 @@ mod state;
 #[cfg(feature = "server")]
 mod statements;
 mod status;
-mod sync;
 mod tables;
 mod tags;
 pub mod telemetry;

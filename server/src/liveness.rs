@@ -5,10 +5,10 @@
 //! unanswered.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use stator_consensus::NodeId;
+use stator_model::sync::Mutex;
 use stator_proto::v1::Liveness;
 
 /// A node that has missed a call is reported as dead after this much silence, which is long enough
@@ -40,19 +40,19 @@ impl NodeLiveness {
 
     /// Records a message or an answer from a node.
     pub(crate) fn record_contact(&self, node: NodeId, now_ns: u64) {
-        self.lock().insert(node, LastContact { heard_ns: now_ns, has_missed_call: false });
+        self.nodes.lock().insert(node, LastContact { heard_ns: now_ns, has_missed_call: false });
     }
 
     /// Records that a node did not answer a call in time.
     pub(crate) fn record_missed_call(&self, node: NodeId) {
         let never = LastContact { heard_ns: self.started_ns, has_missed_call: false };
-        self.lock().entry(node).or_insert(never).has_missed_call = true;
+        self.nodes.lock().entry(node).or_insert(never).has_missed_call = true;
     }
 
     /// The state of a node, and for how many milliseconds it has been silent. For a node that was
     /// never heard, the silence counts from the start of this node.
     pub(crate) fn of(&self, node: NodeId, now_ns: u64) -> (Liveness, u64) {
-        let nodes = self.lock();
+        let nodes = self.nodes.lock();
         let Some(last) = nodes.get(&node) else {
             return (Liveness::Unspecified, ms(self.started_ns, now_ns));
         };
@@ -69,10 +69,6 @@ impl NodeLiveness {
     pub(crate) fn is_unreachable(&self, node: NodeId, now_ns: u64) -> bool {
         let (_, silent_ms) = self.of(node, now_ns);
         u128::from(silent_ms) >= UNREACHABLE_AFTER.as_millis()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeId, LastContact>> {
-        self.nodes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 use std::hash::{BuildHasher, RandomState};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
 
 use bytes::Bytes;
+use stator_model::sync::Mutex;
 
 use super::rng::{Rng, mix64};
 
@@ -117,7 +117,7 @@ impl Frontier {
 
     /// Marks an insert as ended.
     pub(super) fn end(&self, record: u64) {
-        let mut early = self.early.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut early = self.early.lock();
         early.insert(record);
         let mut settled = self.settled.load(Ordering::Relaxed);
         while early.remove(&settled) {

@@ -1,9 +1,10 @@
 //! The measurement: runs the clients, and measures the window after the warm-up.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use stator_model::sync::Mutex;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, sleep_until};
 
@@ -77,7 +78,7 @@ pub(super) async fn run(
     }
     let mut tally = Tally::new(window);
     for results in results.into_iter().filter_map(Arc::into_inner) {
-        tally.merge(results.into_inner().unwrap_or_else(PoisonError::into_inner).0);
+        tally.merge(results.into_inner().0);
     }
     pace.backlog().into_iter().for_each(|due| tally.never_started(due));
     Ok(Run { tally, cost, slices: timeline.slices(), slice_width: timeline.width() })
@@ -146,8 +147,7 @@ impl Worker {
             self.ended.fetch_add(1, Ordering::Relaxed);
             let failed = result.is_err();
             {
-                let (tally, recorder) =
-                    &mut *self.results.lock().unwrap_or_else(PoisonError::into_inner);
+                let (tally, recorder) = &mut *self.results.lock();
                 recorder.ended(started, ended, !failed);
                 tally.ended(kind, started, ended, result);
             }

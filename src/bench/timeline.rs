@@ -5,8 +5,10 @@
 //! operations of some clients, and adds them to a slice when the slice is over, so that clients
 //! hardly wait for each other.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
+
+use stator_model::sync::Mutex;
 
 use super::measure::{Latencies, Window};
 
@@ -68,7 +70,7 @@ impl Timeline {
     /// Returns the slices in order. Call this after all recorders were dropped. The last slice can
     /// be shorter than the others.
     pub(super) fn slices(&self) -> Vec<Slice> {
-        self.slices.iter().map(|slice| lock(slice).clone()).collect()
+        self.slices.iter().map(|slice| slice.lock().clone()).collect()
     }
 }
 
@@ -107,7 +109,7 @@ impl SliceRecorder {
     fn add_slice(&mut self) {
         let slice = std::mem::replace(&mut self.slice, Slice::new());
         if let Some(whole) = self.timeline.slices.get(self.at) {
-            lock(whole).merge(&slice);
+            whole.lock().merge(&slice);
         }
     }
 }
@@ -116,8 +118,4 @@ impl Drop for SliceRecorder {
     fn drop(&mut self) {
         self.add_slice();
     }
-}
-
-fn lock(slice: &Mutex<Slice>) -> std::sync::MutexGuard<'_, Slice> {
-    slice.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -1,10 +1,11 @@
 //! Consumers: workers that share the changes of a table.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use stator::consumer::{Consumer, Stopper};
+use stator_model::sync::Mutex;
 use stator_test_support::wait::Wait;
 
 use stator::{AttributeValue, Client, ItemChange, KeyType, StreamView};
@@ -23,7 +24,7 @@ struct ReceivedChanges(Arc<Mutex<Values>>);
 
 impl ReceivedChanges {
     fn record(&self, worker: &'static str, changes: &[ItemChange]) {
-        let mut received = self.0.lock().expect("no panic");
+        let mut received = self.0.lock();
         let number =
             |value: &AttributeValue| value.as_n().and_then(|n| n.to_i64()).expect("an integer");
         for change in changes {
@@ -37,7 +38,7 @@ impl ReceivedChanges {
         let wait = Wait::start();
         loop {
             let all = {
-                let received = self.0.lock().expect("no panic");
+                let received = self.0.lock();
                 let has =
                     |values: &Vec<(i64, _)>| values.iter().any(|(received, _)| *received == value);
                 received.len() as i64 == ITEMS && received.values().all(has)
@@ -52,7 +53,7 @@ impl ReceivedChanges {
 
     /// Counts the items for which each worker received this value.
     fn workers_at(&self, value: i64) -> BTreeMap<&'static str, usize> {
-        let received = self.0.lock().expect("no panic");
+        let received = self.0.lock();
         let mut workers = BTreeMap::new();
         for (_, worker) in received.values().flatten().filter(|(received, _)| *received == value) {
             *workers.entry(*worker).or_default() += 1;
@@ -131,7 +132,7 @@ async fn workers_share_shards_and_hand_them_over_without_duplicates() {
     assert_eq!(received.workers_at(value + 3).keys().collect::<Vec<_>>(), [&"second"]);
     second_stop.stop();
     second.await.expect("no panic").expect("stopped");
-    for (item, values) in received.0.lock().expect("no panic").iter() {
+    for (item, values) in received.0.lock().iter() {
         let values: Vec<i64> = values.iter().map(|(value, _)| *value).collect();
         assert_eq!(values, (0..value + 4).collect::<Vec<_>>(), "{item}");
     }
@@ -158,7 +159,7 @@ async fn unfinished_changes_are_passed_to_other_workers() {
     let other_stop = mailer.stopper();
     let recorder = again.clone();
     let other = tokio::spawn(mailer.run(move |changes: Vec<ItemChange>| {
-        let mut left = failures_left.lock().expect("no panic");
+        let mut left = failures_left.lock();
         let fails = *left > 0;
         if fails {
             *left -= 1;
@@ -168,9 +169,9 @@ async fn unfinished_changes_are_passed_to_other_workers() {
         async move { if fails { Err("a test") } else { Ok(()) } }
     }));
     again.wait(2).await;
-    assert_eq!(*fails.lock().expect("no panic"), 0);
+    assert_eq!(*fails.lock(), 0);
     for received in [&received, &again] {
-        for (item, values) in received.0.lock().expect("no panic").iter() {
+        for (item, values) in received.0.lock().iter() {
             let values: Vec<i64> = values.iter().map(|(value, _)| *value).collect();
             assert_eq!(values, [0, 1, 2], "{item}");
         }

@@ -8,7 +8,7 @@ mod messages;
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::ops::Bound;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
@@ -16,6 +16,7 @@ use futures::FutureExt as _;
 use futures::future::{BoxFuture, Ready, ready};
 use prost::Message;
 use serde_json::{Value, json};
+use stator_model::sync::Mutex;
 use tokio::runtime::Runtime;
 use tonic::body::Body;
 use tonic::codegen::{Service, http};
@@ -160,12 +161,12 @@ impl Service<http::Request<Body>> for Kv {
     fn call(&mut self, request: http::Request<Body>) -> Answer {
         let state = self.0.clone();
         match request.uri().path() {
-            "/etcdserverpb.KV/Put" => unary(request, move |put| lock(&state).put(put)),
+            "/etcdserverpb.KV/Put" => unary(request, move |put| state.lock().put(put)),
             "/etcdserverpb.KV/DeleteRange" => {
-                unary(request, move |range| lock(&state).delete(&range))
+                unary(request, move |range| state.lock().delete(&range))
             }
-            "/etcdserverpb.KV/Range" => unary(request, move |range| lock(&state).range(range)),
-            "/etcdserverpb.KV/Txn" => unary(request, move |txn| lock(&state).transact(txn)),
+            "/etcdserverpb.KV/Range" => unary(request, move |range| state.lock().range(range)),
+            "/etcdserverpb.KV/Txn" => unary(request, move |txn| state.lock().transact(txn)),
             _ => unknown(),
         }
     }
@@ -188,10 +189,6 @@ impl Service<http::Request<Body>> for Maintenance {
             _ => unknown(),
         }
     }
-}
-
-fn lock(state: &Mutex<MemberState>) -> MutexGuard<'_, MemberState> {
-    state.lock().expect("no panic")
 }
 
 fn unknown() -> Answer {
@@ -251,7 +248,7 @@ fn check_workload(workload: &str) {
     let member = Member::start(None);
     let (ended, found) = member.bench(&["--workload", workload, "--value-bytes", "50"]);
     assert!(ended.ok().contains("errors: 0"));
-    let state = lock(&member.state);
+    let state = member.state.lock();
     assert_eq!((&found["target"], &found["workload"]), (&json!("etcd"), &json!(workload)));
     assert_eq!(found["target_version"], json!("etcd 3.4.23, endpoints: 1"));
     assert_eq!((&found["errors"], &found["missing"]), (&json!(0), &json!(0)), "{found}");
@@ -285,7 +282,7 @@ fn deleted_records_are_missing_until_they_are_put_again() {
     let member = Member::start(None);
     let (ended, found) = member.bench(&["--workload", "churn"]);
     assert!(ended.ok().contains("errors: 0"));
-    let state = lock(&member.state);
+    let state = member.state.lock();
     assert!(state.deletes > 0 && (state.records.len() as u64) < RECORDS, "{found}");
     assert_counted(&found, state.puts + state.deletes + state.gets);
 }
@@ -295,7 +292,7 @@ fn refused_requests_count_as_errors_not_operations() {
     let member = Member::start(Some(|number| number % 3 == 1));
     let (ended, found) = member.bench(&["--workload", "put"]);
     let output = ended.ok();
-    let state = lock(&member.state);
+    let state = member.state.lock();
     assert!(state.puts > CLIENTS && state.refused > 0, "{found}");
     assert_counted(&found, state.puts);
     assert_eq!(found["errors"], json!(state.refused), "{found}");
@@ -313,5 +310,5 @@ fn a_run_without_successful_operations_fails() {
     let (ended, found) = member.bench(&["--workload", "get"]);
     assert!(ended.refused(1).contains("no operation succeeded"));
     assert_counted(&found, 0);
-    assert_eq!(found["errors"], json!(lock(&member.state).refused));
+    assert_eq!(found["errors"], json!(member.state.lock().refused));
 }

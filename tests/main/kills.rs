@@ -2,9 +2,10 @@
 //! to clusters on the default engine.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use stator::{Client, KeyType};
+use stator_model::sync::Mutex;
 use stator_test_support::wait::Wait;
 use tempfile::TempDir;
 
@@ -38,15 +39,15 @@ async fn a_killed_node_on_sled_keeps_every_acknowledged_write() {
                     let id = (round * 4 + writer) * 1_000_000 + n;
                     let put = client.put_item().table_name("kept").item("id", id);
                     if put.send().await.is_ok() {
-                        acknowledged.lock().expect("no panic").insert(id);
+                        acknowledged.lock().insert(id);
                     }
                 }
             })
         });
         let writers: Vec<_> = writers.collect();
-        let wanted = acknowledged.lock().expect("no panic").len() + WRITES;
+        let wanted = acknowledged.lock().len() + WRITES;
         let wait = Wait::start();
-        while acknowledged.lock().expect("no panic").len() < wanted {
+        while acknowledged.lock().len() < wanted {
             wait.again(format!("fewer than {WRITES} writes were acknowledged")).await;
         }
         node.kill();
@@ -54,7 +55,7 @@ async fn a_killed_node_on_sled_keeps_every_acknowledged_write() {
             writer.abort();
         }
         (node, client) = start(&dir);
-        let written = acknowledged.lock().expect("no panic").clone();
+        let written = acknowledged.lock().clone();
         for id in written {
             let get = client.get_item().table_name("kept").key("id", id).timeout(PATIENCE);
             let found = get.send().await.expect("read").item;

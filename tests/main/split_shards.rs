@@ -2,7 +2,7 @@
 //! of a disabled stream as a family, and lists children only after their parent has ended.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use futures::{StreamExt as _, TryStreamExt as _};
 use stator::api::StreamStatus;
@@ -13,6 +13,7 @@ use stator::{
     Transport,
 };
 use stator_model::stream::ShardIterator;
+use stator_model::sync::Mutex;
 
 const ITEMS: i64 = 40;
 /// The parent of each shard.
@@ -41,7 +42,7 @@ impl Splitting {
             CreateTable DescribeTable DescribeTimeToLive UpdateTimeToLive GetItem PutItem Query
             ListStreams DescribeStream GetShardIterator GetRecords
         );
-        let mut ended = self.ended.lock().expect("no panic");
+        let mut ended = self.ended.lock();
         match (request, &mut answer) {
             (Request::GetRecords(request), Answer::GetRecords(page)) => {
                 let iterator: ShardIterator = request.shard_iterator.parse().expect("valid");
@@ -142,7 +143,7 @@ async fn a_consumer_reads_a_parent_before_its_children() {
         let ids = Arc::new(Mutex::new(Vec::new()));
         let received = ids.clone();
         let handler = move |changes: Vec<ItemChange>| {
-            received.lock().expect("no panic").extend(changes.iter().map(id_of));
+            received.lock().extend(changes.iter().map(id_of));
             std::future::ready(Ok::<(), ()>(()))
         };
         Consumer::new(&client, "orders", "app")
@@ -150,6 +151,6 @@ async fn a_consumer_reads_a_parent_before_its_children() {
             .run(handler)
             .await
             .expect("reads to the end");
-        assert_all_in_order(&script, &ids.lock().expect("no panic"));
+        assert_all_in_order(&script, &ids.lock());
     }
 }

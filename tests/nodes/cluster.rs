@@ -2,16 +2,17 @@
 
 use std::ops::RangeInclusive;
 use std::path::Path;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
+use stator_model::sync::Mutex;
 use stator_server::config::{ByteSize, NodeConfig};
 use stator_server::{Node, Sockets, Storage};
 use tokio::time::sleep;
 
 use crate::coverage::Coverage;
 use crate::losses::Step;
-use crate::machine::{Host, World, lock};
+use crate::machine::{Host, World};
 use crate::storage::NodeStorage;
 
 pub(crate) const NODES: u8 = 3;
@@ -137,7 +138,7 @@ impl Cluster {
             change,
         };
         for event in ["restarts", "lost disks", "joins"] {
-            lock(&cluster.reports).coverage.add(event, 0);
+            cluster.reports.lock().coverage.add(event, 0);
         }
         for node in &mut cluster.nodes {
             node.start(world, &cluster.reports);
@@ -152,13 +153,13 @@ impl Cluster {
     /// Returns the first fatal error of any node. It fails the test, because nodes must survive all
     /// injected faults.
     pub(crate) fn failure(&self) -> Option<String> {
-        lock(&self.reports).failure.clone()
+        self.reports.lock().failure.clone()
     }
 
     /// Repairs the active fault or injects a new one, when the next step is due. With `is_over`,
     /// repairs at once and injects nothing.
     pub(crate) fn inject_faults(&mut self, ms: u64, is_over: bool) {
-        if (ms < self.next_ms || lock(&self.reports).awaits_agreement) && !is_over {
+        if (ms < self.next_ms || self.reports.lock().awaits_agreement) && !is_over {
             return;
         }
         let (least, most) = EVENT_EVERY_MS;
@@ -270,8 +271,8 @@ impl Cluster {
         if change == NodeChange::DiskLost {
             self.nodes[at].kill(true, 0);
         }
-        lock(&self.reports).coverage.add(event, 1);
-        lock(&self.reports).awaits_agreement = true;
+        self.reports.lock().coverage.add(event, 1);
+        self.reports.lock().awaits_agreement = true;
         node.start(&self.world, &self.reports);
         match change {
             NodeChange::DiskLost => self.nodes[at] = node,
@@ -300,7 +301,7 @@ impl Cluster {
     fn repair(&mut self, fault: Fault) {
         match fault {
             Fault::Killed(node) | Fault::EngineLost(node) => {
-                lock(&self.reports).coverage.add("restarts", 1);
+                self.reports.lock().coverage.add("restarts", 1);
                 self.nodes[node].start(&self.world, &self.reports);
             }
             Fault::DiskFull(node) => self.nodes[node].storage.free(),
@@ -323,7 +324,7 @@ impl Cluster {
     /// Kills all nodes, and returns their coverage counts.
     pub(crate) fn stop(self) -> Coverage {
         self.nodes.into_iter().filter_map(|node| node.host).for_each(Host::kill);
-        std::mem::take(&mut lock(&self.reports).coverage)
+        std::mem::take(&mut self.reports.lock().coverage)
     }
 }
 
@@ -331,7 +332,7 @@ impl SimulatedNode {
     fn start(&mut self, world: &Arc<World>, reports: &SharedReports) {
         let serving =
             serve(self.number, self.config.clone(), self.storage.clone(), reports.clone());
-        lock(reports).awaits_agreement |= std::mem::take(&mut self.config.rebuild_engine);
+        reports.lock().awaits_agreement |= std::mem::take(&mut self.config.rebuild_engine);
         self.host = Some(Host::start(world, self.number, self.wall_offset_ms, serving));
     }
 
@@ -368,14 +369,14 @@ struct CountOnExit<'a>(&'a Node, &'a SharedReports);
 
 impl Drop for CountOnExit<'_> {
     fn drop(&mut self) {
-        lock(self.1).coverage.add_metrics(self.0.metrics());
+        self.1.lock().coverage.add_metrics(self.0.metrics());
     }
 }
 
 /// Runs a node, and records its startup error or fatal error in `reports`.
 async fn serve(number: u8, config: NodeConfig, storage: Arc<dyn Storage>, reports: SharedReports) {
     let fail = |why: String| {
-        lock(&reports).failure.get_or_insert(format!("node {number}: {why}"));
+        reports.lock().failure.get_or_insert(format!("node {number}: {why}"));
     };
     let sockets = match Sockets::bind(&config).await {
         Ok(sockets) => sockets,
@@ -386,7 +387,7 @@ async fn serve(number: u8, config: NodeConfig, storage: Arc<dyn Storage>, report
         Ok(node) => {
             let _counted = CountOnExit(&node, &reports);
             if needs_agreement {
-                lock(&reports).awaits_agreement = false;
+                reports.lock().awaits_agreement = false;
             }
             fail(node.failed().await);
             // Keep the failed node alive: dropping it would add shutdown events to the trace.

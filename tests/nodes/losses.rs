@@ -5,18 +5,19 @@
 
 use std::collections::VecDeque;
 use std::ops::Range;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use stator::{Applied, Client, GrpcTransport, KeyType};
+use stator_model::sync::Mutex;
 use stator_proto::v1::{DescribeClusterResponse, NodeState};
 use stator_sim::rng::Rng;
 use stator_test_support::keys::key_per_partition;
 use tokio::time::sleep;
 
 use crate::cluster::{CLIENTS, Cluster, NODES, address};
-use crate::machine::{Host, World, lock};
+use crate::machine::{Host, World};
 use crate::round::{connect, within};
 use crate::{PANIC, ROUND_MS, on_all_processors};
 
@@ -71,13 +72,13 @@ fn run(seed: u64) -> Result<u64, String> {
     let (queued, shared) = (steps.clone(), outcome.clone());
     let mut clients = Host::start(&world, CLIENTS, 0, async move {
         let result = operate(seed, queued).await;
-        *lock(&shared) = Some(result);
+        *shared.lock() = Some(result);
     });
     let result = (0..ROUND_MS).find_map(|ms| {
         world.tick(cluster.hosts().chain([&mut clients]));
-        std::mem::take(&mut *lock(&steps)).into_iter().for_each(|step| cluster.apply(step));
+        std::mem::take(&mut *steps.lock()).into_iter().for_each(|step| cluster.apply(step));
         let failure = PANIC.take().or_else(|| cluster.failure());
-        Some(failure.map(Err).or_else(|| lock(&outcome).take())?.map(|()| ms))
+        Some(failure.map(Err).or_else(|| outcome.lock().take())?.map(|()| ms))
     });
     clients.kill();
     cluster.stop();
@@ -169,7 +170,7 @@ async fn lose_quorum_during_rebuild(
         has_copies(cluster, |name| if name == "big" { 2 } else { 3 })
     };
     operator.wait_for("only the big table lacks a copy", lacks_big).await?;
-    lock(&operator.steps).extend([one, other].map(Step::Lose));
+    operator.steps.lock().extend([one, other].map(Step::Lose));
     sleep(Duration::from_secs(1)).await;
 
     let (lost, transport) = ([one, other].map(u64::from), &operator.transport);
@@ -210,7 +211,7 @@ struct Operator {
 impl Operator {
     /// Takes a step, and pauses for a random time.
     async fn step(&mut self, step: Step) {
-        lock(&self.steps).push_back(step);
+        self.steps.lock().push_back(step);
         sleep(Duration::from_millis(self.rng.between(10, 500))).await;
     }
 

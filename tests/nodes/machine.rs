@@ -7,12 +7,13 @@
 use std::hash::{DefaultHasher, Hasher as _};
 use std::io;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use stator_machine::net::{SimulatedListener, SimulatedSocket};
 use stator_machine::{Machine, MachineFuture, enter};
+use stator_model::sync::Mutex;
 use stator_sim::rng::Rng;
 use tokio::runtime::{Builder, Runtime};
 use tokio::time::{Instant, advance, sleep, sleep_until};
@@ -41,10 +42,6 @@ struct Trace {
     is_over: bool,
 }
 
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl World {
     pub(crate) fn new(seed: u64, keeps_trace: bool) -> Arc<Self> {
         let trace = Trace { lines: keeps_trace.then(Vec::new), ..Trace::default() };
@@ -63,13 +60,13 @@ impl World {
 
     /// Returns a random number below this limit.
     pub(crate) fn below(&self, limit: u64) -> u64 {
-        lock(&self.rng).below(limit)
+        self.rng.lock().below(limit)
     }
 
     /// Adds an event to the trace.
     pub(crate) fn note(&self, event: &str) {
         let now_us = self.now_ns() / 1000;
-        let mut trace = lock(&self.trace);
+        let mut trace = self.trace.lock();
         if trace.is_over {
             return;
         }
@@ -83,12 +80,12 @@ impl World {
     /// Stops recording events. Call this before a [`tokio::sync::watch`] channel wakes several
     /// tasks, because it wakes them in a nondeterministic order.
     pub(crate) fn end_trace(&self) {
-        lock(&self.trace).is_over = true;
+        self.trace.lock().is_over = true;
     }
 
     /// The hash of the trace, and its lines if they are kept.
     pub(crate) fn trace(&self) -> (u64, Vec<String>) {
-        let mut trace = lock(&self.trace);
+        let mut trace = self.trace.lock();
         (trace.hash.finish(), trace.lines.take().unwrap_or_default())
     }
 
@@ -136,7 +133,7 @@ impl Host {
         let machine = Arc::new(HostMachine {
             number,
             world: world.clone(),
-            rng: Mutex::new(lock(&world.rng).fork()),
+            rng: Mutex::new(world.rng.lock().fork()),
             begin: (world.now_ns(), until),
             is_running: AtomicBool::new(false),
             wall_offset_ms: AtomicI64::new(wall_offset_ms),
@@ -198,7 +195,7 @@ impl Machine for HostMachine {
     }
 
     fn random(&self) -> u64 {
-        lock(&self.rng).below(u64::MAX)
+        self.rng.lock().below(u64::MAX)
     }
 
     fn pause(&self) -> MachineFuture<()> {

@@ -42,13 +42,15 @@ mod storage;
 use std::cell::Cell;
 use std::ops::Range;
 use std::process::ExitCode;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
-use std::sync::{Arc, Mutex};
 use std::time::Instant;
+
+use stator_model::sync::Mutex;
 
 use crate::cluster::{CLIENTS, Cluster};
 use crate::coverage::Coverage;
-use crate::machine::{Host, World, lock};
+use crate::machine::{Host, World};
 use crate::round::Progress;
 
 /// The seeds that `cargo test` runs. It also runs seed `SEEDS.end` twice to check determinism.
@@ -88,7 +90,7 @@ fn run(seed: u64, keeps_trace: bool) -> Outcome {
         if let Some(why) = PANIC.take().or_else(|| cluster.failure()) {
             break Err(why);
         }
-        let mut progress = lock(&progress);
+        let mut progress = progress.lock();
         if let Some(result) = progress.result.take() {
             break result;
         }
@@ -104,7 +106,7 @@ fn run(seed: u64, keeps_trace: bool) -> Outcome {
     let (hash, trace) = world.trace();
     clients.kill();
     let mut coverage = cluster.stop();
-    coverage.merge(&lock(&progress).coverage);
+    coverage.merge(&progress.lock().coverage);
     let result = PANIC.take().map_or(result, Err);
     Outcome { result, hash, trace, ms, coverage }
 }
@@ -112,7 +114,7 @@ fn run(seed: u64, keeps_trace: bool) -> Outcome {
 /// Calls `run` for each value in parallel, with one thread per processor.
 fn on_all_processors<T: Send>(values: impl Iterator<Item = T> + Send, run: impl Fn(T) + Sync) {
     let values = Mutex::new(values);
-    let next = || lock(&values).next();
+    let next = || values.lock().next();
     let threads = std::thread::available_parallelism().map_or(1, usize::from);
     std::thread::scope(|scope| {
         for _ in 0..threads {
@@ -129,7 +131,7 @@ fn on_all_processors<T: Send>(values: impl Iterator<Item = T> + Send, run: impl 
 fn check(seed: u64, total: &Mutex<Coverage>) -> bool {
     let begun = Instant::now();
     let Outcome { result, hash, ms, coverage, .. } = run(seed, false);
-    lock(total).merge(&coverage);
+    total.lock().merge(&coverage);
     let (s, took) = (ms / 1000, begun.elapsed().as_secs_f64());
     match &result {
         Ok(calls) => {
@@ -149,7 +151,7 @@ fn run_seeds(seeds: Range<u64>) -> bool {
         failed.fetch_add(usize::from(!check(seed, &total)), Relaxed);
     });
     let failed = failed.into_inner();
-    let has_reached_all = lock(&total).report();
+    let has_reached_all = total.lock().report();
     println!("{} seeds, {failed} failed", seeds.count());
     failed == 0 && has_reached_all
 }
@@ -159,9 +161,9 @@ fn replay(seed: u64) -> bool {
     let outcomes = Mutex::new(Vec::new());
     on_all_processors(0..2, |_| {
         let outcome = run(seed, true);
-        lock(&outcomes).push(outcome);
+        outcomes.lock().push(outcome);
     });
-    let outcomes = lock(&outcomes);
+    let outcomes = outcomes.lock();
     let [first, second] = &outcomes[..] else { return false };
     if first.hash == second.hash {
         println!(

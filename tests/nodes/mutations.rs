@@ -8,15 +8,16 @@
 //!                      ◀─╳─                          but its answer is held up; then the scenario's fault follows
 //! ```
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use stator::{Client, GrpcTransport, KeyType};
+use stator_model::sync::Mutex;
 use stator_server::{PlantedBug, plant};
 use tokio::time::sleep;
 
 use crate::cluster::{CLIENTS, Cluster, NODES, address};
-use crate::machine::{Host, World, lock};
+use crate::machine::{Host, World};
 use crate::round::{connect, within};
 use crate::{PANIC, ROUND_MS};
 
@@ -65,11 +66,11 @@ fn run(bug: PlantedBug) -> Result<Increment, String> {
     let (shared, of_clients) = (outcome.clone(), world.clone());
     let mut clients = Host::start(&world, CLIENTS, 0, async move {
         let result = increment(bug, &of_clients).await;
-        *lock(&shared) = Some(result);
+        *shared.lock() = Some(result);
     });
     let result = (0..ROUND_MS).find_map(|_| {
         world.tick(cluster.hosts().chain([&mut clients]));
-        PANIC.take().or_else(|| cluster.failure()).map(Err).or_else(|| lock(&outcome).take())
+        PANIC.take().or_else(|| cluster.failure()).map(Err).or_else(|| outcome.lock().take())
     });
     clients.kill();
     cluster.stop();

@@ -6,16 +6,17 @@ use std::hash::{DefaultHasher, Hasher as _};
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 
 use bytes::{Buf as _, Bytes};
 use stator_machine::net::{SimulatedListener, SimulatedSocket};
+use stator_model::sync::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Sleep, sleep};
 
-use crate::machine::{World, lock};
+use crate::machine::World;
 
 /// How many bytes can be in flight in one direction of a connection.
 const CAPACITY: usize = 1 << 20;
@@ -45,7 +46,7 @@ struct Queue {
 impl Network {
     /// Cuts a link in one direction, or repairs it.
     pub(crate) fn cut(&self, link: Link, is_cut: bool) {
-        let mut state = lock(&self.0);
+        let mut state = self.0.lock();
         if is_cut {
             state.cut.insert(link)
         } else {
@@ -55,18 +56,18 @@ impl Network {
         let pipes = state.pipes.clone();
         drop(state);
         let of_link = pipes.iter().filter_map(Weak::upgrade).filter(|pipe| pipe.link == link);
-        of_link.for_each(|pipe| wake(&mut lock(&pipe.state).reader));
+        of_link.for_each(|pipe| wake(&mut pipe.state.lock().reader));
     }
 
     /// Closes all connections of a killed host, oldest first. Leaving this to tokio would close
     /// them in a nondeterministic order.
     pub(crate) fn close_all(&self, host: u8) {
-        let pipes = lock(&self.0).pipes.clone();
+        let pipes = self.0.lock().pipes.clone();
         for pipe in pipes.iter().filter_map(Weak::upgrade) {
             if pipe.link.0 == host {
                 if self.is_cut(pipe.link) {
                     // A dead process does not retransmit. The empty chunk that marks the end stays.
-                    lock(&pipe.state).chunks.retain(|(_, chunk)| chunk.is_empty());
+                    pipe.state.lock().chunks.retain(|(_, chunk)| chunk.is_empty());
                 }
                 pipe.end();
             }
@@ -77,7 +78,7 @@ impl Network {
     }
 
     fn is_cut(&self, link: Link) -> bool {
-        lock(&self.0).cut.contains(&link)
+        self.0.lock().cut.contains(&link)
     }
 
     /// Connects host `own` to `address`. The last octet of the IPv4 address is the number of the
@@ -102,7 +103,7 @@ impl Network {
             }
             sleep(pause).await;
         }
-        let mut state = lock(&world.network.0);
+        let mut state = world.network.0.lock();
         let Some(queue) = state.listeners.get(&address).cloned() else {
             return Err(ErrorKind::ConnectionRefused.into());
         };
@@ -110,7 +111,7 @@ impl Network {
         let (to, back) = (pipe((own, other)), pipe((other, own)));
         state.pipes.extend([Arc::downgrade(&to), Arc::downgrade(&back)]);
         drop(state);
-        let mut queue = lock(&queue);
+        let mut queue = queue.lock();
         queue.waiting.push_back(Socket::new(to.clone(), back.clone()));
         wake(&mut queue.acceptor);
         Ok(Box::new(Socket::new(back, to)))
@@ -121,7 +122,7 @@ impl Network {
         address: SocketAddr,
     ) -> io::Result<Box<dyn SimulatedListener>> {
         let queue = Arc::new(Mutex::new(Queue::default()));
-        let mut state = lock(&world.network.0);
+        let mut state = world.network.0.lock();
         if state.listeners.contains_key(&address) {
             return Err(ErrorKind::AddrInUse.into());
         }
@@ -149,7 +150,7 @@ impl SimulatedListener for Listener {
     }
 
     fn poll_accept(&self, cx: &mut Context<'_>) -> Poll<(Box<dyn SimulatedSocket>, SocketAddr)> {
-        let mut queue = lock(&self.queue);
+        let mut queue = self.queue.lock();
         match queue.waiting.pop_front() {
             Some(socket) => Poll::Ready((Box::new(socket), self.address)),
             None => {
@@ -162,7 +163,7 @@ impl SimulatedListener for Listener {
 
 impl Drop for Listener {
     fn drop(&mut self) {
-        lock(&self.world.network.0).listeners.remove(&self.address);
+        self.world.network.0.lock().listeners.remove(&self.address);
     }
 }
 
@@ -189,7 +190,7 @@ impl Pipe {
     fn send(&self, bytes: &[u8]) {
         let world = &self.world;
         let due_ns = now_ns() + (1 + world.below(3)) * 1_000_000;
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         state.last_due_ns = state.last_due_ns.max(due_ns);
         let due_ns = state.last_due_ns;
         state.bytes += bytes.len();
@@ -201,13 +202,13 @@ impl Pipe {
     }
 
     fn end(&self) {
-        if !std::mem::replace(&mut lock(&self.state).has_ended, true) {
+        if !std::mem::replace(&mut self.state.lock().has_ended, true) {
             self.send(&[]);
         }
     }
 
     fn lose_reader(&self) {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         state.is_reader_gone = true;
         wake(&mut state.writer);
     }
@@ -240,7 +241,7 @@ fn now_ns() -> u64 {
 impl SimulatedSocket for Socket {
     fn poll_read_ready(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let is_cut = self.input.world.network.is_cut(self.input.link);
-        let mut state = lock(&self.input.state);
+        let mut state = self.input.state.lock();
         let now_ns = now_ns();
         match state.chunks.front() {
             Some((due_ns, _)) if !is_cut && *due_ns <= now_ns => Poll::Ready(Ok(())),
@@ -248,7 +249,7 @@ impl SimulatedSocket for Socket {
                 let mut arrival = Box::pin(sleep(Duration::from_nanos(due_ns - now_ns)));
                 drop(state);
                 let is_ready = arrival.as_mut().poll(cx);
-                *lock(&self.arrival) = Some(arrival);
+                *self.arrival.lock() = Some(arrival);
                 is_ready.map(Ok)
             }
             _ => {
@@ -260,7 +261,7 @@ impl SimulatedSocket for Socket {
 
     fn try_read(&self, buf: &mut [u8], is_peek: bool) -> io::Result<usize> {
         let is_cut = self.input.world.network.is_cut(self.input.link);
-        let mut state = lock(&self.input.state);
+        let mut state = self.input.state.lock();
         let now_ns = now_ns();
         let Some((due_ns, chunk)) = state.chunks.front_mut() else {
             return Err(ErrorKind::WouldBlock.into());
@@ -285,7 +286,7 @@ impl SimulatedSocket for Socket {
     }
 
     fn poll_write_ready(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let mut state = lock(&self.output.state);
+        let mut state = self.output.state.lock();
         if state.is_reader_gone {
             return Poll::Ready(Err(ErrorKind::ConnectionReset.into()));
         }

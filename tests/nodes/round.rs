@@ -10,12 +10,13 @@
 //! - Expired items and deleted tables have been removed.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::TryStreamExt as _;
 use stator::consumer::Consumer;
 use stator::{Client, GlobalIndex, GrpcTransport, Item, KeyType, StreamView};
+use stator_model::sync::Mutex;
 use stator_sim::rng::Rng;
 use stator_test_support::process::PATIENCE;
 use tokio::time::{Instant, sleep};
@@ -23,7 +24,7 @@ use tokio::time::{Instant, sleep};
 use crate::cluster::{NODE_OF_OTHER_REGION, NODES, OTHER_REGION, address};
 use crate::coverage::Coverage;
 use crate::http::HttpCallers;
-use crate::machine::{World, lock};
+use crate::machine::World;
 use stator_test_support::keys::key_per_partition;
 use stator_test_support::workload::call_log::CallLog;
 use stator_test_support::workload::callers::{Caller, Callers, TABLE};
@@ -54,7 +55,7 @@ type ConsumedItems = Arc<Mutex<BTreeMap<String, Item>>>;
 /// Runs the clients of a round.
 pub(crate) async fn run(seed: u64, world: Arc<World>, progress: Shared) {
     let result = clients(seed, &world, &progress).await;
-    lock(&progress).result = Some(result);
+    progress.lock().result = Some(result);
 }
 
 async fn clients(seed: u64, world: &World, progress: &Shared) -> Result<usize, String> {
@@ -64,13 +65,13 @@ async fn clients(seed: u64, world: &World, progress: &Shared) -> Result<usize, S
     within("the table is created", || create(&client)).await?;
     within("the table is in both regions", || replicate(&transport, &client, &other_region))
         .await?;
-    lock(progress).has_begun = true;
+    progress.lock().has_begun = true;
 
     let seen = ConsumedItems::default();
     let consumer = Consumer::new(&client, TABLE, "simulation").lease(Duration::from_secs(2));
     let (stopper, seeing) = (consumer.stopper(), seen.clone());
     let handler = move |changes: Vec<stator::ItemChange>| {
-        let mut seen = lock(&seeing);
+        let mut seen = seeing.lock();
         for change in changes {
             let key = format!("{:?}", change.keys);
             match change.new_image {
@@ -85,7 +86,7 @@ async fn clients(seed: u64, world: &World, progress: &Shared) -> Result<usize, S
         loop {
             match consumer.clone().run(handler.clone()).await {
                 // A worker returns the errors of its start, and a fault can cause one.
-                Err(_) if lock(&seen_so_far).is_empty() => sleep(Duration::from_millis(100)).await,
+                Err(_) if seen_so_far.lock().is_empty() => sleep(Duration::from_millis(100)).await,
                 ended => return ended,
             }
         }
@@ -104,17 +105,17 @@ async fn clients(seed: u64, world: &World, progress: &Shared) -> Result<usize, S
         // Ignore errors: injected faults make some of these puts fail.
         _ = put.item("part", "x").item("last", item).item("ends", ends).send().await;
     }
-    while !lock(progress).is_repaired {
+    while !progress.lock().is_repaired {
         sleep(Duration::from_millis(10)).await;
     }
 
     callers.are_served().await?;
     callers.stop().await;
-    *lock(&is_over) = true;
+    *is_over.lock() = true;
     http_callers.join().await?;
     changing.await.map_err(|error| error.to_string())??;
     let strong_reads = reading.await.map_err(|error| error.to_string())??;
-    lock(progress).coverage.add("strong reads of the index", strong_reads);
+    progress.lock().coverage.add("strong reads of the index", strong_reads);
     let caller = Caller::new(0, &endpoints, Duration::from_secs(5), &calls);
     caller.finish(&key_per_partition(PARTITIONS)).await?;
     within("copies are equal and items expire", || compare(&client, &other_region, &seen)).await?;
@@ -123,7 +124,7 @@ async fn clients(seed: u64, world: &World, progress: &Shared) -> Result<usize, S
     stopper.stop();
     consuming.await.map_err(|error| error.to_string())?.map_err(|error| error.to_string())?;
     let (records, wrong) = calls.close();
-    lock(progress).coverage.add_http_calls(&records);
+    progress.lock().coverage.add_http_calls(&records);
     if let Some(wrong) = wrong.into_iter().next() {
         return Err(wrong);
     }
@@ -188,7 +189,7 @@ async fn replicate(
 async fn change_tables(client: Client, is_over: Arc<Mutex<bool>>) -> Result<(), String> {
     let text = |error: stator::Error| error.to_string();
     for number in 0.. {
-        if *lock(&is_over) {
+        if *is_over.lock() {
             break;
         }
         let name = format!("short-{number}");
@@ -220,7 +221,7 @@ async fn change_tables(client: Client, is_over: Arc<Mutex<bool>>) -> Result<(), 
 /// shows each. Returns the number of checked items.
 async fn read_index_strongly(client: Client, is_over: Arc<Mutex<bool>>) -> Result<u64, String> {
     let (mut last, mut checked) = (0_i64, 0);
-    while !*lock(&is_over) {
+    while !*is_over.lock() {
         sleep(4 * CALLERS_PAUSE).await;
         // No other item has a negative key in the index.
         last -= 1;
@@ -259,7 +260,7 @@ async fn compare(
     if let Some(late) = table.iter().find(|item| item.contains("\"ends\"")) {
         return Err(format!("{late} has not expired"));
     }
-    let mut consumed: Vec<String> = lock(seen).values().map(|item| format!("{item:?}")).collect();
+    let mut consumed: Vec<String> = seen.lock().values().map(|item| format!("{item:?}")).collect();
     consumed.sort_unstable();
     let copies = [
         ("the index", items(client, Some(INDEX)).await?),

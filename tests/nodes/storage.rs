@@ -3,15 +3,14 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex};
 
+use stator_model::sync::Mutex;
 use stator_server::Storage;
 use stator_storage::disk::{Crash, CrashDisk, Disk};
 use stator_storage::engine::memory::MemoryEngine;
 use stator_storage::engine::{EngineKind, EngineOptions, Opened};
-
-use crate::machine::lock;
 
 const DISK_BYTES: u64 = 1 << 40;
 
@@ -29,17 +28,17 @@ impl NodeStorage {
     /// the disks may also lose unsynced pages.
     pub(crate) fn crash(&self, power_cut: bool, draw: u64) {
         let crash = if power_cut { Crash::Pages(draw) } else { Crash::KeepAll };
-        for disk in lock(&self.disks).values_mut() {
+        for disk in self.disks.lock().values_mut() {
             *disk = disk.crash(crash);
         }
-        lock(&self.engine).crash(draw);
+        self.engine.lock().crash(draw);
     }
 
     /// Uses up the free space. The engine cannot be flushed until it is reopened.
     pub(crate) fn fill(&self, draw: u64) {
         self.leave_free(0);
         let error = stator_storage::Error::Full("an injected fault".to_owned());
-        lock(&self.engine).fail_flushes(error, draw);
+        self.engine.lock().fail_flushes(error, draw);
     }
 
     pub(crate) fn free(&self) {
@@ -52,13 +51,13 @@ impl NodeStorage {
     }
 
     pub(crate) fn lose_engine(&self) {
-        *lock(&self.engine) = Arc::default();
+        *self.engine.lock() = Arc::default();
     }
 }
 
 impl Storage for NodeStorage {
     fn open_disk(&self, dir: &Path) -> io::Result<Arc<dyn Disk>> {
-        let mut disks = lock(&self.disks);
+        let mut disks = self.disks.lock();
         Ok(Arc::new(disks.entry(dir.to_owned()).or_default().clone()))
     }
 
@@ -76,6 +75,6 @@ impl Storage for NodeStorage {
         _: EngineKind,
         _: &EngineOptions,
     ) -> stator_storage::Result<Opened> {
-        Ok(Opened::complete(lock(&self.engine).clone()))
+        Ok(Opened::complete(self.engine.lock().clone()))
     }
 }

@@ -1,11 +1,11 @@
 use std::pin::pin;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::task::{Context, Poll, Waker};
 
 use stator_consensus::{Member, ReplicaId};
 use stator_model::Error;
 use stator_model::schema::{KeyAttribute, KeySchema, KeyType, StreamView};
+use stator_model::sync::Mutex;
 
 use super::*;
 use crate::settings::SettingsRecord;
@@ -32,7 +32,7 @@ impl FaultyCluster {
         if id == self.broken {
             return Err(Error::internal("a test"));
         }
-        into.lock().expect("no panic").insert(id);
+        into.lock().insert(id);
         Ok(())
     }
 
@@ -82,7 +82,7 @@ impl Records for &FaultyCluster {
     async fn free_name(&self, table: &TableRecord) -> Result<()> {
         let may_be_read = self.away.is_some() && !self.outlasted.load(Ordering::Relaxed);
         assert!(!may_be_read, "an unresponsive node may still lead the old table");
-        let is_noted = self.noted.lock().expect("no panic").contains(&table.id);
+        let is_noted = self.noted.lock().contains(&table.id);
         assert_eq!(is_noted, self.away.is_some(), "only replicas that are left need a record");
         self.write(table.id, &self.freed)
     }
@@ -176,7 +176,7 @@ fn a_stuck_table_does_not_block_others() {
         ..FaultyCluster::default()
     };
     let set = |ids: &[u32]| ids.iter().copied().collect::<BTreeSet<u32>>();
-    let done = |ids: &Mutex<BTreeSet<u32>>| ids.lock().expect("no panic").clone();
+    let done = |ids: &Mutex<BTreeSet<u32>>| ids.lock().clone();
     let mut pass = pin!(reconcile(&cluster));
     let mut poll = || pass.as_mut().poll(&mut Context::from_waker(Waker::noop()));
     let finished = (0..100).find_map(|_| match poll() {
@@ -230,8 +230,8 @@ fn a_deletion_does_not_wait_for_a_removed_node() {
     };
     let finished = pin!(reconcile(&cluster)).poll(&mut Context::from_waker(Waker::noop()));
     assert!(finished.is_ready());
-    assert_eq!(*cluster.freed.lock().expect("no panic"), BTreeSet::from([1]));
-    assert_eq!(*cluster.forgotten.lock().expect("no panic"), BTreeSet::from([2]));
+    assert_eq!(*cluster.freed.lock(), BTreeSet::from([1]));
+    assert_eq!(*cluster.forgotten.lock(), BTreeSet::from([2]));
 }
 
 #[test]
@@ -239,8 +239,8 @@ fn a_deletion_that_all_nodes_confirm_takes_one_write() {
     let tables = vec![table(1, TableStatus::Deleting)];
     let cluster = FaultyCluster { tables, asked: AtomicUsize::new(6), ..FaultyCluster::default() };
     assert!(pin!(reconcile(&cluster)).poll(&mut Context::from_waker(Waker::noop())).is_ready());
-    assert_eq!(*cluster.freed.lock().expect("no panic"), BTreeSet::from([1]));
-    assert!(cluster.noted.lock().expect("no panic").is_empty());
+    assert_eq!(*cluster.freed.lock(), BTreeSet::from([1]));
+    assert!(cluster.noted.lock().is_empty());
 }
 
 #[test]
@@ -259,5 +259,5 @@ fn settings_are_in_force_once_every_partition_has_them() {
     };
     let finished = pin!(reconcile(&cluster)).poll(&mut Context::from_waker(Waker::noop()));
     assert_eq!(finished, Poll::Ready(Ok(false)), "one of them is not done");
-    assert_eq!(*cluster.activated.lock().expect("no panic"), BTreeSet::from([6, 8]));
+    assert_eq!(*cluster.activated.lock(), BTreeSet::from([6, 8]));
 }

@@ -1,13 +1,13 @@
 //! The client with a scripted transport, and a clock that only advances when all tasks wait.
 
 use std::collections::VecDeque;
-use std::sync::Mutex;
 
 use futures::TryStreamExt as _;
 use futures::future::{BoxFuture, FutureExt as _, pending};
 use stator_model::api::*;
 use stator_model::error::Retry;
 use stator_model::schema::{KeyAttribute, KeySchema, KeyType, TableDescription};
+use stator_model::sync::Mutex;
 use stator_model::{AttributeValue, EncodedItem, Error as ModelError, Item};
 
 use super::*;
@@ -41,11 +41,11 @@ impl Script {
     }
 
     pub(crate) fn requests(&self) -> Vec<Request> {
-        self.calls.lock().unwrap().iter().map(|(request, _)| request.clone()).collect()
+        self.calls.lock().iter().map(|(request, _)| request.clone()).collect()
     }
 
     fn options(&self) -> Vec<CallOptions> {
-        self.calls.lock().unwrap().iter().map(|(_, options)| options.clone()).collect()
+        self.calls.lock().iter().map(|(_, options)| options.clone()).collect()
     }
 }
 
@@ -55,8 +55,8 @@ impl Transport for Script {
         request: &'a Request,
         options: CallOptions,
     ) -> BoxFuture<'a, stator_model::Result<Answer>> {
-        self.calls.lock().unwrap().push((request.clone(), options));
-        let step = self.steps.lock().unwrap().pop_front().expect("the script has no more steps");
+        self.calls.lock().push((request.clone(), options));
+        let step = self.steps.lock().pop_front().expect("the script has no more steps");
         match step {
             Step::Answer(answer) => async move { Ok(answer) }.boxed(),
             Step::Fail(error) => async move { Err(error) }.boxed(),
@@ -371,7 +371,7 @@ impl Transport for Slow {
         _: &'a Request,
         options: CallOptions,
     ) -> BoxFuture<'a, stator_model::Result<Answer>> {
-        *self.0.lock().unwrap() += 1;
+        *self.0.lock() += 1;
         let late = options.deadline <= Instant::now().into_std();
         async move {
             let text = if late { "late" } else { "node 2 does not lead" };

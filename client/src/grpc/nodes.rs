@@ -4,11 +4,12 @@ mod channels;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
 use stator_model::backoff::Backoff;
 use stator_model::error::{Error, Result};
+use stator_model::sync::Mutex;
 use stator_proto::access::Access;
 use stator_proto::lane::caller::Lane;
 use tokio::time::{Instant, timeout};
@@ -87,7 +88,7 @@ impl Nodes {
     }
 
     fn discovered(&self) -> MutexGuard<'_, BTreeMap<String, Arc<Node>>> {
-        self.discovered.lock().unwrap_or_else(PoisonError::into_inner)
+        self.discovered.lock()
     }
 
     /// Returns the node with this endpoint. `None` if the endpoint is invalid.
@@ -260,18 +261,18 @@ impl Node {
     }
 
     fn lock_lane(&self, turn: usize) -> MutexGuard<'_, LaneSlot> {
-        self.lanes[turn].lock().unwrap_or_else(PoisonError::into_inner)
+        self.lanes[turn].lock()
     }
 
     /// Records that the node answered.
     pub(super) fn report_success(&self) {
-        *self.health.lock().unwrap_or_else(PoisonError::into_inner) = Health::default();
+        *self.health.lock() = Health::default();
     }
 
     /// Records that the node was unreachable or did not answer. It is avoided for a second, and
     /// after each further failure for twice as long.
     pub(super) fn report_failure(&self) {
-        let mut health = self.health.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut health = self.health.lock();
         // Ignore failures while the node is already avoided, so that concurrent calls count one
         // outage only once.
         if health.avoided_until.is_some_and(|until| Instant::now() < until) {
@@ -284,7 +285,7 @@ impl Node {
     }
 
     fn is_avoided(&self, now: Instant) -> bool {
-        let health = self.health.lock().unwrap_or_else(PoisonError::into_inner);
+        let health = self.health.lock();
         health.avoided_until.is_some_and(|until| now < until)
     }
 }

@@ -1,8 +1,8 @@
 //! A cache of routes, which say which node leads which partition.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
 use stator_model::Request;
@@ -12,6 +12,7 @@ use stator_model::error::{Error, ErrorKind, Result};
 use stator_model::expr::{KeyCondition, Substitutions};
 use stator_model::key::{HASH_NAME, Key, hash64, partition_prefix};
 use stator_model::schema::KeySchema;
+use stator_model::sync::RwLock;
 use stator_proto::v1::{DescribeRoutesResponse, RouteHint};
 use tokio::time::Instant;
 
@@ -118,7 +119,7 @@ impl RouteCache {
 
     /// The endpoints in the routes of all tables.
     pub(super) fn endpoints(&self) -> BTreeSet<String> {
-        let tables = self.tables.read().unwrap_or_else(PoisonError::into_inner);
+        let tables = self.tables.read();
         let routes = tables.values().filter_map(|entry| entry.routes.as_ref());
         let endpoints: BTreeSet<&String> = routes.flat_map(|routes| &routes.endpoints).collect();
         endpoints.into_iter().cloned().collect()
@@ -143,7 +144,7 @@ impl RouteCache {
 
     /// Removes the routes of a table.
     pub(super) fn forget(&self, table_name: &str) {
-        self.tables.write().unwrap_or_else(PoisonError::into_inner).remove(table_name);
+        self.tables.write().remove(table_name);
     }
 
     /// Updates the leader of a partition. Returns false if the hint does not fit the known routes.
@@ -193,7 +194,7 @@ impl RouteCache {
     /// Records that the refresh of a table's routes has ended, so that another can start after
     /// `REFRESH_PAUSE`.
     pub(super) fn end_refresh(&self, table_name: &str) {
-        let mut tables = self.tables.write().unwrap_or_else(PoisonError::into_inner);
+        let mut tables = self.tables.write();
         if let Some(entry) = tables.get_mut(table_name) {
             entry.refreshing = false;
             entry.refreshed = Some(Instant::now());
@@ -201,12 +202,12 @@ impl RouteCache {
     }
 
     fn routes(&self, table_name: &str) -> Option<Arc<TableRoutes>> {
-        let tables = self.tables.read().unwrap_or_else(PoisonError::into_inner);
+        let tables = self.tables.read();
         tables.get(table_name)?.routes.clone()
     }
 
     fn change<T>(&self, table_name: &str, change: impl FnOnce(&mut TableEntry) -> T) -> T {
-        let mut tables = self.tables.write().unwrap_or_else(PoisonError::into_inner);
+        let mut tables = self.tables.write();
         change(tables.entry(table_name.to_owned()).or_default())
     }
 
@@ -218,7 +219,7 @@ impl RouteCache {
         hash: u64,
         change: impl FnOnce((u32, u64), &mut Partition) -> bool,
     ) -> bool {
-        let mut tables = self.tables.write().unwrap_or_else(PoisonError::into_inner);
+        let mut tables = self.tables.write();
         let routes = tables.get_mut(table_name).and_then(|entry| entry.routes.as_mut());
         let Some(routes) = routes.map(Arc::make_mut) else { return false };
         let table = (routes.table_id, routes.generation);

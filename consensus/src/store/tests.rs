@@ -1,5 +1,6 @@
 use std::ops::Range;
-use std::sync::Mutex;
+
+use stator_model::sync::Mutex;
 
 use super::*;
 use crate::read_back::LogReader;
@@ -19,11 +20,11 @@ impl LogReader for Disk {
         range: Range<u64>,
         _bytes_max: u64,
     ) -> stator_storage::Result<Vec<LogEntry>> {
-        self.reads.lock().expect("lock").push(range.clone());
-        if let Some(error) = self.next_error.lock().expect("lock").take() {
+        self.reads.lock().push(range.clone());
+        if let Some(error) = self.next_error.lock().take() {
             return Err(error);
         }
-        let entries = self.entries.lock().expect("lock");
+        let entries = self.entries.lock();
         Ok(entries.iter().filter(|entry| range.contains(&entry.index)).cloned().collect())
     }
 }
@@ -47,7 +48,7 @@ fn store() -> (Store, Arc<Disk>) {
 }
 
 fn sync(disk: &Disk, entries: &[Entry]) {
-    disk.entries.lock().expect("lock").extend(entries.iter().map(to_log));
+    disk.entries.lock().extend(entries.iter().map(to_log));
 }
 
 fn indexes(entries: &[Entry]) -> Vec<u64> {
@@ -142,7 +143,7 @@ fn a_failed_read_is_retried_and_damage_is_not() {
     let disk = Arc::new(Disk::default());
     let reader = LimitedLogReader::new(disk.clone());
     let [store] = lagging(&reader, &disk);
-    let fail = |error| *disk.next_error.lock().expect("lock") = Some(error);
+    let fail = |error| *disk.next_error.lock() = Some(error);
     reader.begin_turn(1, 150);
     fail(stator_storage::Error::io("reading", &std::io::Error::other("a temporary error")));
     assert_eq!(for_follower(&store, 11), None);
@@ -166,7 +167,7 @@ fn a_ready_reads_nothing_back() {
     );
     store.set_listing(true);
     assert_eq!(all(&store, 11, 14, 100), [11, 12, 13]);
-    assert!(disk.reads.lock().expect("lock").is_empty());
+    assert!(disk.reads.lock().is_empty());
     store.set_listing(false);
     sync(&disk, &[entry(11, 5, 1), entry(12, 5, 1), entry(13, 6, 1)]);
     assert_eq!(store.committed(11, 14, u64::MAX).expect("the entries exist").0.len(), 3);

@@ -3,9 +3,10 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use stator_consensus::{GroupId, LogReader, Recovered};
+use stator_model::sync::Mutex;
 use stator_storage::Result;
 use stator_storage::log::{HardState, LogEntry, Mark, Record};
 
@@ -79,7 +80,7 @@ pub(crate) struct Disk(Arc<Mutex<Inner>>);
 
 impl Disk {
     fn with<R>(&self, act: impl FnOnce(&mut Inner) -> R) -> R {
-        act(&mut self.0.lock().unwrap_or_else(|poisoned| poisoned.into_inner()))
+        act(&mut self.0.lock())
     }
 
     pub(crate) fn stage(&self, turn: u64, mut records: Vec<Record>) {

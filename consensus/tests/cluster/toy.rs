@@ -1,10 +1,11 @@
 //! A state machine of registers. Keys and values are numbers.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, MutexGuard};
 
 use bytes::Bytes;
 use stator_consensus::{Configuration, ReplicaView};
+use stator_model::sync::Mutex;
 use stator_storage::machine::{Committed, Draft, Evaluated, Evaluator};
 use stator_storage::{Error, Result};
 
@@ -82,7 +83,7 @@ pub(crate) struct Engine {
 pub(crate) type SharedEngine = Arc<Mutex<Engine>>;
 
 pub(crate) fn open(engine: &SharedEngine) -> MutexGuard<'_, Engine> {
-    engine.lock().expect("the lock is not poisoned")
+    engine.lock()
 }
 
 impl Engine {

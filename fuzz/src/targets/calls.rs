@@ -7,13 +7,14 @@
 
 use std::cell::{Cell, RefCell};
 use std::panic::PanicHookInfo;
-use std::sync::{Mutex, Once, PoisonError};
+use std::sync::Once;
 use std::thread::LocalKey;
 use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes};
 use futures::{Stream, StreamExt as _};
 use prost::Message;
+use stator_model::sync::Mutex;
 use stator_server::{FuzzService, Node};
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpStream;
@@ -249,7 +250,7 @@ pub(super) fn run_input<T: Send>(
 static SERIES: Mutex<Vec<u8>> = Mutex::new(Vec::new());
 
 fn series() -> std::sync::MutexGuard<'static, Vec<u8>> {
-    SERIES.lock().unwrap_or_else(PoisonError::into_inner)
+    SERIES.lock()
 }
 
 fn begin_series() {

@@ -5,8 +5,8 @@
 
 use std::future::{Ready, ready};
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -14,6 +14,7 @@ use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioIo;
 use stator_machine::net::TcpStream;
 use stator_machine::socket::{Dialer, Socket};
+use stator_model::sync::Mutex;
 use tokio::time::timeout;
 use tonic::codegen::Service;
 use tonic::codegen::http::Uri;
@@ -54,7 +55,7 @@ impl Channel {
     #[doc(hidden)]
     #[must_use]
     pub fn has_ended(&self) -> bool {
-        self.latest.connection.lock().unwrap_or_else(PoisonError::into_inner).needs_reconnect()
+        self.latest.connection.lock().needs_reconnect()
     }
 }
 

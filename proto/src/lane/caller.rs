@@ -9,13 +9,14 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
 use bytes::BytesMut;
 use stator_machine::net::TcpStream;
 use stator_machine::socket::{Dialer, ReadHalf, Socket, WriteHalf};
 use stator_model::Request;
+use stator_model::sync::Mutex;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::{Notify, oneshot};
 use tokio::task::yield_now;
@@ -106,7 +107,7 @@ struct LaneState {
 
 impl Shared {
     fn lock(&self) -> MutexGuard<'_, LaneState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// Adds a call and returns its number. `put` encodes the call with that number, or returns

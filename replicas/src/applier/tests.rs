@@ -1,11 +1,11 @@
 //! The engine fails while the apply thread uses it.
 
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use stator_consensus::InstallJob;
+use stator_model::sync::Mutex;
 use stator_storage::disk::{CrashDisk, Fault, FaultOp};
 use stator_storage::engine::memory::MemoryEngine;
 use stator_storage::engine::{Batch, Damage};
@@ -63,9 +63,9 @@ struct Fickle {
 
 impl Script for Fickle {
     fn write(&self, memory: &MemoryEngine, batch: &Batch) -> Result<()> {
-        let each = self.each.lock().expect("no panic").clone();
+        let each = self.each.lock().clone();
         let reopened = self.reopened.load(Ordering::SeqCst);
-        self.sizes.lock().expect("no panic").push(batch.changes.len());
+        self.sizes.lock().push(batch.changes.len());
         let fails = each.get(reopened).or(each.last()).copied();
         if Some(self.written.fetch_add(1, Ordering::SeqCst) + 1) == fails {
             if reopened + 1 < each.len() {
@@ -74,14 +74,14 @@ impl Script for Fickle {
             memory.crash(memory.unflushed() as u64);
             return Err(injected_error());
         }
-        let fails = self.next.lock().expect("no panic").take();
+        let fails = self.next.lock().take();
         match fails {
             None | Some(Fails::After) => memory.write(batch)?,
             Some(Fails::Before) => {}
             Some(Fails::Late) => std::thread::sleep(ENGINE_PATIENCE),
         }
         if self.reopened.load(Ordering::SeqCst) > 0
-            && let Some(then) = self.then.lock().expect("no panic").take()
+            && let Some(then) = self.then.lock().take()
         {
             then();
         }
@@ -108,7 +108,7 @@ impl Script for Fickle {
     }
 
     fn find_damage(&self) -> Option<Damage> {
-        self.damage.lock().expect("no panic").clone()
+        self.damage.lock().clone()
     }
 }
 
@@ -170,7 +170,7 @@ impl Fixture {
         let reported = ends.clone();
         let replicas = Arc::new(Replicas::default());
         let views = Arc::new(Views::default());
-        let fatal: Fatal = Arc::new(move |why| reported.lock().expect("no panic").push(why));
+        let fatal: Fatal = Arc::new(move |why| reported.lock().push(why));
         let damage =
             Inspector::new(engine.clone(), replicas.clone(), room.clone(), fatal.clone(), None);
         let links = ApplyLinks {
@@ -195,7 +195,7 @@ impl Fixture {
     }
 
     fn fail_next(&self, fails: Fails) {
-        *self.engine.script.next.lock().expect("no panic") = Some(fails);
+        *self.engine.script.next.lock() = Some(fails);
     }
 
     fn reopened(&self) -> usize {
@@ -204,10 +204,10 @@ impl Fixture {
 
     /// Waits until the node is stopped, then ends the thread. Returns the reason.
     fn end(self) -> String {
-        eventually("it should give up", || !self.ends.lock().expect("no panic").is_empty());
+        eventually("it should give up", || !self.ends.lock().is_empty());
         self.mailbox.0.close();
         self.thread.join().expect("the thread should not panic");
-        self.ends.lock().expect("no panic").remove(0)
+        self.ends.lock().remove(0)
     }
 
     fn apply(&self, index: u64) {
@@ -355,7 +355,7 @@ fn jobs_share_a_batch_and_survive_its_failure() {
         }),
     );
     assert_eq!([GROUP, other].map(applied), [14; 2]);
-    let sizes = fixture.engine.script.sizes.lock().expect("no panic").clone();
+    let sizes = fixture.engine.script.sizes.lock().clone();
     assert_eq!(sizes[sizes.len() - 2..], [2, 1]);
     fixture.mailbox.0.close();
     fixture.thread.join().expect("the thread should not panic");
@@ -371,7 +371,7 @@ fn a_stopping_applier_does_not_wait_for_a_failed_engine() {
     fixture.mailbox.0.close();
     eventually("it ends", || fixture.thread.is_finished());
     fixture.thread.join().expect("the thread should not panic");
-    assert_eq!(*fixture.ends.lock().expect("no panic"), [""; 0]);
+    assert_eq!(*fixture.ends.lock(), [""; 0]);
 }
 
 /// A reported flush failure must reopen the engine even if no more entries arrive, as happens when
@@ -443,7 +443,7 @@ fn a_failed_batch_is_applied_exactly_once() {
         fixture.apply(13);
         fixture.await_applied(13);
         assert_eq!(fixture.reopened(), 1);
-        assert_eq!(*fixture.ends.lock().expect("no panic"), [""; 0]);
+        assert_eq!(*fixture.ends.lock(), [""; 0]);
         fixture.mailbox.0.close();
         fixture.thread.join().expect("the thread should not panic");
     }
@@ -461,7 +461,7 @@ fn a_log_that_is_reset_to_a_snapshot_in_the_midst_of_a_replay_is_no_fault() {
     let log = fixture.log.clone();
     let mark = Mark { index: 30, term: TERM };
     let reset = move || append(&log, &[Record::Reset { group: GROUP, mark }]);
-    *fixture.engine.script.then.lock().expect("no panic") = Some(Box::new(reset));
+    *fixture.engine.script.then.lock() = Some(Box::new(reset));
     fixture.engine.memory.fail_next_write(injected_error(), 10);
     fixture.apply(21);
     eventually("it is reset", || fixture.log.mark(GROUP) == Some(mark));

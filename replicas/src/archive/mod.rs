@@ -12,19 +12,20 @@ mod restore;
 mod upload;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use stator_backup::{Error, Store};
 use stator_consensus::GroupId;
 use stator_model::backoff::Backoff;
+use stator_model::sync::Mutex;
 use stator_storage::pacer::Pacer;
 use stator_storage::partition::{ArchiveStep, PartitionOutcome, PartitionRequest, Settings};
 use tokio::sync::{Notify, Semaphore};
 
+use crate::Replica;
 use crate::supervisor::{Duty, LedPartitions, Supervisor, TaskName, Tasks};
 use crate::upkeep::Upkeep;
-use crate::{Replica, lock};
 
 /// One task restores a partition, and then uploads it.
 const TASK: TaskName<'_> = ("archive", "");
@@ -117,7 +118,7 @@ impl Archives {
 
     /// Makes a partition upload a moment as soon as it can.
     pub fn want(&self, group: GroupId, moment_ms: u64) {
-        let mut wanted = lock(&self.wanted);
+        let mut wanted = self.wanted.lock();
         let known = wanted.entry(group).or_default();
         *known = moment_ms.max(*known);
         self.wake();
@@ -125,7 +126,7 @@ impl Archives {
 
     /// The last moment that somebody has wanted of a partition that this node leads, or 0.
     pub fn wanted_ms(&self, group: GroupId) -> u64 {
-        lock(&self.wanted).get(&group).copied().unwrap_or(0)
+        self.wanted.lock().get(&group).copied().unwrap_or(0)
     }
 
     /// Wakes the waiting uploads, because the settings of a partition have changed.
@@ -135,7 +136,7 @@ impl Archives {
 
     /// Why a partition that this node leads makes no progress.
     pub fn problem(&self, group: GroupId) -> Option<String> {
-        lock(&self.problems).get(&group).cloned()
+        self.problems.lock().get(&group).cloned()
     }
 
     /// Adds the tasks that upload and restore partitions.
@@ -168,11 +169,11 @@ impl Duty for ArchiveDuty {
 
     fn after_poll(&self, led: &LedPartitions) {
         let (archives, node) = (&self.archives, &self.upkeep.node);
-        lock(&archives.wanted).retain(|group, _| led.contains_key(group));
+        archives.wanted.lock().retain(|group, _| led.contains_key(group));
         let works = |group: &GroupId| led.get(group).is_some_and(|it| it.runs(TASK));
-        lock(&archives.problems).retain(|group, _| works(group));
-        lock(&archives.latest).retain(|group, _| works(group));
-        let oldest_ms = lock(&archives.latest).values().copied().min().unwrap_or(u64::MAX);
+        archives.problems.lock().retain(|group, _| works(group));
+        archives.latest.lock().retain(|group, _| works(group));
+        let oldest_ms = archives.latest.lock().values().copied().min().unwrap_or(u64::MAX);
         let age = Duration::from_millis(node.runtime.clock.wall_ms().saturating_sub(oldest_ms));
         node.recorder.archive(ArchiveEvent::Age(age));
     }
@@ -219,7 +220,7 @@ impl Leader {
             };
             if let Failure::Store(error) = failure {
                 self.upkeep.node.recorder.archive(ArchiveEvent::StoreFailed);
-                if lock(&self.archives.problems).insert(group, error.to_string()).is_none() {
+                if self.archives.problems.lock().insert(group, error.to_string()).is_none() {
                     let table = &self.replica.spec.table_name;
                     tracing::warn!(table, group = group.0, %error, "the backup store fails: will retry");
                 }
@@ -243,6 +244,6 @@ impl Leader {
 
     /// Records that the store has worked.
     fn succeeded(&self) {
-        lock(&self.archives.problems).remove(&self.replica.spec.group);
+        self.archives.problems.lock().remove(&self.replica.spec.group);
     }
 }

@@ -8,7 +8,6 @@
 //! - Rates and thresholds count bytes before compression, because the work of an upload and of a
 //!   restore depends on those.
 
-use std::sync::Mutex;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -16,6 +15,7 @@ use stator_backup::names::{self, Name};
 use stator_backup::run::Encoded;
 use stator_backup::{Base, Chunk, Error, History, Mark, Object, document};
 use stator_model::backoff::Backoff;
+use stator_model::sync::Mutex;
 use stator_storage::engine::{KeyRange, Reader};
 use stator_storage::mutation::{Mutation, planted};
 use stator_storage::pacer::Pacer;
@@ -24,8 +24,8 @@ use stator_storage::partition::{ArchiveStep, ChangeLog, Closed, PartitionOutcome
 
 use super::reading::{self, NextChanges};
 use super::{ArchiveEvent, Failure, Leader, PAUSE_MIN, POLL_INTERVAL};
+use crate::bulk;
 use crate::runtime::{Instant, until};
-use crate::{bulk, lock};
 
 /// A run of changes counts as this share of `rebase_bytes` at least, because each one costs a
 /// restore a request.
@@ -78,7 +78,7 @@ impl Uploader {
         }
         let has_work = archives.has_work.notified();
         let (options, group) = (archives.options, leader.replica.spec.group);
-        lock(&archives.latest).insert(group, archive.latest_ms());
+        archives.latest.lock().insert(group, archive.latest_ms());
         let log_bytes = leader.log_bytes();
         self.new_bytes += log_bytes.saturating_sub(self.log_bytes);
         self.log_bytes = log_bytes;
@@ -265,7 +265,7 @@ impl Leader {
         let runtime = &self.upkeep.node.runtime;
         let now = Duration::from_nanos(runtime.clock.monotonic_ns());
         let wait = {
-            let mut pacer = lock(pacer);
+            let mut pacer = pacer.lock();
             pacer.limit_pause(wait_max, now);
             pacer.reserve(bytes as u64, self.archives.options.copy_rate, now)
         };

@@ -7,11 +7,12 @@
 //! ```
 //! The margin is `min-free`, within bounds. It also covers the objects in flight.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex};
+
+use stator_model::sync::Mutex;
 
 use super::DiskSpace;
-use crate::lock;
 
 const MARGIN_BYTES: (u64, u64) = (16 << 20, 256 << 20);
 const SMALL_OBJECT_BYTES: u64 = 64 << 10;
@@ -74,13 +75,13 @@ impl DiskSpace {
     /// Why the object is refused.
     pub fn admit_object(&self, bytes: u64) -> Result<(), String> {
         self.check_backup_space(bytes).inspect_err(|why| {
-            *lock(&self.extras.refusal) = Some((self.clock.monotonic_ns(), why.clone()));
+            *self.extras.refusal.lock() = Some((self.clock.monotonic_ns(), why.clone()));
         })
     }
 
     /// Why an object was refused in the last seconds.
     pub fn object_refusal(&self) -> Option<String> {
-        let (at_ns, why) = lock(&self.extras.refusal).clone()?;
+        let (at_ns, why) = self.extras.refusal.lock().clone()?;
         (self.clock.monotonic_ns().saturating_sub(at_ns) < REFUSAL_LIFE_NS).then_some(why)
     }
 

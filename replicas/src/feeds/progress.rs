@@ -2,16 +2,17 @@
 //! other regions.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, Mutex};
 
 use stator_consensus::GroupId;
+use stator_model::sync::Mutex;
 use stator_storage::item::Region;
 use stator_storage::partition::{OtherRegion, TableIndex};
 
+use crate::Replicas;
 use crate::supervisor::Rechecks;
-use crate::{Replicas, lock};
 
 /// The state of a node's feeds.
 #[derive(Default)]
@@ -86,7 +87,7 @@ impl FeedProgress {
     }
 
     fn progress_of(&self, group: GroupId, to: Receiver, epoch: u64) -> FeedStatus {
-        let feeds = lock(&self.progress);
+        let feeds = self.progress.lock();
         let of_epoch = |status: &&FeedStatus| status.epoch == epoch;
         let Some(targets) = feeds.get(&(group, to)) else { return FeedStatus::default() };
         if targets.is_empty() || !targets.values().all(|status| of_epoch(&status)) {
@@ -106,7 +107,7 @@ impl FeedProgress {
     /// Returns the age of the oldest change that each receiver of a partition lacks, in
     /// milliseconds.
     pub fn lags_of(&self, group: GroupId, now_ms: u64) -> Vec<(Receiver, u64)> {
-        let feeds = lock(&self.progress);
+        let feeds = self.progress.lock();
         let of_group = feeds.range((group, Receiver::Region(Region::default()))..);
         let of_group = of_group.take_while(|((of, _), _)| *of == group);
         let lag = |((_, to), targets): (&(GroupId, Receiver), &BTreeMap<u64, FeedStatus>)| {
@@ -132,7 +133,7 @@ impl FeedProgress {
 
     /// Pauses writes to a partition whose indexes lag, or resumes them.
     pub(crate) fn set_write_paused(&self, group: GroupId, is_write_paused: bool) {
-        let mut paused_writes = lock(&self.paused_writes);
+        let mut paused_writes = self.paused_writes.lock();
         if is_write_paused {
             paused_writes.insert(group)
         } else {
@@ -149,7 +150,7 @@ impl FeedProgress {
     /// Resumes writes to each paused partition for which `is_still` returns false.
     pub(crate) fn retain_paused_writes(&self, is_still: impl Fn(GroupId) -> bool) {
         if self.has_paused_writes() {
-            let mut paused_writes = lock(&self.paused_writes);
+            let mut paused_writes = self.paused_writes.lock();
             paused_writes.retain(|group| is_still(*group));
             self.paused_writes_count.store(paused_writes.len(), Relaxed);
         }
@@ -157,12 +158,12 @@ impl FeedProgress {
 
     /// Whether a partition refuses writes because its indexes lag.
     pub fn is_write_paused(&self, group: GroupId) -> bool {
-        self.has_paused_writes() && lock(&self.paused_writes).contains(&group)
+        self.has_paused_writes() && self.paused_writes.lock().contains(&group)
     }
 
     /// The replication state of a partition, if this node leads it.
     pub fn replication_state(&self, group: GroupId) -> ReplicationState {
-        lock(&self.states).get(&group).copied().unwrap_or_default()
+        self.states.lock().get(&group).copied().unwrap_or_default()
     }
 }
 
@@ -180,7 +181,7 @@ mod tests {
         let status =
             |next_entry| FeedStatus { epoch: 7, next_entry, heard_until: 3, ..Default::default() };
         let feeds = |targets: BTreeMap<_, _>| {
-            lock(&all.progress).insert((GroupId(1), Receiver::Region(eu)), targets);
+            all.progress.lock().insert((GroupId(1), Receiver::Region(eu)), targets);
         };
         feeds([(4, status(9)), (5, status(12))].into());
         assert_eq!(progress(), status(9));

@@ -36,7 +36,6 @@ use self::shared::Shared;
 pub(crate) use self::tasks::FeedDuty;
 use self::tasks::FeedSpec;
 use super::{FeedProgress, FeedTransport, Target};
-use crate::lock;
 use crate::runtime::until;
 use crate::{Replica, Resources};
 
@@ -94,7 +93,7 @@ impl Feeder {
         let targets = self.transport.targets(&self.replica.spec, &self.to.follower).await?;
         let name = (self.replica.spec.group, self.to.name.clone());
         {
-            let mut feeds = lock(&self.feeds.progress);
+            let mut feeds = self.feeds.progress.lock();
             let feed = feeds.entry(name).or_default();
             // Reset each target's status, but keep reporting the previous lag until the target
             // answers.

@@ -7,7 +7,6 @@ use tokio::sync::Notify;
 
 use super::FeedProgress;
 use super::progress::Receiver;
-use crate::lock;
 use crate::{Clock, Replica};
 
 /// A feed has a backlog if its oldest undelivered change is older than this.
@@ -64,7 +63,7 @@ impl FeedProgress {
         let name = (replica.spec.group, Receiver::Index(index.to_owned()));
         loop {
             let advanced = signals.advanced.notified();
-            match lock(&self.progress).get(&name).filter(|targets| !targets.is_empty()) {
+            match self.progress.lock().get(&name).filter(|targets| !targets.is_empty()) {
                 // This node has just become the leader.
                 None => self.reconfigure(replica.spec.group),
                 Some(targets) if targets.values().all(|it| it.delivered >= applied) => return true,

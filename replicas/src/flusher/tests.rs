@@ -30,7 +30,7 @@ struct Flushes {
 
 impl Script for Flushes {
     fn flush(&self, memory: &MemoryEngine) -> Result<()> {
-        if *self.fail.lock().expect("no panic") {
+        if *self.fail.lock() {
             return Err(Error::Engine("injected failure".into()));
         }
         memory.flush()
@@ -132,7 +132,7 @@ impl Fixture {
     }
 
     fn fail(&self, fails: bool) {
-        *self.engine.script.fail.lock().expect("no panic") = fails;
+        *self.engine.script.fail.lock() = fails;
     }
 }
 

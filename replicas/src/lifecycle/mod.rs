@@ -58,7 +58,7 @@ pub struct Lifecycle {
     /// Held while the data of a removed replica is deleted.
     deletion_lock: Arc<Mutex<()>>,
     /// The groups whose removed replica still has data.
-    deleting: Arc<std::sync::Mutex<BTreeSet<GroupId>>>,
+    deleting: Arc<stator_model::sync::Mutex<BTreeSet<GroupId>>>,
 }
 
 impl Lifecycle {

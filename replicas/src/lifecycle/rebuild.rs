@@ -25,11 +25,12 @@ pub mod sources;
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
+use std::sync::MutexGuard;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use stator_consensus::{GroupId, Recovered};
+use stator_model::sync::Mutex;
 use stator_storage::log::GroupRecovery;
 
 use super::Lifecycle;
@@ -66,7 +67,7 @@ impl Rebuild {
     }
 
     fn lost(&self) -> MutexGuard<'_, BTreeMap<GroupId, GroupRecovery>> {
-        self.lost.lock().unwrap_or_else(PoisonError::into_inner)
+        self.lost.lock()
     }
 }
 

@@ -1,6 +1,4 @@
 //! Removes replicas, and deletes their data in the background.
-
-use std::sync::PoisonError;
 use std::time::Duration;
 
 use stator_consensus::{Event, GroupId};
@@ -93,7 +91,7 @@ impl Lifecycle {
 
     /// Whether the data of the group's removed replica is still being deleted.
     pub(super) fn is_deleting(&self, group: GroupId) -> bool {
-        self.deleting.lock().unwrap_or_else(PoisonError::into_inner).contains(&group)
+        self.deleting.lock().contains(&group)
     }
 
     fn begin_removal(&self, ReplicaName { group, added_at }: ReplicaName) -> Removal {
@@ -124,7 +122,7 @@ impl Lifecycle {
         let (group, mut left) = (deletion.group(), vec![deletion]);
         let (node, applier) = (self.node.clone(), self.applier.clone());
         let (lock, groups) = (self.deletion_lock.clone(), self.deleting.clone());
-        groups.lock().unwrap_or_else(PoisonError::into_inner).insert(group);
+        groups.lock().insert(group);
         let deleting = async move {
             let _guard = FatalOnPanic(node.fatal.clone());
             let mut guard = lock.lock().await;
@@ -149,7 +147,7 @@ impl Lifecycle {
                     }
                 }
             }
-            groups.lock().unwrap_or_else(PoisonError::into_inner).remove(&group);
+            groups.lock().remove(&group);
         };
         // If the node stops, the next start continues the deletion.
         self.node.runtime.executor.spawn(Box::pin(deleting));

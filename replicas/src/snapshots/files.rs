@@ -12,11 +12,12 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use stator_consensus::GroupId;
+use stator_model::sync::Mutex;
 use stator_storage::disk::{Disk, DiskFile};
 use stator_storage::partition::{PartitionSpec, SnapshotHeader};
 
@@ -116,10 +117,6 @@ impl SnapshotFiles {
         Ok(Self { disk, has_room, clock, held: Mutex::new(held) })
     }
 
-    fn held(&self) -> MutexGuard<'_, BTreeMap<Name, Held>> {
-        self.held.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Deletes the files of groups that have no replica here.
     pub fn retain(&self, is_here: impl Fn(GroupId) -> bool) {
         self.discard_if(|name, _| !is_here(name.group));
@@ -151,7 +148,7 @@ impl SnapshotFiles {
     }
 
     fn discard_if(&self, is_over: impl Fn(&Name, &Held) -> bool) {
-        let mut held = self.held();
+        let mut held = self.held.lock();
         let over: Vec<Name> =
             held.iter().filter(|(name, held)| is_over(name, held)).map(|(name, _)| *name).collect();
         for name in over {
@@ -161,7 +158,7 @@ impl SnapshotFiles {
 
     /// Deletes a file.
     pub fn discard(&self, name: Name) {
-        self.discard_held(&mut self.held(), name);
+        self.discard_held(&mut self.held.lock(), name);
     }
 
     fn discard_held(&self, held: &mut BTreeMap<Name, Held>, name: Name) {
@@ -179,7 +176,7 @@ impl SnapshotFiles {
     /// How many files there are.
     #[cfg(test)]
     pub fn count(&self) -> usize {
-        self.held().len()
+        self.held.lock().len()
     }
 
     /// Starts or resumes receiving a snapshot, and invalidates earlier streams for the same
@@ -191,7 +188,7 @@ impl SnapshotFiles {
     pub fn begin(self: &Arc<Self>, announced: Announced) -> Result<Begun, Rejected> {
         let name = announced.name;
         let part = {
-            let mut held = self.held();
+            let mut held = self.held.lock();
             match held.get_mut(&name) {
                 Some(Held::Whole { mark, .. }) if *mark == announced.mark => {
                     return Ok(Begun::Whole);
@@ -208,7 +205,7 @@ impl SnapshotFiles {
                 None => self.make_part(&mut held, name)?,
             }
         };
-        let mut locked = part.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut locked = part.lock();
         locked.stream += 1;
         let stream = locked.stream;
         let opened = locked.open(self.disk.as_ref(), name);
@@ -255,7 +252,7 @@ impl SnapshotFiles {
     /// Returns whether `part` is still the current file of this snapshot, and records that frames
     /// still arrive.
     pub(super) fn touch(&self, name: Name, part: &Arc<Mutex<Part>>) -> bool {
-        match self.held().get_mut(&name) {
+        match self.held.lock().get_mut(&name) {
             Some(Held::Part { part: current, touched_ns }) if Arc::ptr_eq(current, part) => {
                 *touched_ns = self.clock.monotonic_ns();
                 true
@@ -266,19 +263,19 @@ impl SnapshotFiles {
 
     /// Marks a snapshot as complete.
     pub(super) fn is_whole(&self, name: Name, mark: (u64, u64)) {
-        self.held().insert(name, Held::Whole { mark, since_ns: self.clock.monotonic_ns() });
+        self.held.lock().insert(name, Held::Whole { mark, since_ns: self.clock.monotonic_ns() });
     }
 
     /// Whether a complete snapshot of the group has arrived.
     pub(crate) fn has_whole(&self, group: GroupId) -> bool {
-        let held = self.held();
+        let held = self.held.lock();
         held.iter().any(|(name, file)| name.group == group && matches!(file, Held::Whole { .. }))
     }
 
     /// Finds a complete snapshot of a group that ends at this entry (its index and term). If an id
     /// is given, it must match, too.
     pub fn find(&self, group: GroupId, mark: (u64, u64), id: Option<u64>) -> Option<WholeFile> {
-        let held = self.held();
+        let held = self.held.lock();
         let (name, _) = held.iter().find(|(name, held)| {
             let is_id = id.is_none_or(|id| id == name.id);
             name.group == group

@@ -1,9 +1,10 @@
 //! Receives the frames of a snapshot, and writes them to its file.
 
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 
 use bytes::Bytes;
+use stator_model::sync::Mutex;
 use stator_storage::compression::decompress;
 use stator_storage::disk::{Disk, DiskFile};
 use stator_storage::partition::SnapshotReader;
@@ -88,7 +89,7 @@ impl Part {
 
 impl Incoming {
     fn locked(&self) -> Result<MutexGuard<'_, Part>, Rejected> {
-        let part = self.part.lock().unwrap_or_else(PoisonError::into_inner);
+        let part = self.part.lock();
         if part.stream != self.stream || !self.files.touch(self.announced.name, &self.part) {
             return Err(Rejected::Superseded);
         }

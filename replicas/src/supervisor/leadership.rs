@@ -2,14 +2,15 @@
 
 use std::collections::BTreeMap;
 use std::pin::pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::sync::{Arc, Mutex};
 
 use futures::future::{Either, select};
 use stator_consensus::GroupId;
+use stator_model::sync::Mutex;
 use tokio::sync::Semaphore;
 
-use crate::{Replica, lock};
+use crate::Replica;
 
 /// The time in which one replica leads one range of hashes.
 pub(crate) struct Leadership {
@@ -39,11 +40,11 @@ type WithProgress<P> = BTreeMap<GroupId, (Arc<Leadership>, P)>;
 
 impl Leaderships {
     pub(super) fn publish(&self, all: Vec<Arc<Leadership>>) {
-        *lock(&self.0) = all;
+        *self.0.lock() = all;
     }
 
     pub(crate) fn all(&self) -> Vec<Arc<Leadership>> {
-        lock(&self.0).clone()
+        self.0.lock().clone()
     }
 
     /// Returns the partitions that have settings. Each keeps its progress from `before` while its

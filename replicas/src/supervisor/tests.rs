@@ -25,7 +25,7 @@ struct Calls {
 
 impl Duty for Probe {
     fn ensure_tasks(&self, _: &Arc<Replica>, settings: &Settings, tasks: &mut Tasks<'_>) {
-        let mut calls = lock(&self.0);
+        let mut calls = self.0.lock();
         calls.reads += 1;
         if settings.version >= 10 {
             tasks.ensure(("probe", ""), settings.version / 10, || {
@@ -82,7 +82,7 @@ impl Fixture {
         for _ in 0..10 {
             tokio::task::yield_now().await;
         }
-        lock(&self.probe.0).started.iter().map(|it| !it.is_closed()).collect()
+        self.probe.0.lock().started.iter().map(|it| !it.is_closed()).collect()
     }
 }
 
@@ -100,7 +100,7 @@ async fn tasks_follow_the_settings_which_are_read_once_for_each_change() {
         (0..3).for_each(|_| supervisor.poll());
         assert_eq!(fixture.running().await, running, "version {version}");
     }
-    assert_eq!(lock(&fixture.probe.0).reads, steps.len());
+    assert_eq!(fixture.probe.0.lock().reads, steps.len());
 }
 
 #[tokio::test]
@@ -108,7 +108,7 @@ async fn a_task_that_ends_is_started_again() {
     let (fixture, mut supervisor) = Fixture::start().await;
     fixture.configure(10);
     supervisor.poll();
-    lock(&fixture.probe.0).started.clear();
+    fixture.probe.0.lock().started.clear();
     wait_for("the end", || !supervisor.led[&GROUP].runs(("probe", ""))).await;
     supervisor.poll();
     assert_eq!(fixture.running().await, [true]);

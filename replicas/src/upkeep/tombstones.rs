@@ -12,10 +12,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use stator_storage::partition::{Heard, PartitionRequest, Settings, source, tombstone};
 
+use crate::Replica;
 use crate::feeds::{ReplicationState, is_whole};
 use crate::supervisor::Leaderships;
 use crate::upkeep::Upkeep;
-use crate::{Replica, lock};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum number of log entries that one pass writes to remove a partition's tombstones.
@@ -42,7 +42,7 @@ pub(super) async fn run(upkeep: Upkeep, led: Leaderships) {
         for (leadership, seen) in partitions.values_mut() {
             leadership.run(maintain_partition(&upkeep, &leadership.replica, seen)).await;
         }
-        lock(&upkeep.feeds.states).retain(|group, _| partitions.contains_key(group));
+        upkeep.feeds.states.lock().retain(|group, _| partitions.contains_key(group));
     }
 }
 
@@ -65,7 +65,7 @@ async fn maintain_partition(upkeep: &Upkeep, replica: &Arc<Replica>, seen: &mut 
     let progress = |other| upkeep.feeds.region_progress(spec.group, other);
     let is_replicated = others.iter().all(|other| progress(other).is_all);
     let is_seeded = is_whole(&sources, others, spec);
-    lock(&upkeep.feeds.states).insert(spec.group, ReplicationState { is_seeded, is_replicated });
+    upkeep.feeds.states.lock().insert(spec.group, ReplicationState { is_seeded, is_replicated });
     let heard = others.iter().map(|other| {
         let Heard { until, knows, .. } = source::heard(&sources, other, spec);
         until.min(knows).min(progress(other).heard_until)

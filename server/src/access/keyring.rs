@@ -1,10 +1,11 @@
 //! The keys of the catalog, as this node has last read them.
 
 use std::collections::HashMap;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 
 use stator_catalog::security::KeyRecord;
 use stator_model::policy::Policy;
+use stator_model::sync::RwLock;
 use stator_tls::ClusterSecret;
 
 use crate::clock::Clock;
@@ -54,11 +55,11 @@ pub(crate) struct Keyring {
 
 impl Keyring {
     pub(super) fn is_loaded(&self) -> bool {
-        self.keys.read().unwrap_or_else(PoisonError::into_inner).is_some()
+        self.keys.read().is_some()
     }
 
     pub(super) fn get(&self, id: &str) -> Option<Arc<Key>> {
-        self.keys.read().unwrap_or_else(PoisonError::into_inner).as_ref()?.get(id).cloned()
+        self.keys.read().as_ref()?.get(id).cloned()
     }
 
     pub(super) fn replace(&self, records: &[KeyRecord], secret: &ClusterSecret) {
@@ -89,6 +90,6 @@ impl Keyring {
                 keys.insert(id.clone(), Arc::new(key));
             }
         }
-        *self.keys.write().unwrap_or_else(PoisonError::into_inner) = Some(keys);
+        *self.keys.write() = Some(keys);
     }
 }

@@ -2,15 +2,14 @@
 //! interval.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
+use stator_model::sync::Mutex;
 use stator_proto::peer::v1::RequestInterval;
 use stator_proto::v1::RecentRequests;
 
 use crate::metrics::Outcome;
-use crate::sync::lock;
 
 pub(crate) const INTERVAL: Duration = Duration::from_secs(2);
 pub(crate) const INTERVALS_MAX: usize = 150;
@@ -76,8 +75,8 @@ impl History {
     pub(crate) fn count_error(&self, outcome: Outcome, exception: &'static str) {
         match outcome {
             Outcome::Ok | Outcome::ConditionFailed | Outcome::Refused | Outcome::Cancelled => {}
-            Outcome::Throttled => *lock(&self.errors).throttled.entry(exception).or_default() += 1,
-            _ => *lock(&self.errors).failed.entry(exception).or_default() += 1,
+            Outcome::Throttled => *self.errors.lock().throttled.entry(exception).or_default() += 1,
+            _ => *self.errors.lock().failed.entry(exception).or_default() += 1,
         }
     }
 
@@ -86,25 +85,25 @@ impl History {
         let mut latencies: Vec<_> = self.current.iter().map(|it| it.swap(0, Relaxed)).collect();
         latencies.truncate(latencies.iter().rposition(|count| *count > 0).map_or(0, |at| at + 1));
         let count = latencies.iter().copied().map(u64::from).sum();
-        let errors = std::mem::take(&mut *lock(&self.errors));
+        let errors = std::mem::take(&mut *self.errors.lock());
         let requests = RequestInterval {
             latencies,
             others: self.others.swap(0, Relaxed),
             failed: errors.failed.values().sum(),
             throttled: errors.throttled.values().sum(),
         };
-        let mut ended = lock(&self.ended);
+        let mut ended = self.ended.lock();
         ended.truncate(INTERVALS_MAX - 1);
         ended.push_front(EndedInterval { requests, errors, overloads });
         count
     }
 
     pub(super) fn intervals(&self) -> Vec<RequestInterval> {
-        lock(&self.ended).iter().map(|interval| interval.requests.clone()).collect()
+        self.ended.lock().iter().map(|interval| interval.requests.clone()).collect()
     }
 
     pub(crate) fn last_minute(&self) -> RecentRequests {
-        let ended = lock(&self.ended);
+        let ended = self.ended.lock();
         let overloads = |age| ended.get(age).map_or(0, |it: &EndedInterval| it.overloads);
         let overloads = overloads(0).saturating_sub(overloads(INTERVALS_PER_MINUTE));
         let mut sum = RecentRequests { overloads, ..RecentRequests::default() };

@@ -4,9 +4,10 @@
 //! the last interval, and doubles whenever the current one has had enough samples.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::MutexGuard;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use stator_model::sync::Mutex;
 use stator_proto::peer::v1::HotKey;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -101,7 +102,7 @@ impl KeySample {
     }
 
     fn lock(&self) -> MutexGuard<'_, Samples> {
-        self.samples.lock().unwrap_or_else(PoisonError::into_inner)
+        self.samples.lock()
     }
 }
 

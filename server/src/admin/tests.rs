@@ -1,8 +1,9 @@
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use stator_model::sync::Mutex;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::oneshot;
@@ -23,7 +24,7 @@ struct Node {
 
 impl AdminSource for Node {
     fn ready(&self) -> Result<(), Vec<String>> {
-        let reasons = self.reasons.lock().expect("reasons").clone();
+        let reasons = self.reasons.lock().clone();
         if reasons.is_empty() { Ok(()) } else { Err(reasons) }
     }
 
@@ -85,7 +86,7 @@ async fn a_live_node_may_not_be_ready_and_says_why() {
     let TestServer { node, address, .. } = serve().await;
     assert_eq!(get(address, "/livez").await, (200, "ok\n".into()));
     assert_eq!(get(address, "/readyz").await, (200, "[]\n".into()));
-    *node.reasons.lock().expect("reasons") = vec!["no \"leader\"".into(), "disk".into()];
+    *node.reasons.lock() = vec!["no \"leader\"".into(), "disk".into()];
     assert_eq!(get(address, "/readyz").await, (503, "[\"no \\\"leader\\\"\",\"disk\"]\n".into()));
     assert_eq!(get(address, "/livez").await.0, 200);
     assert_eq!(get(address, "/healthz").await.0, 503);

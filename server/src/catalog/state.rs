@@ -1,11 +1,12 @@
 //! What this node knows about the catalog: its table, the cached records of other tables, and the
 //! cluster's format.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
-use std::sync::{Arc, PoisonError, RwLock};
 
 use stator_consensus::{Configuration, NodeId};
 use stator_model::Result;
+use stator_model::sync::RwLock;
 use stator_storage::compression::BlockCompression;
 use tokio::sync::Notify;
 
@@ -52,7 +53,7 @@ impl Catalog {
 
     /// The newest known members of the catalog's group, and the catalog's own table.
     pub(crate) fn own(&self) -> (Arc<Configuration>, Arc<Table>) {
-        self.own.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.own.read().clone()
     }
 
     /// Records a committed configuration of the catalog's group, unless a newer one is known.
@@ -60,7 +61,7 @@ impl Catalog {
         if configuration.index <= self.own().0.index {
             return;
         }
-        let mut own = self.own.write().unwrap_or_else(PoisonError::into_inner);
+        let mut own = self.own.write();
         let mut record = own.1.record.clone();
         if record.partitions[0].update(configuration) {
             *own = (configuration.clone(), Arc::new(Table { record }));

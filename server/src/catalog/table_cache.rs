@@ -6,9 +6,10 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::{Arc, RwLockReadGuard, RwLockWriteGuard};
 
 use stator_model::schema::TableStatus;
+use stator_model::sync::RwLock;
 use tokio::sync::Notify;
 
 use super::table::Table;
@@ -55,11 +56,11 @@ pub(crate) struct TableCache {
 
 impl TableCache {
     fn read(&self) -> RwLockReadGuard<'_, Entries> {
-        self.entries.read().unwrap_or_else(PoisonError::into_inner)
+        self.entries.read()
     }
 
     fn write(&self) -> RwLockWriteGuard<'_, Entries> {
-        self.entries.write().unwrap_or_else(PoisonError::into_inner)
+        self.entries.write()
     }
 
     /// Looks up a table. Only one caller at a time gets a record as [`CachedTable::Stale`], so that

@@ -14,10 +14,11 @@
 //! day.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use stator_consensus::NodeId;
+use stator_model::sync::Mutex;
 
 use super::Clock;
 use super::jumps::Jump;
@@ -111,12 +112,12 @@ impl ClusterClock {
 
     /// Sets the nodes that hold the catalog.
     pub(crate) fn set_catalog(&self, nodes: Vec<NodeId>) {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner).catalog = nodes;
+        self.state.lock().catalog = nodes;
     }
 
     /// Forgets the clock of a node that was removed.
     pub(crate) fn remove_node(&self, node: NodeId) {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner).readings.remove(&node);
+        self.state.lock().readings.remove(&node);
     }
 
     /// The machine's wall clock, which is sent to other nodes, in milliseconds since the Unix
@@ -128,24 +129,24 @@ impl ClusterClock {
     /// The cutoff time for data older than `age_ms`, if the cluster's time is known. Recent forward
     /// jumps are subtracted, because they make earlier writes look older than they are.
     pub(crate) fn older_than(&self, age_ms: u64) -> Option<u64> {
-        let jumped_ms = self.state().steady.jumped_ms(self.machine.monotonic_ns(), age_ms);
+        let jumped_ms = self.state.lock().steady.jumped_ms(self.machine.monotonic_ns(), age_ms);
         Some(self.agreed_ms()?.saturating_sub(age_ms).saturating_sub(jumped_ms))
     }
 
     /// The jump that the last comparison has not accepted yet.
     pub(crate) fn jump(&self) -> Option<Jump> {
-        self.state().jump
+        self.state.lock().jump
     }
 
     /// The state of the jump filter, to be stored across restarts.
     pub(crate) fn steady(&self) -> Steady {
-        self.state().steady.clone()
+        self.state.lock().steady.clone()
     }
 
     /// Whether the reading of `node`'s clock is missing or older than `OUTDATED_NS`.
     pub(crate) fn is_outdated(&self, node: NodeId) -> bool {
         let now_ns = self.machine.monotonic_ns();
-        let state = self.state();
+        let state = self.state.lock();
         let reading = state.readings.get(&node);
         reading.is_none_or(|reading| now_ns.saturating_sub(reading.read_at_ns) >= OUTDATED_NS)
     }
@@ -153,7 +154,7 @@ impl ClusterClock {
     /// Drops the readings of the other nodes' clocks.
     #[cfg(all(test, feature = "faults"))]
     pub(crate) fn forget(&self) {
-        self.state().readings.clear();
+        self.state.lock().readings.clear();
     }
 
     /// Records a reading of a node's wall clock. Ignores 0, which means unknown.
@@ -163,14 +164,14 @@ impl ClusterClock {
         }
         let read_at_ns = self.machine.monotonic_ns();
         let reading = Reading { offset_ms: offset(wall_ms, read_at_ns), read_at_ns };
-        self.state().readings.insert(node, reading);
+        self.state.lock().readings.insert(node, reading);
         self.compare();
     }
 
     /// Compares all known clocks, and adopts the time that they agree on.
     pub(crate) fn compare(&self) -> ClockReport {
         let (now_ns, wall_ms) = (self.machine.monotonic_ns(), self.machine.wall_ms());
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state
             .readings
             .retain(|_, reading| now_ns.saturating_sub(reading.read_at_ns) < READING_LIFETIME_NS);
@@ -192,10 +193,6 @@ impl ClusterClock {
         let zero = agreed.unwrap_or(clocks[&self.own]);
         let ahead = clocks.into_iter().map(|(node, clock)| (node, clock.saturating_sub(zero)));
         ClockReport { is_agreed: agreed.is_some(), ahead_ms: ahead.collect() }
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -15,7 +15,9 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::{Arc, RwLock};
+use std::sync::Arc;
+
+use stator_model::sync::RwLock;
 
 use super::ConfigError;
 

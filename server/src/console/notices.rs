@@ -4,9 +4,10 @@
 //! cannot report a change that has not just happened.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use maud::Markup;
+use stator_model::sync::Mutex;
 
 use crate::context::Identity;
 
@@ -25,13 +26,13 @@ pub(super) struct Notices(Mutex<VecDeque<Notice>>);
 
 impl Notices {
     pub(super) fn add(&self, notice: Notice) {
-        let mut waiting = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut waiting = self.0.lock();
         waiting.truncate(WAITING_MAX - 1);
         waiting.push_front(notice);
     }
 
     pub(super) fn take(&self, id: &str, visitor: &Identity) -> Option<Markup> {
-        let mut waiting = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut waiting = self.0.lock();
         let at = waiting.iter().position(|it| *it.id == *id && it.visitor == *visitor)?;
         Some(waiting.remove(at)?.text)
     }

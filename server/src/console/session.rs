@@ -4,13 +4,14 @@
 //! host. Sessions live in one node's memory. Each visit checks that its key has stayed valid.
 
 use std::collections::VecDeque;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::MutexGuard;
 
 use axum::body::{Body, to_bytes};
 use axum::http::request::Parts;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse as _, Redirect, Response};
 use maud::html;
+use stator_model::sync::Mutex;
 use stator_model::{Error, Result};
 use stator_proto::access::Token;
 use stator_tls::{ClusterSecret, are_equal};
@@ -45,7 +46,7 @@ pub(super) struct Sessions(Mutex<VecDeque<Session>>);
 
 impl Sessions {
     fn lock(&self) -> MutexGuard<'_, VecDeque<Session>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     fn add(&self, session: Session) {

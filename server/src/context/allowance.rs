@@ -1,9 +1,10 @@
 //! How much of a batch fits into the provisioned throughput of its tables.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use stator_model::api::ReturnConsumedCapacity;
+use stator_model::sync::Mutex;
 
 use super::CallContext;
 
@@ -24,7 +25,7 @@ impl CallContext {
     /// Limits the items that the batch may use in a table.
     pub(crate) fn allow_items(&self, table_name: &str, items: usize) {
         if let Some(allowance) = &self.allowance {
-            let mut tables = allowance.0.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut tables = allowance.0.lock();
             tables.insert(table_name.to_owned(), items);
         }
     }
@@ -32,7 +33,7 @@ impl CallContext {
     /// Returns how many of the `wanted` items the batch may use, and counts them as used.
     pub(crate) fn take_items(&self, table_name: &str, wanted: usize) -> usize {
         let Some(allowance) = &self.allowance else { return wanted };
-        let mut tables = allowance.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut tables = allowance.0.lock();
         let Some(left) = tables.get_mut(table_name) else { return wanted };
         let taken = wanted.min(*left);
         *left -= taken;

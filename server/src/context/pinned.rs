@@ -3,10 +3,11 @@
 //! A table can be replaced by one of the same name with another partition key. A request that was
 //! checked with the old record must not run on the new table.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use stator_catalog::records::TableRecord;
 use stator_model::Result;
+use stator_model::sync::Mutex;
 
 use super::CallContext;
 use crate::errors::unavailable;
@@ -23,7 +24,7 @@ impl CallContext {
 
     pub(crate) fn pin_table(&self, name: &str, id: u32) {
         if let Some(pinned) = &self.pinned {
-            pinned.0.lock().unwrap_or_else(PoisonError::into_inner).push((name.to_owned(), id));
+            pinned.0.lock().push((name.to_owned(), id));
         }
     }
 
@@ -33,7 +34,7 @@ impl CallContext {
     /// `Unavailable`: the next attempt is checked with the new table.
     pub(crate) fn check_pin(&self, table: &TableRecord) -> Result<()> {
         let Some(pinned) = &self.pinned else { return Ok(()) };
-        let pinned = pinned.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let pinned = pinned.0.lock();
         if pinned.iter().any(|(name, id)| *name == table.name && *id != table.id) {
             return Err(unavailable("The table was replaced during the request: try again"));
         }

@@ -12,10 +12,11 @@
 //!   none.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use stator_model::api::{ConsumedCapacity, ReturnConsumedCapacity};
 use stator_model::capacity::{PageSource, PageUsage, Usage};
+use stator_model::sync::Mutex;
 use stator_proto::peer::v1 as wire;
 use stator_storage::partition::{PartitionOutcome, PartitionRequest};
 
@@ -37,7 +38,7 @@ impl Meter {
     }
 
     fn with<T>(&self, act: impl FnOnce(&mut Tables) -> T) -> T {
-        act(&mut self.tables.lock().unwrap_or_else(PoisonError::into_inner))
+        act(&mut self.tables.lock())
     }
 
     fn add(&self, table_name: &str, usage: Usage) {

@@ -2,13 +2,14 @@
 //! unfinished transactions would leave half of them in other tables (R54).
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt as _;
 use stator_catalog::nodes::NodeState;
 use stator_catalog::records::{PartitionRecord, TableRecord};
 use stator_consensus::GroupId;
+use stator_model::sync::Mutex;
 use tokio::time::Instant;
 
 use crate::catalog::table::Table;
@@ -61,7 +62,7 @@ impl Closing {
         status: &StatusReader,
         table: &TableRecord,
     ) -> bool {
-        let tables = || self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let tables = || self.0.lock();
         let now = Instant::now();
         tables().retain(|_, progress| now - progress.asked < FORGET_AFTER);
         let new = || Progress { closed: BTreeSet::new(), answered: now, asked: now };

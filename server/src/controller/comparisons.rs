@@ -1,11 +1,12 @@
 //! Compares the replicas of partitions in the background before they are copied (R32).
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use stator_catalog::moves::ComparisonState;
 use stator_consensus::{GroupId, NodeId};
+use stator_model::sync::Mutex;
 use stator_proto::v1;
 use stator_replicas::runtime::Executor;
 use tokio::time::{Instant, sleep};
@@ -43,13 +44,9 @@ impl Comparisons {
         Self { outcomes: Mutex::default(), verify, service, executor }
     }
 
-    fn outcomes(&self) -> MutexGuard<'_, BTreeMap<(GroupId, NodeId, u64), Outcome>> {
-        self.outcomes.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Forgets the comparisons that have ended.
     pub(super) fn clear(&self) {
-        self.outcomes().retain(|_, outcome| outcome.get().is_none());
+        self.outcomes.lock().retain(|_, outcome| outcome.get().is_none());
     }
 
     /// Returns the state of a comparison. Starts it if it is unknown, unless too many run.
@@ -59,7 +56,7 @@ impl Comparisons {
         group: GroupId,
         version: u64,
     ) -> ComparisonState {
-        let (mut outcomes, key) = (self.outcomes(), (group, leader, version));
+        let (mut outcomes, key) = (self.outcomes.lock(), (group, leader, version));
         let is_valid = |it: &Outcome| it.get().is_none_or(|(_, ended)| ended.elapsed() < LIFETIME);
         if let Some(outcome) = outcomes.get(&key).filter(|outcome| is_valid(outcome)) {
             return outcome.get().map_or(ComparisonState::Pending, |(state, _)| *state);

@@ -10,7 +10,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::MutexGuard;
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -19,6 +19,7 @@ use stator_catalog::reconcile::{Cluster, Records, reconcile};
 use stator_catalog::records::{CATALOG_GROUP, PartitionRecord, TableRecord};
 use stator_consensus::{GroupId, NodeId};
 use stator_model::Result;
+use stator_model::sync::Mutex;
 use stator_proto::peer::v1 as wire;
 use stator_replicas::Resources;
 use stator_replicas::lifecycle::{Lifecycle, ReplicaName};
@@ -77,7 +78,7 @@ impl Job for ReplicaJob {
 
 impl ReplicaJob {
     fn skipped(&self) -> MutexGuard<'_, BTreeSet<NodeId>> {
-        self.skipped.lock().unwrap_or_else(PoisonError::into_inner)
+        self.skipped.lock()
     }
 
     /// Makes a call to a node, unless the node is skipped. The call ends early if the node falls

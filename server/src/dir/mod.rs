@@ -31,7 +31,8 @@ use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use stator_model::sync::Mutex;
 
 pub use stator_replicas::disk_space::free_bytes;
 
@@ -129,7 +130,7 @@ impl DataDir {
     /// The node that the directory belongs to.
     #[must_use]
     pub fn identity(&self) -> Identity {
-        self.stored().clone()
+        self.identity.lock().clone()
     }
 
     /// Assigns the directory permanently to a node of a cluster. Repeating the call changes
@@ -139,7 +140,7 @@ impl DataDir {
     /// [`DirError::Belongs`] if the directory belongs to another node or cluster; or a disk error,
     /// after which the directory may or may not belong to the node at the next start.
     pub fn join(&self, cluster_id: &str, node_id: u64) -> Result<(), DirError> {
-        let mut stored = self.stored();
+        let mut stored = self.identity.lock();
         let differs = stored.cluster_id.as_deref().is_some_and(|known| known != cluster_id)
             || stored.node_id.is_some_and(|known| known != node_id);
         if differs {
@@ -162,7 +163,7 @@ impl DataDir {
     /// # Errors
     /// A disk error. At the next start, either the whole change is there or nothing of it.
     pub(crate) fn remember(&self, change: impl FnOnce(&mut Identity)) -> Result<(), DirError> {
-        self.replace(&mut self.stored(), change)
+        self.replace(&mut self.identity.lock(), change)
     }
 
     /// Makes programs that do not know `format` refuse this directory.
@@ -175,11 +176,7 @@ impl DataDir {
 
     /// Whether all programs that accept this directory can read a compressed engine.
     pub(crate) fn allows_compression(&self) -> bool {
-        self.stored().format >= COMPRESSION_FORMAT
-    }
-
-    fn stored(&self) -> MutexGuard<'_, Identity> {
-        self.identity.lock().unwrap_or_else(PoisonError::into_inner)
+        self.identity.lock().format >= COMPRESSION_FORMAT
     }
 
     /// Changes the identity, first on disk and then in memory.

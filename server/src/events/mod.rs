@@ -7,14 +7,14 @@ mod regions;
 mod tables;
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, MutexGuard};
 
 use stator_catalog::nodes::NodeState;
 use stator_catalog::records::{NodeRecord, TableRecord};
 use stator_consensus::NodeId;
+use stator_model::sync::Mutex;
 
 use crate::clock::Clock;
-use crate::sync::lock;
 
 /// How many events a node remembers.
 const RECENT_MAX: usize = 100;
@@ -63,14 +63,14 @@ impl Events {
     }
 
     fn remember(&self, is_problem: bool, text: String) {
-        let mut recent = lock(&self.recent);
+        let mut recent = self.recent.lock();
         recent.truncate(RECENT_MAX - 1);
         recent.push_front(Event { at_ms: self.clock.wall_ms(), is_problem, text });
     }
 
     /// The last events, the newest first.
     pub(crate) fn recent(&self) -> Vec<Event> {
-        lock(&self.recent).iter().cloned().collect()
+        self.recent.lock().iter().cloned().collect()
     }
 
     /// Reports the differences between two records with one name.
@@ -80,7 +80,7 @@ impl Events {
 
     /// Reports how the catalog's nodes have changed since the last call.
     pub(crate) fn compare_nodes(&self, records: &[NodeRecord]) {
-        let mut known = lock(&self.nodes);
+        let mut known = self.nodes.lock();
         let is_first = known.is_empty();
         for new in records {
             let NodeRecord { id, address, version, state, .. } = new;
@@ -125,7 +125,7 @@ impl Events {
     }
 
     fn outages(&self) -> MutexGuard<'_, BTreeMap<String, Outage>> {
-        let mut outages = lock(&self.outages);
+        let mut outages = self.outages.lock();
         outages.retain(|_, it| self.clock.monotonic_ns().saturating_sub(it.failed_ns) < OUTAGE_NS);
         outages
     }

@@ -1,9 +1,8 @@
 //! The problems that this node has recently found in the writes of other regions.
 
 use std::collections::BTreeMap;
-use std::sync::Mutex;
 
-use crate::sync::lock;
+use stator_model::sync::Mutex;
 
 const MINUTE_NS: u64 = 60_000_000_000;
 /// Further tables or regions with the same problem are not remembered.
@@ -24,7 +23,7 @@ pub(crate) struct Expiring<T, const MINUTES: u64>(Mutex<BTreeMap<String, (T, u64
 impl<T: Clone, const MINUTES: u64> Expiring<T, MINUTES> {
     /// `None` removes the value.
     pub(crate) fn set(&self, name: &str, value: Option<T>, now_ns: u64) {
-        let mut values = lock(&self.0);
+        let mut values = self.0.lock();
         values.retain(|known, (_, until_ns)| known != name && now_ns < *until_ns);
         if let Some(value) = value.filter(|_| values.len() < NAMES_MAX) {
             values.insert(name.to_owned(), (value, now_ns + MINUTES * MINUTE_NS));
@@ -32,7 +31,7 @@ impl<T: Clone, const MINUTES: u64> Expiring<T, MINUTES> {
     }
 
     pub(crate) fn current(&self, now_ns: u64) -> BTreeMap<String, T> {
-        let values = lock(&self.0);
+        let values = self.0.lock();
         let current = values.iter().filter(|(_, (_, until_ns))| now_ns < *until_ns);
         current.map(|(name, (value, _))| (name.clone(), value.clone())).collect()
     }

@@ -22,10 +22,11 @@ mod slow_reads;
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use serde::Deserialize;
+use stator_model::sync::{Mutex, RwLock};
 use stator_replicas::Fatal;
 use stator_storage::engine::Engine;
 
@@ -131,13 +132,13 @@ impl Faults {
 
 impl InjectedFaults {
     fn now(&self) -> FaultSettings {
-        *self.now.read().unwrap_or_else(PoisonError::into_inner)
+        *self.now.read()
     }
 
     fn change(&self, settings: FaultSettings) {
         if self.now() != settings {
             tracing::warn!(?settings, "changed the injected faults");
-            *self.now.write().unwrap_or_else(PoisonError::into_inner) = settings;
+            *self.now.write() = settings;
         }
     }
 }

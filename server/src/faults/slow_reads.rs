@@ -1,10 +1,11 @@
 //! An engine whose items seem to come from a slow disk.
 
 use std::collections::HashSet;
-use std::sync::{Arc, Mutex, PoisonError, RwLockReadGuard};
+use std::sync::{Arc, RwLockReadGuard};
 use std::time::Duration;
 
 use bytes::Bytes;
+use stator_model::sync::Mutex;
 use stator_storage::Result;
 use stator_storage::engine::{
     Batch, CompressionState, Damage, Direction, Engine, EngineSize, Isolation, KeyRange, Reader,
@@ -25,7 +26,7 @@ pub(super) struct SlowReads {
 
 impl Reader for SlowReads {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>> {
-        let cached = || self.cached.lock().unwrap_or_else(PoisonError::into_inner);
+        let cached = || self.cached.lock();
         let delay_ms = self.faults.now().read_delay_ms;
         if delay_ms > 0 && !cached().contains(key) {
             std::thread::sleep(Duration::from_millis(delay_ms));

@@ -21,9 +21,9 @@ use crate::bulk::{
     Attempt, BulkMemory, BulkQueue, BulkRecord, Csv, Input, JobFiles, Location, OBJECTS_MAX,
     POLL_INTERVAL, State, Stop, Turn, Work, context,
 };
-use crate::snapshots::pace::Pace;
 use crate::jobs::records::FillingJob;
 use crate::jobs::{self, Concurrency, Job};
+use crate::snapshots::pace::Pace;
 
 const MANIFEST_ADVICE: &str =
     "it is a manifest of an export. Let S3KeyPrefix end with the export's folder data/";

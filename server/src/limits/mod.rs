@@ -14,10 +14,11 @@ mod buckets;
 mod sharing;
 mod throughput;
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use stator_model::error::{ErrorCode, Retry};
+use stator_model::sync::Mutex;
 use stator_model::{Error, ErrorKind, Result};
 use tokio::sync::Notify;
 
@@ -32,7 +33,6 @@ use crate::metrics::Metrics;
 use crate::peers::Peers;
 use crate::routing::Router;
 use crate::serve::Service;
-use crate::sync::lock;
 
 /// The rate limits of a node.
 pub(crate) struct Limits {
@@ -70,7 +70,7 @@ impl Limits {
     pub(crate) fn admit_request(&self, key_name: &str, rate: u32) -> Result<()> {
         let size = Size { rate: rate.into(), capacity: rate.into() };
         let now_ns = self.clock.monotonic_ns();
-        let mut shares = lock(&self.state.shares);
+        let mut shares = self.state.shares.lock();
         let share = shares.open(format!("key/{key_name}"), size, size.capacity, now_ns);
         let is_admitted = share.level() > 0.0;
         share.take(if is_admitted { 1.0 } else { 0.0 });

@@ -7,8 +7,8 @@ use stator_catalog::records::CATALOG_GROUP;
 use stator_consensus::NodeId;
 use stator_proto::peer::v1::{BucketState, BucketUse, ShareBucketsRequest};
 
+use super::Limits;
 use super::buckets::Pools;
-use super::{Limits, lock};
 
 const REPORT_EVERY: Duration = Duration::from_millis(100);
 const TIMEOUT: Duration = Duration::from_millis(500);
@@ -20,7 +20,7 @@ impl Limits {
         let own = peers.identity().node;
         loop {
             self.state.used.notified().await;
-            let report = lock(&self.state.shares).report(self.clock.monotonic_ns());
+            let report = self.state.shares.lock().report(self.clock.monotonic_ns());
             let states = match self.router.leader_of(CATALOG_GROUP) {
                 Some(leader) if leader == own => self.settle(own, &report),
                 Some(leader) => {
@@ -29,7 +29,7 @@ impl Limits {
                 }
                 None => Vec::new(),
             };
-            lock(&self.state.shares).adopt(&report, &states, self.clock.monotonic_ns());
+            self.state.shares.lock().adopt(&report, &states, self.clock.monotonic_ns());
             tokio::time::sleep(REPORT_EVERY).await;
         }
     }
@@ -38,14 +38,14 @@ impl Limits {
     async fn prune(&self) {
         loop {
             self.state.used.notified().await;
-            lock(&self.state.shares).report(self.clock.monotonic_ns());
+            self.state.shares.lock().report(self.clock.monotonic_ns());
             tokio::time::sleep(REPORT_EVERY).await;
         }
     }
 
     /// Answers a node's report. The answer is empty unless this node leads the catalog.
     pub(crate) fn settle(&self, from: NodeId, report: &[BucketUse]) -> Vec<BucketState> {
-        let mut pools = lock(&self.state.pools);
+        let mut pools = self.state.pools.lock();
         if !self.service.leads_catalog() {
             *pools = Pools::default();
             return Vec::new();

@@ -1,16 +1,17 @@
 //! The provisioned throughput of tables and of their global indexes.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use stator_catalog::options::TableOptions;
 use stator_catalog::records::TableRecord;
 use stator_model::error::Retry;
 use stator_model::policy::Resource;
+use stator_model::sync::Mutex;
 use stator_model::{Error, ErrorKind, Result};
 
 use super::buckets::{Share, Size};
-use super::{Limits, RETRY_AFTER, lock};
+use super::{Limits, RETRY_AFTER};
 use crate::context::CallContext;
 
 /// As in DynamoDB, a bucket saves the unused capacity of this many seconds.
@@ -24,7 +25,7 @@ pub(super) struct ProvisionedCache(Mutex<BTreeMap<String, Arc<TableOptions>>>);
 impl ProvisionedCache {
     fn of(&self, table: &TableRecord) -> Arc<TableOptions> {
         let Some(options) = &table.options else { return Arc::default() };
-        let mut cached = lock(&self.0);
+        let mut cached = self.0.lock();
         if let Some(known) = cached.get(options) {
             return known.clone();
         }
@@ -137,7 +138,7 @@ impl Limits {
         let name = format!("{kind}/{}/{}", table.id, index.unwrap_or_default());
         let first_level = rate * age.clamp(1.0, BURST_SECONDS);
         let now_ns = self.clock.monotonic_ns();
-        let result = act(lock(&self.state.shares).open(name, size, first_level, now_ns));
+        let result = act(self.state.shares.lock().open(name, size, first_level, now_ns));
         self.state.used.notify_one();
         Some(result)
     }

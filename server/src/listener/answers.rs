@@ -20,12 +20,13 @@
 
 use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
 use http_body::Frame;
+use stator_model::sync::Mutex;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -35,7 +36,6 @@ use tonic::codegen::http::Response;
 
 use super::connections::ConnectionState;
 use crate::metrics::Metrics;
-use crate::sync::lock;
 
 /// Answers up to this size are not counted: an HTTP/2 stream alone uses as much.
 const SMALL: usize = 1 << 10;
@@ -103,7 +103,7 @@ impl AnswerBudget {
 
     /// Registers a connection, so that `sweep` checks it.
     pub(super) fn enter(&self, conn: &Arc<ConnectionState>) {
-        lock(&self.conns).push(Arc::downgrade(conn));
+        self.conns.lock().push(Arc::downgrade(conn));
     }
 
     /// Closes the connections of stuck clients if complete answers use more than half of the limit.
@@ -115,7 +115,7 @@ impl AnswerBudget {
         let reserved = self.reserved.load(Ordering::Relaxed);
         let completed = self.held.load(Ordering::Relaxed).saturating_sub(reserved);
         let is_short = completed > self.max / 2;
-        lock(&self.conns).retain(|conn| {
+        self.conns.lock().retain(|conn| {
             let Some(conn) = conn.upgrade() else { return false };
             if is_short && conn.answers.is_stuck_at(now_ms) {
                 conn.cut_off();
@@ -330,7 +330,7 @@ impl Outgoing {
 
     /// Adds the space of an answer that will now be encoded.
     pub(super) fn add(&self, held: Reservation) {
-        let mut all = lock(&self.held);
+        let mut all = self.held.lock();
         match &mut *all {
             Some(all) => all.merge(held),
             None => *all = Some(held),
@@ -341,7 +341,7 @@ impl Outgoing {
     /// a page (false). Only in the first case can its request's reservation make the client count
     /// as stuck.
     pub(super) fn set_unread(&self, is_unread: bool) {
-        if let Some(request) = &mut *lock(&self.request) {
+        if let Some(request) = &mut *self.request.lock() {
             request.set_waits_for(if is_unread { WaitsFor::Client } else { WaitsFor::Node });
         }
     }
@@ -349,7 +349,7 @@ impl Outgoing {
     /// Splits off the reservation for the next piece to send. The last piece gets all remaining
     /// space.
     fn piece(&self, bytes: usize, is_last: bool) -> Option<Reservation> {
-        let mut held = lock(&self.held);
+        let mut held = self.held.lock();
         if is_last { held.take() } else { held.as_mut().map(|held| held.split(bytes)) }
     }
 }

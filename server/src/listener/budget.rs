@@ -12,13 +12,14 @@
 use std::collections::VecDeque;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::task::AtomicWaker;
 use http_body::Frame;
+use stator_model::sync::Mutex;
 use stator_model::{Error, ErrorKind};
 use stator_proto::metadata::MESSAGE_BYTES_MAX;
 use stator_proto::status::{DETAIL_BYTES_DEFAULT, to_status};
@@ -56,13 +57,9 @@ impl RequestBudget {
         Arc::new(Self { held: AtomicUsize::new(0), max, slow: Mutex::default(), metrics })
     }
 
-    fn lock(&self) -> std::sync::MutexGuard<'_, VecDeque<Weak<Call>>> {
-        self.slow.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Adds a request that did not arrive at once.
     fn register_slow(&self, call: &Arc<Call>) {
-        let mut slow = self.lock();
+        let mut slow = self.slow.lock();
         // Remove ended requests before the queue has to grow.
         if slow.len() == slow.capacity() {
             slow.retain(|call| call.strong_count() > 0);
@@ -73,7 +70,7 @@ impl RequestBudget {
     /// Refuses the oldest incomplete request and frees its space, unless it is younger than
     /// `GRACE_TIME`. Returns whether a request was refused.
     fn end_slowest(&self) -> bool {
-        let mut slow = self.lock();
+        let mut slow = self.slow.lock();
         while let Some(call) = slow.front() {
             match call.upgrade() {
                 Some(call) if call.started.elapsed() < GRACE_TIME => return false,

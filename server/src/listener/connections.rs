@@ -10,11 +10,12 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use futures::task::AtomicWaker;
+use stator_model::sync::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
@@ -142,7 +143,7 @@ impl ConnectionLimits {
     }
 
     fn lock(&self) -> std::sync::MutexGuard<'_, VecDeque<Weak<ConnectionState>>> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+        self.waiting.lock()
     }
 }
 
@@ -210,7 +211,7 @@ impl ConnectionState {
     }
 
     fn lock(&self) -> std::sync::MutexGuard<'_, Option<ConnectionKind>> {
-        self.kind.lock().unwrap_or_else(PoisonError::into_inner)
+        self.kind.lock()
     }
 }
 

@@ -10,10 +10,10 @@
 //! connection checks the node's identity.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 
 use futures::future::join_all;
 use stator_consensus::NodeId;
+use stator_model::sync::Mutex;
 use stator_proto::peer::v1 as wire;
 
 use super::Membership;
@@ -42,7 +42,7 @@ pub(super) struct Misses(Mutex<BTreeMap<Connection, u32>>);
 impl Misses {
     /// Records whether a connection exists. Returns true once in each long absence.
     fn is_overdue(&self, connection: Connection, exists: bool) -> bool {
-        let mut misses = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut misses = self.0.lock();
         let count = misses.entry(connection).or_default();
         *count = if exists { 0 } else { count.saturating_add(1) };
         *count == MISSES_BEFORE_WARNING

@@ -6,13 +6,14 @@
 //! are only added or removed for good, and the newer configuration of the catalog wins.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
 use futures::future::{join, join_all};
 use stator_catalog::nodes::NodeState;
 use stator_catalog::records::{CATALOG_GROUP, NodeRecord};
 use stator_consensus::{Configuration, NodeId};
+use stator_model::sync::Mutex;
 use stator_proto::peer::v1 as wire;
 
 use super::addresses::Misses;
@@ -41,7 +42,7 @@ pub(crate) struct Roster {
 
 impl Roster {
     fn nodes(&self) -> MutexGuard<'_, BTreeMap<NodeId, KnownNode>> {
-        self.nodes.lock().unwrap_or_else(PoisonError::into_inner)
+        self.nodes.lock()
     }
 }
 

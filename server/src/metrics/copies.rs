@@ -4,12 +4,13 @@
 //! the first count, because zeros would raise alarms.
 
 use std::fmt;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
 use prometheus_client::metrics::MetricType;
 use prometheus_client::registry::Registry;
+use stator_model::sync::Mutex;
 use stator_proto::v1::{ClusterCopies, TableCopies};
 
 /// The name, help text and value of a gauge.
@@ -38,7 +39,7 @@ impl CopyGauges {
 
 impl Collector for CopyGauges {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
-        let latest = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let latest = self.0.lock();
         let Some((copies, counted_ms)) = &*latest else { return Ok(()) };
         for (name, help, value) in GAUGES {
             if let Some(catalog) = &copies.catalog {
@@ -65,7 +66,7 @@ impl super::Metrics {
     /// time of the count. If the catalog could not be read, the tables keep their last counts and
     /// that time, so that alerts do not clear in an outage.
     pub fn copies(&self, copies: ClusterCopies, counted_ms: u64) {
-        match &mut *self.copies.0.lock().unwrap_or_else(PoisonError::into_inner) {
+        match &mut *self.copies.0.lock() {
             Some((last, _)) if !copies.tables_known => last.catalog = copies.catalog,
             latest => *latest = Some((copies, counted_ms)),
         }

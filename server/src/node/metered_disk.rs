@@ -2,9 +2,10 @@
 //! disk.
 
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use stator_model::sync::Mutex;
 use stator_storage::disk::{Disk, DiskFile};
 use tokio::time::Instant;
 
@@ -82,7 +83,7 @@ impl DiskFile for MeteredFile {
     fn write_at(&self, data: &[u8], offset: u64) -> io::Result<()> {
         let begun = Instant::now();
         self.file.write_at(data, offset)?;
-        let mut unsynced = self.unsynced.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut unsynced = self.unsynced.lock();
         unsynced.0 += data.len() as u64;
         unsynced.1 += begun.elapsed();
         Ok(())
@@ -93,7 +94,7 @@ impl DiskFile for MeteredFile {
         self.syncs.begin();
         self.faults.before_sync();
         self.file.sync_data()?;
-        let mut unsynced = self.unsynced.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut unsynced = self.unsynced.lock();
         let (bytes, writing) = std::mem::take(&mut *unsynced);
         let took = writing + begun.elapsed();
         self.metrics.log_sync(bytes, took);

@@ -3,8 +3,6 @@
 //!
 //! An error says whether the node may have processed the request. If the request was certainly not
 //! sent, it can be sent to another node. Otherwise a write may have been applied.
-
-use std::sync::PoisonError;
 use std::time::Duration;
 
 use futures::FutureExt as _;
@@ -107,7 +105,7 @@ impl Peers {
         let Some((peer, address)) = self.peer(node).zip(self.connect_address(node)) else {
             return Err(CallFailure::NotSent(format!("the address of node {node} is unknown")));
         };
-        let mut connection = peer.connection.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut connection = peer.connection.lock();
         let known = connection.as_ref().filter(|(leads_to, _)| *leads_to == address);
         if let Some((_, pending)) =
             known.filter(|(_, pending)| !matches!(pending.peek(), Some(Err(_))))
@@ -127,7 +125,7 @@ impl Peers {
     /// one.
     pub(super) fn disconnect(&self, node: NodeId, failed: &PendingChannel) {
         let Some(peer) = self.peer(node) else { return };
-        let mut connection = peer.connection.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut connection = peer.connection.lock();
         if connection.as_ref().is_some_and(|(_, pending)| pending.ptr_eq(failed)) {
             *connection = None;
         }

@@ -5,11 +5,12 @@
 //!
 //! *Invariant:* a write falls back to gRPC only if the other node has certainly not received it.
 
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use prost::Message as _;
 use stator_machine::socket::Dialer;
+use stator_model::sync::RwLock;
 use stator_proto::lane::caller::{CallFailure, Lane};
 use stator_proto::lane::{self, Kind, Reply};
 use stator_proto::operation::Effect;
@@ -75,11 +76,11 @@ impl ForwardLane {
     }
 
     fn get(&self) -> Option<Arc<Lane>> {
-        self.0.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.0.read().clone()
     }
 
     fn set(&self, lane: Option<Lane>) {
-        *self.0.write().unwrap_or_else(PoisonError::into_inner) = lane.map(Arc::new);
+        *self.0.write() = lane.map(Arc::new);
     }
 }
 

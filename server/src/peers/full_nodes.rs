@@ -11,11 +11,12 @@
 //! nothing for a while, because the node may have failed.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use stator_consensus::{Configuration, NodeId};
+use stator_model::sync::Mutex;
 use tokio::time::Instant;
 
 use stator_replicas::disk_space::Full;
@@ -46,7 +47,7 @@ impl FullNodes {
         if full.is_none() && !self.any.load(Ordering::Relaxed) {
             return;
         }
-        let mut reports = self.reports.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut reports = self.reports.lock();
         if let Some(full) = full {
             let before = reports.insert(node, (Instant::now(), full));
             if before.is_none_or(|(_, before)| before != full) {
@@ -63,7 +64,7 @@ impl FullNodes {
         if !self.any.load(Ordering::Relaxed) {
             return Vec::new();
         }
-        let reports = self.reports.lock().unwrap_or_else(PoisonError::into_inner);
+        let reports = self.reports.lock();
         let valid =
             reports.iter().filter(|(_, (at, on))| *on >= full && at.elapsed() < REPORT_LIFETIME);
         valid.map(|(node, _)| *node).collect()

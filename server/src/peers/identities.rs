@@ -1,7 +1,5 @@
 //! Checks the identities of other nodes, and records their objections to this one.
 //! [`introduction`](super::introduction) defines an identity.
-
-use std::sync::PoisonError;
 use std::sync::atomic::Ordering;
 
 use stator_consensus::NodeId;
@@ -35,8 +33,7 @@ impl Peers {
 
     /// Sets or clears the current identity error at a node's address.
     pub(super) fn set_identity_error(&self, node: NodeId, why: Option<String>) {
-        let mut identity_errors =
-            self.identity_errors.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut identity_errors = self.identity_errors.lock();
         let Some(why) = why else {
             identity_errors.remove(&node);
             return;
@@ -66,7 +63,7 @@ impl Peers {
             }
             Some(_) => {
                 self.set_identity_error(node, None);
-                self.connected.lock().unwrap_or_else(PoisonError::into_inner).insert(node);
+                self.connected.lock().insert(node);
                 return true;
             }
             None => "a server that does not identify itself as a node".to_owned(),
@@ -90,7 +87,7 @@ impl Peers {
     pub(crate) fn fix_founders(&self) {
         // Hold the lock, so that a concurrent `accept_founder` cannot replace an incarnation after
         // this returns.
-        let _guard = self.founders_seen.lock().unwrap_or_else(PoisonError::into_inner);
+        let _guard = self.founders_seen.lock();
         self.founders_fixed.store(true, Ordering::Release);
     }
 
@@ -102,19 +99,19 @@ impl Peers {
 
     /// The errors of nodes that reject this node's identity or are not at their addresses.
     pub(crate) fn identity_errors(&self) -> Vec<String> {
-        let identity_errors = self.identity_errors.lock().unwrap_or_else(PoisonError::into_inner);
+        let identity_errors = self.identity_errors.lock();
         identity_errors.values().cloned().collect()
     }
 
     /// Sets the incarnation of a node's data directory, as the catalog or `node.toml` knows it.
     pub(crate) fn set_incarnation(&self, node: NodeId, incarnation: u64) {
-        self.expected.write().unwrap_or_else(PoisonError::into_inner).insert(node, incarnation);
+        self.expected.write().insert(node, incarnation);
     }
 
     /// Returns the incarnation of a node's data directory as recorded in the catalog or
     /// `node.toml`.
     pub(super) fn expected(&self, node: NodeId) -> Option<u64> {
-        self.expected.read().unwrap_or_else(PoisonError::into_inner).get(&node).copied()
+        self.expected.read().get(&node).copied()
     }
 
     /// Checks the identity of a node that calls, and whether the call is for this node.
@@ -163,7 +160,7 @@ impl Peers {
     /// Records a founding node's incarnation, and returns whether it is accepted. After
     /// `fix_founders`, it must match the one already recorded.
     fn accept_founder(&self, node: NodeId, incarnation: u64) -> bool {
-        let mut founders_seen = self.founders_seen.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut founders_seen = self.founders_seen.lock();
         let known = founders_seen.entry(node).or_insert(incarnation);
         if !self.founders_fixed.load(Ordering::Acquire) {
             *known = incarnation;
@@ -173,9 +170,7 @@ impl Peers {
 
     /// The incarnation of a node's data directory, if any is known.
     pub(crate) fn incarnation(&self, node: NodeId) -> Option<u64> {
-        let founders_seen = || {
-            self.founders_seen.lock().unwrap_or_else(PoisonError::into_inner).get(&node).copied()
-        };
+        let founders_seen = || self.founders_seen.lock().get(&node).copied();
         self.expected(node).or_else(founders_seen)
     }
 }

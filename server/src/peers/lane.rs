@@ -7,11 +7,12 @@
 
 use std::io;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll, Wake, Waker, ready};
 
 use bytes::{Buf, BytesMut};
 use stator_machine::socket::{Dialer, Socket};
+use stator_model::sync::Mutex;
 use stator_proto::lane::{PEER_HELLO, put_batch};
 use stator_proto::peer::v1::MessageBatch;
 use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
@@ -88,7 +89,7 @@ impl Lane {
     ) -> io::Result<()> {
         loop {
             let is_written = {
-                let mut writer = self.writer.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut writer = self.writer.lock();
                 let is_written = writer.flush(&self.waker)?.is_ready();
                 if is_written && !writer.put(next().as_ref()) {
                     return Ok(());

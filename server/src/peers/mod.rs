@@ -27,12 +27,13 @@ pub(crate) mod runs;
 pub(crate) mod tickets;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
 
 use stator_consensus::{NodeId, PeerMessage};
 use stator_machine::socket::Dialer;
+use stator_model::sync::{Mutex, RwLock};
 use stator_replicas::snapshots::outgoing::{Order, Orders};
 use tokio::sync::Notify;
 
@@ -186,13 +187,13 @@ impl Peers {
 
     /// The cluster's id, once it is known.
     pub(crate) fn cluster_id(&self) -> Option<String> {
-        self.cluster_id.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.cluster_id.read().clone()
     }
 
     pub(crate) fn set_cluster_id(&self, id: &str) {
         let credentials = Credentials::new(&self.own, Some(id));
-        *self.credentials.write().unwrap_or_else(PoisonError::into_inner) = credentials;
-        *self.cluster_id.write().unwrap_or_else(PoisonError::into_inner) = Some(id.to_owned());
+        *self.credentials.write() = credentials;
+        *self.cluster_id.write() = Some(id.to_owned());
     }
 
     /// Lets this node serve, unless it was refused. Announces its run at once, also to nodes that
@@ -204,29 +205,29 @@ impl Peers {
 
     /// Marks a node as disconnected, until a new connection passes `check_acceptor`.
     fn mark_disconnected(&self, node: NodeId) {
-        self.connected.lock().unwrap_or_else(PoisonError::into_inner).remove(&node);
+        self.connected.lock().remove(&node);
     }
 
     /// Whether a node is connected and accepts this node's identity.
     pub(crate) fn is_connected(&self, node: NodeId) -> bool {
-        self.connected.lock().unwrap_or_else(PoisonError::into_inner).contains(&node)
+        self.connected.lock().contains(&node)
     }
 
     /// Returns a client for calls to a node. If the connection leads to another node, that node
     /// rejects them.
     pub(crate) fn client_on(&self, node: NodeId, channel: Channel) -> Client {
-        let credentials = self.credentials.read().unwrap_or_else(PoisonError::into_inner).clone();
+        let credentials = self.credentials.read().clone();
         Client::new(channel, credentials.to(node, self.expected(node)))
     }
 
     /// Sets the address of a node, and connects to it if it is new.
     pub(crate) fn set_address(self: &Arc<Self>, node: NodeId, address: &str) {
-        let mut nodes = self.nodes.write().unwrap_or_else(PoisonError::into_inner);
+        let mut nodes = self.nodes.write();
         if node == self.own.node || self.is_removed(node) {
             return;
         }
         if let Some(peer) = nodes.get(&node) {
-            address.clone_into(&mut peer.address.lock().unwrap_or_else(PoisonError::into_inner));
+            address.clone_into(&mut peer.address.lock());
             return;
         }
         let peer = Arc::new(Peer::new(address, Queue::new(&self.queues)));
@@ -238,21 +239,21 @@ impl Peers {
 
     /// Refuses a node for good, and ends the streams to and from it.
     pub(crate) fn revoke(&self, node: NodeId) {
-        self.removed.write().unwrap_or_else(PoisonError::into_inner).insert(node);
-        self.nodes.write().unwrap_or_else(PoisonError::into_inner).remove(&node);
+        self.removed.write().insert(node);
+        self.nodes.write().remove(&node);
         self.set_identity_error(node, None);
         self.runs.forget(node);
     }
 
     /// Whether a node was removed from the cluster.
     pub(crate) fn is_removed(&self, node: NodeId) -> bool {
-        self.removed.read().unwrap_or_else(PoisonError::into_inner).contains(&node)
+        self.removed.read().contains(&node)
     }
 
     /// The address that a node advertises, which is also sent to other nodes.
     pub(crate) fn address(&self, node: NodeId) -> Option<String> {
         let peer = self.peer(node)?;
-        Some(peer.address.lock().unwrap_or_else(PoisonError::into_inner).clone())
+        Some(peer.address.lock().clone())
     }
 
     /// The address at which this node connects to another one.
@@ -263,11 +264,11 @@ impl Peers {
 
     /// Lists all other nodes that are known.
     pub(crate) fn nodes(&self) -> Vec<NodeId> {
-        self.nodes.read().unwrap_or_else(PoisonError::into_inner).keys().copied().collect()
+        self.nodes.read().keys().copied().collect()
     }
 
     fn peer(&self, node: NodeId) -> Option<Arc<Peer>> {
-        self.nodes.read().unwrap_or_else(PoisonError::into_inner).get(&node).cloned()
+        self.nodes.read().get(&node).cloned()
     }
 }
 
@@ -288,7 +289,7 @@ impl Outbound for Peers {
     }
 
     fn flush_messages(&self) {
-        for peer in self.nodes.read().unwrap_or_else(PoisonError::into_inner).values() {
+        for peer in self.nodes.read().values() {
             peer.flush_messages(self);
         }
     }

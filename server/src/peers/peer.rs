@@ -1,7 +1,8 @@
 //! The connections and the queue of one other node.
 
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::sync::Arc;
 
+use stator_model::sync::{Mutex, RwLock};
 use stator_proto::peer::v1 as wire;
 
 use super::calls::Connection;
@@ -26,7 +27,7 @@ impl Peer {
     }
 
     pub(super) fn set_lane(&self, lane: Option<Arc<Lane>>) {
-        *self.lane.write().unwrap_or_else(PoisonError::into_inner) = lane;
+        *self.lane.write() = lane;
     }
 
     /// Takes the next batch from the queue.
@@ -40,7 +41,7 @@ impl Peer {
         if !self.queue.take_needs_send() {
             return;
         }
-        let lane = self.lane.read().unwrap_or_else(PoisonError::into_inner);
+        let lane = self.lane.read();
         let next = || self.next(peers);
         let is_sent = lane.as_ref().is_some_and(|lane| lane.write_now(next));
         // Leave the remaining messages to the `Link` task, so that the host does not wait.

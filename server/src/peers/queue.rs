@@ -1,10 +1,11 @@
 //! The bounded queue of messages to one node. Heartbeats and votes have a limit of their own (R9).
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 
 use stator_consensus::{Class, PeerMessage};
+use stator_model::sync::Mutex;
 use tokio::sync::Notify;
 
 /// A frame gets no more entries once it has this many bytes.
@@ -69,7 +70,7 @@ impl Queue {
     /// Queues a message if the connection is open and there is space. This does not start sending:
     /// see [`Queue::take_needs_send`].
     pub(crate) fn push(&self, message: PeerMessage) -> Pushed {
-        let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut waiting = self.waiting.lock();
         if !waiting.open {
             return Pushed::Closed;
         }
@@ -91,12 +92,12 @@ impl Queue {
     /// Called after all messages of a turn were added. Returns whether the caller must start
     /// sending them.
     pub(crate) fn take_needs_send(&self) -> bool {
-        let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut waiting = self.waiting.lock();
         std::mem::take(&mut waiting.needs_send)
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        let waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
+        let waiting = self.waiting.lock();
         waiting.control.is_empty() && waiting.entries.is_empty()
     }
 
@@ -112,18 +113,18 @@ impl Queue {
 
     /// Requests a ping.
     pub(crate) fn ping(&self) {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner).ping = true;
+        self.waiting.lock().ping = true;
         self.wake();
     }
 
     /// The connection is open: accept messages.
     pub(crate) fn open(&self) {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner).open = true;
+        self.waiting.lock().open = true;
     }
 
     /// The connection has failed: drop all messages. Returns whether there were any.
     pub(crate) fn close(&self) -> bool {
-        let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut waiting = self.waiting.lock();
         let dropped = std::mem::take(&mut *waiting);
         self.pool.held.fetch_sub(dropped.entry_bytes, Ordering::Relaxed);
         !dropped.control.is_empty() || !dropped.entries.is_empty()
@@ -132,7 +133,7 @@ impl Queue {
     /// Takes the next batch: first heartbeats and votes, then one frame of entries, so that later
     /// heartbeats do not wait long. An empty batch is a ping.
     pub(crate) fn take(&self) -> Option<Vec<PeerMessage>> {
-        let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut waiting = self.waiting.lock();
         let mut messages = std::mem::take(&mut waiting.control);
         let mut bytes = 0;
         while bytes < FRAME_BYTES

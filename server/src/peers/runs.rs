@@ -12,10 +12,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, OnceLock};
 
 use stator_consensus::NodeId;
+use stator_model::sync::Mutex;
 use stator_proto::peer::v1 as wire;
 use stator_storage::log::SyncedPosition;
 use tokio::sync::Notify;
@@ -23,7 +24,6 @@ use tokio::sync::Notify;
 use super::introduction::Rejection;
 use crate::dir::DirError;
 use crate::dir::runs::{History, PeerRun, PeerRuns, Run};
-use crate::sync::lock;
 
 /// How far the check of this node's data directory is.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -103,19 +103,19 @@ impl Runs {
         let mut history = self.history();
         history.last_served = run.number;
         history.write(dir)?;
-        lock(&self.history).last_served = run.number;
+        self.history.lock().last_served = run.number;
         Ok(())
     }
 
     /// Whether [`Runs::store_serving`] has nothing to write.
     pub(crate) fn is_serving_stored(&self) -> bool {
-        self.current.get().is_some_and(|run| run.number == lock(&self.history).last_served)
+        self.current.get().is_some_and(|run| run.number == self.history.lock().last_served)
     }
 
     /// Whether a run that began after the lost run of `refusal` has served. Such a run used the old
     /// copy.
     pub(crate) fn has_served_after(&self, refusal: Refusal) -> bool {
-        refusal.lost_run.is_some_and(|lost| lock(&self.history).last_served > lost)
+        refusal.lost_run.is_some_and(|lost| self.history.lock().last_served > lost)
     }
 
     /// Begins a run that replaces the whole history. The other nodes accept it if they know no run
@@ -135,14 +135,14 @@ impl Runs {
     fn begin_in(&self, dir: &Path, mut history: History, after: u64) -> Result<(), DirError> {
         let run = history.begin_run(stator_machine::random(), after);
         history.write(dir)?;
-        let mut shared = lock(&self.history);
+        let mut shared = self.history.lock();
         *shared = history;
         self.current.get_or_init(|| run);
         Ok(())
     }
 
     fn history(&self) -> History {
-        lock(&self.history).clone()
+        self.history.lock().clone()
     }
 
     /// The current run with its synced position. `None` while it cannot be stored, as on a full
@@ -160,7 +160,7 @@ impl Runs {
 
     /// The runs of this node, oldest first.
     pub(crate) fn own(&self) -> Vec<Run> {
-        let history = lock(&self.history);
+        let history = self.history.lock();
         let mut runs = history.runs.clone();
         if let Some((last, current)) = runs.last_mut().zip(self.current()) {
             *last = current;
@@ -173,12 +173,12 @@ impl Runs {
     pub(crate) fn restarts_within(&self, period_ms: u64) -> u32 {
         let now = stator_machine::wall_ms().saturating_add(1);
         let period = now.saturating_sub(period_ms)..=now;
-        lock(&self.history).runs.iter().map(|run| u32::from(period.contains(&run.number))).sum()
+        self.history.lock().runs.iter().map(|run| u32::from(period.contains(&run.number))).sum()
     }
 
     /// The last known run of another node.
     pub(crate) fn of(&self, node: NodeId) -> Option<PeerRun> {
-        lock(&self.others).get(&node).copied()
+        self.others.lock().get(&node).copied()
     }
 
     /// Checks the runs of a node that opens a stream. A node of an older version sends none, and is
@@ -203,7 +203,7 @@ impl Runs {
     /// deliver batches late. Returns whether the node has restarted.
     pub(crate) fn record(&self, node: NodeId, incarnation: u64, run: Run) -> bool {
         let new = PeerRun { node_id: node.0, incarnation, run };
-        let mut others = lock(&self.others);
+        let mut others = self.others.lock();
         let known = others.entry(node).or_insert(new);
         let is_later = match known.run.id == run.id {
             true => run.synced > known.run.synced,
@@ -218,11 +218,11 @@ impl Runs {
 
     /// Forgets a node that was removed from the cluster.
     pub(super) fn forget(&self, node: NodeId) {
-        lock(&self.others).remove(&node);
+        self.others.lock().remove(&node);
     }
 
     fn others(&self) -> PeerRuns {
-        PeerRuns { nodes: lock(&self.others).values().copied().collect() }
+        PeerRuns { nodes: self.others.lock().values().copied().collect() }
     }
 
     /// Whether [`Runs::begin`] and [`Runs::store_others`] have nothing to write.
@@ -232,7 +232,7 @@ impl Runs {
 
     /// Writes `peer-runs.toml` if it is outdated. Blocks on the disk.
     pub(crate) fn store_others(&self, dir: &Path) -> Result<(), DirError> {
-        let mut stored = lock(&self.stored);
+        let mut stored = self.stored.lock();
         let others = self.others();
         if others != *stored {
             others.write(dir)?;
@@ -247,12 +247,12 @@ impl Runs {
     }
 
     pub(crate) fn phase(&self) -> Phase {
-        lock(&self.phase).clone()
+        self.phase.lock().clone()
     }
 
     /// Changes the phase, unless this node was refused.
     pub(crate) fn enter(&self, next: Phase) {
-        let mut phase = lock(&self.phase);
+        let mut phase = self.phase.lock();
         if !matches!(*phase, Phase::Refused(_)) {
             self.is_serving.store(next == Phase::Serving, Ordering::Release);
             *phase = next;
@@ -262,7 +262,7 @@ impl Runs {
 
     /// Records that an attempt to open a stream to a node has ended.
     pub(super) fn mark_asked(&self, node: NodeId) {
-        if let Phase::Asking(asked) = &mut *lock(&self.phase) {
+        if let Phase::Asking(asked) = &mut *self.phase.lock() {
             asked.insert(node);
             self.phase_changed.notify_waiters();
         }

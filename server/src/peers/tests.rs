@@ -36,7 +36,7 @@ fn reporting() -> (Arc<Peers>, Reported) {
     );
     let context = PeerContext {
         dialer: Default::default(),
-        unreachable: Box::new(move |node| sink.lock().expect("no panic").push(node)),
+        unreachable: Box::new(move |node| sink.lock().push(node)),
         runs: Arc::default(),
         snapshots: orders,
         disk_space,
@@ -199,7 +199,7 @@ async fn a_message_that_does_not_fit_is_counted_and_refused() {
     assert_eq!(send(Class::Entries, 16 << 20), (true, Some(0)), "it waits");
     assert_eq!(send(Class::Entries, 1), (false, Some(1)));
     assert_eq!(send(Class::Control, 1), (true, Some(1)));
-    assert_eq!(*reported.lock().expect("no panic"), [], "the connection works for other groups");
+    assert_eq!(*reported.lock(), [], "the connection works for other groups");
 }
 
 fn message(node: u64) -> PeerMessage {
@@ -331,12 +331,12 @@ async fn a_stream_that_breaks_is_reported() {
     wait_until("the connection", || peers.is_connected(NodeId(2))).await;
     assert_eq!(peers.incarnation(NodeId(2)), Some(0x15), "the incarnation is known");
     assert!(peers.send(NodeId(2), message(2)), "it can be sent");
-    assert_eq!(*reported.lock().expect("no panic"), []);
+    assert_eq!(*reported.lock(), []);
     end.send(()).expect("it waits");
     let meant = other.await.expect("no panic");
     assert_eq!(meant, [Some("2".to_owned()), None], "its incarnation is unknown");
     // The broken stream must be reported, because messages in flight may be lost (R9).
-    wait_until("the report", || reported.lock().expect("no panic").contains(&NodeId(2))).await;
+    wait_until("the report", || reported.lock().contains(&NodeId(2))).await;
 }
 
 #[tokio::test]

@@ -2,11 +2,12 @@
 //! the sender presents it to open a lane. See [`stator_proto::lane::PEER_HELLO`].
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 
 use stator_consensus::NodeId;
 use stator_machine::random;
+use stator_model::sync::Mutex;
 use tokio::sync::Notify;
 
 /// The valid tickets, by their numbers.
@@ -45,14 +46,14 @@ impl Tickets {
         // Random, so that a node cannot use the ticket of another one by mistake. It is no secret:
         // with TLS, a lane needs a node's certificate.
         let name = random();
-        let mut held = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut held = self.0.lock();
         held.insert(name, stream.clone());
         Ticket { name, stream, tickets: self.0.clone() }
     }
 
     /// Returns the stream of a valid ticket.
     pub(crate) fn find(&self, name: u64) -> Option<Arc<Stream>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).get(&name).cloned()
+        self.0.lock().get(&name).cloned()
     }
 
     /// Redeems a ticket for the lane for messages. Returns `None` if it is unknown or already used.
@@ -63,7 +64,7 @@ impl Tickets {
 
 impl Drop for Ticket {
     fn drop(&mut self) {
-        self.tickets.lock().unwrap_or_else(PoisonError::into_inner).remove(&self.name);
+        self.tickets.lock().remove(&self.name);
         self.stream.left.notify_one();
     }
 }

@@ -5,11 +5,12 @@
 //! tried first the next time.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use prost::Message as _;
 use stator_model::error::{Applied, ErrorCode};
+use stator_model::sync::Mutex;
 use stator_model::{Error, ErrorKind, Result};
 use stator_proto::access::Access;
 use stator_proto::channel::Channel;
@@ -27,7 +28,6 @@ use tonic::{Response, Status};
 use crate::events::Events;
 use crate::peers::grpc::PEER_MESSAGE_BYTES_MAX;
 use crate::security::Security;
-use crate::sync::lock;
 
 /// Clusters can be far apart, so connecting may take this long.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -150,7 +150,7 @@ impl Links {
     {
         let mut last = "no endpoint is known".to_owned();
         let mut endpoints: Vec<&String> = endpoints.into_iter().collect();
-        let unreachable = lock(&self.unreachable).clone();
+        let unreachable = self.unreachable.lock().clone();
         let is_unreachable = |endpoint: &&String| {
             unreachable.get(*endpoint).is_some_and(|at| at.elapsed() < AVOID_FOR)
         };
@@ -184,7 +184,7 @@ impl Links {
     }
 
     fn mark_unreachable(&self, endpoint: &str) {
-        let mut unreachable = lock(&self.unreachable);
+        let mut unreachable = self.unreachable.lock();
         if unreachable.len() >= CONNECTIONS_MAX {
             unreachable.clear();
         }
@@ -195,7 +195,7 @@ impl Links {
     /// failure.
     fn channel(&self, region: &str, endpoint: &str) -> Result<Channel> {
         let key = (region.to_owned(), endpoint.to_owned());
-        let mut channels = lock(&self.channels);
+        let mut channels = self.channels.lock();
         if let Some(channel) = channels.get(&key) {
             return Ok(channel.clone());
         }

@@ -1,9 +1,9 @@
 //! Remembers which nodes lead partitions that have no replica on this node.
 
 use std::collections::BTreeMap;
-use std::sync::{PoisonError, RwLock};
 
 use stator_consensus::{GroupId, NodeId};
+use stator_model::sync::RwLock;
 
 /// Maximum cached leaders. The cache is cleared when it is full.
 const LEADERS_MAX: usize = 64 * 1024;
@@ -14,12 +14,12 @@ pub(super) struct KnownLeaders(RwLock<BTreeMap<GroupId, NodeId>>);
 
 impl KnownLeaders {
     pub(super) fn get(&self, group: GroupId) -> Option<NodeId> {
-        self.0.read().unwrap_or_else(PoisonError::into_inner).get(&group).copied()
+        self.0.read().get(&group).copied()
     }
 
     /// Records the leader of a partition, or that it is unknown.
     pub(super) fn set(&self, group: GroupId, leader: Option<NodeId>) {
-        let mut leaders = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        let mut leaders = self.0.write();
         if leaders.len() >= LEADERS_MAX {
             leaders.clear();
         }

@@ -12,10 +12,11 @@
 //!   locks, and their keys stay unconfirmed.
 
 use std::collections::BTreeMap;
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, OnceLock, PoisonError, RwLock};
 
 use stator_consensus::GroupId;
+use stator_model::sync::{Mutex, RwLock};
 use stator_proto::peer::v1::LeaderProgress;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -55,7 +56,7 @@ impl OwnWrites {
             slots[slot(group, *hash)].fetch_max(now_ns, Ordering::Relaxed);
         }
         while self.with(group, |it| it.last_ns = it.last_ns.max(now_ns)).is_none() {
-            let mut partitions = self.partitions.write().unwrap_or_else(PoisonError::into_inner);
+            let mut partitions = self.partitions.write();
             if partitions.len() >= PARTITIONS_MAX {
                 partitions
                     .retain(|_, it| it.get_mut().is_ok_and(|it| now_ns < it.last_ns + PATIENCE_NS));
@@ -110,8 +111,8 @@ impl OwnWrites {
     }
 
     fn with<T>(&self, group: GroupId, visit: impl FnOnce(&mut PartitionWrites) -> T) -> Option<T> {
-        let partitions = self.partitions.read().unwrap_or_else(PoisonError::into_inner);
-        let mut writes = partitions.get(&group)?.lock().unwrap_or_else(PoisonError::into_inner);
+        let partitions = self.partitions.read();
+        let mut writes = partitions.get(&group)?.lock();
         Some(visit(&mut writes))
     }
 }

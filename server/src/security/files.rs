@@ -1,7 +1,7 @@
 //! Reloads the certificates when their files change, and warns before they expire.
 
 use std::os::unix::fs::PermissionsExt as _;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use stator_tls::NodeTls;
@@ -25,15 +25,15 @@ impl Security {
     /// # Errors
     /// The new files are invalid. The node keeps the old certificates.
     pub(crate) fn reload(&self, metrics: &Metrics) -> Result<(), String> {
-        let mut known = self.files_version.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.files_version.lock();
         let version = NodeTls::version_of(&self.dir);
         if std::mem::replace(&mut *known, version) == version {
-            let problems = self.problems.lock().unwrap_or_else(PoisonError::into_inner);
+            let problems = self.problems.lock();
             return problems.get(&Problem::Reload).cloned().map_or(Ok(()), Err);
         }
         let loaded = NodeTls::load(&self.dir).map(|tls| {
             tracing::info!(serial = tls.certificate().serial, "reloaded the certificates");
-            *self.tls.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(tls);
+            *self.tls.write() = Arc::new(tls);
             self.check_connections();
         });
         let loaded = loaded.map_err(|why| format!("the old certificates stay in use: {why}"));
@@ -67,7 +67,7 @@ impl Security {
             self.set_problem(Problem::Handshake, None);
             // The files may have been refused because a certificate was not valid yet.
             if has_failed {
-                *self.files_version.lock().unwrap_or_else(PoisonError::into_inner) = 0;
+                *self.files_version.lock() = 0;
             }
         }
     }

@@ -18,9 +18,10 @@ mod guard;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
+use stator_model::sync::{Mutex, RwLock};
 use stator_proto::v1::NodeSecurity;
 use stator_tls::{ClusterSecret, NodeTls};
 
@@ -101,7 +102,7 @@ impl Security {
     }
 
     pub(crate) fn tls(&self) -> Arc<NodeTls> {
-        self.tls.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.tls.read().clone()
     }
 
     /// Whether the node refuses connections without TLS, and anonymous callers.
@@ -119,7 +120,7 @@ impl Security {
 
     /// Refuses the certificates with these serial numbers, for good. Returns all that it refuses.
     pub(crate) fn revoke(&self, serials: &[String]) -> BTreeSet<String> {
-        let mut revoked = self.revoked.write().unwrap_or_else(PoisonError::into_inner);
+        let mut revoked = self.revoked.write();
         let before = revoked.len();
         revoked.extend(serials.iter().cloned());
         if revoked.len() > before {
@@ -130,7 +131,7 @@ impl Security {
 
     /// Remembers a node's certificate, so that a revocation knows its node while that is down.
     pub(crate) fn record_serial(&self, node: u64, serial: &str) {
-        let mut serials = self.node_serials.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut serials = self.node_serials.lock();
         serials.insert(node, serial.to_owned());
         if serials.len() > NODES_MAX {
             serials.pop_first();
@@ -138,11 +139,11 @@ impl Security {
     }
 
     pub(crate) fn last_serial(&self, node: u64) -> Option<String> {
-        self.node_serials.lock().unwrap_or_else(PoisonError::into_inner).get(&node).cloned()
+        self.node_serials.lock().get(&node).cloned()
     }
 
     fn is_revoked(&self, serial: &str) -> bool {
-        self.revoked.read().unwrap_or_else(PoisonError::into_inner).contains(serial)
+        self.revoked.read().contains(serial)
     }
 
     /// Makes each open connection check, before its next bytes, whether it is still allowed.
@@ -152,7 +153,7 @@ impl Security {
 
     /// Records a problem and logs it if it is new, or records that it is solved.
     pub(crate) fn set_problem(&self, topic: Problem, text: Option<String>) {
-        let mut problems = self.problems.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut problems = self.problems.lock();
         match text {
             Some(text) if problems.get(&topic) == Some(&text) => {}
             Some(text) => {
@@ -169,7 +170,7 @@ impl Security {
         let (file, first_expiry_ms) = tls.first_expiry();
         let revoked = self.is_revoked(&tls.certificate().serial);
         let revoked = revoked.then(|| "its certificate is revoked: replace it".to_owned());
-        let problems = self.problems.lock().unwrap_or_else(PoisonError::into_inner);
+        let problems = self.problems.lock();
         NodeSecurity {
             requires_tls: self.is_required(),
             certificate_serial: tls.certificate().serial.clone(),

@@ -4,13 +4,12 @@
 //! one may have asked a partition before a write that the read must show.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use futures::FutureExt;
 use futures::future::Shared;
+use stator_model::sync::Mutex;
 use tokio::sync::oneshot;
-
-use crate::sync::lock;
 
 /// The id of a table, and the name and epoch of its index.
 pub(super) type IndexId = (u32, String, u64);
@@ -31,7 +30,7 @@ pub(super) struct IndexRounds(Arc<Mutex<BTreeMap<IndexId, Round>>>);
 impl IndexRounds {
     /// Joins the next round. The caller must start the runner, if it gets one.
     pub(super) fn join(&self, index: &IndexId) -> (RoundTicket, Option<RoundRunner>) {
-        let mut rounds = lock(&self.0);
+        let mut rounds = self.0.lock();
         if let Some((_, ticket)) = rounds.get(index) {
             return (ticket.clone(), None);
         }
@@ -75,7 +74,7 @@ impl RoundRunner {
     }
 
     fn begin_round(&mut self) -> Option<oneshot::Sender<bool>> {
-        let mut rounds = lock(&self.rounds.0);
+        let mut rounds = self.rounds.0.lock();
         let next = rounds.get_mut(self.index.as_ref()?)?;
         let (round, unused) = std::mem::replace(next, new_round());
         drop(unused);
@@ -90,7 +89,7 @@ impl RoundRunner {
 impl Drop for RoundRunner {
     fn drop(&mut self) {
         if let Some(index) = &self.index {
-            lock(&self.rounds.0).remove(index);
+            self.rounds.0.lock().remove(index);
         }
     }
 }
@@ -125,7 +124,7 @@ mod tests {
         assert_eq!(runner.now_or_never(), Some(()));
         assert_eq!(second.now_or_never(), Some(Some(true)));
         assert_eq!(third.result().now_or_never(), Some(Some(true)));
-        assert!(lock(&rounds.0).is_empty());
+        assert!(rounds.0.lock().is_empty());
     }
 
     #[test]
@@ -140,6 +139,6 @@ mod tests {
         assert_eq!(runner.as_mut().now_or_never(), None);
         drop(read);
         assert_eq!(runner.now_or_never(), Some(()));
-        assert!(lock(&rounds.0).is_empty());
+        assert!(rounds.0.lock().is_empty());
     }
 }

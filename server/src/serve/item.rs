@@ -1,6 +1,6 @@
 //! PutItem, UpdateItem, DeleteItem and GetItem.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use stator_model::api::{
     DeleteItem, DeleteItemAnswer, GetItem, GetItemAnswer, Operation, PutItem, PutItemAnswer,
@@ -9,6 +9,7 @@ use stator_model::api::{
 use stator_model::capacity::Usage;
 use stator_model::read::PreparedGet;
 use stator_model::schema::KeySchema;
+use stator_model::sync::Mutex;
 use stator_model::write::PreparedWrite;
 use stator_model::{EncodedItem, Result};
 use stator_replicas::Replica;
@@ -65,8 +66,7 @@ impl Service {
             let located = Located::by_hash(table, hash, write);
             let group = located.table.partitions()[located.index].group;
             let for_indexes = self.begin_write(&located.table, located.index, cx);
-            *pending.lock().unwrap_or_else(PoisonError::into_inner) =
-                Some((group, hash, for_indexes));
+            *pending.lock() = Some((group, hash, for_indexes));
             Ok(located)
         };
         let serve = move |replica: Arc<Replica>, write| async move {
@@ -81,7 +81,7 @@ impl Service {
         };
         let call = PartitionCall::of(request, Freshness::Strong, serve);
         let answer = self.router.route(cx, locate, call).await?;
-        if let Some((group, hash, _)) = *pending.lock().unwrap_or_else(PoisonError::into_inner) {
+        if let Some((group, hash, _)) = *pending.lock() {
             self.router.record_writes(group, &[hash], cx);
         }
         Ok(answer)

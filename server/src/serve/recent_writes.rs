@@ -5,9 +5,10 @@
 //! because waiting would cost each of them a round of replication.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::MutexGuard;
 
 use stator_consensus::GroupId;
+use stator_model::sync::Mutex;
 
 use crate::catalog::table::Table;
 use crate::clock::Clock;
@@ -88,7 +89,7 @@ impl TableWrites {
 
 impl RecentWrites {
     fn tables(&self) -> MutexGuard<'_, BTreeMap<u32, TableWrites>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Records a write to the partition at `index`. `None` if the table has no global index.

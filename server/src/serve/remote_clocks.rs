@@ -1,9 +1,9 @@
 //! Checks the clocks of the other regions, whose writes carry their time.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 
 use stator_model::api::MergeItems;
+use stator_model::sync::Mutex;
 
 use crate::clock::Clock;
 use crate::events::Events;
@@ -43,7 +43,7 @@ impl RemoteClocks {
         if too_far_ms.is_none() {
             return;
         }
-        let mut clocks = self.warned_ms.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut clocks = self.warned_ms.lock();
         let last = clocks.get(region).copied();
         if last.is_none_or(|last| now_ms.abs_diff(last) >= WARN_INTERVAL_MS) {
             clocks.insert(region.clone(), now_ms);

@@ -80,9 +80,9 @@ fn read_items(engine: &dyn Reader, table_id: u32, due: &[Due]) {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Mutex;
 
     use bytes::Bytes;
+    use stator_model::sync::Mutex;
     use stator_storage::Result;
     use stator_storage::engine::{Direction, KeyRange, Visitor};
 
@@ -93,7 +93,7 @@ mod tests {
 
     impl Reader for Recording {
         fn get(&self, key: &[u8]) -> Result<Option<Bytes>> {
-            self.1.lock().expect("no panic").push(Bytes::copy_from_slice(key));
+            self.1.lock().push(Bytes::copy_from_slice(key));
             Ok(Some(self.0.clone()))
         }
 
@@ -109,7 +109,7 @@ mod tests {
         for (item_bytes, fetched) in [(400, 100), (LOGGED_WRITE_BYTES_MAX / 4, 5)] {
             let engine = Recording(vec![0; item_bytes].into(), Mutex::default());
             read_items(&engine, 3, &due);
-            assert_eq!(engine.1.into_inner().expect("no panic"), keys[..fetched]);
+            assert_eq!(engine.1.into_inner(), keys[..fetched]);
         }
     }
 }

@@ -1,7 +1,9 @@
 //! The keys that a running node accepts, and what it does about unsigned bodies.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::sync::{Arc, PoisonError, RwLock};
+
+use stator_model::sync::RwLock;
 
 use super::{Denial, Form, Opened, open};
 use crate::config::{AccessKeys, ConfigError, NodeConfig};
@@ -38,7 +40,7 @@ impl Verifier {
     }
 
     fn current(&self) -> Option<Arc<AccessKeys>> {
-        Some(self.keys.as_ref()?.read().unwrap_or_else(PoisonError::into_inner).clone())
+        Some(self.keys.as_ref()?.read().clone())
     }
 
     /// Verifies a request with `key`, which is the catalog's, or else with those of the file.
@@ -84,7 +86,7 @@ impl Verifier {
         }
         if let Some(keys) = &self.keys {
             new.warn_of_unusual_values();
-            *keys.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(new);
+            *keys.write() = Arc::new(new);
         }
         Ok(())
     }

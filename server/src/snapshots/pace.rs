@@ -1,7 +1,6 @@
 //! Limits the rate of background work, in bytes per second.
 
-use std::sync::{Mutex, PoisonError};
-
+use stator_model::sync::Mutex;
 use stator_storage::pacer::Pacer;
 use tokio::time::Instant;
 
@@ -33,7 +32,7 @@ impl Pace {
 
     /// Makes later users wait for `bytes` more, and returns when these may begin.
     pub(crate) fn reserve(&self, bytes: usize) -> Instant {
-        let mut pacer = self.pacer.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut pacer = self.pacer.lock();
         let now = Instant::now();
         now + pacer.reserve(bytes as u64, self.bytes_per_second, now - self.created)
     }

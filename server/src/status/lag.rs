@@ -4,11 +4,9 @@
 //! follower takes its leader's applied index as a target, and lag is the time to reach it.
 
 use std::collections::BTreeMap;
-use std::sync::Mutex;
 
 use stator_consensus::GroupId;
-
-use crate::sync::lock;
+use stator_model::sync::Mutex;
 
 /// A follower lags if it has not reached its target after this time.
 const LAGS_AFTER_NS: u64 = 10_000_000_000;
@@ -94,7 +92,7 @@ pub(crate) struct FollowerLags(Mutex<Option<Round>>);
 impl FollowerLags {
     /// Begins a round of comparisons with these followers, and forgets all others.
     pub(crate) fn begin_round(&self, groups: impl Iterator<Item = GroupId>, now_ns: u64) {
-        let mut round = lock(&self.0);
+        let mut round = self.0.lock();
         let last = round.as_ref();
         let state = |group| last.map_or(Follower::UNCHECKED, |it| it.follower(group, now_ns));
         let followers = groups.map(|group| (group, state(group))).collect();
@@ -107,20 +105,20 @@ impl FollowerLags {
     }
 
     pub(crate) fn record(&self, group: GroupId, positions: Positions, now_ns: u64) {
-        if let Some(follower) = lock(&self.0).as_mut().and_then(|it| it.followers.get_mut(&group)) {
+        if let Some(follower) = self.0.lock().as_mut().and_then(|it| it.followers.get_mut(&group)) {
             follower.update(positions, now_ns);
         }
     }
 
     /// Records that a follower is cut off. It may miss any number of writes, as if it were down.
     pub(crate) fn record_cut_off(&self, group: GroupId) {
-        if let Some(follower) = lock(&self.0).as_mut().and_then(|it| it.followers.get_mut(&group)) {
+        if let Some(follower) = self.0.lock().as_mut().and_then(|it| it.followers.get_mut(&group)) {
             *follower = Follower::UNCHECKED;
         }
     }
 
     pub(crate) fn lags(&self, group: GroupId, now_ns: u64) -> bool {
-        lock(&self.0).as_ref().is_none_or(|round| round.follower(group, now_ns).lags)
+        self.0.lock().as_ref().is_none_or(|round| round.follower(group, now_ns).lags)
     }
 }
 

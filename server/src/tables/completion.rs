@@ -8,12 +8,13 @@
 //! controller works while the client prepares that request. Other nodes cannot do this, because the
 //! next request may arrive at another node or after a restart.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, MutexGuard, Weak};
 use std::time::Duration;
 
 use futures::future::join_all;
 use stator_catalog::records::TableRecord;
 use stator_model::schema::{IndexStatus, TableStatus};
+use stator_model::sync::Mutex;
 use stator_model::{ErrorKind, Result};
 use stator_proto::peer::v1 as wire;
 
@@ -33,7 +34,7 @@ pub(crate) struct AnsweredChanges(Mutex<Vec<Arc<TableRecord>>>);
 
 impl AnsweredChanges {
     fn records(&self) -> MutexGuard<'_, Vec<Arc<TableRecord>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -1,9 +1,10 @@
 //! An engine wrapper that occasionally invalidates the replicas' data during a read, as reopening
 //! the engine does.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use bytes::Bytes;
+use stator_model::sync::Mutex;
 use stator_replicas::Replicas;
 use stator_storage::Result;
 use stator_storage::engine::memory::MemoryEngine;
@@ -27,7 +28,7 @@ impl InterruptedEngine {
     /// Once in 1000 calls, marks the replicas' data as replaced. This simulates another thread
     /// reopening the engine between two reads.
     fn interrupt(&self) {
-        if !self.rng.lock().unwrap_or_else(PoisonError::into_inner).chance(1) {
+        if !self.rng.lock().chance(1) {
             return;
         }
         for replica in self.replicas.all() {

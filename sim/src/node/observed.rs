@@ -1,10 +1,11 @@
 //! Records the activity of a node's loops, and checks it against the invariants.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use stator_catalog::records::CATALOG_GROUP;
 use stator_consensus::{Configuration, Effects, GroupId};
+use stator_model::sync::Mutex;
 use stator_replicas::{Recorder, Replicas, SnapshotStep, Token};
 use stator_storage::Error;
 use stator_storage::engine::memory::MemoryEngine;
@@ -107,23 +108,19 @@ impl Observer {
         }
     }
 
-    fn backlog(&self) -> MutexGuard<'_, Backlog> {
-        self.backlog.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(crate) fn push(&self, seen: Observed) {
-        self.seen.lock().unwrap_or_else(PoisonError::into_inner).push(seen);
+        self.seen.lock().push(seen);
     }
 
     fn take(&self) -> Vec<Observed> {
-        std::mem::take(&mut self.seen.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut self.seen.lock())
     }
 }
 
 impl Recorder for Observer {
     fn turn(&self, effects: &Effects<PartitionEvaluator, Token>) {
         let bytes_max = self.backlog_bytes_max;
-        let is_bounded = self.backlog().dispatch(&effects.install, &effects.apply, bytes_max);
+        let is_bounded = self.backlog.lock().dispatch(&effects.install, &effects.apply, bytes_max);
         self.push(Observed::Turn {
             is_bounded,
             counts: vec![
@@ -159,11 +156,11 @@ impl Recorder for Observer {
             _ => None,
         });
         let terms = before.map(|(group, index)| ((group, index), log.term(group, index)));
-        *self.terms.lock().unwrap_or_else(PoisonError::into_inner) = terms.collect();
+        *self.terms.lock() = terms.collect();
     }
 
     fn staged(&self, log: &Log, records: &[Record]) {
-        let terms = std::mem::take(&mut *self.terms.lock().unwrap_or_else(PoisonError::into_inner));
+        let terms = std::mem::take(&mut *self.terms.lock());
         self.push(Observed::Staged {
             write: log.staging(),
             records: records.to_vec(),
@@ -173,7 +170,7 @@ impl Recorder for Observer {
     }
 
     fn applied(&self, group: GroupId, entries: &[Committed]) {
-        self.backlog().applied(group, entries);
+        self.backlog.lock().applied(group, entries);
         let is_sampled = entries.last().is_some_and(|last| last.index % COMPARE_EVERY == 0);
         let replica = self.replicas.get(group).filter(|_| is_sampled);
         let sample = replica.map(|replica| sample(self.engine.as_ref(), &replica.spec, self.node));

@@ -6,8 +6,8 @@
 //! and prints it. With `STATOR_SIM_STORE_SEEDS=1` it also stores it.
 
 use std::fs;
-use std::sync::Mutex;
 
+use stator_model::sync::Mutex;
 use stator_sim::mutation::{Mutation, plant};
 use stator_sim::{Violation, has_backups, has_transactions, run};
 
@@ -26,7 +26,7 @@ fn stored_seed(name: &str) -> Option<u64> {
 fn store_seed(name: &str, seed: u64) {
     // Serialize updates of the file, because tests run in parallel.
     static WRITING: Mutex<()> = Mutex::new(());
-    let _writing = WRITING.lock().expect("no writer panicked");
+    let _writing = WRITING.lock();
     let text = fs::read_to_string(FILE).expect("the seeds are readable");
     let mut lines: Vec<&str> =
         text.lines().filter(|line| line.split(' ').next() != Some(name)).collect();

@@ -39,5 +39,5 @@ fn the_frontier_stops_at_pending_inserts() {
     assert_eq!(frontier.settled(), 10);
     frontier.end(a);
     assert_eq!(frontier.settled(), 13);
-    assert!(frontier.early.lock().unwrap().is_empty());
+    assert!(frontier.early.lock().is_empty());
 }

@@ -2,10 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use serde::Serialize;
+use stator_model::sync::Mutex;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 
@@ -187,7 +188,7 @@ impl Supervisor {
 
 impl Shared {
     fn record(&self) -> Record {
-        self.record.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.record.lock().clone()
     }
 
     /// Deletes a node from `cluster.json`, so that no later run starts it.
@@ -265,7 +266,7 @@ impl Shared {
 
     /// Applies `change` to the cluster record, and saves it to `cluster.json`.
     fn update(&self, change: impl FnOnce(&mut Record)) -> Result<(), Failure> {
-        let mut record = self.record.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut record = self.record.lock();
         change(&mut record);
         let dir = &self.plan.dir;
         let written = record.write(dir);

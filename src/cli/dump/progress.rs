@@ -4,7 +4,7 @@
 use std::fs;
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use indicatif::ProgressBar;
@@ -12,6 +12,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use stator_files::Compression;
+use stator_model::sync::Mutex;
 
 use super::write::DumpFormat;
 use crate::cli::output::{Failure, counted, note};
@@ -222,7 +223,7 @@ impl<T: Progress> Tracker<T> {
             let signal = stop.requested().await;
             // The lock is held until the process ends, so that the progress stays as it is
             // reported.
-            let state = lock(&state);
+            let state = state.lock();
             bar.finish_and_clear();
             if !state.is_finished {
                 note(state.interrupted());
@@ -234,7 +235,7 @@ impl<T: Progress> Tracker<T> {
 
     /// Records the progress; with `write`, also in the progress file.
     pub(super) fn advance(&self, progress: T, write: bool) -> Result<(), Failure> {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         state.progress = progress;
         match &state.file {
             Some(file) if write => file.write(&state.progress),
@@ -248,7 +249,7 @@ impl<T: Progress> Tracker<T> {
         self.bar.set_message(format!("{items} items"));
         if self.bar.is_hidden() {
             let all = self.bar.length();
-            let report = lock(&self.reports).next(Instant::now(), items, bytes, all);
+            let report = self.reports.lock().next(Instant::now(), items, bytes, all);
             report.into_iter().for_each(note);
         }
     }
@@ -262,7 +263,7 @@ impl<T: Progress> Tracker<T> {
     /// `failure`.
     pub(super) fn failed(self, failure: Failure) -> Failure {
         self.bar.finish_and_clear();
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         state.is_finished = true;
         let is_saved = state.file.as_ref().is_some_and(|file| file.write(&state.progress).is_ok());
         if is_saved { failure.and(RESUME) } else { failure }
@@ -271,7 +272,7 @@ impl<T: Progress> Tracker<T> {
     /// Ends a run that is complete: removes the progress file.
     pub(super) fn finish(self) {
         self.bar.finish_and_clear();
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         state.is_finished = true;
         if let Some(file) = &state.file {
             // If this fails, an old progress file stays, which does no harm.
@@ -316,10 +317,6 @@ impl Reports {
         let percent = percent.map_or(String::new(), |percent| format!(" ({percent} %)"));
         Some(format!("{items} items so far{percent}"))
     }
-}
-
-fn lock<T>(state: &Mutex<T>) -> MutexGuard<'_, T> {
-    state.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Creates a progress bar. It is hidden if standard error is not a terminal.

@@ -1,9 +1,8 @@
 //! `stator restore --all`: gives a new cluster the settings, keys and tables of a lost one, and backs
 //! the tables up again. A part that fails stops no other one, and a repeated run does what is left.
 
-use std::sync::{Mutex, PoisonError};
-
 use stator_client::api::{RecordedTable, RestoreStoredSettingsAnswer, StoredTable};
+use stator_model::sync::Mutex;
 
 use super::for_each_table;
 use super::stored::StoredRestore;
@@ -106,7 +105,7 @@ impl StoredRestore<'_> {
         tables.iter().for_each(|table| self.note_expiry(table));
         // All tables are usable before the first one is copied again.
         let restored = &Mutex::new(Vec::new());
-        let lock = || restored.lock().unwrap_or_else(PoisonError::into_inner);
+        let lock = || restored.lock();
         let restores = tables.iter().map(|table| async move {
             self.restore(table, &table.table_name, common_ms).await.map(|()| lock().push(table))
         });

@@ -20,7 +20,9 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
+
+use stator_model::sync::Mutex;
 
 use crate::disk::{Disk, DiskFile};
 
@@ -170,7 +172,7 @@ impl CrashDisk {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     fn handle(&self, id: u64) -> Arc<dyn DiskFile> {

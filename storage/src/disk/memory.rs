@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::ops::Range;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
+
+use stator_model::sync::Mutex;
 
 use crate::disk::{Disk, DiskFile};
 
@@ -24,34 +26,30 @@ struct Pages {
     written: BTreeMap<u64, Box<[u8]>>,
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl Disk for MemoryDisk {
     fn create(&self, name: &str, len: u64) -> io::Result<Arc<dyn DiskFile>> {
-        let file = lock(&self.0).entry(name.to_owned()).or_default().clone();
-        *lock(&file.0) = Pages { len, written: BTreeMap::new() };
+        let file = self.0.lock().entry(name.to_owned()).or_default().clone();
+        *file.0.lock() = Pages { len, written: BTreeMap::new() };
         Ok(file)
     }
 
     fn open(&self, name: &str) -> io::Result<Arc<dyn DiskFile>> {
-        Ok(lock(&self.0).get(name).ok_or(io::ErrorKind::NotFound)?.clone())
+        Ok(self.0.lock().get(name).ok_or(io::ErrorKind::NotFound)?.clone())
     }
 
     fn list(&self) -> io::Result<Vec<String>> {
-        Ok(lock(&self.0).keys().cloned().collect())
+        Ok(self.0.lock().keys().cloned().collect())
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        let mut files = lock(&self.0);
+        let mut files = self.0.lock();
         let file = files.remove(from).ok_or(io::ErrorKind::NotFound)?;
         files.insert(to.to_owned(), file);
         Ok(())
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
-        lock(&self.0).remove(name).map(drop).ok_or_else(|| io::ErrorKind::NotFound.into())
+        self.0.lock().remove(name).map(drop).ok_or_else(|| io::ErrorKind::NotFound.into())
     }
 
     fn sync_dir(&self) -> io::Result<()> {
@@ -74,7 +72,7 @@ fn pieces(offset: u64, len: usize) -> impl Iterator<Item = (u64, Range<usize>, R
 
 impl DiskFile for MemoryFile {
     fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {
-        let pages = lock(&self.0);
+        let pages = self.0.lock();
         let len = pages.len.saturating_sub(offset).min(buf.len() as u64) as usize;
         for (number, in_page, in_buf) in pieces(offset, len) {
             match pages.written.get(&number) {
@@ -86,7 +84,7 @@ impl DiskFile for MemoryFile {
     }
 
     fn write_at(&self, data: &[u8], offset: u64) -> io::Result<()> {
-        let mut pages = lock(&self.0);
+        let mut pages = self.0.lock();
         for (number, in_page, in_data) in pieces(offset, data.len()) {
             pages.len = pages.len.max(offset + in_data.end as u64);
             let page = pages.written.entry(number).or_insert_with(|| vec![0; PAGE_BYTES].into());
@@ -100,7 +98,7 @@ impl DiskFile for MemoryFile {
     }
 
     fn len(&self) -> io::Result<u64> {
-        Ok(lock(&self.0).len)
+        Ok(self.0.lock().len)
     }
 }
 

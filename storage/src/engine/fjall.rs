@@ -76,11 +76,12 @@ mod write_rate;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, MutexGuard, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
 use fjall::{AbstractTree, Readable};
+use stator_model::sync::Mutex;
 
 use self::compression::CompressionSwitch;
 use self::database::OpenDatabase;
@@ -158,17 +159,13 @@ impl FjallEngine {
         Ok((engine, cut_bytes))
     }
 
-    fn tables(&self) -> MutexGuard<'_, FileCounter> {
-        self.tables.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn earlier_pauses(&self) -> MutexGuard<'_, Duration> {
-        self.earlier_pauses.lock().unwrap_or_else(PoisonError::into_inner)
+        self.earlier_pauses.lock()
     }
 
     /// Returns how many bytes of sorted files were written so far.
     fn count_tables(&self, open: &OpenDatabase) -> u64 {
-        let mut tables = self.tables();
+        let mut tables = self.tables.lock();
         tables.count_new(open);
         tables.written_bytes
     }
@@ -218,7 +215,7 @@ impl Engine for FjallEngine {
         if open.commit(changes.collect())? {
             // Count new files at each memtable rotation. Most files outlive several rotations, so
             // few are missed.
-            self.tables().count_new(&open);
+            self.tables.lock().count_new(&open);
         }
         open.merger.record_write(bytes as u64);
         self.journal_written_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
@@ -248,7 +245,7 @@ impl Engine for FjallEngine {
         open.sync()?;
         // Renew the shared snapshot even if nothing is written, because an old snapshot keeps
         // compaction from dropping obsolete versions.
-        if let Ok(commits) = open.commits.try_lock() {
+        if let Some(commits) = open.commits.try_lock() {
             open.renew_view(&commits);
         }
         Ok(())

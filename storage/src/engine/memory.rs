@@ -18,9 +18,10 @@
 mod map;
 
 use std::ops::Bound;
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::{Arc, RwLockReadGuard, RwLockWriteGuard};
 
 use bytes::Bytes;
+use stator_model::sync::RwLock;
 
 use self::map::Map;
 use super::{
@@ -121,11 +122,11 @@ impl MemoryEngine {
     // Only a failed allocation can panic under the lock, so the state is valid even if the lock is
     // poisoned.
     fn read_state(&self) -> RwLockReadGuard<'_, State> {
-        self.state.read().unwrap_or_else(PoisonError::into_inner)
+        self.state.read()
     }
 
     fn write_state(&self) -> RwLockWriteGuard<'_, State> {
-        self.state.write().unwrap_or_else(PoisonError::into_inner)
+        self.state.write()
     }
 }
 

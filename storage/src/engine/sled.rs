@@ -37,12 +37,13 @@ use std::fs::File;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard};
+use std::sync::{Arc, RwLockReadGuard};
 use std::thread::sleep;
 use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use sled::{Db, IVec};
+use stator_model::sync::{Mutex, RwLock};
 
 use self::boot::Boot;
 use self::faults::{corruption, fault, read_fault};
@@ -342,7 +343,7 @@ impl Engine for SledEngine {
         open.failed.check()?;
         // Held to the end: a key's pieces must not change between the search for them and their
         // removal.
-        let mut last_id = self.last_id.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last_id = self.last_id.lock();
         let mut changes = sled::Batch::default();
         let has_pieces = self.pieces.load(Ordering::Relaxed);
         for change in last_changes(batch) {
@@ -363,10 +364,10 @@ impl Engine for SledEngine {
                 }
             }
         }
-        let batches = self.batches.write().unwrap_or_else(PoisonError::into_inner);
+        let batches = self.batches.write();
         open.db.apply_batch(changes).map_err(|e| fault("writing", e))?;
         drop(batches);
-        *self.unmarked.lock().unwrap_or_else(PoisonError::into_inner) = true;
+        *self.unmarked.lock() = true;
         Ok(())
     }
 
@@ -374,7 +375,7 @@ impl Engine for SledEngine {
         let open = self.slot.get()?;
         open.failed.check()?;
         {
-            let mut unmarked = self.unmarked.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut unmarked = self.unmarked.lock();
             if *unmarked {
                 open.db.insert(MARK, &[]).map_err(|e| fault("marking a flush", e))?;
                 *unmarked = false;
@@ -395,7 +396,7 @@ impl Engine for SledEngine {
     }
 
     fn hold_writes(&self) -> Option<RwLockReadGuard<'_, ()>> {
-        Some(self.batches.read().unwrap_or_else(PoisonError::into_inner))
+        Some(self.batches.read())
     }
 
     fn isolation(&self) -> Isolation {
@@ -436,13 +437,13 @@ impl Engine for SledEngine {
             // Refuse to reopen after a failed sync, because sled may have lost any page.
             open.failed.check()?;
         }
-        let mut last_id = self.last_id.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last_id = self.last_id.lock();
         self.slot.reopen(|| {
             let (open, highest) = open_or_record_damage(&self.dir, &self.options)?;
             // Never decrease the piece id, because a reader may still hold an id from before the
             // reopening.
             *last_id = highest.max(*last_id);
-            *self.unmarked.lock().unwrap_or_else(PoisonError::into_inner) = true;
+            *self.unmarked.lock() = true;
             Ok(open)
         })
     }

@@ -1,10 +1,12 @@
 //! Contains the open database of an engine on disk, so that it can be closed and opened again in
 //! place (R11).
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, PoisonError, RwLock, TryLockError};
 use std::thread::sleep;
 use std::time::Duration;
+
+use stator_model::sync::RwLock;
 
 use crate::error::{Error, Result};
 
@@ -29,12 +31,9 @@ impl<T> Slot<T> {
     /// and must not block a host or runtime thread.
     pub(super) fn get(&self) -> Result<Arc<T>> {
         let slot = match self.open.try_read() {
-            Ok(slot) => slot,
-            Err(TryLockError::Poisoned(poisoned)) => poisoned.into_inner(),
-            Err(TryLockError::WouldBlock) if !self.refuses_calls.load(Ordering::SeqCst) => {
-                self.open.read().unwrap_or_else(PoisonError::into_inner)
-            }
-            Err(TryLockError::WouldBlock) => {
+            Some(slot) => slot,
+            None if !self.refuses_calls.load(Ordering::SeqCst) => self.open.read(),
+            None => {
                 return Err(Error::Engine("it is being reopened".into()));
             }
         };
@@ -52,7 +51,7 @@ impl<T> Slot<T> {
     }
 
     fn close_and_open(&self, open: impl FnOnce() -> Result<T>) -> Result<()> {
-        let mut slot = self.open.write().unwrap_or_else(PoisonError::into_inner);
+        let mut slot = self.open.write();
         if let Some(mut shared) = slot.take() {
             for waited in 0.. {
                 match Arc::try_unwrap(shared) {
@@ -83,7 +82,7 @@ impl<T> Slot<T> {
 
     /// Borrows the database, if that needs no wait.
     pub(super) fn try_get(&self) -> Option<Arc<T>> {
-        self.open.try_read().ok()?.clone()
+        self.open.try_read()?.clone()
     }
 
     /// Calls `prepare`, closes the database, and replaces it by the result of `open`. New calls wait
@@ -93,7 +92,7 @@ impl<T> Slot<T> {
         prepare: impl FnOnce(&T) -> Result<()>,
         open: impl FnOnce() -> Result<T>,
     ) -> Result<bool> {
-        let mut slot = self.open.write().unwrap_or_else(PoisonError::into_inner);
+        let mut slot = self.open.write();
         for _ in 0..Self::IDLE_WAITS {
             if let Some(idle) = slot.as_mut().and_then(Arc::get_mut) {
                 prepare(idle)?;

@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
+
+use stator_model::sync::Mutex;
 
 use crate::disk::{Disk, DiskFile};
 use crate::error::{Error, Result};
@@ -101,7 +103,7 @@ impl Files {
     fn open(&self) -> std::sync::MutexGuard<'_, BTreeMap<SegmentFile, Arc<dyn DiskFile>>> {
         // The map is consistent after every statement, so a panic of another thread does not harm
         // it.
-        self.open.lock().unwrap_or_else(PoisonError::into_inner)
+        self.open.lock()
     }
 }
 

@@ -14,11 +14,12 @@ mod teller;
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
 use futures::TryStreamExt as _;
 use stator::{Client, GrpcTransport, Item};
+use stator_model::sync::Mutex;
 use stator_sim::rng::Rng;
 use stator_test_support::wait::Wait;
 use stator_test_support::workload::callers::TABLE;
@@ -45,7 +46,7 @@ struct Shared {
 
 impl Shared {
     fn ledger(&self) -> MutexGuard<'_, Ledger> {
-        self.ledger.lock().expect("not poisoned")
+        self.ledger.lock()
     }
 }
 

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, LazyLock, Mutex, Weak};
+use std::sync::{Arc, LazyLock, Weak};
 use std::time::Duration;
 
 use futures::FutureExt as _;
@@ -15,6 +15,7 @@ use stator::{
     CallOptions, Client, ConsumedCapacity, Database, GrpcTransport, KeyType,
     ReturnConsumedCapacity, Transport,
 };
+use stator_model::sync::Mutex;
 use stator_model::{Answer, Error, Request};
 use stator_proto::operation::operation_of;
 use stator_proto::peer::v1::Operation;
@@ -87,7 +88,7 @@ impl Databases {
     /// Returns the databases that other tests use, or else new ones.
     fn shared() -> Arc<Self> {
         static CURRENT: Mutex<Weak<Databases>> = Mutex::new(Weak::new());
-        let mut current = CURRENT.lock().expect("not poisoned");
+        let mut current = CURRENT.lock();
         let databases = current.upgrade().unwrap_or_default();
         *current = Arc::downgrade(&databases);
         databases
@@ -234,7 +235,7 @@ static SENT: Mutex<BTreeSet<Operation>> = Mutex::new(BTreeSet::new());
 
 /// The operations that clients of [`Deployment::Served`] have sent.
 pub(crate) fn sent_operations() -> BTreeSet<Operation> {
-    SENT.lock().expect("not poisoned").clone()
+    SENT.lock().clone()
 }
 
 /// Records the operation of each request.
@@ -246,7 +247,7 @@ impl Transport for Recorder {
         request: &'a Request,
         options: CallOptions,
     ) -> BoxFuture<'a, Result<Answer, Error>> {
-        SENT.lock().expect("not poisoned").insert(operation_of(request));
+        SENT.lock().insert(operation_of(request));
         self.0.call(request, options).boxed()
     }
 
@@ -256,7 +257,7 @@ impl Transport for Recorder {
         options: CallOptions,
         level: ReturnConsumedCapacity,
     ) -> BoxFuture<'a, Result<(Answer, Vec<ConsumedCapacity>), Error>> {
-        SENT.lock().expect("not poisoned").insert(operation_of(request));
+        SENT.lock().insert(operation_of(request));
         self.0.call_with_capacity(request, options, level)
     }
 }

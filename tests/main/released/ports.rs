@@ -4,8 +4,9 @@
 //! tests run in parallel. Elsewhere they take turns.
 
 use std::process::Command;
-use std::sync::{LazyLock, Mutex, MutexGuard, PoisonError};
+use std::sync::{LazyLock, MutexGuard};
 
+use stator_model::sync::Mutex;
 use stator_test_support::process::{PATIENCE, finish_within};
 
 /// Set in a test process that has its own network namespace.
@@ -25,7 +26,7 @@ impl RecordedPorts {
     /// namespace instead, and panics if it has failed there.
     pub(super) fn take() -> Option<Self> {
         if std::env::var_os(IN_NAMESPACE).is_some() || !*HAS_NAMESPACES {
-            return Some(Self { _guard: PORTS.lock().unwrap_or_else(PoisonError::into_inner) });
+            return Some(Self { _guard: PORTS.lock() });
         }
         let thread = std::thread::current();
         let test = thread.name().expect("a test's thread has its name");

@@ -5,10 +5,11 @@
 
 use std::path::Path;
 use std::process::Command;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use stator::{AccessKey, Client, GrpcTransport};
+use stator_model::sync::Mutex;
 use stator_proto::access::Access;
 use stator_proto::channel::Channel;
 use stator_proto::peer::v1::{JoinRequest, peer_client::PeerClient};
@@ -77,12 +78,12 @@ async fn two_regions_switch_to_tls_under_load() {
 
     let client = Arc::new(Mutex::new(Client::connect(regions.addresses("eu")).ok()));
     let (current, acknowledged) = (client.clone(), Arc::new(Mutex::new(Vec::new())));
-    let (written, count) = (acknowledged.clone(), || acknowledged.lock().expect("no panic").len());
+    let (written, count) = (acknowledged.clone(), || acknowledged.lock().len());
     let writer = tokio::spawn(async move {
         for id in 0_i64.. {
-            let Some(client) = current.lock().expect("no panic").clone() else { return };
+            let Some(client) = current.lock().clone() else { return };
             if client.put_item().table_name("load").item("id", id).send().await.is_ok() {
-                written.lock().expect("no panic").push(id);
+                written.lock().push(id);
             }
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
@@ -126,7 +127,7 @@ async fn two_regions_switch_to_tls_under_load() {
         GrpcTransport::builder().endpoint(regions.addresses("eu")).certs_dir(dir.path().join("eu"));
     let transport =
         transport.access_key(AccessKey::from_file(dir.path().join("key")).expect("a key"));
-    *client.lock().expect("no panic") = Some(Client::new(transport.build().expect("valid")));
+    *client.lock() = Some(Client::new(transport.build().expect("valid")));
     for region in ["eu", "us"] {
         let switch = format!("cert require-tls --certs-dir {region}");
         assert!(eventually(|| regions.run(region, &switch).code == Some(0)));
@@ -142,12 +143,12 @@ async fn two_regions_switch_to_tls_under_load() {
     assert!(released.is_some() || error.contains("start the node with --certs-dir"), "{error}");
     nodes.insert(0, Running::start(regions.serve(0, None, true)));
     restart(&mut nodes, 3);
-    *client.lock().expect("no panic") = None;
+    *client.lock() = None;
     writer.await.expect("no panic");
     for region in ["eu", "us"] {
         assert!(eventually(|| {
             let items = regions.run(region, &format!("scan load --certs-dir {region}")).out;
-            let ids = acknowledged.lock().expect("no panic");
+            let ids = acknowledged.lock();
             ids.iter().all(|id| items.contains(&format!("{{\"id\":{id}}}")))
         }));
     }

@@ -5,12 +5,12 @@ use std::io::{BufRead as _, BufReader, Read, Write as _};
 use std::path::Path;
 use std::process::{Child, ChildStdin, Command, Stdio};
 use std::sync::mpsc::{Receiver, channel};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process, test_kill_process};
 use serde_json::Value;
+use stator_model::sync::Mutex;
 use tempfile::TempDir;
 
 use crate::wait::Wait;
@@ -238,18 +238,14 @@ impl Running {
     #[track_caller]
     pub fn wait(&mut self) -> (Option<i32>, String) {
         let code = end(&mut self.child, PATIENCE).expect("it ends in time");
-        (code, self.err().take_all())
+        (code, self.err.lock().take_all())
     }
 
     /// Whether the process has printed this to its standard error so far.
     pub fn has_printed(&self, part: &str) -> bool {
-        let ErrorOutput { lines, text } = &mut *self.err();
+        let ErrorOutput { lines, text } = &mut *self.err.lock();
         text.extend(lines.try_iter().map(|line| line + "\n"));
         text.contains(part)
-    }
-
-    fn err(&self) -> MutexGuard<'_, ErrorOutput> {
-        self.err.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Kills the process.
@@ -265,7 +261,7 @@ impl Drop for Running {
         let _ = self.child.kill();
         let _ = self.child.wait();
         if std::thread::panicking() {
-            let err = self.err().take_all();
+            let err = self.err.lock().take_all();
             let last = err.len().saturating_sub(LOG_SHOWN);
             let last = err.char_indices().find(|(at, _)| *at >= last).map_or(0, |(at, _)| at);
             println!("the end of the log of process {}:\n{}", self.pid(), &err[last..]);

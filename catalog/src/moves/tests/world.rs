@@ -2,12 +2,13 @@
 //! do. It checks each step.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, MutexGuard};
+use std::sync::MutexGuard;
 use std::time::Duration;
 
 use futures::FutureExt as _;
 use stator_consensus::{Change, Configuration, GroupId, Member, NodeId, ReplicaId, Role};
 use stator_model::schema::TableStatus;
+use stator_model::sync::Mutex;
 use stator_model::{Error, Result};
 
 use super::super::*;
@@ -188,7 +189,7 @@ impl World {
     }
 
     pub(super) fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().expect("no panic")
+        self.0.lock()
     }
 
     /// Runs one pass, and lets a second pass.

@@ -6,10 +6,10 @@
 
 use std::future::poll_fn;
 use std::sync::atomic::Ordering;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use futures::future::{BoxFuture, FutureExt as _, Shared};
+use stator_model::sync::Mutex;
 use stator_proto::channel::Channel;
 use stator_proto::metadata::MESSAGE_BYTES_MAX;
 use stator_proto::v1::stator_client::StatorClient;
@@ -64,7 +64,7 @@ impl Node {
             let mut channel = self.attempt(slot).await.map_err(Unreachable::because)?;
             match poll_fn(|cx| GrpcService::<Body>::poll_ready(&mut channel, cx)).await {
                 Ok(()) => return Ok(channel),
-                Err(_) => *slot.lock().unwrap_or_else(PoisonError::into_inner) = None,
+                Err(_) => *slot.lock() = None,
             }
         }
         Err(Unreachable::because("the connection is not ready"))
@@ -72,7 +72,7 @@ impl Node {
 
     /// Returns the attempt that is pending or has succeeded, or else starts one.
     fn attempt(&self, slot: &ChannelSlot) -> Attempt {
-        let mut slot = slot.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut slot = slot.lock();
         if let Some(known) = &*slot
             && known.clone().now_or_never().is_none_or(|it| it.is_ok_and(|it| !it.has_ended()))
         {

@@ -1,12 +1,13 @@
 //! A server of the generated service with its own port and scripted answers.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use futures::future::pending;
 use futures::stream::{Empty, empty};
 use stator_model::api::{self, *};
 use stator_model::schema::{KeyAttribute, KeySchema, KeyType, TableDescription, TableStatus};
+use stator_model::sync::Mutex;
 use stator_model::{Answer, Error, Request};
 use stator_proto::metadata::FORWARDED_TO;
 use stator_proto::operation::WireOperation;
@@ -59,20 +60,20 @@ impl Fake {
     }
 
     pub(super) fn then(&self, reply: Reply) {
-        self.replies.lock().unwrap().push_back(reply);
+        self.replies.lock().push_back(reply);
     }
 
     pub(super) fn set_routes(&self, routes: v1::DescribeRoutesResponse) {
-        *self.routes.lock().unwrap() = Some(routes);
+        *self.routes.lock() = Some(routes);
     }
 
     pub(super) fn route_requests(&self) -> usize {
-        *self.route_requests.lock().unwrap()
+        *self.route_requests.lock()
     }
 
     /// Removes and returns the requests that the node has received.
     pub(super) fn take_calls(&self) -> Vec<(Request, MetadataMap)> {
-        std::mem::take(&mut self.calls.lock().unwrap())
+        std::mem::take(&mut self.calls.lock())
     }
 }
 
@@ -91,8 +92,8 @@ impl Node {
         let (metadata, _, message) = request.into_parts();
         let request = O::try_from(message).map_err(|error| to_status(&error, None, 4096))?;
         let detail_bytes_max = stator_proto::metadata::detail_bytes_max(&metadata);
-        self.0.calls.lock().unwrap().push((request.into(), metadata));
-        let reply = self.0.replies.lock().unwrap().pop_front().unwrap_or(Reply::Serve);
+        self.0.calls.lock().push((request.into(), metadata));
+        let reply = self.0.replies.lock().pop_front().unwrap_or(Reply::Serve);
         let mut response = Response::new(O::ResponseMessage::from(answer));
         match reply {
             Reply::Serve => Ok(response),
@@ -192,8 +193,8 @@ macro_rules! methods {
                 &self,
                 _: tonic::Request<v1::DescribeRoutesRequest>,
             ) -> Result<Response<v1::DescribeRoutesResponse>, Status> {
-                *self.0.route_requests.lock().unwrap() += 1;
-                let routes = self.0.routes.lock().unwrap().clone();
+                *self.0.route_requests.lock() += 1;
+                let routes = self.0.routes.lock().clone();
                 routes.map(Response::new).ok_or_else(|| Status::unimplemented("no routes"))
             }
 

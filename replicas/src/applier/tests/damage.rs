@@ -10,7 +10,7 @@ fn damage(fixture: &Fixture) {
     let near = EngineKey::Settings { group: GROUP }.encode();
     let message = "a block is not what was written".to_owned();
     let damage = Damage { file: "engine/data/tables/7".into(), near, message };
-    *fixture.engine.script.damage.lock().expect("no panic") = Some(damage);
+    *fixture.engine.script.damage.lock() = Some(damage);
 }
 
 /// Adds a replica whose partition has other members.
@@ -72,7 +72,7 @@ fn damage_that_keeps_the_engine_from_being_replayed_is_named() {
         fixture.apply(11);
         fixture.await_applied(11);
         // Every write fails, including the replay of the entry that the engine had not flushed.
-        *fixture.engine.script.each.lock().expect("no panic") = vec![1];
+        *fixture.engine.script.each.lock() = vec![1];
         fixture.engine.script.written.store(0, Ordering::SeqCst);
         fixture.apply(12);
         let why = fixture.end();
@@ -88,7 +88,7 @@ fn a_node_alone_with_a_damaged_file_refuses_writes_and_goes_on() {
     fixture.await_applied(12);
     let why = room.refusal().expect("writes are refused");
     assert!(why.contains("engine/data/tables/7") && why.contains("stator dump"), "{why}");
-    assert!(fixture.ends.lock().expect("no panic").is_empty());
+    assert!(fixture.ends.lock().is_empty());
     fixture.mailbox.0.close();
     fixture.thread.join().expect("the thread should not panic");
 }

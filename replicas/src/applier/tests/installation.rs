@@ -11,7 +11,7 @@ fn installing(each: &[usize]) -> Fixture {
     fixture.engine.flush().expect("flushed");
     append(&fixture.log, &reset_log());
     fixture.engine.script.written.store(0, Ordering::SeqCst);
-    *fixture.engine.script.each.lock().expect("no panic") = each.to_vec();
+    *fixture.engine.script.each.lock() = each.to_vec();
     let (group, header) = (GROUP, header.encode());
     fixture.mailbox.install(InstallJob { group, index: S, term: TERM, header });
     fixture.apply(S + 1);
@@ -34,7 +34,7 @@ fn progress_of_an_installation_resets_the_failure_timeout() {
     let mut fixture = installing(&[4, 5, 0]);
     fixture.await_applied(S + 1);
     assert_eq!(fixture.reopened(), 2);
-    assert_eq!(*fixture.ends.lock().expect("no panic"), [""; 0]);
+    assert_eq!(*fixture.ends.lock(), [""; 0]);
     fixture.mailbox.0.close();
     fixture.thread.join().expect("the thread should not panic");
 }

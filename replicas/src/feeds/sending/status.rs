@@ -4,7 +4,6 @@ use stator_storage::partition::{ChangePosition, FeedPlace, Source, change_log};
 
 use super::{Feeder, Target};
 use crate::feeds::progress::FeedStatus;
-use crate::lock;
 
 impl Feeder {
     pub(super) fn status(&self, known: Option<&Source>, oldest_ms: Option<u64>) -> FeedStatus {
@@ -23,7 +22,7 @@ impl Feeder {
     /// receiver lacks.
     pub(super) fn record_failure(&self) {
         let (engine, group) = (self.node.engine.as_ref(), self.replica.spec.group);
-        let mut feeds = lock(&self.feeds.progress);
+        let mut feeds = self.feeds.progress.lock();
         let feed = feeds.entry((group, self.to.name.clone())).or_default();
         if feed.is_empty() {
             // No receiving partition is known yet. Add a placeholder, so that the lag is still
@@ -54,7 +53,7 @@ impl Feeder {
         oldest_ms: Option<u64>,
         is_all: bool,
     ) {
-        let mut feeds = lock(&self.feeds.progress);
+        let mut feeds = self.feeds.progress.lock();
         let name = (self.replica.spec.group, self.to.name.clone());
         // A cancelled feed must not list only some of its targets: readers would take them for all.
         let Some(feed) = feeds.get_mut(&name) else { return };
@@ -72,7 +71,7 @@ impl Feeder {
     pub(super) fn record_delivered(&self, target: &Target, place: Option<&FeedPlace>) {
         let complete = place.filter(|place| place.copying.is_none());
         let name = (self.replica.spec.group, self.to.name.clone());
-        if let Some(feed) = lock(&self.feeds.progress).get_mut(&name)
+        if let Some(feed) = self.feeds.progress.lock().get_mut(&name)
             && let Some(status) = feed.get_mut(&target.group)
         {
             status.delivered = complete.map_or(0, |place| place.next.index.saturating_sub(1));

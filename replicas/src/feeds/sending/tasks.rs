@@ -9,7 +9,7 @@ use stator_storage::partition::{Follower, Settings};
 use super::Feeder;
 use crate::feeds::{FeedProgress, FeedTransport, Receiver};
 use crate::supervisor::{Duty, LedPartitions, TaskName, Tasks};
-use crate::{Replica, Resources, lock};
+use crate::{Replica, Resources};
 
 /// The duty of leaders to feed indexes and other regions.
 #[derive(Clone)]
@@ -35,7 +35,9 @@ impl Duty for FeedDuty {
     }
 
     fn after_poll(&self, led: &LedPartitions) {
-        lock(&self.feeds.progress)
+        self.feeds
+            .progress
+            .lock()
             .retain(|(group, to), _| led.get(group).is_some_and(|it| it.runs(task_name(to))));
     }
 }

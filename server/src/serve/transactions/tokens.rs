@@ -4,9 +4,9 @@
 //! another home. This memory notices that as long as the requests reach the same node.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use stator_model::api::{ReturnConsumedCapacity, TransactWriteItems};
+use stator_model::sync::Mutex;
 use stator_model::{Error, Result};
 use stator_replicas::transactions::TOKEN_LIFE;
 use stator_storage::partition::transactions::Token;
@@ -58,7 +58,7 @@ impl RecentTokens {
     /// # Errors
     /// `IdempotentParameterMismatchException` if another request has used it.
     pub(super) fn remember(&self, token: &Token, now_ns: u64) -> Result<bool> {
-        let (mut generations, id) = (self.generations(), xxh3_64(&token.text));
+        let (mut generations, id) = (self.0.lock(), xxh3_64(&token.text));
         let known = generations.iter().find_map(|uses| uses.get(&id).copied());
         match known.filter(|known| now_ns < known.expires_ns) {
             Some(known) if known.fingerprint == token.fingerprint as u64 => Ok(false),
@@ -72,17 +72,13 @@ impl RecentTokens {
 
     /// Starts the ten minutes of a token whose transaction has just committed.
     pub(super) fn renew(&self, token: &Token, now_ns: u64) {
-        insert(&mut self.generations(), token, now_ns);
+        insert(&mut self.0.lock(), token, now_ns);
     }
 
     /// Forgets a token whose transaction has changed nothing.
     pub(super) fn forget(&self, token: &Token) {
         let id = xxh3_64(&token.text);
-        self.generations().iter_mut().for_each(|uses| _ = uses.remove(&id));
-    }
-
-    fn generations(&self) -> MutexGuard<'_, Generations> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().iter_mut().for_each(|uses| _ = uses.remove(&id));
     }
 }
 

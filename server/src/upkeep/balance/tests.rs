@@ -1,6 +1,5 @@
-use std::sync::Mutex;
-
 use stator_model::api::CreateTable;
+use stator_model::sync::Mutex;
 use tokio::time::Instant;
 
 use super::*;
@@ -78,7 +77,7 @@ fn handed_over(inbox: &mut Inbox<HostEvent>) -> Vec<(u64, u64)> {
 async fn asked(node: &Node, leaves: bool, then: impl Fn() + Send + Sync) -> Vec<u64> {
     let asked = Mutex::new(Vec::new());
     let get_status = |at: NodeId, group: u64| {
-        asked.lock().expect("no panic").push(at.0);
+        asked.lock().push(at.0);
         then();
         let replica = if leaves { 3 } else { 2 };
         let own = GroupStatus { group, ..follower(replica, u64::MAX) };
@@ -91,7 +90,7 @@ async fn asked(node: &Node, leaves: bool, then: impl Fn() + Send + Sync) -> Vec<
     } else {
         pass.restore_leaders().await;
     }
-    asked.into_inner().expect("no panic")
+    asked.into_inner()
 }
 
 #[tokio::test]

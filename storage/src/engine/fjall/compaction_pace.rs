@@ -15,13 +15,14 @@
 use std::cell::RefCell;
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use fjall::{AbstractTree, Keyspace};
 use lsm_tree::compaction::CompactionStrategy;
 use lsm_tree::compaction::filter::{CompactionFilter, Context, Factory, ItemAccessor, Verdict};
+use stator_model::sync::Mutex;
 
 use super::compaction_plan::FILES_MAX;
 use super::compaction_space::{LEVEL_BYTES, free_bytes};
@@ -121,7 +122,7 @@ impl MergePace {
     }
 
     pub(super) fn writes(&self) -> MutexGuard<'_, WriteRate> {
-        self.writes.lock().unwrap_or_else(PoisonError::into_inner)
+        self.writes.lock()
     }
 }
 

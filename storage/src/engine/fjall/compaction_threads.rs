@@ -10,11 +10,12 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
-use std::sync::{Arc, PoisonError, RwLock, RwLockWriteGuard, TryLockError};
+use std::sync::{Arc, RwLockWriteGuard};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use fjall::{AbstractTree, Database, Keyspace};
+use stator_model::sync::RwLock;
 
 use super::compaction_pace::MergePace;
 use super::compaction_plan::Plan;
@@ -113,13 +114,12 @@ impl Merger {
 
     /// Waits for the merges of the threads, and keeps them from starting others.
     pub(super) fn pause(&self) -> RwLockWriteGuard<'_, ()> {
-        self.shared.merging.write().unwrap_or_else(PoisonError::into_inner)
+        self.shared.merging.write()
     }
 
     /// Whether any thread merges files now, one of fjall's too.
     pub(super) fn is_merging(&self) -> bool {
-        self.shared.db.active_compactions() > 0
-            || matches!(self.shared.merging.try_write(), Err(TryLockError::WouldBlock))
+        self.shared.db.active_compactions() > 0 || self.shared.merging.try_write().is_none()
     }
 }
 
@@ -179,7 +179,7 @@ impl Shared {
         // A flush or a merge of fjall may leave work behind, and wakes nobody.
         let is_changing = is_flushing() || self.db.active_compactions() > 0;
         let Some(strategy) = self.plan().strategy() else { return Ok(Next::Soon) };
-        let _merging = self.merging.read().unwrap_or_else(PoisonError::into_inner);
+        let _merging = self.merging.read();
         let first_files = || tree.current_version().l0().table_count();
         let (before, files_before) = (tree.current_version().id(), first_files());
         self.sync_new_files();

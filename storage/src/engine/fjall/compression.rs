@@ -9,10 +9,11 @@
 //! waits for its next start instead.
 
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 
 use fjall::{AbstractTree, CompressionType, Keyspace};
+use stator_model::sync::Mutex;
 
 use super::reclaim::bytes_on_disk;
 use super::stored_options::{BLOCK_BYTES, compressed, replace};
@@ -74,7 +75,7 @@ impl FjallEngine {
     /// Returns false if the engine is busy, so that the caller should try again.
     pub(super) fn try_switch(&self) -> Result<bool> {
         let CompressionSwitch { is_in_place, attempts, attempting } = &self.switch;
-        let _attempting = attempting.lock().unwrap_or_else(PoisonError::into_inner);
+        let _attempting = attempting.lock();
         let open = self.slot.get()?;
         if open.is_compressed {
             return Ok(true);

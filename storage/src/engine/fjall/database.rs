@@ -5,11 +5,12 @@ use std::fs;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
+use std::sync::{Arc, MutexGuard};
 use std::thread::sleep;
 use std::time::Duration;
 
 use fjall::{AbstractTree, CompressionType, Database, Keyspace, PersistMode};
+use stator_model::sync::{Mutex, RwLock};
 
 use super::compaction_pace::PausingFilters;
 use super::compaction_plan::FILES_MAX;
@@ -141,18 +142,18 @@ impl OpenDatabase {
     }
 
     pub(super) fn removal(&self) -> MutexGuard<'_, SlowRemoval> {
-        self.removal.lock().unwrap_or_else(PoisonError::into_inner)
+        self.removal.lock()
     }
 
     pub(super) fn view(&self) -> Arc<fjall::Snapshot> {
-        Arc::clone(&self.view.read().unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&self.view.read())
     }
 
     /// Opens a new shared snapshot. The guard proves that no commit is in progress.
     pub(super) fn renew_view(&self, _: &MutexGuard<'_, ()>) {
         let new = Arc::new(self.db.snapshot());
         let old = {
-            let mut view = self.view.write().unwrap_or_else(PoisonError::into_inner);
+            let mut view = self.view.write();
             std::mem::replace(&mut *view, new)
         };
         // Track the old snapshot if readers still use it. The reference count is reliable, because
@@ -165,7 +166,7 @@ impl OpenDatabase {
     /// Commits a batch with distinct keys. Returns whether the memtable was full, so that a new one
     /// was started.
     pub(super) fn commit(&self, changes: Vec<Change>) -> Result<bool> {
-        let commits = self.commits.lock().unwrap_or_else(PoisonError::into_inner);
+        let commits = self.commits.lock();
         self.write(changes, &commits)?;
         let is_flushing = self.keyspace.tree.sealed_memtable_count() > 0;
         if self.may_have_new_journal.swap(is_flushing, Ordering::Relaxed) || is_flushing {
@@ -210,14 +211,14 @@ impl OpenDatabase {
 
     /// Syncs what the operating system has of the journals, and closes the old ones.
     pub(super) fn sync_journals(&self) -> Result<()> {
-        let _syncing = self.syncing.lock().unwrap_or_else(PoisonError::into_inner);
+        let _syncing = self.syncing.lock();
         self.failed.record(self.journal_files.sync())
     }
 
     /// Whether a small commit would probably not wait. This takes none of fjall's locks, because
     /// its threads sync files while they hold them.
     pub(super) fn has_room(&self) -> bool {
-        self.had_room.load(Ordering::Relaxed) && self.commits.try_lock().is_ok()
+        self.had_room.load(Ordering::Relaxed) && self.commits.try_lock().is_some()
     }
 
     /// Starts a new memtable and flushes the old one.
@@ -249,7 +250,7 @@ impl OpenDatabase {
         let tree = &self.keyspace.tree;
         if self.sealed.count() > tree.sealed_memtable_count()
             && tree.version_free_list_len() > 0
-            && let Ok(commits) = self.commits.try_lock()
+            && let Some(commits) = self.commits.try_lock()
         {
             // The next rotation tries again, and reports a failure.
             let _ = self.drop_versions(&commits);

@@ -9,7 +9,9 @@ use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
+
+use stator_model::sync::Mutex;
 
 use super::journal::{context, journals};
 use crate::error::Result;
@@ -33,7 +35,7 @@ impl JournalFiles {
     }
 
     pub(super) fn files(&self) -> MutexGuard<'_, BTreeMap<u64, Arc<File>>> {
-        self.files.lock().unwrap_or_else(PoisonError::into_inner)
+        self.files.lock()
     }
 
     fn path(&self, number: u64) -> PathBuf {

@@ -22,13 +22,14 @@
 use std::collections::BTreeSet;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::{fs, io};
 
 use bytes::Bytes;
 use fjall::AbstractTree;
 use fjall::compaction::Leveled;
+use stator_model::sync::Mutex;
 
 use super::compaction_space::{FILE_BYTES, free_bytes};
 use super::hidden::{advance_seqno, oldest_snapshot};
@@ -120,7 +121,7 @@ impl Reclaim {
         is_disk_short: bool,
         prepare: impl FnOnce(),
     ) -> Result<bool> {
-        let mut run = self.run.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut run = self.run.lock();
         let is_alive = open.check_threads("reclaiming");
         let stepped = is_alive.and_then(|()| self.advance(&mut run, open, is_disk_short, prepare));
         if let Err(error) = &stepped {
@@ -165,7 +166,7 @@ impl Reclaim {
             if tree.sealed_memtable_count() > 0 {
                 return Ok(true);
             }
-            open.rotate(&open.commits.lock().unwrap_or_else(PoisonError::into_inner))?;
+            open.rotate(&open.commits.lock())?;
             let dead_bytes = self.dead_bytes.swap(0, Ordering::Relaxed);
             // Limit the steps by the number of files, including the small ones that merges may
             // create. A merge attempt counts as a step even if it changes no file.
@@ -274,7 +275,7 @@ impl OpenDatabase {
         } else {
             vec![ENGINE_TAG]
         };
-        let commits = self.commits.lock().unwrap_or_else(PoisonError::into_inner);
+        let commits = self.commits.lock();
         // Write the sentinel key only into an empty memtable, so that it gets a file of its own.
         if tree.active_memtable().is_empty() {
             self.write(vec![Change::Put(key.into(), Bytes::new())], &commits)?;
@@ -317,7 +318,7 @@ impl OpenDatabase {
 
     /// Drops old versions of the tree, and the files that only they contain.
     pub(super) fn release(&self) -> Result<()> {
-        let commits = self.commits.lock().unwrap_or_else(PoisonError::into_inner);
+        let commits = self.commits.lock();
         advance_seqno(&self.db);
         self.renew_view(&commits);
         self.drop_versions(&commits)?;

@@ -1,8 +1,9 @@
 //! Detects that a memtable contains many old versions, by the time that scans take.
 
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
+
+use stator_model::sync::Mutex;
 
 use crate::clock::now;
 
@@ -64,7 +65,7 @@ impl SlowScans {
             return false;
         }
         self.slow_scans.store(0, Ordering::Relaxed);
-        let mut rotated = self.rotated.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut rotated = self.rotated.lock();
         let rewritten = sorted_bytes().min(MERGED_BYTES_MAX) / 4;
         let pause = Duration::from_millis(1000 * rewritten / REWRITTEN_BYTES_PER_SECOND);
         // Scans may be slow for another reason, such as an expensive filter. So the pause gets

@@ -5,9 +5,10 @@
 //! and merged files stay on the disk. But a reader only needs the last version before its snapshot.
 //! So this file records which snapshots are being read, and drops the versions in between.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, MutexGuard, Weak};
 
 use fjall::{AbstractTree, SeqNo};
+use stator_model::sync::Mutex;
 
 use super::{OpenDatabase, fault};
 use crate::error::Result;
@@ -19,7 +20,7 @@ pub(super) struct ReadSnapshots(Mutex<Vec<Weak<fjall::Snapshot>>>);
 impl ReadSnapshots {
     /// Adds a snapshot, and removes those that nobody reads any more.
     pub(super) fn add(&self, snapshot: &Arc<fjall::Snapshot>) {
-        let mut in_use_snapshots = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut in_use_snapshots = self.0.lock();
         // Remove closed snapshots before the vector has to grow. Most are open for only
         // microseconds.
         if in_use_snapshots.len() == in_use_snapshots.capacity() {
@@ -30,7 +31,7 @@ impl ReadSnapshots {
 
     /// The sequence numbers of the snapshots that are being read, in order.
     fn seqnos(&self) -> Vec<SeqNo> {
-        let mut in_use_snapshots = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut in_use_snapshots = self.0.lock();
         in_use_snapshots.retain(|old| old.strong_count() > 0);
         let mut seqnos: Vec<_> =
             in_use_snapshots.iter().filter_map(|old| Some(old.upgrade()?.seqno())).collect();

@@ -2,7 +2,9 @@
 
 use std::fmt::Write as _;
 use std::io;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
+
+use stator_model::sync::Mutex;
 
 use crate::disk::{CrashDisk, Disk, DiskFile};
 use crate::log::format::{Body, HEADER_BYTES, Header, HeaderResult, decode, seed};
@@ -26,7 +28,7 @@ impl TraceDisk {
 
     /// The operations since the last call.
     pub(crate) fn take(&self) -> Vec<String> {
-        std::mem::take(&mut self.lines.lock().unwrap())
+        std::mem::take(&mut self.lines.lock())
     }
 
     fn tell<T>(&self, what: String, result: io::Result<T>) -> io::Result<T> {
@@ -43,7 +45,7 @@ fn tell<T>(lines: &Mutex<Vec<String>>, what: String, result: io::Result<T>) -> i
         Ok(_) => what,
         Err(error) => format!("{what} FAILED: {error}"),
     };
-    lines.lock().unwrap().push(line);
+    lines.lock().push(line);
     result
 }
 

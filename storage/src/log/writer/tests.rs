@@ -2,8 +2,10 @@
 //! refusals, reads during writes, and closing.
 
 use std::io;
+use std::sync::Arc;
 use std::sync::mpsc::{channel, sync_channel};
-use std::sync::{Arc, Mutex};
+
+use stator_model::sync::Mutex;
 
 use crate::disk::{Crash, CrashDisk, Disk, DiskFile, Fault, FaultOp, RealDisk};
 use crate::error::{Error, Result};
@@ -28,7 +30,7 @@ struct Events(Arc<Mutex<Vec<Event>>>);
 
 impl Events {
     fn push(&self, event: Event) {
-        self.0.lock().unwrap().push(event);
+        self.0.lock().push(event);
     }
 }
 
@@ -111,7 +113,7 @@ fn no_callback_runs_before_the_sync_that_covers_it() {
         }
     }
     log.close().unwrap();
-    let events = events.0.lock().unwrap();
+    let events = events.0.lock();
     for n in 1..=BATCHES {
         let done = events
             .iter()
@@ -234,7 +236,7 @@ impl DiskFile for GateFile {
         self.0.write_at(data, offset)
     }
     fn sync_data(&self) -> io::Result<()> {
-        let _open = self.1.lock().unwrap();
+        let _open = self.1.lock();
         self.0.sync_data()
     }
     fn len(&self) -> io::Result<u64> {
@@ -254,7 +256,7 @@ fn pending_batches_and_bytes_are_limited() {
         let batch = vec![entry(1, index, 1, vec![0; 2100])];
         log.append(&batch, move |result| done.send((index, result)).unwrap())
     };
-    let closed = gate.lock().unwrap();
+    let closed = gate.lock();
     append(1).unwrap();
     assert!(log.entries(GroupId(1), 1..2, 1).unwrap().is_empty(), "it is not synced");
     append(2).unwrap();
@@ -266,7 +268,7 @@ fn pending_batches_and_bytes_are_limited() {
     assert_eq!(done, [(1, Ok(())), (2, Ok(())), (3, Ok(()))]);
     assert!(log.stats().syncs < 8, "pending batches should share one write");
 
-    let closed = gate.lock().unwrap();
+    let closed = gate.lock();
     for index in 0..8 {
         log.append(&[hard(1, index, 0, 0)], |_| {}).unwrap();
     }
@@ -368,7 +370,7 @@ fn the_next_segment_is_filled_before_it_is_used() {
     // The expected fill: zeros for the whole segment except its header.
     let zeros = vec![0; (options.segment_bytes - 4096) as usize];
     let filled = || {
-        let events = events.0.lock().unwrap();
+        let events = events.0.lock();
         events.iter().enumerate().find_map(|(at, event)| match event {
             Event::Written(file, data) if *data == zeros => {
                 events[at..].contains(&Event::Synced(file.clone())).then(|| file.clone())
@@ -390,7 +392,7 @@ fn the_next_segment_is_filled_before_it_is_used() {
     for n in 4..50 {
         append(&log, &[entry(1, n, 1, vec![n as u8; 2000])]).unwrap();
     }
-    let is_used = events.0.lock().unwrap().iter().any(|event| match event {
+    let is_used = events.0.lock().iter().any(|event| match event {
         Event::Written(it, data) => *it == file && data.iter().any(|byte| *byte != 0),
         _ => false,
     });

@@ -4,8 +4,10 @@
 //! runs the [`LogUser`] between two writes, and events for that user wait for the end of the write
 //! instead of waking it.
 
-use std::sync::{Mutex, PoisonError};
+use std::sync::PoisonError;
 use std::time::{Duration, Instant};
+
+use stator_model::sync::Mutex;
 
 use super::steps::{LogWriter, WriterStep};
 use super::{Log, Shared, StopOnPanic};
@@ -145,7 +147,7 @@ pub(super) fn run(shared: &Shared, writer: &Mutex<WriterLoop>) {
     let _guard = StopOnPanic(shared);
     let mut is_timed_out = false;
     loop {
-        let mut running = writer.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut running = writer.lock();
         if is_timed_out {
             running.writer.read_again();
         }
@@ -194,7 +196,7 @@ impl Log {
     /// Lets the writer run `user` between its writes. Does nothing if the log has no threads.
     pub fn set_user(&self, user: impl LogUser) {
         if let Some(writer) = &self.writer {
-            writer.lock().unwrap_or_else(PoisonError::into_inner).user = Box::new(user);
+            writer.lock().user = Box::new(user);
         }
     }
 
@@ -205,7 +207,7 @@ impl Log {
         if std::thread::panicking() {
             return stage();
         }
-        let writer = self.writer.as_ref().and_then(|writer| writer.try_lock().ok());
+        let writer = self.writer.as_ref().and_then(|writer| writer.try_lock());
         let Some(mut writer) = writer.filter(|writer| writer.is_disk_fast()) else {
             return stage();
         };

@@ -10,9 +10,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::atomic::{AtomicU8, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 
 use bytes::Bytes;
+use stator_model::sync::Mutex;
 
 use super::records::{AttemptId, CommitRecord, Intent, Lock, Owner};
 use crate::engine::KeyRange;
@@ -183,7 +184,7 @@ impl Inner {
 /// For requests and background tasks.
 impl LockTable {
     fn inner(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inner.lock()
     }
 
     /// Whether readers must look for locks.

@@ -4,9 +4,8 @@
 //! has a fixed size and is shared by all replicas of a node. If it is overloaded, more tokens are
 //! looked up in the engine.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
-
 use stator_model::key::hash64;
+use stator_model::sync::Mutex;
 
 /// The size of the smallest generation.
 const WORDS_MIN: usize = 64;
@@ -45,7 +44,7 @@ impl TokenFilter {
     /// Adds the engine key of a token. Tokens before `from_ms` have expired, and may be dropped.
     pub(in crate::partition) fn add(&self, key: &[u8], wall_ms: u64, from_ms: u64) {
         let (at, bits) = self.place(key);
-        let Inner { newer, older, complete_from_ms } = &mut *self.inner();
+        let Inner { newer, older, complete_from_ms } = &mut *self.inner.lock();
         if older.until_ms <= from_ms {
             *complete_from_ms = older.until_ms.max(*complete_from_ms);
             *older = std::mem::take(newer);
@@ -59,7 +58,7 @@ impl TokenFilter {
 
     /// Whether a key was certainly not added with a time of `from_ms` or later.
     pub(in crate::partition) fn lacks(&self, key: &[u8], from_ms: u64) -> bool {
-        let ((at, bits), inner) = (self.place(key), self.inner());
+        let ((at, bits), inner) = (self.place(key), self.inner.lock());
         let has = |it: &Generation| it.words.get(at).is_some_and(|word| word & bits == bits);
         from_ms >= inner.complete_from_ms && !has(&inner.newer) && !has(&inner.older)
     }
@@ -69,10 +68,6 @@ impl TokenFilter {
         let hash = hash64(key);
         let bits = (0..BITS).fold(0, |bits, n| bits | 1 << ((hash >> (6 * n)) & 63));
         (((hash >> (6 * BITS)) % self.words as u64) as usize, bits)
-    }
-
-    fn inner(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -23,10 +23,10 @@
 
 use std::hash::{DefaultHasher, Hasher};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
 
 use stator_model::EncodedItem;
 use stator_model::key::hash64;
+use stator_model::sync::Mutex;
 
 use super::expiry::QueuePosition;
 use crate::mutation::{Mutation, planted};
@@ -145,7 +145,7 @@ impl KnownItems {
     }
 
     fn with_slot<T>(&self, fingerprint: u64, act: impl FnOnce(&mut Slot) -> T) -> T {
-        let mut slots = self.slots.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut slots = self.slots.lock();
         let count = slots.len() as u64;
         act(&mut slots[(fingerprint % count) as usize])
     }

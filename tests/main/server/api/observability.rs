@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 use std::io;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use stator_model::api::GetItem;
+use stator_model::sync::Mutex;
 use stator_model::{AttributeValue, Item};
 use stator_proto::metadata::{FORWARDED_TO, REQUEST_ID};
 use stator_proto::v1;
@@ -24,7 +24,7 @@ struct Writer;
 
 impl io::Write for Writer {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        LOG.lock().unwrap_or_else(PoisonError::into_inner).extend_from_slice(bytes);
+        LOG.lock().extend_from_slice(bytes);
         Ok(bytes.len())
     }
 
@@ -45,7 +45,7 @@ fn capture_log() {
 
 /// The nodes that have logged a slow request with this id.
 fn nodes_that_logged(id: &str) -> BTreeSet<u64> {
-    let captured_log = LOG.lock().unwrap_or_else(PoisonError::into_inner).clone();
+    let captured_log = LOG.lock().clone();
     let text = String::from_utf8_lossy(&captured_log).into_owned();
     let lines = text.lines().filter_map(|line| serde_json::from_str(line).ok());
     lines

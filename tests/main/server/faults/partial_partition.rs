@@ -1,11 +1,11 @@
 //! A partial network partition: a follower cannot reach the leader, but a third node reaches both.
 
 use std::collections::BTreeMap;
-use std::sync::Mutex;
 use std::time::Duration;
 
 use stator_model::Answer;
 use stator_model::api::{GetItem, PutItem};
+use stator_model::sync::Mutex;
 use stator_model::{AttributeValue, EncodedItem, Item, Request};
 use stator_server::config::{NodeConfig, PeerAddress};
 use stator_test_support::wait::Wait;
@@ -36,7 +36,7 @@ async fn start_with_links() -> (Cluster, Links) {
     let links: Mutex<Links> = Mutex::default();
     let set_up = |config: &mut NodeConfig| {
         config.timing.tick = Duration::from_millis(50);
-        let mut links = links.lock().expect("not poisoned");
+        let mut links = links.lock();
         let own = config.listen.to_string();
         let own = config.initial_nodes.iter().position(|node| *node == own).expect("a founder");
         for (other, address) in config.initial_nodes.iter().enumerate() {
@@ -51,7 +51,7 @@ async fn start_with_links() -> (Cluster, Links) {
         }
     };
     let cluster = Cluster::start(3, set_up).await;
-    (cluster, links.into_inner().expect("not poisoned"))
+    (cluster, links.into_inner())
 }
 
 /// The index of the node that leads the table, according to node `asked`.

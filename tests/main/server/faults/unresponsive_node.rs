@@ -2,7 +2,6 @@
 //! packets.
 
 use std::net::SocketAddr;
-use std::sync::Mutex;
 use std::time::Duration;
 
 use stator_model::api::{
@@ -10,6 +9,7 @@ use stator_model::api::{
     QueryAnswer, Scan,
 };
 use stator_model::error::Applied;
+use stator_model::sync::Mutex;
 use stator_model::{Answer, AttributeValue, EncodedItem, ErrorKind, Item, Request};
 use stator_proto::peer::v1 as wire;
 use stator_server::config::NodeConfig;
@@ -49,7 +49,7 @@ pub(super) async fn start_in_format(format: u32) -> (Cluster, Vec<Proxy>) {
     let proxies: Mutex<Vec<Proxy>> = Mutex::default();
     let set_up = |config: &mut NodeConfig| {
         config.newest_format = format;
-        let mut proxies = proxies.lock().expect("not poisoned");
+        let mut proxies = proxies.lock();
         if proxies.is_empty() {
             let nodes = config.initial_nodes.iter().map(|node| node.parse().expect("an address"));
             proxies.extend(nodes.map(Proxy::in_front_of));
@@ -61,7 +61,7 @@ pub(super) async fn start_in_format(format: u32) -> (Cluster, Vec<Proxy>) {
             proxies.iter().map(|proxy| proxy.relay.address.to_string()).collect();
     };
     let cluster = Cluster::start(3, set_up).await;
-    (cluster, proxies.into_inner().expect("not poisoned"))
+    (cluster, proxies.into_inner())
 }
 
 pub(super) fn key(id: &str) -> Item {

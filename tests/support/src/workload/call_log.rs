@@ -4,9 +4,10 @@
 //! After many calls, a collection is replaced by a new one, so that each item's history stays short
 //! enough to check.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use stator_model::sync::Mutex;
 use stator_sim::history::{Input, Output};
 use stator_sim::requests::{self, last_after};
 use stator_sim::rng::Rng;
@@ -189,18 +190,14 @@ impl CallLog {
         })
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Returns the nanoseconds since the log was created, by the clock that timestamps the records.
     pub fn now_ns(&self) -> u64 {
-        self.state().moment(self.begun)
+        self.state.lock().moment(self.begun)
     }
 
     /// Records the start of a call. Returns the positions of its records.
     pub fn begin(&self, client: usize, op: &str, parts: &[Part]) -> Vec<usize> {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let mut places = Vec::new();
         for part in parts {
             let invoked_ns = state.moment(self.begun);
@@ -224,7 +221,7 @@ impl CallLog {
 
     /// Records the end of a call.
     pub fn end(&self, places: &[usize], parts: &[Part], part_results: &[PartResult]) {
-        let state = &mut *self.state();
+        let state = &mut *self.state.lock();
         for ((place, part), part_result) in places.iter().zip(parts).zip(part_results) {
             let returned_ns = state.moment(self.begun);
             let known = &mut state.collections[part.collection].items[part.item];
@@ -246,7 +243,7 @@ impl CallLog {
 
     /// Records an invalid answer that no injected fault can explain.
     pub fn report_violation(&self, what: String) {
-        self.state().wrong.push(what);
+        self.state.lock().wrong.push(what);
     }
 
     /// Checks that every client and every operation has had enough successful calls since
@@ -255,7 +252,7 @@ impl CallLog {
     /// # Errors
     /// An operation or a client had too few successful calls. The message names it.
     pub fn has_seen_enough(&self, callers: usize, since_ns: u64) -> Result<(), String> {
-        let state = self.state();
+        let state = self.state.lock();
         let begun = state.records.partition_point(|record| record.invoked_ns < since_ns);
         let answered = || state.records[begun..].iter().filter(|it| it.returned_ns.is_some());
         for op in OPERATIONS {
@@ -273,27 +270,27 @@ impl CallLog {
 
     /// Chooses the next call.
     pub fn draw(&self, rng: &mut Rng) -> (Call, Vec<Part>) {
-        self.state().draw(rng)
+        self.state.lock().draw(rng)
     }
 
     /// Returns a new id for a write.
     pub fn id(&self) -> u64 {
-        self.state().id()
+        self.state.lock().id()
     }
 
     /// Adds a collection that `draw` does not use.
     pub fn add(&self, name: &str) {
-        self.state().add(name.to_owned());
+        self.state.lock().add(name.to_owned());
     }
 
     /// Returns the names of all collections, including replaced ones.
     pub fn collections(&self) -> Vec<String> {
-        self.state().collections.iter().map(|collection| collection.name.clone()).collect()
+        self.state.lock().collections.iter().map(|collection| collection.name.clone()).collect()
     }
 
     /// Returns the collection name and the index in `ITEMS` of each item that a call uses.
     pub fn names(&self, parts: &[Part]) -> Vec<(String, usize)> {
-        let state = self.state();
+        let state = self.state.lock();
         let name = |part: &Part| (state.collections[part.collection].name.clone(), part.item);
         parts.iter().map(name).collect()
     }
@@ -309,7 +306,7 @@ impl CallLog {
 
     /// Takes all records out of the log, together with the descriptions of invalid answers.
     pub fn close(&self) -> (Vec<Record>, Vec<String>) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         (std::mem::take(&mut state.records), std::mem::take(&mut state.wrong))
     }
 }

@@ -27,7 +27,7 @@ fn engine() -> (FjallEngine, TempDir) {
 fn add_file(open: &OpenDatabase, number: u8, items: u16) {
     let key = |item: u16| [&b"k"[..], &item.to_be_bytes(), &[number]].concat();
     let items = (0..items).map(|item| (key(item), vec![number; 16 << 10]));
-    open.write(puts(items).changes, &open.commits.lock().unwrap()).unwrap();
+    open.write(puts(items).changes, &open.commits.lock()).unwrap();
     open.keyspace.rotate_memtable_and_wait().unwrap();
 }
 

@@ -35,7 +35,7 @@ impl Fixture {
             batch.put(&b"a"[..], &b"1"[..]);
             batch.put(&b"z"[..], &b"1"[..]);
             self.engine.write(&batch).unwrap();
-            open.rotate(&open.commits.lock().unwrap()).unwrap();
+            open.rotate(&open.commits.lock()).unwrap();
             until("the flush", || open.keyspace.tree.sealed_memtable_count() == 0);
         }
     }

@@ -60,7 +60,7 @@ fn a_snapshot_of_the_latest_version_does_not_delete_the_manifest() {
     let options = EngineOptions { buffer_bytes: 4 << 20, ..EngineOptions::default() };
     let (open, _) = OpenDatabase::new(dir.path(), &options).unwrap();
     write(&open, 1);
-    open.rotate(&open.commits.lock().unwrap()).unwrap();
+    open.rotate(&open.commits.lock()).unwrap();
     while open.keyspace.tree.sealed_memtable_count() > 0 {
         sleep(Duration::from_millis(1));
     }

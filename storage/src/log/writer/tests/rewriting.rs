@@ -2,9 +2,11 @@
 //! failed reads.
 
 use std::io;
+use std::sync::Arc;
 use std::sync::mpsc::channel;
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
+
+use stator_model::sync::Mutex;
 
 use crate::disk::{CrashDisk, Disk, DiskFile, Fault, FaultOp};
 use crate::error::Error;
@@ -32,7 +34,7 @@ struct CountingFile(Arc<dyn DiskFile>, Arc<Mutex<Reads>>);
 
 impl Counting {
     fn reads(&self) -> Reads {
-        *self.1.lock().unwrap()
+        *self.1.lock()
     }
 }
 
@@ -59,7 +61,7 @@ impl Disk for Counting {
 
 impl DiskFile for CountingFile {
     fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {
-        let mut reads = self.1.lock().unwrap();
+        let mut reads = self.1.lock();
         reads.all += 1;
         reads.since_write += 1;
         reads.longest = reads.longest.max(reads.since_write);
@@ -67,7 +69,7 @@ impl DiskFile for CountingFile {
         self.0.read_at(buf, offset)
     }
     fn write_at(&self, data: &[u8], offset: u64) -> io::Result<()> {
-        self.1.lock().unwrap().since_write = 0;
+        self.1.lock().since_write = 0;
         self.0.write_at(data, offset)
     }
     fn sync_data(&self) -> io::Result<()> {
