@@ -74,7 +74,7 @@ impl Lane {
     /// Returns false if the connection did not accept everything, and [`Lane::write_all`] must
     /// continue.
     pub(super) fn write_now(&self, next: impl FnOnce() -> Option<MessageBatch>) -> bool {
-        let Ok(mut writer) = self.writer.try_lock() else { return false };
+        let Some(mut writer) = self.writer.try_lock() else { return false };
         // Ignore a write error here: the `Link` task retries the write and handles the error.
         writer.is_flushed
             && (!writer.put(next().as_ref())

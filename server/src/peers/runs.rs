@@ -227,7 +227,8 @@ impl Runs {
 
     /// Whether [`Runs::begin`] and [`Runs::store_others`] have nothing to write.
     pub(crate) fn is_stored(&self) -> bool {
-        self.current.get().is_some() && self.stored.try_lock().is_ok_and(|it| *it == self.others())
+        self.current.get().is_some()
+            && self.stored.try_lock().is_some_and(|it| *it == self.others())
     }
 
     /// Writes `peer-runs.toml` if it is outdated. Blocks on the disk.
