@@ -85,7 +85,6 @@ struct Shared<T> {
 }
 
 impl<T> Shared<T> {
-    /// Ignores a poisoned lock: no panic can leave the state inconsistent.
     fn lock(&self) -> MutexGuard<'_, State<T>> {
         self.state.lock()
     }

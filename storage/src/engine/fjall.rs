@@ -265,7 +265,7 @@ impl Engine for FjallEngine {
     }
 
     fn write_rate(&self) -> u64 {
-        self.slot.get().map_or(0, |open| open.merger.pace().writes().rate(crate::clock::now()))
+        self.slot.try_get().map_or(0, |open| open.merger.pace().writes().rate(crate::clock::now()))
     }
 
     fn merge_pauses(&self) -> Duration {

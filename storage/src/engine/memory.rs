@@ -119,8 +119,6 @@ impl MemoryEngine {
         self.write_state().flush_fault = Some((error, draw));
     }
 
-    // Only a failed allocation can panic under the lock, so the state is valid even if the lock is
-    // poisoned.
     fn read_state(&self) -> RwLockReadGuard<'_, State> {
         self.state.read()
     }
