@@ -171,10 +171,16 @@ impl OutgoingSnapshot {
         Ok((source, to_node, message))
     }
 
+    /// Counts a sent frame in the metrics, and calls [`Self::frame_sent`].
+    #[doc(hidden)]
+    pub fn record_frame(&self, number: u64, frame: &OutgoingFrame) {
+        self.node.recorder.snapshot_frame(frame.data.len(), frame.plain_bytes - frame.data.len());
+        self.frame_sent(number);
+    }
+
     /// Call this after sending each frame. Every `FRAMES_PER_REPORT` frames, it extends the
     /// snapshot's timeout. Resent frames do not extend it.
-    pub fn frame_sent(&self, number: u64, frame: &OutgoingFrame) {
-        self.node.recorder.snapshot_frame(frame.data.len(), frame.plain_bytes - frame.data.len());
+    pub fn frame_sent(&self, number: u64) {
         let is_due = number.is_multiple_of(FRAMES_PER_REPORT);
         if is_due && self.reported.fetch_max(number, Relaxed) < number {
             self.extend_timeout();

@@ -35,8 +35,16 @@ pub struct Source {
     positions: Vec<SnapshotPosition>,
 }
 
-/// The next part of a snapshot.
+/// The next part of a snapshot, without compression.
+#[doc(hidden)]
 pub enum Next {
+    Frame(Bytes),
+    End(u64),
+}
+
+/// The next part of a snapshot.
+#[doc(hidden)]
+pub enum NextFrame {
     /// An encoded frame: the snapshot's header or a chunk of data.
     Frame(OutgoingFrame),
     /// There are no more frames. Contains the sender's applied index after it read the last chunk.
@@ -45,6 +53,7 @@ pub enum Next {
 
 /// A frame in the form in which it is sent. Each one is compressed alone, so a snapshot can resume
 /// at any frame, and in either form.
+#[doc(hidden)]
 pub struct OutgoingFrame {
     pub data: Bytes,
     /// Its size without compression.
@@ -82,11 +91,25 @@ impl Source {
         Ok(Self { runtime, chunk_bytes, applier, group, header, writer, positions })
     }
 
+    #[doc(hidden)]
+    #[deprecated = "only a node reads frames"]
+    pub async fn frame(&mut self, number: u64) -> Read<Next> {
+        Ok(match self.read_frame(number, BlockCompression::Off).await? {
+            NextFrame::Frame(frame) => Next::Frame(frame.data),
+            NextFrame::End(index) => Next::End(index),
+        })
+    }
+
     /// Reads the frame with this number. The header is number 0. Frames are read in order, but an
     /// earlier one can be read again.
-    pub async fn frame(&mut self, number: u64, compression: BlockCompression) -> Read<Next> {
+    #[doc(hidden)]
+    pub async fn read_frame(
+        &mut self,
+        number: u64,
+        compression: BlockCompression,
+    ) -> Read<NextFrame> {
         let Some(chunk) = number.checked_sub(1) else {
-            return Ok(Next::Frame(OutgoingFrame::new(
+            return Ok(NextFrame::Frame(OutgoingFrame::new(
                 self.header.encode(),
                 BlockCompression::Off,
             )));
@@ -110,7 +133,7 @@ impl Source {
         self.positions.truncate(chunk + 1);
         self.positions.push(writer.position().clone());
         self.writer = Some((writer, opened));
-        Ok(Next::Frame(frame))
+        Ok(NextFrame::Frame(frame))
     }
 
     /// Returns a writer at the position of a chunk.
@@ -127,11 +150,11 @@ impl Source {
         Ok((self.applier.with(self.group, resume).await?, self.runtime.now()))
     }
 
-    async fn end(&self, writer: SnapshotWriter) -> Read<Next> {
+    async fn end(&self, writer: SnapshotWriter) -> Read<NextFrame> {
         let finish = move |applier: &PartitionApplier| writer.finish(applier);
         let footer = self.applier.with(self.group, finish).await?;
         let footer = SnapshotFooter::decode(self.header.id, &footer);
-        footer.map(|footer| Next::End(footer.end_index)).map_err(|error| error.to_string())
+        footer.map(|footer| NextFrame::End(footer.end_index)).map_err(|error| error.to_string())
     }
 
     /// Releases the engine view while the snapshot is paused. The next read of a chunk opens a new

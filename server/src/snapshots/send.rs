@@ -14,7 +14,7 @@ use stator_machine::random;
 use stator_proto::peer::v1 as wire;
 use stator_proto::peer::v1::snapshot_frame::Frame;
 use stator_replicas::snapshots::outgoing::{OutgoingSnapshot, SnapshotTransport};
-use stator_replicas::snapshots::source::{Next, OutgoingFrame, Source};
+use stator_replicas::snapshots::source::{NextFrame, OutgoingFrame, Source};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout};
 use tokio_stream::wrappers::ReceiverStream;
@@ -199,13 +199,13 @@ impl SnapshotStream<'_> {
         };
         put(header.clone()).await?;
         for number in from.. {
-            match source.frame(number, self.sender.catalog.compression()).await? {
-                Next::Frame(outgoing) => {
+            match source.read_frame(number, self.sender.catalog.compression()).await? {
+                NextFrame::Frame(outgoing) => {
                     self.sender.pace.take(outgoing.plain_bytes).await;
                     let chunk = chunk_frame(number, &outgoing);
                     let begun = Instant::now();
                     put(chunk).await?;
-                    self.snapshot.frame_sent(number, &outgoing);
+                    self.snapshot.record_frame(number, &outgoing);
                     turn.taken(begun.elapsed());
                     if turn.is_given_up() {
                         self.snapshot.extend_timeout();
@@ -214,7 +214,7 @@ impl SnapshotStream<'_> {
                         );
                     }
                 }
-                Next::End(applied_index) => {
+                NextFrame::End(applied_index) => {
                     let end = wire::SnapshotEnd { chunks: number, applied_index };
                     return put(frame(Frame::End(end))).await;
                 }

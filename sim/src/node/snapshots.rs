@@ -8,7 +8,7 @@ use stator_consensus::{Event, PeerMessage};
 use stator_replicas::snapshots::Name;
 use stator_replicas::snapshots::files::{Announced, Begun, Rejected};
 use stator_replicas::snapshots::outgoing::{OutgoingSnapshot, SnapshotTransport};
-use stator_replicas::snapshots::source::{Next, OutgoingFrame};
+use stator_replicas::snapshots::source::{NextFrame, OutgoingFrame};
 use stator_replicas::upkeep::UpkeepService as _;
 use stator_storage::partition::SnapshotHeader;
 
@@ -34,11 +34,11 @@ impl SnapshotTransport for Endpoint {
             let mut frames = Vec::new();
             let end_index = loop {
                 let number = frames.len() as u64;
-                let frame = match source.frame(number, self.compression()).await? {
-                    Next::Frame(frame) => frame,
-                    Next::End(end_index) => break end_index,
+                let frame = match source.read_frame(number, self.compression()).await? {
+                    NextFrame::Frame(frame) => frame,
+                    NextFrame::End(end_index) => break end_index,
                 };
-                snapshot.frame_sent(number, &frame);
+                snapshot.record_frame(number, &frame);
                 frames.push(frame);
                 // Occasionally simulate a resumed snapshot, which reads the remaining frames from a
                 // newer view of the engine.
