@@ -32,9 +32,9 @@ const SMALL_READ_NS: u64 = 1_000_000;
 /// A Scan with a higher limit, or with none, is expected to be large.
 const SMALL_SCAN_ITEMS: u32 = 100;
 
-/// The items that a page is read from.
+/// The prepared request that a page answers.
 #[derive(Clone)]
-pub(super) enum PageSource {
+pub(super) enum PageRequest {
     Query(Arc<PreparedQuery>),
     /// With the limit of the request.
     Scan(Arc<PreparedScan>, Option<u32>),
@@ -52,7 +52,7 @@ pub(super) struct PageRead {
 /// Everything that a thread needs to read a page.
 #[derive(Clone)]
 struct PageTask {
-    source: PageSource,
+    request: PageRequest,
     spec: Arc<PartitionSpec>,
     bytes_max: usize,
     is_metered: bool,
@@ -65,14 +65,14 @@ impl PageTask {
         bytes_max: usize,
         expired: &mut Expired<'_>,
     ) -> Result<PageRead, ReadError> {
-        let page = match &self.source {
-            PageSource::Query(query) => query.page(),
-            PageSource::Scan(scan, _) => scan.page(),
+        let page = match &self.request {
+            PageRequest::Query(query) => query.page(),
+            PageRequest::Scan(scan, _) => scan.page(),
         };
         let mut page = page.with_bytes_max(bytes_max).counting_usage(self.is_metered);
-        let stop = match &self.source {
-            PageSource::Query(it) => fill_query(engine, &self.spec, it, &mut page, expired)?,
-            PageSource::Scan(it, _) => scan(engine, &self.spec, it, &mut page, expired)?,
+        let stop = match &self.request {
+            PageRequest::Query(it) => fill_query(engine, &self.spec, it, &mut page, expired)?,
+            PageRequest::Scan(it, _) => scan(engine, &self.spec, it, &mut page, expired)?,
         };
         let (bytes, usage) = (page.scanned_bytes(), page.usage());
         Ok(PageRead { page: page.finish(stop == Stop::Expired)?, bytes, usage, stop })
@@ -94,9 +94,9 @@ impl PageTask {
 
     /// The first and the last hash of the page's partition keys.
     fn hashes(&self) -> (u64, u64) {
-        match &self.source {
-            PageSource::Query(query) => (query.hash, query.hash),
-            PageSource::Scan(scan, _) => (scan.start.hash, scan.last_hash),
+        match &self.request {
+            PageRequest::Query(query) => (query.hash, query.hash),
+            PageRequest::Scan(scan, _) => (scan.start.hash, scan.last_hash),
         }
     }
 
@@ -105,9 +105,9 @@ impl PageTask {
     }
 
     fn may_be_small(&self) -> bool {
-        match self.source {
-            PageSource::Query(_) => true,
-            PageSource::Scan(_, limit) => limit.is_some_and(|limit| limit <= SMALL_SCAN_ITEMS),
+        match self.request {
+            PageRequest::Query(_) => true,
+            PageRequest::Scan(_, limit) => limit.is_some_and(|limit| limit <= SMALL_SCAN_ITEMS),
         }
     }
 }
@@ -118,12 +118,12 @@ impl Service {
         &self,
         replica: &Replica,
         freshness: Freshness,
-        source: PageSource,
+        request: PageRequest,
         bytes_max: usize,
         cx: &CallContext,
     ) -> Attempt<PageRead> {
         let (spec, is_metered) = (replica.spec.clone(), cx.is_metered());
-        let task = PageTask { source, spec, bytes_max, is_metered };
+        let task = PageTask { request, spec, bytes_max, is_metered };
         let (first, last) = task.hashes();
         let read = || self.read_page(&task, cx);
         self.read_items_here(replica, freshness, Items::Hashes(first, last), cx, read).await

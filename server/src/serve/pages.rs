@@ -31,7 +31,7 @@ use crate::context::CallContext;
 use crate::routing::{Located, PartitionCall, not_here};
 use crate::serve::Service;
 use crate::serve::index_reads::ReadSource;
-use crate::serve::page_reads::PageSource;
+use crate::serve::page_reads::PageRequest;
 
 impl Service {
     /// Reads a page of items with one partition key. It fits into one answer.
@@ -70,7 +70,7 @@ impl Service {
             Ok(Located::by_hash(table, prepared.hash, prepared))
         };
         let serve = |replica: Arc<Replica>, prepared: Arc<PreparedQuery>| async move {
-            let query = PageSource::Query(prepared);
+            let query = PageRequest::Query(prepared);
             self.read_page_here(&replica, source.freshness, query, PAGE_BYTES_MAX, cx).await.then(
                 |read| {
                     cx.add_page_usage(&request.table_name, read.usage);
@@ -210,7 +210,7 @@ impl Service {
         let room = usize::try_from(cx.page_room()).unwrap_or(PAGE_BYTES_MAX);
         let locate = || ready(Ok(Located::at(table.clone(), index, prepared.clone())));
         let serve = |replica: Arc<Replica>, prepared: Arc<PreparedScan>| async move {
-            let scan = PageSource::Scan(prepared, request.limit);
+            let scan = PageRequest::Scan(prepared, request.limit);
             self.read_page_here(&replica, from.freshness, scan, room, cx).await.then(|read| {
                 cx.took_of_page(read.bytes as u64);
                 cx.add_page_usage(&request.table_name, read.usage);
