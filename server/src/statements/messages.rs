@@ -56,3 +56,35 @@ impl From<TransactionAnswer> for v1::StatementResponse {
         Self { items: items.collect(), next_token: None }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SELECT: &str = "SELECT * FROM music WHERE id = 1";
+
+    #[test]
+    fn messages_have_the_bounds_of_dynamodb() {
+        let statement = |statement: String, limit| {
+            let message = v1::ExecuteStatementRequest { statement, limit, ..Default::default() };
+            ExecuteStatement::try_from(message).map(drop)
+        };
+        let transaction = |count, client_request_token| {
+            let statements = vec![SELECT.to_owned(); count];
+            let message = v1::ExecuteTransactionRequest { statements, client_request_token };
+            ExecuteTransaction::try_from(message).map(drop)
+        };
+        assert_eq!(statement(format!("{SELECT:8192}"), Some(1)), Ok(()));
+        assert_eq!(transaction(100, Some("a".repeat(36))), Ok(()));
+        for (result, bound) in [
+            (statement(format!("{SELECT:8193}"), None), "less than or equal to 8192"),
+            (statement(SELECT.to_owned(), Some(0)), "greater than or equal to 1"),
+            (transaction(0, None), "greater than or equal to 1"),
+            (transaction(CHECKED_MAX + 1, None), "less than or equal to 100"),
+            (transaction(1, Some("a".repeat(37))), "less than or equal to 36"),
+        ] {
+            let error = result.expect_err(bound);
+            assert!(error.message().ends_with(bound), "{error}");
+        }
+    }
+}
