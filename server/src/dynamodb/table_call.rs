@@ -10,7 +10,7 @@ use super::fields::Fields;
 use super::{Region, changing, description, operations, options, restores, tables};
 use crate::context::CallContext;
 use crate::tables::TableOperations;
-use crate::tables::operations::{TableAnswer, TableCreation, TableDeletion, TableUpdate};
+use crate::tables::operations::{TableAnswer, TableCreation, TableDeletion};
 
 /// A request about a table.
 #[derive(Debug)]
@@ -82,7 +82,7 @@ impl TableCall {
                 tables.create(request, cx).await?
             }
             (Request::UpdateTable(table), Change::Update(options)) => {
-                tables.update(TableUpdate { table, options }, cx).await?
+                tables.update(table, options, cx).await?
             }
             (Request::DeleteTable(_), _) => {
                 tables.delete(TableDeletion { table_name, needs_settled: true }, cx).await?

@@ -41,7 +41,7 @@ impl AnsweredChanges {
 impl TableOperations {
     /// Passes the result of a creation on. A caller that loses against another one usually ignores
     /// the refusal and uses the table, so the refusal waits until the table is ready.
-    pub(crate) async fn await_rival_creation(
+    pub(super) async fn await_rival_creation(
         &self,
         table_name: &str,
         created: Result<TableRecord>,

@@ -55,19 +55,8 @@ pub(crate) struct TableOperations {
 }
 
 impl TableOperations {
-    /// Creates a table. The `settings` callback can adjust the initial settings that are derived
-    /// from the request.
-    pub(crate) async fn create_table_with(
-        &self,
-        request: &CreateTable,
-        settings: impl FnOnce(SettingsRecord) -> SettingsRecord,
-        options: Option<String>,
-        cx: &CallContext,
-    ) -> Result<TableRecord> {
-        self.create_record(request, settings, options, None, cx).await
-    }
-
-    /// Creates a table. `copies` is its own setting for the number of copies.
+    /// Stores the record of a new table. `settings` can adjust the settings that are derived from
+    /// the request. `copies` is the table's own setting for the number of copies.
     pub(crate) async fn create_record(
         &self,
         request: &CreateTable,
@@ -248,7 +237,7 @@ impl TableOperations {
     }
 
     /// Describes a table, with the number and size of its items.
-    pub(crate) async fn describe_with_counts(&self, record: &TableRecord) -> TableDescription {
+    async fn describe_with_counts(&self, record: &TableRecord) -> TableDescription {
         let mut table = record.describe();
         (table.item_count, table.size_bytes) = self.status.count_items(record).await;
         for index in &mut table.global_indexes {

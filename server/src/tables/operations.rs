@@ -1,7 +1,7 @@
 //! CreateTable, DescribeTable, ListTables, UpdateTable and DeleteTable.
 //!
-//! DynamoDB's API has options that the typed API lacks, and is stricter. So both translate their
-//! changes to a [`TableCreation`], a [`TableUpdate`] or a [`TableDeletion`].
+//! DynamoDB's API has options that the typed API lacks, and is stricter. Both use `create`,
+//! `describe`, `update` and `delete`, which take these differences as parameters.
 
 use stator_catalog::indexes::IndexRecord;
 use stator_catalog::options::{OptionsChange, TableOptions};
@@ -26,11 +26,6 @@ pub(crate) struct TableCreation<'a> {
     /// Whether the error says that a table of this name is being created or deleted, as in
     /// DynamoDB. Otherwise it only says that the table exists.
     pub(crate) reports_busy: bool,
-}
-
-pub(crate) struct TableUpdate<'a> {
-    pub(crate) table: &'a UpdateTable,
-    pub(crate) options: &'a OptionsChange,
 }
 
 pub(crate) struct TableDeletion<'a> {
@@ -121,24 +116,25 @@ impl TableOperations {
         table: &UpdateTable,
         cx: &CallContext,
     ) -> Result<UpdateTableAnswer> {
-        let request = TableUpdate { table, options: &OptionsChange::default() };
-        Ok(UpdateTableAnswer { table: self.update(request, cx).await?.table })
+        let updated = self.update(table, &OptionsChange::default(), cx).await?;
+        Ok(UpdateTableAnswer { table: updated.table })
     }
 
     pub(crate) async fn update(
         &self,
-        request: TableUpdate<'_>,
+        request: &UpdateTable,
+        change: &OptionsChange,
         cx: &CallContext,
     ) -> Result<TableAnswer> {
         let mut old_options = None;
         let options = |new: &TableRecord| {
-            if *request.options == OptionsChange::default() {
+            if *change == OptionsChange::default() {
                 return Ok(new.options.clone());
             }
             let old = old_options.insert(TableOptions::of(new)?);
-            old.with(request.options, new, self.clock.wall_ms())?.to_json().map(Some)
+            old.with(change, new, self.clock.wall_ms())?.to_json().map(Some)
         };
-        let record = self.change_table(request.table, options, cx).await?;
+        let record = self.change_table(request, options, cx).await?;
         let table = self.describe_with_counts(&record).await;
         self.complete(&record, cx).await;
         Ok(TableAnswer { table, record, old_options })

@@ -102,7 +102,7 @@ impl TableOperations {
         };
         create.validate()?;
         let settings = |first: SettingsRecord| first.with_regions(regions.clone());
-        self.create_table_with(&create, settings, None, cx).await.map(|_| ())
+        self.create_record(&create, settings, None, None, cx).await.map(|_| ())
     }
 }
 

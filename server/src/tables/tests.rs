@@ -131,7 +131,7 @@ async fn options_stay_when_a_node_without_them_changes_a_table() {
     let options = Some(r#"{"tags":{"a":"b"}}"#.to_owned());
     let create = named("one");
     let made =
-        node.inner.tables.create_table_with(&create, |first| first, options.clone(), &cx).await;
+        node.inner.tables.create_record(&create, |first| first, options.clone(), None, &cx).await;
     assert_eq!(made.expect("made").options, options);
     let record = loop {
         let record = node.inner.tables.existing_table("one", &cx).await.expect("it should exist");
