@@ -126,6 +126,6 @@ impl IndexJob {
             ..first
         };
         let cx = self.service.background_context(CATALOG_TIMEOUT);
-        self.tables.create_table_with(&create, settings, None, &cx).await.map(|_| ())
+        self.tables.create_record(&create, settings, None, None, &cx).await.map(|_| ())
     }
 }
