@@ -4,8 +4,8 @@
 //! A request stores a [`BulkRecord`] in the catalog. The job records its progress there, so the next
 //! leader continues.
 //!
-//! - `operations` stores and cancels jobs. `plan` decides which ones run, and when one gives up.
-//!   `run` begins and ends an attempt.
+//! - `operations` stores and cancels jobs. `plan` decides when one gives up or is forgotten.
+//!   `run` lets them take turns, and begins and ends each attempt.
 //! - `buckets` decides where files may be, and `files` reaches them.
 
 mod buckets;
@@ -17,8 +17,8 @@ mod run;
 pub(crate) use self::buckets::AllowedBuckets;
 pub(crate) use self::files::{JobFiles, OBJECTS_MAX};
 pub(crate) use self::operations::Request;
-pub(crate) use self::plan::{INVALID_ITEMS, Stop, Turn};
-pub(crate) use self::run::{Attempt, BulkMemory, BulkQueue, POLL_INTERVAL, context};
+pub(crate) use self::plan::{INVALID_ITEMS, Stop};
+pub(crate) use self::run::{Attempt, BulkJob, POLL_INTERVAL, context};
 pub(crate) use crate::jobs::records::bulk::{
     BulkRecord, Csv, Export, Input, Location, Progress, State, Work,
 };

@@ -1,4 +1,4 @@
-//! Decides which bulk jobs run or are forgotten, and when one gives up.
+//! Decides which bulk jobs are forgotten, and when one gives up.
 
 use std::time::Duration;
 
@@ -18,32 +18,15 @@ const STORE_PATIENCE: Duration = Duration::from_secs(10 * 60);
 /// The code of a failure whose text can contain values of items.
 pub(crate) const INVALID_ITEMS: &str = "ItemValidationError";
 
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) enum Turn {
-    Queued,
-    Due,
-    /// It need not wait for other jobs.
-    Cancelling,
-    Ended,
-    Forgotten,
-}
-
-/// The turn of each job, oldest first. Those that have started before `old_ms` are forgotten.
-pub(super) fn turns(all: &[Stored<BulkRecord>], old_ms: Option<u64>) -> Vec<Turn> {
-    let (excess, mut ended, mut running) = (all.len().saturating_sub(RECORDS_MAX), 0, 0);
-    let turn = |Stored(job, _): &Stored<BulkRecord>| {
-        if job.ended_ms.is_some() {
-            ended += 1;
-            let is_old = ended <= excess || Some(job.started_ms) < old_ms;
-            if is_old { Turn::Forgotten } else { Turn::Ended }
-        } else if job.state == State::Cancelling {
-            Turn::Cancelling
-        } else {
-            running += 1;
-            if running <= AT_ONCE { Turn::Due } else { Turn::Queued }
-        }
-    };
-    all.iter().map(turn).collect()
+/// The ended jobs that have started before `old_ms`, or are the oldest of too many.
+pub(super) fn forgotten(
+    all: &[Stored<BulkRecord>],
+    old_ms: Option<u64>,
+) -> Vec<&Stored<BulkRecord>> {
+    let excess = all.len().saturating_sub(RECORDS_MAX);
+    let ended = all.iter().filter(|it| it.0.ended_ms.is_some()).enumerate();
+    let old = ended.filter(|(at, it)| *at < excess || Some(it.0.started_ms) < old_ms);
+    old.map(|(_, it)| it).collect()
 }
 
 /// A name that the store refuses looks like an outage, and would keep other jobs waiting for ever.
@@ -107,8 +90,6 @@ impl From<stator_backup::Error> for Stop {
 
 #[cfg(test)]
 mod tests {
-    use Turn::{Cancelling, Due, Ended, Forgotten, Queued};
-
     use super::*;
     use crate::bulk::Work;
 
@@ -134,14 +115,16 @@ mod tests {
     }
 
     #[test]
-    fn the_oldest_jobs_run_and_only_ended_ones_are_forgotten() {
-        let states =
-            [State::Running, State::Completed, State::Running, State::Running, State::Cancelling];
-        let mut all = states.map(job).to_vec();
-        assert_eq!(turns(&all, None), [Due, Ended, Due, Queued, Cancelling]);
-        assert_eq!(turns(&all, Some(6)), [Due, Forgotten, Due, Queued, Cancelling]);
-        all.resize(RECORDS_MAX + 1, job(State::Completed));
-        assert_eq!(turns(&all, None)[..6], [Due, Forgotten, Due, Queued, Cancelling, Ended]);
+    fn only_ended_jobs_are_forgotten() {
+        for (count, old_ms, expected) in
+            [(3, None, 0), (3, Some(5), 0), (3, Some(6), 1), (RECORDS_MAX + 2, None, 2)]
+        {
+            let mut all = vec![job(State::Running), job(State::Cancelling)];
+            all.resize(count, job(State::Completed));
+            let states =
+                Vec::from_iter(forgotten(&all, old_ms).iter().map(|it| it.0.state.clone()));
+            assert_eq!(states, vec![State::Completed; expected]);
+        }
     }
 
     #[test]

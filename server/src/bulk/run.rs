@@ -1,20 +1,25 @@
-//! Begins an attempt of a bulk job, and records its progress and its end.
+//! Runs a few bulk jobs at a time, and records their progress and their end.
 
+use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 
-use stator_model::Result;
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
+use stator_model::{Error, Result};
 use stator_replicas::archive::ArchiveEvent;
 use stator_replicas::upkeep::UpkeepService as _;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
 use super::plan::{self, AT_ONCE, LIFE};
-use super::{BulkRecord, INVALID_ITEMS, State, Stop, Turn, Work};
+use super::{BulkRecord, INVALID_ITEMS, State, Stop};
 use crate::backups::Backups;
 use crate::backups::record::Stored;
 use crate::context::CallContext;
 use crate::errors::unavailable;
+use crate::jobs::records::FillingJob;
+use crate::jobs::{self, Concurrency, Job};
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// How often a job checks whether the controller or the partitions have done their part.
@@ -24,11 +29,13 @@ pub(crate) fn context(backups: &Backups) -> CallContext {
     backups.service.background_context(CALL_TIMEOUT)
 }
 
-/// Lets exports and imports take turns.
-#[derive(Clone)]
-pub(crate) struct BulkQueue {
-    pub(crate) backups: Arc<Backups>,
-    /// The order alone is no limit, because an older record can be stored after a newer one.
+/// Moves the items of a job.
+type Worker = for<'a, 'b> fn(&'a mut Attempt<'b>) -> BoxFuture<'a, Result<(), Stop>>;
+
+/// Lets exports, imports and bulk puts take turns, the oldest first.
+pub(crate) struct BulkJob {
+    backups: Arc<Backups>,
+    worker: Worker,
     permits: Arc<Semaphore>,
 }
 
@@ -41,54 +48,58 @@ pub(crate) struct BulkMemory {
     is_reported: bool,
 }
 
-impl BulkQueue {
-    pub(crate) fn new(backups: Arc<Backups>) -> Self {
-        Self { backups, permits: Arc::new(Semaphore::new(AT_ONCE)) }
+impl BulkJob {
+    pub(crate) fn new(backups: Arc<Backups>, worker: Worker) -> Self {
+        Self { backups, worker, permits: Arc::new(Semaphore::new(AT_ONCE)) }
     }
+}
 
-    /// Lists the ids and turns of the wanted jobs, and forgets the old ones among them.
-    pub(crate) async fn list(
-        &self,
-        all: &[Stored<BulkRecord>],
-        is_wanted: fn(&Work) -> bool,
-    ) -> Result<Vec<(String, (String, Turn))>> {
-        let (backups, mut listed) = (&self.backups, Vec::new());
-        for (stored, turn) in all.iter().zip(plan::turns(all, backups.service.older_than(LIFE))) {
-            match turn {
-                _ if !is_wanted(&stored.0.work) => {}
-                Turn::Forgotten => _ = backups.remove(stored, &context(backups)).await?,
-                _ => listed.push((stored.0.arn(), (stored.0.id.clone(), turn))),
+impl Job for BulkJob {
+    type Record = BulkRecord;
+    type Memory = BulkMemory;
+    const INTERVAL: Duration = Duration::from_millis(200);
+    const RECHECK_INTERVAL: Duration = Duration::from_secs(3600);
+    const RETRY_PAUSE: Duration = Duration::from_secs(1);
+    const CONCURRENCY: Concurrency = Concurrency::AcrossPasses;
+
+    async fn list(&self) -> Result<Vec<(String, BulkRecord)>> {
+        let (backups, cx) = (&self.backups, context(&self.backups));
+        let filling = jobs::list_tables(&backups.service, |it| FillingJob::of(it)).await?;
+        let all = backups.all::<BulkRecord>(&cx).await?;
+        for (_, job) in filling {
+            if let FillingJob::Import(import) = job
+                && all.iter().all(|it| it.0.id != import.id)
+            {
+                backups.store_bulk_job(*import, &cx).await?;
             }
         }
-        Ok(listed)
+        for stored in plan::forgotten(&all, backups.service.older_than(LIFE)) {
+            backups.remove(stored, &cx).await?;
+        }
+        let unfinished = all.into_iter().filter(|it| it.0.ended_ms.is_none());
+        Ok(unfinished.map(|it| (it.0.arn(), it.0)).collect())
     }
 
-    /// Reads the record of a job if it may run. Ends one that is cancelled.
-    pub(crate) async fn begin<'a>(
-        &'a self,
-        id: &str,
-        turn: Turn,
-        memory: &'a mut BulkMemory,
-    ) -> Result<Option<Attempt<'a>>> {
-        let acquire = || self.permits.clone().try_acquire_owned().ok();
-        match turn {
-            Turn::Due => memory.permit = memory.permit.take().or_else(acquire),
-            Turn::Ended => memory.permit = None,
-            _ => {}
-        }
-        if memory.permit.is_none() && turn != Turn::Cancelling {
-            return Ok(None);
+    async fn step(&self, listed: BulkRecord, memory: &mut BulkMemory) -> Result<bool> {
+        // A cancelled job need not wait for its turn.
+        if memory.permit.is_none() && listed.state != State::Cancelling {
+            let Ok(permit) = self.permits.clone().try_acquire_owned() else { return Ok(false) };
+            memory.permit = Some(permit);
         }
         let backups = &*self.backups;
-        let stored = backups.read::<BulkRecord>(id, &context(backups)).await?;
+        let stored = backups.read::<BulkRecord>(&listed.id, &context(backups)).await?;
         let Some(Stored(record, revision)) = stored.filter(|it| it.0.ended_ms.is_none()) else {
-            return Ok(None);
+            return Ok(true);
         };
-        let attempt = Attempt { backups, record, revision, memory };
-        if attempt.record.state == State::Cancelling {
-            return attempt.finish(Err(Stop::End(State::Cancelled))).await.map(|()| None);
-        }
-        Ok(Some(attempt))
+        let mut attempt = Attempt { backups, record, revision, memory };
+        let result = if attempt.record.state == State::Cancelling {
+            Err(Stop::End(State::Cancelled))
+        } else {
+            // A panic at some file would stop this node, and then each leader that resumes the job.
+            let worked = AssertUnwindSafe((self.worker)(&mut attempt)).catch_unwind().await;
+            worked.map_err(|_| Error::internal("the job has panicked"))?
+        };
+        attempt.finish(result).await.map(|()| true)
     }
 }
 
@@ -102,7 +113,7 @@ pub(crate) struct Attempt<'a> {
 
 impl Attempt<'_> {
     /// Records the end of the job, or returns why it needs another attempt.
-    pub(crate) async fn finish(mut self, result: Result<(), Stop>) -> Result<()> {
+    async fn finish(mut self, result: Result<(), Stop>) -> Result<()> {
         let ended = match result {
             Ok(()) => self.end(State::Completed).await,
             Err(Stop::End(state)) => self.end(state).await,
@@ -110,10 +121,7 @@ impl Attempt<'_> {
         };
         let Self { backups, record: BulkRecord { id, .. }, memory, .. } = self;
         match ended {
-            Ok(()) | Err(Stop::End(_)) => {
-                memory.permit = None;
-                Ok(())
-            }
+            Ok(()) | Err(Stop::End(_)) => Ok(()),
             Err(Stop::Retry(error)) => Err(error),
             Err(Stop::Store(why) | Stop::Denied(why)) => {
                 backups.metrics.backups.record(ArchiveEvent::StoreFailed);

@@ -10,4 +10,3 @@ mod plan;
 mod run;
 
 pub(crate) use self::plan::Window;
-pub(crate) use self::run::ExportJob;

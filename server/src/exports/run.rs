@@ -13,12 +13,8 @@ use tokio::time::Instant;
 
 use super::plan::{self, Step};
 use crate::backups::MomentObjects;
-use crate::bulk::{
-    Attempt, BulkMemory, BulkQueue, Export, JobFiles, OBJECTS_MAX, POLL_INTERVAL, State, Stop,
-    Turn, Work, context,
-};
+use crate::bulk::{Attempt, Export, JobFiles, OBJECTS_MAX, POLL_INTERVAL, State, Stop, context};
 use crate::formats::WITH_CHECKED_BACKUPS;
-use crate::jobs::{Concurrency, Job};
 use crate::runtime::run_blocking;
 
 /// The size of the encoded items in a file.
@@ -28,35 +24,9 @@ const SIMULATED_FILE_BYTES: usize = 4 << 10;
 /// If the uploads have not failed for this long, earlier failures do not count.
 const STORE_RECOVERED: Duration = Duration::from_secs(90);
 
-pub(crate) struct ExportJob(pub(crate) BulkQueue);
-
-impl Job for ExportJob {
-    type Record = (String, Turn);
-    type Memory = BulkMemory;
-    const INTERVAL: Duration = Duration::from_millis(200);
-    const RECHECK_INTERVAL: Duration = Duration::from_secs(3600);
-    const RETRY_PAUSE_MAX: Duration = Duration::from_secs(1);
-    const CONCURRENCY: Concurrency = Concurrency::AcrossPasses;
-
-    async fn list(&self) -> Result<Vec<(String, Self::Record)>> {
-        let all = self.0.backups.all(&context(&self.0.backups)).await?;
-        self.0.list(&all, |work| matches!(work, Work::Export(_))).await
-    }
-
-    async fn step(&self, (id, turn): Self::Record, memory: &mut BulkMemory) -> Result<bool> {
-        if let Some(mut attempt) = self.0.begin(&id, turn, memory).await?
-            && let Work::Export(export) = attempt.record.work.clone()
-        {
-            let result = attempt.guarded_export(&export).await.map_err(|stop| attempt.limit(stop));
-            attempt.finish(result).await?;
-        }
-        Ok(turn == Turn::Ended)
-    }
-}
-
 impl Attempt<'_> {
     /// Runs an export. One that does not fit on the node's disk fails, and leaves no files.
-    async fn guarded_export(&mut self, export: &Export) -> Result<(), Stop> {
+    pub(crate) async fn guarded_export(&mut self, export: &Export) -> Result<(), Stop> {
         let Err(stop) = self.export(export).await else { return Ok(()) };
         match (&stop, self.backups.object_refusal()) {
             (Stop::Store(_), Some(why)) => {

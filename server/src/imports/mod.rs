@@ -8,5 +8,3 @@ mod operations;
 mod plan;
 mod positions;
 mod run;
-
-pub(crate) use self::run::ImportJob;

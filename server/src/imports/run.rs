@@ -18,11 +18,9 @@ use tokio::time::Instant;
 use super::input::{self, Portion};
 use super::plan;
 use crate::bulk::{
-    Attempt, BulkMemory, BulkQueue, BulkRecord, Csv, Input, JobFiles, Location, OBJECTS_MAX,
-    POLL_INTERVAL, State, Stop, Turn, Work, context,
+    Attempt, BulkRecord, Csv, Input, JobFiles, Location, OBJECTS_MAX, POLL_INTERVAL, State, Stop,
+    Work, context,
 };
-use crate::jobs::records::FillingJob;
-use crate::jobs::{self, Concurrency, Job};
 use crate::snapshots::pace::Pace;
 
 const MANIFEST_ADVICE: &str =
@@ -31,46 +29,9 @@ const BATCH_ITEMS: usize = 25;
 const BATCHES_AT_ONCE: usize = 16;
 const SAVE_EVERY: Duration = Duration::from_millis(500);
 
-pub(crate) struct ImportJob(pub(crate) BulkQueue);
-
-impl Job for ImportJob {
-    type Record = (String, Turn);
-    type Memory = BulkMemory;
-    const INTERVAL: Duration = Duration::from_millis(200);
-    const RECHECK_INTERVAL: Duration = Duration::from_secs(3600);
-    const RETRY_PAUSE_MAX: Duration = Duration::from_secs(1);
-    const CONCURRENCY: Concurrency = Concurrency::AcrossPasses;
-
-    async fn list(&self) -> Result<Vec<(String, Self::Record)>> {
-        let (backups, cx) = (&self.0.backups, context(&self.0.backups));
-        let filling = jobs::list_tables(&backups.service, |it| FillingJob::of(it)).await?;
-        let all = backups.all::<BulkRecord>(&cx).await?;
-        for (_, job) in filling {
-            if let FillingJob::Import(import) = job
-                && all.iter().all(|it| it.0.id != import.id)
-            {
-                backups.store_bulk_job(*import, &cx).await?;
-            }
-        }
-        self.0.list(&all, |work| !matches!(work, Work::Export(_))).await
-    }
-
-    async fn step(&self, (id, turn): Self::Record, memory: &mut BulkMemory) -> Result<bool> {
-        if let Some(mut attempt) = self.0.begin(&id, turn, memory).await? {
-            let result = match attempt.record.work.clone() {
-                Work::Import(input) => attempt.import(&input).await,
-                Work::BulkPut(input) => attempt.load(&input).await.map_err(|it| attempt.limit(it)),
-                Work::Export(_) => return Ok(true),
-            };
-            attempt.finish(result).await?;
-        }
-        Ok(turn == Turn::Ended)
-    }
-}
-
 impl Attempt<'_> {
     /// Fills the new table, and opens it. If the objects cannot be read, it deletes the table.
-    async fn import(&mut self, load: &Input) -> Result<(), Stop> {
+    pub(crate) async fn import(&mut self, load: &Input) -> Result<(), Stop> {
         if self.ready_table().await?.settings.filling.is_some() {
             let loaded = self.load(load).await.map_err(|stop| self.limit(stop));
             let table = self.ready_table().await?;
@@ -98,7 +59,8 @@ impl Attempt<'_> {
         }
     }
 
-    async fn load(&mut self, load: &Input) -> Result<(), Stop> {
+    /// Puts the items of all objects that the job has not yet recorded.
+    pub(crate) async fn load(&mut self, load: &Input) -> Result<(), Stop> {
         let table = self.ready_table().await?;
         let is_import = matches!(self.record.work, Work::Import(_));
         let source = if is_import { "/S3BucketSource" } else { "/InputS3Configuration" };

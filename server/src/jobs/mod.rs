@@ -5,11 +5,11 @@
 //! [`Runner`] makes *passes*: it lists the job's records, and does one step for each.
 //!
 //! - `runner`: when a pass runs, and the line in `stator status` about a job that keeps failing.
-//! - `steps`: starts, retries and cancels the steps.
+//! - `steps`: starts and retries the steps.
 //! - [`records`]: the stored progress that several features read.
 //!
 //! # Invariants
-//! - Every step can be cancelled at any point, and can be repeated.
+//! - Every step can be repeated. It is cancelled at any point when the node stops.
 //! - Two nodes may do the same step at once while the catalog gets a new leader.
 
 pub(crate) mod records;
@@ -43,8 +43,8 @@ pub(crate) trait Job: Send + Sync + 'static {
     const INTERVAL: Duration;
     /// How often a pass runs although nothing is left to do and the catalog has not changed.
     const RECHECK_INTERVAL: Duration = Duration::MAX;
-    /// The longest pause before a failed step is repeated.
-    const RETRY_PAUSE_MAX: Duration = Self::INTERVAL;
+    /// The shortest pause before a failed step is repeated.
+    const RETRY_PAUSE: Duration = Duration::ZERO;
     /// Whether a client may be waiting for the job. If so, a write to the catalog wakes it, and
     /// the pauses after that write are short until nothing is left to do.
     const IS_URGENT: bool = false;
@@ -68,7 +68,7 @@ pub(crate) trait Job: Send + Sync + 'static {
 pub(crate) enum Concurrency {
     /// So many steps run at once, and the next pass waits for all of them.
     AtMost(usize),
-    /// A step continues during later passes, for as long as its record is listed.
+    /// A step continues during later passes, and is cancelled with the leadership.
     AcrossPasses,
 }
 

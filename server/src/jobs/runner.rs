@@ -6,7 +6,6 @@ use std::time::Duration;
 use futures::FutureExt as _;
 use stator_catalog::archives::Failure;
 use stator_model::Result;
-use stator_replicas::runtime::until;
 use tokio::sync::futures::Notified;
 use tokio::time::{Instant, sleep};
 
@@ -19,8 +18,6 @@ use crate::metrics::Metrics;
 use crate::serve::Service;
 use crate::serve::records::poll_pause;
 
-/// How often a running pass checks that this node still leads.
-const LEADER_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// How often a line in `stator status` is written again, because the cleanup deletes old ones.
 const RENEW_INTERVAL: Duration = Duration::from_secs(3600);
 
@@ -50,7 +47,8 @@ impl Runner {
         (name, run.boxed())
     }
 
-    /// Makes passes until this node loses the leadership.
+    /// Makes passes until this node loses the leadership. The last pass runs to its end, because no
+    /// other node repeats the work that follows a step's write to the catalog.
     async fn lead<J: Job>(&self, name: &'static str, job: &J) {
         let mut steps = Steps::new(name, job, &self.metrics.job_failures);
         // The catalog's applied index when nothing was left to do.
@@ -63,7 +61,7 @@ impl Runner {
             let (applied, mut pause) = (self.service.catalog_applied(), J::INTERVAL);
             if applied != done_at || checked.elapsed() >= J::RECHECK_INTERVAL {
                 checked = Instant::now();
-                let Some(is_done) = until(self.deposed(), steps.pass()).await else { return };
+                let is_done = steps.pass().await;
                 done_at = applied.filter(|_| is_done);
                 if !is_done && J::IS_URGENT {
                     pause = poll_pause(woken.elapsed(), J::INTERVAL);
@@ -78,12 +76,6 @@ impl Runner {
             if steps.run_during(wait::<J>(changed, pause)).await {
                 woken = Instant::now();
             }
-        }
-    }
-
-    async fn deposed(&self) {
-        while self.service.leads_catalog() {
-            sleep(LEADER_CHECK_INTERVAL).await;
         }
     }
 

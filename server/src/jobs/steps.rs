@@ -1,4 +1,4 @@
-//! Starts, retries and cancels the steps of one job.
+//! Starts and retries the steps of one job.
 //!
 //! All steps run inside the job's task, so none outlives it.
 
@@ -11,7 +11,6 @@ use std::time::Duration;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use prometheus_client::metrics::counter::Counter;
-use stator_model::backoff::Backoff;
 use stator_model::{Error, Result};
 use tokio::time::Instant;
 
@@ -19,6 +18,8 @@ use super::{Concurrency, Job};
 
 /// `stator status` shows a step that has failed for this long.
 pub(super) const REPORT_AFTER: Duration = Duration::from_secs(60);
+/// It must also have been retried this often, because a long step can work between two failures.
+const REPORT_RETRIES_MIN: u32 = 3;
 /// Unfinished work has recovered if it runs this long without a failure. One success shows nothing,
 /// because it may only prepare the step that fails.
 const RECOVERED_AFTER: Duration = Duration::from_secs(30);
@@ -71,7 +72,6 @@ impl<'a, J: Job> Steps<'a, J> {
             }
         };
         let listed: BTreeSet<_> = records.iter().map(|(name, _)| name).collect();
-        self.running.retain(|name, _| listed.contains(name));
         self.memories.retain(|name, _| listed.contains(name));
         self.failing.retain(|name, it| {
             let has_recovered = self.running.contains_key(name) && it.is_old();
@@ -82,8 +82,7 @@ impl<'a, J: Job> Steps<'a, J> {
             Concurrency::AtMost(count) => (count, 0),
             Concurrency::AcrossPasses => (usize::MAX, usize::MAX),
         };
-        let backoff = Backoff::new(J::RETRY_PAUSE_MAX / 16, J::RETRY_PAUSE_MAX);
-        let must_wait = |it: &Failing| it.last.elapsed() < backoff.pause_after(it.retries);
+        let must_wait = |it: &Failing| it.last.elapsed() < J::RETRY_PAUSE;
         for (name, record) in records {
             if self.running.contains_key(&name) || self.failing.get(&name).is_some_and(must_wait) {
                 continue;
@@ -151,8 +150,9 @@ impl<'a, J: Job> Steps<'a, J> {
 
     /// Describes a step that keeps failing.
     pub(super) fn lasting_failure(&self) -> Option<String> {
-        let (record, Failing { error, .. }) =
-            self.failing.iter().find(|(_, it)| it.last - it.first >= REPORT_AFTER)?;
+        let (record, Failing { error, .. }) = self.failing.iter().find(|(_, it)| {
+            it.last - it.first >= REPORT_AFTER && it.retries >= REPORT_RETRIES_MIN
+        })?;
         let place = if record == WHOLE_JOB { String::new() } else { format!(", for {record}") };
         Some(format!("repeated failures in {}{place}: {}", self.name, error.message()))
     }
@@ -171,7 +171,8 @@ mod tests {
     impl<const IS_LONG: bool> Job for Scripted<IS_LONG> {
         type Record = &'static str;
         type Memory = u32;
-        const INTERVAL: Duration = Duration::from_secs(16);
+        const INTERVAL: Duration = Duration::from_secs(1);
+        const RETRY_PAUSE: Duration = Duration::from_secs(9);
         const CONCURRENCY: Concurrency =
             if IS_LONG { Concurrency::AcrossPasses } else { Concurrency::AtMost(2) };
 
@@ -193,7 +194,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_failing_step_is_retried_less_and_less_often_and_reported_until_it_succeeds() {
+    async fn a_failing_step_is_retried_after_a_pause_and_reported_until_it_succeeds() {
         let (job, failures) =
             (Scripted::<false>(watch::Sender::new(vec!["fail", "end"])), Counter::default());
         let mut steps = Steps::new("the test", &job, &failures);
@@ -202,7 +203,7 @@ mod tests {
             assert!(!steps.pass().await);
             sleep(Duration::from_secs(1)).await;
         }
-        // It has failed after 0, 1, 3, 7, 15, 31, 47 and 63 seconds.
+        // It has failed every nine seconds.
         assert_eq!((failures.get(), steps.memories["#2"]), (8, 64));
         let line = "repeated failures in the test, for #1: broken";
         assert_eq!(steps.lasting_failure().as_deref(), Some(line));
@@ -210,6 +211,18 @@ mod tests {
         sleep(Duration::from_secs(16)).await;
         assert!(steps.pass().await);
         assert_eq!((steps.lasting_failure(), steps.memories.len()), (None, 1));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn two_distant_failures_are_not_reported() {
+        let (job, failures) =
+            (Scripted::<false>(watch::Sender::new(vec!["fail"])), Counter::default());
+        let mut steps = Steps::new("the test", &job, &failures);
+        for _ in 0..2 {
+            steps.pass().await;
+            sleep(REPORT_AFTER * 2).await;
+        }
+        assert_eq!((failures.get(), steps.lasting_failure()), (2, None));
     }
 
     #[tokio::test(start_paused = true)]
@@ -235,7 +248,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_long_step_continues_across_passes_until_its_record_is_deleted() {
+    async fn a_long_step_continues_across_passes_even_without_its_record() {
         let (job, failures) =
             (Scripted::<true>(watch::Sender::new(vec!["sleep"; 2])), Counter::default());
         let mut steps = Steps::new("the test", &job, &failures);
@@ -244,6 +257,6 @@ mod tests {
             steps.run_during(sleep(Duration::from_secs(6))).await;
             job.0.send_replace(vec!["sleep"]);
         }
-        assert_eq!(steps.memories, [("#1".to_owned(), 1)].into());
+        assert_eq!(steps.memories, [("#1".to_owned(), 1), ("#2".to_owned(), 1)].into());
     }
 }

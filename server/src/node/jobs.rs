@@ -1,5 +1,7 @@
 //! Registers the jobs of all features.
 
+#[cfg(feature = "server")]
+use crate::bulk::{Attempt, BulkJob, Stop, Work};
 use crate::cleanup::CleanupJob;
 use crate::controller::moves::MoveJob;
 use crate::controller::replicas::ReplicaJob;
@@ -38,9 +40,8 @@ pub(super) fn tasks(node: &NodeParts) -> Vec<Task> {
     tasks.extend(backups.tasks(&jobs));
     #[cfg(feature = "server")]
     {
-        let queue = crate::bulk::BulkQueue::new(backups.clone());
-        tasks.push(jobs.task("the control of exports", crate::exports::ExportJob(queue.clone())));
-        tasks.push(jobs.task("the control of imports", crate::imports::ImportJob(queue)));
+        let bulk = BulkJob::new(backups.clone(), |attempt| Box::pin(move_items(attempt)));
+        tasks.push(jobs.task("the control of exports and imports", bulk));
         if peers.is_some() && node.dir.is_some() {
             let settings = crate::backups::settings::run::SettingsJob(backups.clone());
             tasks.push(jobs.task("the backup of settings", settings));
@@ -54,4 +55,13 @@ pub(super) fn tasks(node: &NodeParts) -> Vec<Task> {
         );
     }
     tasks
+}
+
+#[cfg(feature = "server")]
+async fn move_items(attempt: &mut Attempt<'_>) -> Result<(), Stop> {
+    match attempt.record.work.clone() {
+        Work::Export(it) => attempt.guarded_export(&it).await.map_err(|stop| attempt.limit(stop)),
+        Work::Import(it) => attempt.import(&it).await,
+        Work::BulkPut(it) => attempt.load(&it).await.map_err(|stop| attempt.limit(stop)),
+    }
 }

@@ -46,6 +46,9 @@ impl RoundJob {
         }
         let mut is_reported = false;
         for archive in archives {
+            if !backups.service.leads_catalog() {
+                break;
+            }
             match backups.survey(&archive, Some(listed.remove(&archive).unwrap_or_default())).await
             {
                 // One record is enough for an outage of the store.
@@ -125,7 +128,6 @@ impl Job for DamageJob {
     type Memory = Option<(u64, Instant)>;
     const INTERVAL: Duration = Duration::from_millis(200);
     const RECHECK_INTERVAL: Duration = Duration::from_secs(60);
-    const RETRY_PAUSE_MAX: Duration = RETRY_PAUSE;
     const CONCURRENCY: Concurrency = Concurrency::AtMost(1);
 
     async fn list(&self) -> Result<Vec<(String, Self::Record)>> {
@@ -142,8 +144,9 @@ impl Job for DamageJob {
     async fn step(&self, record: Self::Record, checked: &mut Self::Memory) -> Result<bool> {
         let (Stored(record, revision), begun) = (record, Instant::now());
         if checked.is_none_or(|(known, due)| known != revision || due <= begun) {
-            self.check(&record).await?;
+            let result = self.check(&record).await;
             *checked = Some((revision, Instant::now() + RETRY_PAUSE.max(begun.elapsed())));
+            result?;
         }
         Ok(false)
     }
@@ -170,15 +173,15 @@ impl Job for JumpJob {
     const INTERVAL: Duration = Duration::from_secs(1);
 
     async fn list(&self) -> Result<Vec<(String, ())>> {
-        Ok(vec![("their record".to_owned(), ())])
+        Ok(jobs::whole_cluster())
     }
 
     async fn step(&self, (): (), JumpMemory { copied, settled }: &mut JumpMemory) -> Result<bool> {
         let (backups, is_pending) = (&self.0, self.0.time.jump().is_some());
         if is_pending || settled.is_none_or(|at| at.elapsed() >= SURVEY_PAUSE_MAX) {
+            // An error is not reported, because a node may have no store for the copy.
             let recorded = backups.record_jumps(copied, &backups.check_context()).await;
             *settled = (recorded == Ok(true) && !is_pending).then(Instant::now);
-            recorded?;
         }
         Ok(false)
     }
