@@ -24,7 +24,7 @@ impl Service {
             true => WITH_CHECKED_BACKUPS,
             false => WITH_TRANSACTIONS,
         };
-        self.poll_format(wanted, features, "0.1.2", TRANSACTION_TIMEOUT, cx).await
+        self.require_format(wanted, features, "0.1.2", TRANSACTION_TIMEOUT, cx).await
     }
 
     pub(super) async fn await_confirmation_format(&self, cx: &CallContext) -> Result<()> {
@@ -33,12 +33,11 @@ impl Service {
             return Ok(());
         }
         let features = "Consistent reads of global indexes";
-        self.poll_format(|_| WITH_STRONG_INDEX_READS, features, "0.1.3", INDEX_READ_TIMEOUT, cx)
+        self.require_format(|_| WITH_STRONG_INDEX_READS, features, "0.1.3", INDEX_READ_TIMEOUT, cx)
             .await
     }
 
-    /// Waits for the format that `wanted` returns, given the time that is left.
-    async fn poll_format(
+    async fn require_format(
         &self,
         wanted: impl Fn(Duration) -> u32,
         features: &str,
@@ -46,21 +45,33 @@ impl Service {
         timeout: Duration,
         cx: &CallContext,
     ) -> Result<()> {
-        let wait = cx.for_at_most(timeout, cx.arrived_ns);
+        if self.reaches_format(wanted, &cx.for_at_most(timeout, cx.arrived_ns)).await {
+            return Ok(());
+        }
+        self.catalog.check_format(1)?;
+        Err(Error::validation(format!(
+            "{features} need all nodes to run version {version} or later: `stator status` names \
+             the nodes that the upgrade waits for"
+        )))
+    }
+
+    /// Waits for the format that `wanted` returns, given the time that is left. Returns false
+    /// shortly before the deadline of `wait`.
+    pub(crate) async fn reaches_format(
+        &self,
+        wanted: impl Fn(Duration) -> u32,
+        wait: &CallContext,
+    ) -> bool {
         let left = || wait.left(self.clock.monotonic_ns());
         let mut backoff = Backoff::new(Duration::from_millis(1), Duration::from_millis(25));
         while self.catalog.written_format() < wanted(left()) {
             let pause = backoff.next_pause();
             if left() <= pause {
-                self.catalog.check_format(1)?;
-                return Err(Error::validation(format!(
-                    "{features} need all nodes to run version {version} or later: `stator status` \
-                     names the nodes that the upgrade waits for"
-                )));
+                return false;
             }
             self.catalog.want_newest_format();
             tokio::time::sleep(pause).await;
         }
-        Ok(())
+        true
     }
 }
