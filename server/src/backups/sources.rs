@@ -133,18 +133,14 @@ impl Backups {
 
     /// Waits briefly for that. Otherwise the node answers as an older one does.
     pub(crate) async fn await_sources(&self, cx: &CallContext) -> Result<()> {
-        let raised = async {
-            while !self.knows_sources() {
-                self.tables.catalog.want_newest_format();
-                tokio::time::sleep(Duration::from_millis(25)).await;
-            }
-        };
-        let limit = FORMAT_TIMEOUT.min(cx.left(self.clock.monotonic_ns()) * 4 / 5);
-        tokio::time::timeout(limit, raised).await.map_err(|_| {
+        let now_ns = self.clock.monotonic_ns();
+        let wait = cx.for_at_most(FORMAT_TIMEOUT.min(cx.left(now_ns) * 4 / 5), now_ns);
+        if !self.service.reaches_format(|_| WITH_CHECKED_BACKUPS, &wait).await {
             let text = "This request needs all nodes to run version 0.1.3 or later: `stator \
                         status` names the nodes that the upgrade waits for";
-            Error::new(ErrorKind::UnknownOperation, text)
-        })
+            return Err(Error::new(ErrorKind::UnknownOperation, text));
+        }
+        Ok(())
     }
 
     pub(crate) async fn list_stored_clusters(

@@ -10,7 +10,6 @@ use stator_proto::v1::{TrackExportsRequest, TrackExportsResponse};
 
 use crate::backups::Backups;
 use crate::backups::record::{Record, Stored};
-use crate::bulk::POLL_INTERVAL;
 use crate::context::CallContext;
 use crate::errors::unavailable;
 use crate::formats::WITH_CHECKED_BACKUPS;
@@ -38,7 +37,11 @@ impl Backups {
         request: TrackExportsRequest,
         cx: &CallContext,
     ) -> Result<TrackExportsResponse> {
-        self.await_positions(cx).await?;
+        let wait = cx.for_at_most(FORMAT_TIMEOUT, cx.arrived_ns);
+        if !self.service.reaches_format(|_| WITH_CHECKED_BACKUPS, &wait).await {
+            let text = "some nodes run a version before 0.1.3";
+            return Err(Error::new(ErrorKind::UnknownOperation, text));
+        }
         let table_id = self.tables.existing_table(&request.table_name, cx).await?.id;
         let old = self.read::<ExportPosition>(&table_id.to_string(), cx).await?;
         let Some(position) = request.position else {
@@ -57,20 +60,6 @@ impl Backups {
             true => Ok(TrackExportsResponse { position: new.0.position }),
             false => Err(unavailable("Another load of exports writes to this table")),
         }
-    }
-
-    /// Waits for the format with these records. A new cluster needs a moment to reach it.
-    async fn await_positions(&self, cx: &CallContext) -> Result<()> {
-        let (catalog, wait) = (&self.tables.catalog, cx.for_at_most(FORMAT_TIMEOUT, cx.arrived_ns));
-        while catalog.written_format() < WITH_CHECKED_BACKUPS {
-            if wait.left(self.clock.monotonic_ns()) <= POLL_INTERVAL {
-                let text = "some nodes run a version before 0.1.3";
-                return Err(Error::new(ErrorKind::UnknownOperation, text));
-            }
-            catalog.want_newest_format();
-            tokio::time::sleep(POLL_INTERVAL).await;
-        }
-        Ok(())
     }
 
     /// Removes the records of deleted tables. This bounds their number by that of the tables.
