@@ -27,7 +27,6 @@ mod routes;
 mod security;
 mod send;
 mod statements;
-mod tags;
 
 #[cfg(test)]
 mod tests;

@@ -6,10 +6,12 @@
 
 pub mod backup;
 pub mod batch;
+pub mod bulk;
 pub mod item;
 pub mod read;
 pub mod stream;
 pub mod table;
+pub mod tags;
 pub mod transaction;
 
 /// Defines a builder with its struct, constructor and call settings.
@@ -204,7 +206,47 @@ macro_rules! setters {
     };
 }
 
-pub(crate) use {builder, setters};
+/// Defines the method of the client, the builder and its setters for each operation.
+macro_rules! operations {
+    ($(
+        $(#[$doc:meta])* fn $method:ident() -> $builder:ident of $request:ident {
+            $($(#[$setter_doc:meta])* $field:ident: $type:ty $(=> $convert:ident)?,)*
+        }
+    )*) => { $(
+        impl $crate::Client {
+            $(#[$doc])*
+            pub fn $method(&self) -> $builder {
+                $builder::new(self, stator_model::api::$request::default())
+            }
+        }
+
+        $crate::request::builder! { $(#[$doc])* $builder of stator_model::api::$request }
+
+        impl $builder {
+            $(
+                $(#[$setter_doc])*
+                #[allow(unused_parens, clippy::useless_conversion, reason = "only some fields are optional")]
+                pub fn $field(mut self, value: $type) -> Self {
+                    self.request.$field = $(Into::<$convert>::into)?(value).into();
+                    self
+                }
+            )*
+
+            /// Sends the request.
+            ///
+            /// # Errors
+            /// Its [code](crate::ErrorCode) tells whether a table, a backup or the store is the
+            /// cause.
+            pub async fn send(
+                self,
+            ) -> $crate::error::Result<<stator_model::api::$request as $crate::Operation>::Answer> {
+                self.client.call(self.request, self.settings).await
+            }
+        }
+    )* };
+}
+
+pub(crate) use {builder, operations, setters};
 
 use stator_model::{EncodedItem, Item};
 

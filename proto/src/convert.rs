@@ -63,6 +63,7 @@ macro_rules! convert_growing {
 
 mod backup;
 mod batch;
+mod bulk;
 mod expiry;
 mod read;
 mod region;

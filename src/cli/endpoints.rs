@@ -235,7 +235,11 @@ impl Connection {
         self.failure_with_advice(error, &advice)
     }
 
-    fn failure_with_advice(&self, error: stator_client::Error, uncertain_advice: &str) -> Failure {
+    pub(crate) fn failure_with_advice(
+        &self,
+        error: stator_client::Error,
+        uncertain_advice: &str,
+    ) -> Failure {
         if error.is_uncertain() {
             return Failure::uncertain(format!("{error}\n{uncertain_advice}"));
         }

@@ -4,8 +4,8 @@
 //! - [`serve`] runs a node, [`cluster`] runs several as processes of their own, [`local`] a server
 //!   for tests. [`stop`]: what stops them. [`aws`]: how to reach them with the AWS CLI.
 //! - [`table`], [`region`], [`item`], [`transact`], [`query`], [`sql`], [`changes`], [`dump`], [`backup`],
-//!   [`restore`], [`status`], [`node`], [`key`], [`cert`], [`admin`], [`throughput`]: the commands
-//!   that use a database.
+//!   [`restore`], [`bulk`], [`status`], [`node`], [`key`], [`cert`], [`admin`], [`throughput`]: the
+//!   commands that use a database.
 //! - [`endpoints`], [`credentials`]: how they reach it. [`values`], [`json_argument`]: items on the
 //!   command line. [`key_advice`]: errors about the keys of items. [`number`]: numbers on the
 //!   command line. [`copies`]: the copies of tables.
@@ -29,6 +29,7 @@ mod allocator;
 mod arguments;
 mod aws;
 mod backup;
+mod bulk;
 mod cert;
 mod changes;
 pub(crate) mod cluster;
@@ -119,6 +120,8 @@ enum Command {
     Load(dump::LoadArgs),
     Backup(backup::Backup),
     Restore(restore::Restore),
+    Export(bulk::Export),
+    Import(bulk::Import),
     Status(status::Status),
     Node(node::Node),
     Key(key::Key),
@@ -194,6 +197,8 @@ fn run(command: Command) -> Result<(), Failure> {
             Command::Load(load) => dump::load(load).await,
             Command::Backup(backup) => backup::run(backup).await,
             Command::Restore(restore) => restore::run(restore).await,
+            Command::Export(export) => export.run().await,
+            Command::Import(import) => import.run().await,
             Command::Status(status) => status::run(status).await,
             Command::Node(node) => node::run(node).await,
             Command::Key(key) => key::run(key).await,

@@ -1,7 +1,7 @@
 //! `stator restore`: creates tables from a moment of their recovery, or from a backup.
 
 mod all;
-mod moment;
+pub(super) mod moment;
 mod stored;
 
 use futures::StreamExt as _;

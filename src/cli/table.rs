@@ -8,10 +8,11 @@ use stator_client::{GlobalIndex, KeyType, StreamView, TableDescription, TableSta
 use stator_model::limits::TABLE_PARTITIONS_MAX;
 use stator_model::schema::{ReplicaDescription, ReplicaStatus};
 
-pub(crate) use self::arguments::primary_key;
-use self::arguments::{LocalIndex, PrimaryKey, global_index, index, key, view};
+use self::arguments::{LocalIndex, index, key, view};
+pub(crate) use self::arguments::{PrimaryKey, global_index, primary_key};
 use self::delete::{Delete, is_deleting};
 use self::show::{show, show_in_full};
+use self::tags::Tags;
 use self::ttl::Ttl;
 use self::update::Update;
 use super::endpoints::{Connection, Endpoints};
@@ -22,6 +23,7 @@ mod arguments;
 mod consistent;
 mod delete;
 mod show;
+mod tags;
 #[cfg(test)]
 mod tests;
 mod ttl;
@@ -51,6 +53,7 @@ enum Command {
     Describe(Describe),
     Update(Update),
     Ttl(Ttl),
+    Tags(Tags),
     Delete(Delete),
 }
 
@@ -148,6 +151,7 @@ pub(crate) async fn run(table: Table) -> Result<(), Failure> {
         Command::Describe(describe) => describe.run().await,
         Command::Update(update) => update.run().await,
         Command::Ttl(ttl) => ttl.run().await,
+        Command::Tags(tags) => tags.run().await,
         Command::Delete(delete) => delete.run().await,
     }
 }

@@ -19,49 +19,7 @@
 //! # }
 //! ```
 
-use stator_model::api::{self, Operation};
-
-use super::builder;
-use crate::Client;
-use crate::error::Result;
-
-/// Defines the method of the client, the builder and its setters for each operation.
-macro_rules! operations {
-    ($(
-        $(#[$doc:meta])* fn $method:ident() -> $builder:ident of $request:ident {
-            $($(#[$setter_doc:meta])* $field:ident: $type:ty $(=> $convert:ident)?,)*
-        }
-    )*) => { $(
-        impl Client {
-            $(#[$doc])*
-            pub fn $method(&self) -> $builder {
-                $builder::new(self, api::$request::default())
-            }
-        }
-
-        builder! { $(#[$doc])* $builder of api::$request }
-
-        impl $builder {
-            $(
-                $(#[$setter_doc])*
-                #[allow(unused_parens, clippy::useless_conversion, reason = "only some fields are optional")]
-                pub fn $field(mut self, value: $type) -> Self {
-                    self.request.$field = $(Into::<$convert>::into)?(value).into();
-                    self
-                }
-            )*
-
-            /// Sends the request.
-            ///
-            /// # Errors
-            /// Its [code](crate::ErrorCode) tells whether a table, a backup or the store is the
-            /// cause.
-            pub async fn send(self) -> Result<<api::$request as Operation>::Answer> {
-                self.client.call(self.request, self.settings).await
-            }
-        }
-    )* };
-}
+use super::operations;
 
 operations! {
     /// Enables or disables point-in-time recovery, or changes its period.

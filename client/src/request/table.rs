@@ -12,7 +12,7 @@ use stator_model::schema::{
 
 use super::{builder, setters};
 use crate::Client;
-use crate::error::{Error, Result};
+use crate::error::Result;
 
 impl Client {
     /// Creates a table.
@@ -65,6 +65,39 @@ pub(crate) struct CreateTableFields {
     stream: Option<StreamView>,
     local_indexes: Vec<LocalIndex>,
     global_indexes: Vec<GlobalIndex>,
+}
+
+impl CreateTableFields {
+    /// The table, and its own number of copies.
+    pub(super) fn finish(self) -> stator_model::Result<(CreateTable, Option<u32>)> {
+        let Self {
+            table_name,
+            partition,
+            sort,
+            partitions,
+            copies,
+            deletion_protection,
+            stream,
+            local_indexes,
+            global_indexes,
+        } = self;
+        let partition = partition.ok_or_else(|| {
+            stator_model::Error::validation(
+                "1 validation error detected: Value null at 'keySchema' failed to satisfy constraint: Member must not \
+                 be null",
+            )
+        })?;
+        let key_schema = KeySchema { local_indexes, ..KeySchema::new(partition, sort) };
+        let table = CreateTable {
+            table_name,
+            key_schema,
+            partitions,
+            deletion_protection,
+            stream,
+            global_indexes,
+        };
+        Ok((table, copies))
+    }
 }
 
 builder! {
@@ -161,32 +194,7 @@ impl CreateTableBuilder {
     /// # Errors
     /// `ResourceInUseException` if the table exists.
     pub async fn send(self) -> Result<CreateTableAnswer> {
-        let CreateTableFields {
-            table_name,
-            partition,
-            sort,
-            partitions,
-            copies,
-            deletion_protection,
-            stream,
-            local_indexes,
-            global_indexes,
-        } = self.request;
-        let partition = partition.ok_or_else(|| {
-            Error::from(stator_model::Error::validation(
-                "1 validation error detected: Value null at 'keySchema' failed to satisfy constraint: Member must not \
-                 be null",
-            ))
-        })?;
-        let key_schema = KeySchema { local_indexes, ..KeySchema::new(partition, sort) };
-        let table = CreateTable {
-            table_name,
-            key_schema,
-            partitions,
-            deletion_protection,
-            stream,
-            global_indexes,
-        };
+        let (table, copies) = self.request.finish()?;
         match copies {
             Some(copies) => {
                 self.client.call(CreateTableWithCopies { table, copies }, self.settings).await

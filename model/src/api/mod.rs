@@ -11,6 +11,7 @@
 
 mod backups;
 mod batches;
+mod bulk;
 mod capacity;
 pub mod expiry;
 mod identity;
@@ -35,6 +36,7 @@ use crate::value::AttributeValue;
 
 pub use backups::*;
 pub use batches::*;
+pub use bulk::*;
 pub use capacity::{ConsumedCapacity, ReturnConsumedCapacity};
 pub use expiry::*;
 pub use items::*;

@@ -472,6 +472,66 @@ macro_rules! with_operations {
                     messages: ListTagsOfResourceRequest -> ListTagsOfResourceResponse,
                     rpc: [list_tags_of_resource], peer_id: [],
                 }
+                /// Starts to write the items of a table to files.
+                ExportTableToPointInTime -> BulkJobDescription {
+                    access: ChangeTables, forwarded: false, memory: Message,
+                    permission: ExportTableToPointInTime on Table,
+                    tables: { |it| [&it.table_name] },
+                } {
+                    handler: backups.export_table,
+                    messages: ExportTableToPointInTimeRequest -> BulkJobDescription,
+                    rpc: [export_table_to_point_in_time], peer_id: [],
+                }
+                /// Describes an export.
+                DescribeExport -> BulkJobDescription {
+                    access: ReadTables, forwarded: false, memory: Message,
+                    permission: DescribeExport on Table,
+                    tables: { |it| split_job_arn(&it.arn, "export").map(|parts| parts.0) },
+                } {
+                    handler: backups.describe_export,
+                    messages: DescribeExportRequest -> BulkJobDescription,
+                    rpc: [describe_export], peer_id: [],
+                }
+                /// Lists exports, the newest first.
+                ListExports -> ListBulkJobsAnswer {
+                    access: ReadTables, forwarded: false, memory: Message,
+                    permission: ListExports on Table,
+                    tables: { |it| it.table_name.as_ref() },
+                } {
+                    handler: backups.list_exports,
+                    messages: ListExportsRequest -> ListBulkJobsResponse,
+                    rpc: [list_exports], peer_id: [],
+                }
+                /// Starts to create a table with the items of files.
+                ImportTable -> BulkJobDescription {
+                    access: ChangeTables, forwarded: false, memory: Message,
+                    permission: ImportTable on Table,
+                    tables: { |it| [&it.table.table_name] },
+                } {
+                    handler: backups.import_table,
+                    messages: ImportTableRequest -> BulkJobDescription,
+                    rpc: [import_table], peer_id: [],
+                }
+                /// Describes an import.
+                DescribeImport -> BulkJobDescription {
+                    access: ReadTables, forwarded: false, memory: Message,
+                    permission: DescribeImport on Table,
+                    tables: { |it| split_job_arn(&it.arn, "import").map(|parts| parts.0) },
+                } {
+                    handler: backups.describe_import,
+                    messages: DescribeImportRequest -> BulkJobDescription,
+                    rpc: [describe_import], peer_id: [],
+                }
+                /// Lists imports, the newest first.
+                ListImports -> ListBulkJobsAnswer {
+                    access: ReadTables, forwarded: false, memory: Message,
+                    permission: ListImports on Table,
+                    tables: { |it| it.table_name.as_ref() },
+                } {
+                    handler: backups.list_imports,
+                    messages: ListImportsRequest -> ListBulkJobsResponse,
+                    rpc: [list_imports], peer_id: [],
+                }
             }
             others {
                 // Both gRPC and DynamoDB's API over HTTP have these.
@@ -482,12 +542,8 @@ macro_rules! with_operations {
                 UpdateContributorInsights: ChangeTables, UpdateContributorInsights on Table;
                 PutResourcePolicy: ChangeTables, PutResourcePolicy on Table;
                 DeleteResourcePolicy: ChangeTables, DeleteResourcePolicy on Table;
-                ExportTableToPointInTime: ChangeTables, ExportTableToPointInTime on Table;
-                ImportTable: ChangeTables, ImportTable on Table;
                 StartBulkPutItems: ChangeTables, StartBulkPutItems on Table;
                 CancelBulkOperation: ChangeTables, CancelBulkOperation on Table;
-                DescribeExport: ReadTables, DescribeExport on Table;
-                DescribeImport: ReadTables, DescribeImport on Table;
                 DescribeBulkOperation: ReadTables, DescribeBulkOperation on Table;
                 GetResourcePolicy: ReadTables, GetResourcePolicy on Table;
                 DescribeContributorInsights: ReadTables, DescribeContributorInsights on Table;
@@ -497,9 +553,7 @@ macro_rules! with_operations {
                     ReadTables, DescribeTableReplicaAutoScaling on Table;
                 ListBulkOperations: ReadTables, ListBulkOperations on Table;
                 ListContributorInsights: ReadTables, ListContributorInsights on Table;
-                ListExports: ReadTables, ListExports on Table;
                 ListGlobalTables: ReadTables, ListGlobalTables on Table;
-                ListImports: ReadTables, ListImports on Table;
                 DescribeEndpoints: ReadCluster, DescribeEndpoints on Cluster;
                 DescribeLimits: ReadCluster, DescribeLimits on Cluster;
                 // Only gRPC has these.

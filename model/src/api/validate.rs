@@ -9,6 +9,7 @@
 //! - `tables`: operations on tables. `items`: operations on one item. `reads`: Query and Scan.
 //!   `batches`: BatchGetItem and BatchWriteItem. `streams`: operations on streams.
 //!   `transactions`: TransactWriteItems and TransactGetItems. `backups`: backups and restores.
+//!   `bulk`: exports and imports.
 //! - `expressions`: checks shared by all operations with expressions. `values`: checks of attribute
 //!   values.
 //! - `first_error`: reports invalid expressions before errors about the table or the keys.
@@ -19,6 +20,7 @@
 
 mod backups;
 mod batches;
+mod bulk;
 mod expressions;
 mod first_error;
 mod items;
@@ -30,6 +32,8 @@ mod tests;
 mod transactions;
 mod values;
 
+#[doc(hidden)]
+pub use bulk::{check_bucket, csv_separator};
 pub(crate) use expressions::check_placeholders;
 pub use expressions::refuse_useless as refuse_useless_placeholders;
 pub use tables::{check_copies, check_global_indexes};

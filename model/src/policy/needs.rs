@@ -92,6 +92,7 @@ impl Request {
             Self::Watch(it) => [whole].into_iter().chain(scan_need(it)).collect(),
             Self::RestoreTableFromBackup(it) => restore_needs(whole, &it.target_table_name),
             Self::RestoreTableToPointInTime(it) => restore_needs(whole, &it.target_table_name),
+            Self::ImportTable(_) => vec![whole, Need::new(Action::READ_STORE, Resource::Cluster)],
             Self::RestoreStoredSettings(_) => settings_needs(whole),
             _ => {
                 let others = self.table_names().into_iter().skip(1);

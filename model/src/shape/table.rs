@@ -617,6 +617,83 @@ static UNTAG_RESOURCE_INPUT: Shape =
     unbounded(Kind::Structure(&[member("ResourceArn", &TEXT), member("TagKeys", &TAG_KEY_LIST)]));
 static LIST_TAGS_OF_RESOURCE_INPUT: Shape =
     unbounded(Kind::Structure(&[member("ResourceArn", &TEXT), member("NextToken", &TEXT)]));
+static S3_PREFIX: Shape = bounded(Kind::Text, i64::MIN, 1024);
+static EXPORT_FORMAT: Shape = unbounded(Kind::Enum(&["DYNAMODB_JSON", "ION"]));
+static EXPORT_TYPE: Shape = unbounded(Kind::Enum(&["FULL_EXPORT", "INCREMENTAL_EXPORT"]));
+static EXPORT_VIEW_TYPE: Shape = unbounded(Kind::Enum(&["NEW_IMAGE", "NEW_AND_OLD_IMAGES"]));
+static INCREMENTAL_EXPORT_SPECIFICATION: Shape = unbounded(Kind::Structure(&[
+    member("ExportFromTime", &TIME),
+    member("ExportToTime", &TIME),
+    member("ExportViewType", &EXPORT_VIEW_TYPE),
+]));
+static FILTER_SPECIFICATION: Shape = unbounded(Kind::Structure(&[
+    member("FilterExpression", &TEXT),
+    member("ProjectionExpression", &TEXT),
+    member("KeyConditionExpression", &TEXT),
+    member("ExpressionAttributeNames", &EXPRESSION_ATTRIBUTE_NAME_MAP),
+    member("ExpressionAttributeValues", &ITEM),
+]));
+static EXPORT_TABLE_TO_POINT_IN_TIME_INPUT: Shape = unbounded(Kind::Structure(&[
+    required("TableArn", &TABLE_ARN),
+    member("ExportTime", &TIME),
+    member("ClientToken", &TEXT),
+    required("S3Bucket", &TEXT),
+    member("S3BucketOwner", &TEXT),
+    member("S3Prefix", &S3_PREFIX),
+    member("S3SseAlgorithm", &SSETYPE),
+    member("S3SseKmsKeyId", &SHARD_ITERATOR),
+    member("ExportFormat", &EXPORT_FORMAT),
+    member("ExportType", &EXPORT_TYPE),
+    member("IncrementalExportSpecification", &INCREMENTAL_EXPORT_SPECIFICATION),
+    member("FilterSpecification", &FILTER_SPECIFICATION),
+]));
+static DESCRIBE_EXPORT_INPUT: Shape =
+    unbounded(Kind::Structure(&[required("ExportArn", &STREAM_ARN)]));
+static LIST_EXPORTS_MAX_LIMIT: Shape = bounded(Kind::Integer, 1, 25);
+static LIST_EXPORTS_INPUT: Shape = unbounded(Kind::Structure(&[
+    member("TableArn", &TABLE_ARN),
+    member("MaxResults", &LIST_EXPORTS_MAX_LIMIT),
+    member("NextToken", &TEXT),
+]));
+static S3_BUCKET_SOURCE: Shape = unbounded(Kind::Structure(&[
+    member("S3BucketOwner", &TEXT),
+    required("S3Bucket", &TEXT),
+    member("S3KeyPrefix", &S3_PREFIX),
+]));
+static INPUT_FORMAT: Shape = unbounded(Kind::Enum(&["DYNAMODB_JSON", "ION", "CSV"]));
+static CSV_HEADER_LIST: Shape = bounded(Kind::List(&TEXT), 1, 255);
+static CSV_OPTIONS: Shape = unbounded(Kind::Structure(&[
+    member("Delimiter", &TEXT),
+    member("HeaderList", &CSV_HEADER_LIST),
+]));
+static INPUT_FORMAT_OPTIONS: Shape = unbounded(Kind::Structure(&[member("Csv", &CSV_OPTIONS)]));
+static INPUT_COMPRESSION_TYPE: Shape = unbounded(Kind::Enum(&["GZIP", "ZSTD", "NONE"]));
+static TABLE_CREATION_PARAMETERS: Shape = unbounded(Kind::Structure(&[
+    required("TableName", &TABLE_NAME),
+    required("AttributeDefinitions", &ATTRIBUTE_DEFINITIONS),
+    required("KeySchema", &KEY_SCHEMA),
+    member("BillingMode", &BILLING_MODE),
+    member("ProvisionedThroughput", &PROVISIONED_THROUGHPUT),
+    member("OnDemandThroughput", &ON_DEMAND_THROUGHPUT),
+    member("SSESpecification", &SSESPECIFICATION),
+    member("GlobalSecondaryIndexes", &GLOBAL_SECONDARY_INDEX_LIST),
+    member("VectorIndexes", &VECTOR_INDEX_LIST),
+]));
+static IMPORT_TABLE_INPUT: Shape = unbounded(Kind::Structure(&[
+    member("ClientToken", &TEXT),
+    required("S3BucketSource", &S3_BUCKET_SOURCE),
+    required("InputFormat", &INPUT_FORMAT),
+    member("InputFormatOptions", &INPUT_FORMAT_OPTIONS),
+    member("InputCompressionType", &INPUT_COMPRESSION_TYPE),
+    required("TableCreationParameters", &TABLE_CREATION_PARAMETERS),
+]));
+static DESCRIBE_IMPORT_INPUT: Shape =
+    unbounded(Kind::Structure(&[required("ImportArn", &STREAM_ARN)]));
+static LIST_IMPORTS_INPUT: Shape = unbounded(Kind::Structure(&[
+    member("TableArn", &TABLE_ARN),
+    member("PageSize", &LIST_EXPORTS_MAX_LIMIT),
+    member("NextToken", &TEXT),
+]));
 static PARTIQL_STATEMENT: Shape = bounded(Kind::Text, 1, 8192);
 static PREPARED_STATEMENT_PARAMETERS: Shape = bounded(Kind::List(&VALUE), 1, i64::MAX);
 static PARTIQL_NEXT_TOKEN: Shape = bounded(Kind::Text, 1, 32768);
@@ -660,68 +737,6 @@ static UPDATE_CONTRIBUTOR_INSIGHTS_INPUT: Shape = unbounded(Kind::Structure(&[
     required("ContributorInsightsAction", &CONTRIBUTOR_INSIGHTS_ACTION),
     member("ContributorInsightsMode", &CONTRIBUTOR_INSIGHTS_MODE),
 ]));
-static S3_PREFIX: Shape = bounded(Kind::Text, i64::MIN, 1024);
-static EXPORT_FORMAT: Shape = unbounded(Kind::Enum(&["DYNAMODB_JSON", "ION"]));
-static EXPORT_TYPE: Shape = unbounded(Kind::Enum(&["FULL_EXPORT", "INCREMENTAL_EXPORT"]));
-static EXPORT_VIEW_TYPE: Shape = unbounded(Kind::Enum(&["NEW_IMAGE", "NEW_AND_OLD_IMAGES"]));
-static INCREMENTAL_EXPORT_SPECIFICATION: Shape = unbounded(Kind::Structure(&[
-    member("ExportFromTime", &TIME),
-    member("ExportToTime", &TIME),
-    member("ExportViewType", &EXPORT_VIEW_TYPE),
-]));
-static FILTER_SPECIFICATION: Shape = unbounded(Kind::Structure(&[
-    member("FilterExpression", &TEXT),
-    member("ProjectionExpression", &TEXT),
-    member("KeyConditionExpression", &TEXT),
-    member("ExpressionAttributeNames", &EXPRESSION_ATTRIBUTE_NAME_MAP),
-    member("ExpressionAttributeValues", &ITEM),
-]));
-static EXPORT_TABLE_TO_POINT_IN_TIME_INPUT: Shape = unbounded(Kind::Structure(&[
-    required("TableArn", &TABLE_ARN),
-    member("ExportTime", &TIME),
-    member("ClientToken", &TEXT),
-    required("S3Bucket", &TEXT),
-    member("S3BucketOwner", &TEXT),
-    member("S3Prefix", &S3_PREFIX),
-    member("S3SseAlgorithm", &SSETYPE),
-    member("S3SseKmsKeyId", &SHARD_ITERATOR),
-    member("ExportFormat", &EXPORT_FORMAT),
-    member("ExportType", &EXPORT_TYPE),
-    member("IncrementalExportSpecification", &INCREMENTAL_EXPORT_SPECIFICATION),
-    member("FilterSpecification", &FILTER_SPECIFICATION),
-]));
-static S3_BUCKET_SOURCE: Shape = unbounded(Kind::Structure(&[
-    member("S3BucketOwner", &TEXT),
-    required("S3Bucket", &TEXT),
-    member("S3KeyPrefix", &S3_PREFIX),
-]));
-static INPUT_FORMAT: Shape = unbounded(Kind::Enum(&["DYNAMODB_JSON", "ION", "CSV"]));
-static CSV_HEADER_LIST: Shape = bounded(Kind::List(&TEXT), 1, 255);
-static CSV_OPTIONS: Shape = unbounded(Kind::Structure(&[
-    member("Delimiter", &TEXT),
-    member("HeaderList", &CSV_HEADER_LIST),
-]));
-static INPUT_FORMAT_OPTIONS: Shape = unbounded(Kind::Structure(&[member("Csv", &CSV_OPTIONS)]));
-static INPUT_COMPRESSION_TYPE: Shape = unbounded(Kind::Enum(&["GZIP", "ZSTD", "NONE"]));
-static TABLE_CREATION_PARAMETERS: Shape = unbounded(Kind::Structure(&[
-    required("TableName", &TABLE_NAME),
-    required("AttributeDefinitions", &ATTRIBUTE_DEFINITIONS),
-    required("KeySchema", &KEY_SCHEMA),
-    member("BillingMode", &BILLING_MODE),
-    member("ProvisionedThroughput", &PROVISIONED_THROUGHPUT),
-    member("OnDemandThroughput", &ON_DEMAND_THROUGHPUT),
-    member("SSESpecification", &SSESPECIFICATION),
-    member("GlobalSecondaryIndexes", &GLOBAL_SECONDARY_INDEX_LIST),
-    member("VectorIndexes", &VECTOR_INDEX_LIST),
-]));
-static IMPORT_TABLE_INPUT: Shape = unbounded(Kind::Structure(&[
-    member("ClientToken", &TEXT),
-    required("S3BucketSource", &S3_BUCKET_SOURCE),
-    required("InputFormat", &INPUT_FORMAT),
-    member("InputFormatOptions", &INPUT_FORMAT_OPTIONS),
-    member("InputCompressionType", &INPUT_COMPRESSION_TYPE),
-    required("TableCreationParameters", &TABLE_CREATION_PARAMETERS),
-]));
 static INPUT_S3_CONFIGURATION: Shape = unbounded(Kind::Structure(&[
     member("S3BucketOwner", &TEXT),
     required("S3Bucket", &TEXT),
@@ -751,19 +766,14 @@ static START_BULK_PUT_ITEMS_INPUT: Shape = unbounded(Kind::Structure(&[
 ]));
 static CANCEL_BULK_OPERATION_INPUT: Shape =
     unbounded(Kind::Structure(&[required("BulkOperationArn", &STREAM_ARN)]));
-static DESCRIBE_EXPORT_INPUT: Shape =
-    unbounded(Kind::Structure(&[required("ExportArn", &STREAM_ARN)]));
-static DESCRIBE_IMPORT_INPUT: Shape =
-    unbounded(Kind::Structure(&[required("ImportArn", &STREAM_ARN)]));
 static GET_RESOURCE_POLICY_INPUT: Shape =
     unbounded(Kind::Structure(&[member("ResourceArn", &TEXT)]));
 static DESCRIBE_CONTRIBUTOR_INSIGHTS_INPUT: Shape = unbounded(Kind::Structure(&[
     required("TableName", &TABLE_ARN),
     member("IndexName", &INDEX_NAME),
 ]));
-static LIST_BULK_OPERATIONS_MAX_LIMIT: Shape = bounded(Kind::Integer, 1, 25);
 static LIST_BULK_OPERATIONS_INPUT: Shape = unbounded(Kind::Structure(&[
-    member("MaxResults", &LIST_BULK_OPERATIONS_MAX_LIMIT),
+    member("MaxResults", &LIST_EXPORTS_MAX_LIMIT),
     member("NextToken", &TEXT),
 ]));
 static LIST_CONTRIBUTOR_INSIGHTS_LIMIT: Shape = bounded(Kind::Integer, i64::MIN, 100);
@@ -772,20 +782,10 @@ static LIST_CONTRIBUTOR_INSIGHTS_INPUT: Shape = unbounded(Kind::Structure(&[
     member("NextToken", &TEXT),
     member("MaxResults", &LIST_CONTRIBUTOR_INSIGHTS_LIMIT),
 ]));
-static LIST_EXPORTS_INPUT: Shape = unbounded(Kind::Structure(&[
-    member("TableArn", &TABLE_ARN),
-    member("MaxResults", &LIST_BULK_OPERATIONS_MAX_LIMIT),
-    member("NextToken", &TEXT),
-]));
 static LIST_GLOBAL_TABLES_INPUT: Shape = unbounded(Kind::Structure(&[
     member("ExclusiveStartGlobalTableName", &TABLE_NAME),
     member("Limit", &POSITIVE_INTEGER_OBJECT),
     member("RegionName", &TEXT),
-]));
-static LIST_IMPORTS_INPUT: Shape = unbounded(Kind::Structure(&[
-    member("TableArn", &TABLE_ARN),
-    member("PageSize", &LIST_BULK_OPERATIONS_MAX_LIMIT),
-    member("NextToken", &TEXT),
 ]));
 static DESCRIBE_ENDPOINTS_REQUEST: Shape = unbounded(Kind::Structure(&[]));
 
@@ -824,16 +824,18 @@ pub(super) fn request(operation: &str) -> Option<&'static Shape> {
         "TagResource" => &TAG_RESOURCE_INPUT,
         "UntagResource" => &UNTAG_RESOURCE_INPUT,
         "ListTagsOfResource" => &LIST_TAGS_OF_RESOURCE_INPUT,
+        "ExportTableToPointInTime" => &EXPORT_TABLE_TO_POINT_IN_TIME_INPUT,
+        "DescribeExport" => &DESCRIBE_EXPORT_INPUT,
+        "ListExports" => &LIST_EXPORTS_INPUT,
+        "ImportTable" => &IMPORT_TABLE_INPUT,
+        "DescribeImport" => &DESCRIBE_IMPORT_INPUT,
+        "ListImports" => &LIST_IMPORTS_INPUT,
         "ExecuteStatement" => &EXECUTE_STATEMENT_INPUT,
         "ExecuteTransaction" => &EXECUTE_TRANSACTION_INPUT,
         "BatchExecuteStatement" => &BATCH_EXECUTE_STATEMENT_INPUT,
         "UpdateContributorInsights" => &UPDATE_CONTRIBUTOR_INSIGHTS_INPUT,
-        "ExportTableToPointInTime" => &EXPORT_TABLE_TO_POINT_IN_TIME_INPUT,
-        "ImportTable" => &IMPORT_TABLE_INPUT,
         "StartBulkPutItems" => &START_BULK_PUT_ITEMS_INPUT,
         "CancelBulkOperation" => &CANCEL_BULK_OPERATION_INPUT,
-        "DescribeExport" => &DESCRIBE_EXPORT_INPUT,
-        "DescribeImport" => &DESCRIBE_IMPORT_INPUT,
         "DescribeBulkOperation" => &CANCEL_BULK_OPERATION_INPUT,
         "GetResourcePolicy" => &GET_RESOURCE_POLICY_INPUT,
         "DescribeContributorInsights" => &DESCRIBE_CONTRIBUTOR_INSIGHTS_INPUT,
@@ -841,9 +843,7 @@ pub(super) fn request(operation: &str) -> Option<&'static Shape> {
         "DescribeTableReplicaAutoScaling" => &DESCRIBE_TABLE_INPUT,
         "ListBulkOperations" => &LIST_BULK_OPERATIONS_INPUT,
         "ListContributorInsights" => &LIST_CONTRIBUTOR_INSIGHTS_INPUT,
-        "ListExports" => &LIST_EXPORTS_INPUT,
         "ListGlobalTables" => &LIST_GLOBAL_TABLES_INPUT,
-        "ListImports" => &LIST_IMPORTS_INPUT,
         "DescribeEndpoints" => &DESCRIBE_ENDPOINTS_REQUEST,
         "DescribeLimits" => &DESCRIBE_ENDPOINTS_REQUEST,
         _ => return None,

@@ -41,6 +41,13 @@ pub(crate) fn of_request(request: &Request) -> String {
             let keys = Vec::from_iter(it.tag_keys.iter().take(ELEMENTS_MAX));
             json!({"ResourceArn": table_arn(&it.table_name), "TagKeys": keys})
         }
+        Request::ExportTableToPointInTime(it) => json!({
+            "S3Bucket": it.bucket, "S3Prefix": it.prefix, "ExportTime": it.moment_ms.map(time),
+            "ExportFromTime": it.changes_from_ms.map(time),
+        }),
+        Request::ImportTable(it) => {
+            json!({"S3BucketSource": {"S3Bucket": it.bucket, "S3KeyPrefix": it.prefix}})
+        }
         Request::CreateBackup(it) => json!({"BackupName": it.backup_name}),
         Request::DeleteBackup(it) => json!({"BackupArn": it.backup_arn}),
         Request::RestoreTableFromBackup(it) => json!({

@@ -56,15 +56,12 @@ pub(crate) struct DerivedKey(Arc<RwLock<Option<(String, SigningKey)>>>);
 #[cfg(feature = "server")]
 impl DerivedKey {
     pub(crate) fn get(&self, scope: &str, derive: impl FnOnce() -> SigningKey) -> SigningKey {
-        if let Ok(last) = self.0.read()
-            && let Some((_, key)) = last.as_ref().filter(|(last, _)| last == scope)
+        if let Some((_, key)) = self.0.read().as_ref().filter(|(last, _)| last == scope)
         {
             return key.clone();
         }
         let key = derive();
-        if let Ok(mut last) = self.0.write() {
-            *last = Some((scope.to_owned(), key.clone()));
-        }
+        *self.0.write() = Some((scope.to_owned(), key.clone()));
         key
     }
 }

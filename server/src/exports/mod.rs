@@ -9,4 +9,3 @@ mod operations;
 mod plan;
 mod run;
 
-pub(crate) use self::plan::Window;

@@ -8,3 +8,5 @@ mod operations;
 mod plan;
 mod positions;
 mod run;
+
+pub(crate) use self::operations::StartBulkPutItems;

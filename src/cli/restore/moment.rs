@@ -3,7 +3,7 @@
 use jiff::{Span, SpanRelativeTo, Timestamp};
 
 /// Parses a time with its zone, or a time before now. Returns milliseconds since the Unix epoch.
-pub(super) fn parse(text: &str) -> Result<u64, String> {
+pub(crate) fn parse(text: &str) -> Result<u64, String> {
     parse_at(text, stator_machine::wall_ms()).ok_or_else(|| {
         "expected a time with its zone, as in 2026-12-01T08:00:00Z, or as in \"10 minutes ago\""
             .to_owned()

@@ -80,7 +80,7 @@ pub(super) fn index(text: &str) -> Result<LocalIndex, String> {
 }
 
 /// Parses a global index.
-pub(super) fn global_index(text: &str) -> Result<GlobalIndex, String> {
+pub(crate) fn global_index(text: &str) -> Result<GlobalIndex, String> {
     let (name, keys) = text.split_once('=').ok_or_else(|| {
         "expected the name of the index and its key, as in by-label=label:S".to_owned()
     })?;

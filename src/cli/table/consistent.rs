@@ -24,8 +24,8 @@ pub(super) async fn set(
         return Err(Failure::refused(format!("the table {name} has no global index {index}")));
     }
     let tags = [(key_of(index), is_allowed.to_string())].into();
-    let stored = connection.transport.tag_table(name, tags).await;
-    stored.map_err(|error| connection.cluster_failure(error))
+    let stored = connection.client.tag_resource().table_name(name).tags(tags).send().await;
+    stored.map(drop).map_err(|error| connection.table_failure(error, name))
 }
 
 /// Returns the indexes that have opted in. The list is empty if the tags cannot be read.
@@ -33,7 +33,8 @@ pub(super) async fn read(connection: &Connection, table: &TableDescription) -> V
     if table.global_indexes.is_empty() {
         return Vec::new();
     }
-    let tags = connection.transport.table_tags(&table.table_name).await.unwrap_or_default();
+    let listed = connection.client.list_tags_of_resource().table_name(&table.table_name).send();
+    let tags = listed.await.unwrap_or_default().tags;
     let names = table.global_indexes.iter().map(|it| &it.index.name);
     names.filter(|name| has_opted_in(&tags, name)).cloned().collect()
 }

@@ -20,6 +20,7 @@ macro_rules! validate {
         }
     )* };
 }
+pub(super) use validate;
 
 validate! {
     UpdateContinuousBackups |it| check_table(&it.table_name).and_then(|()| check_period(it));
@@ -72,7 +73,7 @@ fn check_source(table_name: &str, arn: Option<&str>, moment_ms: Option<u64>) -> 
     Ok(())
 }
 
-fn check_table(name: &str) -> Result<()> {
+pub(super) fn check_table(name: &str) -> Result<()> {
     check("DescribeTable", &[Document::text("TableName", name)])
 }
 

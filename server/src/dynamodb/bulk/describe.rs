@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::Kind;
 use crate::backups::record::table_uuid;
-use crate::bulk::{BulkRecord, Export, State, Work};
+use crate::bulk::{BulkRecord, Export, State, Work, failure_of};
 use crate::dynamodb::backups::only;
 use crate::dynamodb::capacity::seconds;
 
@@ -64,15 +64,11 @@ pub(super) fn whole(kind: &Kind, record: &BulkRecord) -> Value {
     let Value::Object(mut all) = own else { return own };
     all.extend(only(&record.parameters, &[echoed, &["ClientToken"]].concat()));
     let mut set = |name: &str, value: Value| all.insert(name.to_owned(), value);
-    set(&format!("{}Arn", kind.title), record.arn().into());
-    set(&format!("{}Status", kind.title), status(record).into());
+    set(&format!("{}Arn", kind.job.title), record.arn().into());
+    set(&format!("{}Status", kind.job.title), status(record).into());
     set("StartTime", seconds(record.started_ms));
     set("EndTime", record.ended_ms.map(seconds).into());
-    let failure = match &record.state {
-        State::Failed { code, why } => Some((&**code, &**why)),
-        State::Cancelled => Some(("Cancelled", "The operation was cancelled")),
-        _ => None,
-    };
+    let failure = failure_of(record);
     set("FailureCode", failure.map(|(code, _)| code).into());
     set("FailureMessage", failure.map(|(_, why)| why).into());
     all.retain(|_, value| !value.is_null());
@@ -104,7 +100,7 @@ fn of_export(record: &BulkRecord, export: &Export) -> Value {
 
 /// The ARN and the status of a job, with these other members of its description.
 pub(super) fn members(kind: &Kind, record: &BulkRecord, others: &[&str]) -> Value {
-    let own = ["Arn", "Status"].map(|it| format!("{}{it}", kind.title));
+    let own = ["Arn", "Status"].map(|it| format!("{}{it}", kind.job.title));
     only(&whole(kind, record), &[others, &[&own[0], &own[1]]].concat()).into()
 }
 

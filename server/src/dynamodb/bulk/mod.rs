@@ -7,8 +7,7 @@ mod start;
 use serde_json::{Value, json};
 use stator_model::api::OperationKind;
 use stator_model::policy::{self, Need, Resource};
-use stator_model::stream::split_arn;
-use stator_model::{Error, Result};
+use stator_model::{ErrorKind, Result};
 
 use self::start::Start;
 use super::Region;
@@ -16,49 +15,43 @@ use super::error::Refusal;
 use super::fields::Fields;
 use crate::backups::Backups;
 use crate::backups::record::Stored;
-use crate::bulk::{BulkRecord, Work};
+use crate::bulk::{BulkRecord, JobKind, JobQuery};
 use crate::context::CallContext;
 
 /// The names that differ between the three kinds of jobs.
 #[derive(Debug)]
 struct Kind {
-    /// The word in its ARNs.
-    name: &'static str,
-    /// The start of the names of its members.
-    title: &'static str,
+    job: JobKind,
     description: &'static str,
     not_found: &'static str,
     conflict: &'static str,
-    /// The parameter for the size of a page, and its default.
-    limit: (&'static str, u32),
+    /// The parameter for the size of a page.
+    limit: &'static str,
     list: &'static str,
 }
 
 const EXPORT: Kind = Kind {
-    name: Work::EXPORT,
-    title: "Export",
+    job: JobKind::EXPORT,
     description: "ExportDescription",
     not_found: "ExportNotFoundException",
     conflict: "ExportConflictException",
-    limit: ("MaxResults", 25),
+    limit: "MaxResults",
     list: "ExportSummaries",
 };
 const IMPORT: Kind = Kind {
-    name: Work::IMPORT,
-    title: "Import",
+    job: JobKind::IMPORT,
     description: "ImportTableDescription",
     not_found: "ImportNotFoundException",
     conflict: "ImportConflictException",
-    limit: ("PageSize", 25),
+    limit: "PageSize",
     list: "ImportSummaryList",
 };
 const BULK_PUT: Kind = Kind {
-    name: Work::BULK_PUT,
-    title: "BulkOperation",
+    job: JobKind::BULK_PUT,
     description: "BulkOperationDescription",
     not_found: "ResourceNotFoundException",
     conflict: "IdempotentParameterMismatchException",
-    limit: ("MaxResults", 10),
+    limit: "MaxResults",
     list: "BulkOperationsSummaryList",
 };
 
@@ -73,16 +66,12 @@ pub(super) struct BulkCall {
 #[derive(Debug)]
 enum Action {
     Start(Box<Start>),
-    Describe {
-        id: String,
-    },
-    Cancel {
-        id: String,
-    },
-    /// The newest jobs whose tokens are lower than `before`.
+    /// Describes the job with this ARN.
+    Describe(String),
+    Cancel(String),
     List {
-        limit: u32,
-        before: Option<String>,
+        limit: Option<u32>,
+        next_token: Option<String>,
     },
 }
 
@@ -106,12 +95,10 @@ impl BulkCall {
             It::ExportTableToPointInTime => start(&EXPORT, Start::export(fields, body)?),
             It::ImportTable => start(&IMPORT, Start::import(fields, body)?),
             It::StartBulkPutItems => start(&BULK_PUT, Start::bulk_put(fields, body)?),
-            It::DescribeExport => Self::by_arn(&EXPORT, fields, |id| Action::Describe { id })?,
-            It::DescribeImport => Self::by_arn(&IMPORT, fields, |id| Action::Describe { id })?,
-            It::DescribeBulkOperation => {
-                Self::by_arn(&BULK_PUT, fields, |id| Action::Describe { id })?
-            }
-            It::CancelBulkOperation => Self::by_arn(&BULK_PUT, fields, |id| Action::Cancel { id })?,
+            It::DescribeExport => Self::by_arn(&EXPORT, fields, Action::Describe)?,
+            It::DescribeImport => Self::by_arn(&IMPORT, fields, Action::Describe)?,
+            It::DescribeBulkOperation => Self::by_arn(&BULK_PUT, fields, Action::Describe)?,
+            It::CancelBulkOperation => Self::by_arn(&BULK_PUT, fields, Action::Cancel)?,
             It::ListExports => Self::list(&EXPORT, fields),
             It::ListImports => Self::list(&IMPORT, fields),
             It::ListBulkOperations => Self::list(&BULK_PUT, fields),
@@ -124,19 +111,14 @@ impl BulkCall {
         fields: &mut Fields<'_>,
         action: fn(String) -> Action,
     ) -> Result<Self> {
-        let arn = fields.text(&format!("{}Arn", kind.title)).unwrap_or_default();
-        let path = split_arn(&arn).map_or("", |(_, path)| path);
-        match path.split('/').collect::<Vec<_>>()[..] {
-            [table, name, id] if name == kind.name && !table.is_empty() && !id.is_empty() => {
-                Ok(Self { kind, table_name: Some(table.to_owned()), action: action(id.to_owned()) })
-            }
-            _ => Err(Error::validation(format!("Invalid {} ARN", kind.title))),
-        }
+        let arn = fields.text(&format!("{}Arn", kind.job.title)).unwrap_or_default();
+        let table_name = Some(kind.job.split_arn(&arn)?.0.to_owned());
+        Ok(Self { kind, table_name, action: action(arn) })
     }
 
     fn list(kind: &'static Kind, fields: &mut Fields<'_>) -> Self {
-        let limit = fields.number(kind.limit.0).unwrap_or(kind.limit.1);
-        let action = Action::List { limit, before: fields.text("NextToken") };
+        let action =
+            Action::List { limit: fields.number(kind.limit), next_token: fields.text("NextToken") };
         Self { kind, table_name: fields.text("TableArn"), action }
     }
 
@@ -169,24 +151,22 @@ impl BulkCall {
                 let record = start.run(kind, (table_name, region), backups, cx).await?;
                 json!({kind.description: describe::whole(kind, &record)})
             }
-            Action::Describe { id } => {
-                json!({kind.description: describe::whole(kind, &self.find(id, backups, cx).await?.0)})
+            Action::Describe(arn) => {
+                let stored = self.find(arn, backups, cx).await?;
+                json!({kind.description: describe::whole(kind, &stored.0)})
             }
-            Action::Cancel { id } => {
-                let cancelled =
-                    backups.cancel_bulk_job(self.find(id, backups, cx).await?, cx).await?;
-                describe::members(kind, &cancelled, &[])
+            Action::Cancel(arn) => {
+                let stored = self.find(arn, backups, cx).await?;
+                describe::members(kind, &backups.cancel_bulk_job(stored, cx).await?, &[])
             }
-            Action::List { limit, before } => {
-                let mut all = backups.all::<BulkRecord>(cx).await?;
-                all.retain(|it| {
-                    self.has(&it.0) && before.as_ref().is_none_or(|before| token(&it.0) < *before)
-                });
-                let page: Vec<_> = all.iter().rev().take(*limit as usize).map(|it| &it.0).collect();
-                let summaries = page.iter().map(|it| describe::summary(kind, it));
+            Action::List { limit, next_token } => {
+                let (table_name, next_token) = (self.table_name.as_deref(), next_token.as_deref());
+                let query = JobQuery { table_name, limit: *limit, next_token };
+                let page = backups.list_bulk_jobs(kind.job, query, cx).await?;
+                let summaries = page.records.iter().map(|it| describe::summary(kind, it));
                 let mut answer = json!({kind.list: summaries.collect::<Value>()});
-                if let Some(last) = page.last().filter(|_| page.len() < all.len()) {
-                    answer["NextToken"] = token(last).into();
+                if let Some(token) = page.next_token {
+                    answer["NextToken"] = token.into();
                 }
                 answer
             }
@@ -194,26 +174,17 @@ impl BulkCall {
         Ok(answer.to_string().into_bytes())
     }
 
-    /// Whether a job is of the call's kind and table.
-    fn has(&self, record: &BulkRecord) -> bool {
-        record.work.name() == self.kind.name
-            && self.table_name.as_ref().is_none_or(|name| *name == record.table_name)
-    }
-
     async fn find(
         &self,
-        id: &str,
+        arn: &str,
         backups: &Backups,
         cx: &CallContext,
     ) -> Result<Stored<BulkRecord>, Refusal> {
-        let found = backups.read::<BulkRecord>(id, cx).await?.filter(|stored| self.has(&stored.0));
-        found.ok_or_else(|| {
-            Refusal::Named(self.kind.not_found, format!("{} not found: {id}", self.kind.title))
+        backups.find_bulk_job(self.kind.job, arn, cx).await.map_err(|error| match error.kind() {
+            ErrorKind::ResourceNotFound => {
+                Refusal::Named(self.kind.not_found, error.message().to_owned())
+            }
+            _ => error.into(),
         })
     }
-}
-
-/// The position of a job in a list. SDKs demand at least 112 hexadecimal digits.
-fn token(record: &BulkRecord) -> String {
-    format!("{:0<112}", record.id.replace('-', ""))
 }

@@ -1,37 +1,36 @@
 //! ExportTableToPointInTime, ImportTable and StartBulkPutItems.
 
 use serde_json::{Map, Value};
-use stator_model::api::CreateTable;
+use stator_model::api::validate::{check_bucket, csv_separator};
+use stator_model::api::{ExportTableToPointInTime, ImportFormat, ImportTable};
 use stator_model::error::ErrorCode;
-use stator_model::{Error, Result};
+use stator_model::{Error, ErrorKind, Result};
 
-use super::{EXPORT, Kind};
+use super::Kind;
 use crate::backups::Backups;
-use crate::bulk::{BulkRecord, Csv, Input, Location, Request};
+use crate::bulk::{BulkRecord, Input, JobKind, JobOrigin, Location, check_request_size};
 use crate::context::CallContext;
 use crate::dynamodb::error::Refusal;
 use crate::dynamodb::fields::Fields;
 use crate::dynamodb::restores::invalid_request;
 use crate::dynamodb::schema::invalid;
 use crate::dynamodb::{Region, backups, tables};
-use crate::exports::Window;
-
-/// The most bytes of a request, because its job's record repeats it.
-const BODY_BYTES_MAX: usize = 32 << 10;
+use crate::imports::StartBulkPutItems;
 
 /// The request for a new job.
 #[derive(Debug)]
 pub(super) struct Start {
+    /// The job reads its compression and the conditions on its bucket from these.
     parameters: Value,
     order: Order,
 }
 
 #[derive(Debug)]
 enum Order {
-    Export(Location, Window),
-    /// The table, its options, and its items.
-    Import(Box<CreateTable>, String, Input),
-    BulkPut(Input),
+    Export(ExportTableToPointInTime),
+    /// The request, and the options of its table.
+    Import(ImportTable, String),
+    BulkPut(StartBulkPutItems),
 }
 
 fn unsupported(what: &str) -> Error {
@@ -40,11 +39,7 @@ fn unsupported(what: &str) -> Error {
 
 /// The members of a request that are not null.
 fn parameters(body: &[u8]) -> Result<Value> {
-    if body.len() > BODY_BYTES_MAX {
-        return Err(Error::validation(format!(
-            "The request is larger than {BODY_BYTES_MAX} bytes"
-        )));
-    }
+    check_request_size(body.len())?;
     let mut members: Map<_, _> = serde_json::from_slice(body).map_err(invalid_request)?;
     members.retain(|_, value: &mut Value| !value.is_null());
     Ok(members.into())
@@ -52,11 +47,7 @@ fn parameters(body: &[u8]) -> Result<Value> {
 
 fn location(fields: &mut Fields<'_>, prefix: &str) -> Result<Location> {
     let [bucket, prefix] = ["S3Bucket", prefix].map(|it| fields.text(it).unwrap_or_default());
-    let is_of_name = |it: char| it.is_ascii_alphanumeric() || ".-_".contains(it);
-    if !bucket.starts_with(|it: char| it.is_ascii_alphanumeric()) || !bucket.chars().all(is_of_name)
-    {
-        return Err(invalid("S3Bucket is not the name of a bucket"));
-    }
+    check_bucket(&bucket)?;
     if fields.text_is("S3SseAlgorithm", "KMS") || fields.has("S3SseKmsKeyId") {
         return Err(unsupported(
             "the S3SseAlgorithm KMS: set the encryption of the bucket instead",
@@ -85,8 +76,9 @@ impl Start {
             return Err(unsupported("the parameter FilterSpecification"));
         }
         let changes = fields.structure("IncrementalExportSpecification");
-        let window = match (fields.is("ExportType", "INCREMENTAL_EXPORT"), changes) {
-            (false, None) => Window::Moment(fields.time_ms("ExportTime")),
+        let mut export = ExportTableToPointInTime::default();
+        match (fields.is("ExportType", "INCREMENTAL_EXPORT"), changes) {
+            (false, None) => export.moment_ms = fields.time_ms("ExportTime"),
             (false, Some(_)) => {
                 return Err(invalid_request(
                     "IncrementalExportSpecification needs the ExportType INCREMENTAL_EXPORT",
@@ -99,16 +91,15 @@ impl Start {
                         "ExportFromTime must be provided in IncrementalExportSpecification",
                     )
                 })?;
-                let has_old_items = !changes.is("ExportViewType", "NEW_IMAGE");
-                Window::Changes {
-                    from_ms,
-                    until_ms: changes.time_ms("ExportToTime"),
-                    has_old_items,
-                }
+                export.changes_from_ms = Some(from_ms);
+                export.moment_ms = changes.time_ms("ExportToTime");
+                export.omits_old_items = changes.is("ExportViewType", "NEW_IMAGE");
             }
-        };
-        let order = Order::Export(location(fields, "S3Prefix")?, window);
-        Ok((fields.text("TableArn").unwrap_or_default(), Self { parameters, order }))
+        }
+        let to = location(fields, "S3Prefix")?;
+        (export.bucket, export.prefix) = (to.bucket, to.prefix);
+        export.table_name = fields.text("TableArn").unwrap_or_default();
+        Ok((export.table_name.clone(), Self { parameters, order: Order::Export(export) }))
     }
 
     pub(super) fn import(fields: &mut Fields<'_>, body: &[u8]) -> Result<(String, Self)> {
@@ -117,28 +108,21 @@ impl Start {
         let from =
             location(&mut fields.structure("S3BucketSource").unwrap_or_default(), "S3KeyPrefix")?;
         let csv = fields.structure("InputFormatOptions").and_then(|mut it| it.structure("Csv"));
-        let csv = match (fields.is("InputFormat", "CSV"), csv) {
-            (false, None) => None,
-            (false, Some(_)) => {
-                return Err(invalid_request("InputFormatOptions needs the InputFormat CSV"));
-            }
-            (true, csv) => {
-                let mut csv = csv.unwrap_or_default();
-                let separator = match csv.text("Delimiter").as_deref().unwrap_or(",").as_bytes() {
-                    [separator @ (b',' | b';' | b':' | b'|' | b'\t' | b' ')] => *separator,
-                    _ => return Err(invalid("Delimiter must be one of , ; : | tab and space")),
-                };
-                Some(Csv { separator, header: csv.texts("HeaderList") })
-            }
-        };
+        let is_csv = fields.is("InputFormat", "CSV");
+        if csv.is_some() && !is_csv {
+            return Err(invalid_request("InputFormatOptions needs the InputFormat CSV"));
+        }
+        let mut csv = csv.unwrap_or_default();
+        let delimiter = csv.text("Delimiter");
+        csv_separator(delimiter.as_deref())?;
         let mut table = fields.structure("TableCreationParameters").unwrap_or_default();
         let (create, options) = tables::create_table(&mut table)?;
         create.validate()?;
-        let (name, load) = (create.table_name.clone(), Input { from, csv, ..Input::default() });
-        Ok((
-            name,
-            Self { parameters, order: Order::Import(create.into(), options.to_json()?, load) },
-        ))
+        let (name, mut import) = (create.table_name.clone(), ImportTable::new(create, from.bucket));
+        import.prefix = from.prefix;
+        import.format = if is_csv { ImportFormat::Csv } else { ImportFormat::Json };
+        (import.csv_delimiter, import.csv_header) = (delimiter, csv.texts("HeaderList"));
+        Ok((name, Self { parameters, order: Order::Import(import, options.to_json()?) }))
     }
 
     pub(super) fn bulk_put(fields: &mut Fields<'_>, body: &[u8]) -> Result<(String, Self)> {
@@ -153,7 +137,8 @@ impl Start {
             errors_to: reports_errors.then(|| location(&mut output, "S3KeyPrefix")).transpose()?,
             units_max: fields.long("MaxWriteRequestUnits").map(i64::unsigned_abs),
         };
-        Ok((fields.table_name(), Self { parameters, order: Order::BulkPut(load) }))
+        let put = StartBulkPutItems { table_name: fields.table_name(), input: load };
+        Ok((put.table_name.clone(), Self { parameters, order: Order::BulkPut(put) }))
     }
 
     /// Starts the job, or finds the one that the same request has started.
@@ -164,29 +149,20 @@ impl Start {
         backups: &Backups,
         cx: &CallContext,
     ) -> Result<BulkRecord, Refusal> {
-        match backups.earlier_bulk_job(kind.name, &self.parameters, cx).await? {
-            Some(it) if it.parameters == self.parameters && it.table_name == table_name => {
-                return Ok(it);
-            }
-            Some(_) => {
-                let text = "conflict: Duplicate request detected with conflicting parameters";
-                return Err(Refusal::Named(kind.conflict, format!("{} {text}", kind.title)));
-            }
-            None => {}
-        }
         let (table_arn, parameters) = (region.table_arn(table_name), self.parameters.clone());
-        let request = Request { table_name: table_name.to_owned(), table_arn, parameters };
+        let origin = JobOrigin { table_name: table_name.to_owned(), table_arn, parameters };
         let started = match &self.order {
-            Order::Export(to, window) => {
-                backups.start_export(request, (to.clone(), *window), cx).await
+            Order::Export(export) => backups.start_export(export, origin, cx).await,
+            Order::Import(import, options) => {
+                backups.start_import(import, Some(options.clone()), origin, cx).await
             }
-            Order::Import(create, options, load) => {
-                backups.start_import(request, (&**create, options.clone(), load.clone()), cx).await
-            }
-            Order::BulkPut(load) => backups.start_bulk_put(request, load.clone(), cx).await,
+            Order::BulkPut(put) => backups.start_bulk_put(put, origin, cx).await,
         };
         started.map_err(|error| match error.code() {
-            _ if kind.name != EXPORT.name => error.into(),
+            _ if error.kind() == ErrorKind::IdempotentParameterMismatch => {
+                Refusal::Named(kind.conflict, error.message().to_owned())
+            }
+            _ if kind.job != JobKind::EXPORT => error.into(),
             Some(ErrorCode::TableNotFound) => {
                 let arn = self.parameters["TableArn"].as_str().unwrap_or(table_name);
                 backups::refusal(crate::backups::table_not_found(arn))

@@ -84,6 +84,13 @@ pub(super) fn typed() -> Vec<Request> {
             $name { table_name: "songs".into(), $($field: $value,)* ..Default::default() }.into()
         };
     }
+    macro_rules! with {
+        ($name:ident, $field:ident: $value:expr) => {{
+            let mut request = $name::default();
+            request.$field = $value;
+            request.into()
+        }};
+    }
     let songs = || "songs".to_owned();
     let both = ["more".to_owned(), songs()];
     let changed = EncodedItem::encode(&item("changed"));
@@ -103,6 +110,12 @@ pub(super) fn typed() -> Vec<Request> {
         DeleteBackup::new(BACKUP_ARN).into(),
         VerifyBackup::new(BACKUP_ARN).into(),
         list_backups.into(),
+        with!(ExportTableToPointInTime, table_name: songs()),
+        with!(DescribeExport, arn: BACKUP_ARN.replace("backup", "export")),
+        with!(ListExports, table_name: Some(songs())),
+        ImportTable::new(new_table("new"), "files").into(),
+        with!(DescribeImport, arn: BACKUP_ARN.replace("backup", "import")),
+        with!(ListImports, table_name: Some(songs())),
         RestoreTableFromBackup::new(BACKUP_ARN, "new").into(),
         RestoreTableToPointInTime::new("songs", "new").into(),
         DescribeRestore::new("songs").into(),

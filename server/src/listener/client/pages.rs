@@ -4,6 +4,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use stator_model::backoff::Backoff;
 use stator_model::error::Retry;
 use stator_model::limits::{ITEM_BYTES_MAX, PAGE_BYTES_MAX};
 use stator_model::{Error, ErrorKind, Result};
@@ -119,7 +120,7 @@ impl ClientService {
                     task.spawn(async move {
                         progress.set_unread(false);
                         let conn = conn.as_deref();
-                        let mut pause = WATCH_PAUSE;
+                        let mut backoff = Backoff::new(WATCH_PAUSE, WATCH_PAUSE_MAX);
                         let page = loop {
                             let cx = entry.context(caller.clone(), request_id.clone(), timeout);
                             let cx = cx.with_message_bytes_max(answer_bytes_max(&metadata));
@@ -132,8 +133,7 @@ impl ClientService {
                                     break page.map_err(|error| refusal(&error, &cx, &metadata));
                                 }
                             }
-                            tokio::time::sleep(pause).await;
-                            pause = (2 * pause).min(WATCH_PAUSE_MAX);
+                            tokio::time::sleep(backoff.next_pause()).await;
                         };
                         progress.set_unread(true);
                         page.map(|(page, held, next)| {
@@ -182,7 +182,8 @@ async fn page<O: WireOperation + Clone>(
 ) -> Result<(O::ResponseMessage, Option<Reservation>, Next)> {
     let now = || entry.clock().monotonic_ns();
     let left = || cx.left(now());
-    let (mut space, mut pause_if_busy, mut time) = (PAGE_SPACE, PAGE_PAUSE, ATTEMPT_TIME);
+    let (mut space, mut time) = (PAGE_SPACE, ATTEMPT_TIME);
+    let mut backoff = Backoff::new(PAGE_PAUSE, PAGE_PAUSE_MAX);
     loop {
         let mut pause = PAGE_PAUSE;
         let (limit, refused) = 'attempt: {
@@ -224,8 +225,7 @@ async fn page<O: WireOperation + Clone>(
                         time *= 2;
                     }
                     let delay = if let Retry::After(delay) = error.retry() { delay } else { pause };
-                    pause = pause_if_busy.max(delay);
-                    pause_if_busy = (2 * pause_if_busy).min(PAGE_PAUSE_MAX);
+                    pause = backoff.next_pause().max(delay);
                     (Limit::InFlight, error)
                 }
                 Err(error) => return Err(error),

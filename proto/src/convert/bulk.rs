@@ -1,0 +1,80 @@
+//! Converts the operations on exports and imports.
+
+use stator_model::{Error, Result, api};
+
+use super::{missing, unknown_value};
+use crate::capacity::without_capacity;
+use crate::v1;
+
+without_capacity! {
+    ExportTableToPointInTimeRequest => BulkJobDescription,
+    ImportTableRequest,
+    DescribeExportRequest,
+    DescribeImportRequest,
+    ListExportsRequest => ListBulkJobsResponse,
+    ListImportsRequest,
+}
+
+convert_growing! {
+    ExportTableToPointInTime <-> ExportTableToPointInTimeRequest {
+        table_name, bucket, prefix, moment_ms, changes_from_ms, omits_old_items, client_token
+    }
+    DescribeExport <-> DescribeExportRequest { arn }
+    DescribeImport <-> DescribeImportRequest { arn }
+    ListExports <-> ListExportsRequest { table_name, limit, next_token }
+    ListImports <-> ListImportsRequest { table_name, limit, next_token }
+    BulkJobDescription <-> BulkJobDescription {
+        arn, table_name, bucket, data_prefix, started_ms, ended_ms, failure_code, failure,
+        item_count, size_bytes, error_count, moment_ms, changes_from_ms, manifest
+    }
+    ListBulkJobsAnswer <-> ListBulkJobsResponse { next_token } [jobs]
+}
+
+impl From<api::ImportTable> for v1::ImportTableRequest {
+    fn from(request: api::ImportTable) -> Self {
+        let format = match request.format {
+            api::ImportFormat::Csv => v1::ImportFormat::Csv,
+            _ => v1::ImportFormat::Json,
+        };
+        let compression = match request.compression {
+            api::ImportCompression::Gzip => v1::ImportCompression::Gzip,
+            api::ImportCompression::Zstd => v1::ImportCompression::Zstd,
+            _ => v1::ImportCompression::None,
+        };
+        Self {
+            table: Some((*request.table).into()),
+            bucket: request.bucket,
+            prefix: request.prefix,
+            format: format.into(),
+            compression: compression.into(),
+            csv_delimiter: request.csv_delimiter,
+            csv_header: request.csv_header,
+            client_token: request.client_token,
+        }
+    }
+}
+
+impl TryFrom<v1::ImportTableRequest> for api::ImportTable {
+    type Error = Error;
+
+    fn try_from(message: v1::ImportTableRequest) -> Result<Self> {
+        let table = message.table.ok_or_else(|| missing("table"))?.try_into()?;
+        let mut typed = Self::new(table, message.bucket);
+        typed.format = match v1::ImportFormat::try_from(message.format) {
+            Ok(v1::ImportFormat::Json) => api::ImportFormat::Json,
+            Ok(v1::ImportFormat::Csv) => api::ImportFormat::Csv,
+            Err(_) => return Err(unknown_value(message.format, "format", "JSON, CSV")),
+        };
+        typed.compression = match v1::ImportCompression::try_from(message.compression) {
+            Ok(v1::ImportCompression::None) => api::ImportCompression::None,
+            Ok(v1::ImportCompression::Gzip) => api::ImportCompression::Gzip,
+            Ok(v1::ImportCompression::Zstd) => api::ImportCompression::Zstd,
+            Err(_) => {
+                return Err(unknown_value(message.compression, "compression", "NONE, GZIP, ZSTD"));
+            }
+        };
+        (typed.prefix, typed.client_token) = (message.prefix, message.client_token);
+        (typed.csv_delimiter, typed.csv_header) = (message.csv_delimiter, message.csv_header);
+        Ok(typed)
+    }
+}
