@@ -47,6 +47,9 @@ mod audit;
 mod backups;
 #[cfg(feature = "server")]
 mod bulk;
+#[cfg(not(feature = "server"))]
+#[path = "bulk/no_server.rs"]
+mod bulk;
 mod catalog;
 mod cleanup;
 pub mod clock;

@@ -17,6 +17,7 @@ mod space;
 mod stopping;
 mod stores;
 mod trouble;
+mod typed_jobs;
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
