@@ -5,14 +5,15 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use object_store::ObjectStore;
 use stator_model::sync::Mutex;
 use stator_server::config::{ByteSize, NodeConfig};
 use stator_server::{Node, Sockets, Storage};
 use tokio::time::sleep;
 
 use crate::coverage::Coverage;
-use crate::losses::Step;
 use crate::machine::{Host, World};
+use crate::scenario::Step;
 use crate::storage::NodeStorage;
 
 pub(crate) const NODES: u8 = 3;
@@ -97,7 +98,13 @@ enum Fault {
 }
 
 impl Cluster {
-    pub(crate) fn start(world: &Arc<World>, seed: u64, dir: &Path) -> Self {
+    /// Starts the nodes of both regions. They share `objects` as their backup store.
+    pub(crate) fn start(
+        world: &Arc<World>,
+        seed: u64,
+        dir: &Path,
+        objects: Option<&Arc<dyn ObjectStore>>,
+    ) -> Self {
         let change =
             [Some(NodeChange::DiskLost), Some(NodeChange::Join), None][(seed % 3) as usize];
         let node = |number, region, of_region: RangeInclusive<u8>| SimulatedNode {
@@ -120,7 +127,7 @@ impl Cluster {
                 },
                 ..NodeConfig::default()
             },
-            storage: Arc::default(),
+            storage: Arc::new(NodeStorage::new(objects.cloned())),
             wall_offset_ms: 0,
             host: None,
         };
@@ -227,6 +234,8 @@ impl Cluster {
     pub(crate) fn apply(&mut self, step: Step) {
         self.world.note(&format!("{step:?}"));
         let (Step::Lose(number)
+        | Step::Crash(number)
+        | Step::Restart(number)
         | Step::LeaveFree(number, _)
         | Step::Rebuild(number)
         | Step::Join(number)) = step;
@@ -241,7 +250,8 @@ impl Cluster {
                 node.lose_engine();
                 node.start(&self.world, &self.reports);
             }
-            Step::Join(_) => node.start(&self.world, &self.reports),
+            Step::Crash(_) => node.kill(true, self.world.below(u64::MAX)),
+            Step::Join(_) | Step::Restart(_) => node.start(&self.world, &self.reports),
         }
     }
 

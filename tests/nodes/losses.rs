@@ -3,23 +3,20 @@
 //!
 //! The seed chooses the scenario, the roles of the nodes, the free space, and the pauses.
 
-use std::collections::VecDeque;
 use std::ops::Range;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use stator::{Applied, Client, GrpcTransport, KeyType};
-use stator_model::sync::Mutex;
 use stator_proto::v1::{DescribeClusterResponse, NodeState};
 use stator_sim::rng::Rng;
 use stator_test_support::keys::key_per_partition;
 use tokio::time::sleep;
 
-use crate::cluster::{CLIENTS, Cluster, NODES, address};
-use crate::machine::{Host, World};
+use crate::cluster::{NODES, address};
+use crate::on_all_processors;
 use crate::round::{connect, within};
-use crate::{PANIC, ROUND_MS, on_all_processors};
+use crate::scenario::{self, Step, Steps};
 
 /// The seeds that `cargo test` runs: one for each scenario.
 pub(crate) const SEEDS: Range<u64> = 0..3;
@@ -30,26 +27,13 @@ const FREE_BYTES: [u64; 3] = [400 << 10, 100 << 10, 900 << 10];
 /// The hosts of the nodes that join.
 const NEW_HOSTS: [u8; 3] = [5, 6, 7];
 
-/// Something that happens to a host.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum Step {
-    /// The node stops, and never returns.
-    Lose(u8),
-    LeaveFree(u8, u64),
-    /// The node starts again with an empty engine.
-    Rebuild(u8),
-    Join(u8),
-}
-
-type Steps = Arc<Mutex<VecDeque<Step>>>;
-
 /// Runs the seeds, and returns whether all passed.
 pub(crate) fn run_seeds(seeds: Range<u64>) -> bool {
     let has_failed = AtomicBool::new(false);
     on_all_processors(seeds, |seed| {
         let begun = Instant::now();
-        match run(seed) {
-            Ok(ms) => println!(
+        match scenario::run(seed, None, |_, steps| operate(seed, steps)) {
+            Ok(((), ms)) => println!(
                 "loss {seed}: {} s, took {:.1} s",
                 ms / 1000,
                 begun.elapsed().as_secs_f64()
@@ -61,28 +45,6 @@ pub(crate) fn run_seeds(seeds: Range<u64>) -> bool {
         }
     });
     !has_failed.into_inner()
-}
-
-/// Runs a scenario, and returns its virtual milliseconds.
-fn run(seed: u64) -> Result<u64, String> {
-    let dir = tempfile::tempdir().expect("a directory");
-    let world = World::new(seed, false);
-    let mut cluster = Cluster::start(&world, seed, dir.path());
-    let (steps, outcome) = (Steps::default(), Arc::new(Mutex::new(None)));
-    let (queued, shared) = (steps.clone(), outcome.clone());
-    let mut clients = Host::start(&world, CLIENTS, 0, async move {
-        let result = operate(seed, queued).await;
-        *shared.lock() = Some(result);
-    });
-    let result = (0..ROUND_MS).find_map(|ms| {
-        world.tick(cluster.hosts().chain([&mut clients]));
-        std::mem::take(&mut *steps.lock()).into_iter().for_each(|step| cluster.apply(step));
-        let failure = PANIC.take().or_else(|| cluster.failure());
-        Some(failure.map(Err).or_else(|| outcome.lock().take())?.map(|()| ms))
-    });
-    clients.kill();
-    cluster.stop();
-    result.unwrap_or_else(|| Err("the scenario does not end".to_owned()))
 }
 
 async fn operate(seed: u64, steps: Steps) -> Result<(), String> {

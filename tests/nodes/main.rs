@@ -18,6 +18,9 @@
 //! cargo test --workspace --profile sim --test nodes -- trace 7 FILE
 //! cargo test --workspace --profile sim --test nodes -- mutations
 //! cargo test --workspace --profile sim --test nodes -- losses 0 300
+//! cargo test --workspace --profile sim --test nodes -- jobs [FROM TO]
+//! cargo test --workspace --profile sim --test nodes -- jobs calls [NUMBER]   # each store call fails in a run of its own
+//! cargo test --workspace --profile sim --test nodes -- jobs mutations
 //! ```
 //! The profile `sim` optimizes the code, and keeps its assertions.
 //!
@@ -26,17 +29,21 @@
 //! checked. The callers and their histories are those of the chaos tests. [`http`]: further
 //! callers, which send requests as SDKs do.
 //! [`losses`]: scenarios in which nodes are lost for good, beside full disks and rebuilds.
+//! [`jobs`]: backups, exports and other jobs, while nodes crash or the backup store fails.
+//! [`scenario`] runs both.
 
 #![allow(clippy::print_stdout)]
 
 mod cluster;
 mod coverage;
 mod http;
+mod jobs;
 mod losses;
 mod machine;
 mod mutations;
 mod network;
 mod round;
+mod scenario;
 mod storage;
 
 use std::cell::Cell;
@@ -79,7 +86,7 @@ struct Outcome {
 fn run(seed: u64, keeps_trace: bool) -> Outcome {
     let dir = tempfile::tempdir().expect("a directory");
     let world = World::new(seed, keeps_trace);
-    let mut cluster = Cluster::start(&world, seed, dir.path());
+    let mut cluster = Cluster::start(&world, seed, dir.path(), None);
     let progress = Arc::new(Mutex::new(Progress::default()));
     let mut clients =
         Host::start(&world, CLIENTS, 0, round::run(seed, world.clone(), progress.clone()));
@@ -191,7 +198,20 @@ fn main() -> ExitCode {
     let words: Vec<&str> = arguments.iter().map(String::as_str).collect();
     let number = |text: &str| text.parse().expect("a seed is a number");
     let is_good = match words[..] {
-        [] => run_seeds(SEEDS) & replay(SEEDS.end) & losses::run_seeds(losses::SEEDS),
+        [] => {
+            run_seeds(SEEDS)
+                & replay(SEEDS.end)
+                & losses::run_seeds(losses::SEEDS)
+                & jobs::run_seeds(jobs::SEEDS)
+        }
+        ["jobs"] => jobs::run_seeds(jobs::SEEDS),
+        ["jobs", "mutations"] => jobs::find_bugs(),
+        ["jobs", "calls"] => jobs::fail_each_call(0..usize::MAX),
+        ["jobs", "calls", call] => {
+            let call: usize = call.parse().expect("the number of a call");
+            jobs::fail_each_call(call..call + 1)
+        }
+        ["jobs", from, to] => jobs::run_seeds(number(from)..number(to)),
         ["losses", from, to] => losses::run_seeds(number(from)..number(to)),
         ["seeds", from, to] => run_seeds(number(from)..number(to)),
         ["replay", seed] => replay(number(seed)),
@@ -201,7 +221,7 @@ fn main() -> ExitCode {
             println!("{:?}", outcome.result);
             outcome.result.is_ok()
         }
-        ["mutations"] => mutations::find_all(),
+        ["mutations"] => mutations::find_all() & jobs::find_bugs(),
         // Treat other arguments as a name filter for another test program, and run nothing.
         _ => true,
     };

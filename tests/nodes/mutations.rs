@@ -8,18 +8,16 @@
 //!                      ◀─╳─                          but its answer is held up; then the scenario's fault follows
 //! ```
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use stator::{Client, GrpcTransport, KeyType};
-use stator_model::sync::Mutex;
 use stator_server::{PlantedBug, plant};
 use tokio::time::sleep;
 
-use crate::cluster::{CLIENTS, Cluster, NODES, address};
-use crate::machine::{Host, World};
+use crate::cluster::{NODES, address};
+use crate::machine::World;
 use crate::round::{connect, within};
-use crate::{PANIC, ROUND_MS};
+use crate::scenario;
 
 const TABLE: &str = "counters";
 /// Long enough to commit a write, and shorter than any timeout.
@@ -59,22 +57,8 @@ fn find(bug: PlantedBug) -> bool {
 
 /// Runs the scenario for `bug`.
 fn run(bug: PlantedBug) -> Result<Increment, String> {
-    let dir = tempfile::tempdir().expect("a directory");
-    let world = World::new(0, false);
-    let mut cluster = Cluster::start(&world, 0, dir.path());
-    let outcome = Arc::new(Mutex::new(None));
-    let (shared, of_clients) = (outcome.clone(), world.clone());
-    let mut clients = Host::start(&world, CLIENTS, 0, async move {
-        let result = increment(bug, &of_clients).await;
-        *shared.lock() = Some(result);
-    });
-    let result = (0..ROUND_MS).find_map(|_| {
-        world.tick(cluster.hosts().chain([&mut clients]));
-        PANIC.take().or_else(|| cluster.failure()).map(Err).or_else(|| outcome.lock().take())
-    });
-    clients.kill();
-    cluster.stop();
-    result.unwrap_or_else(|| Err("the scenario does not end".to_owned()))
+    let result = scenario::run(0, None, |world, _| async move { increment(bug, &world).await });
+    result.map(|(increment, _)| increment)
 }
 
 /// Adds 1 to a counter through a follower, which does not get the leader's answer.

@@ -169,7 +169,7 @@ async fn create(client: &Client) -> Result<(), String> {
 }
 
 /// Adds the table to the other region.
-async fn replicate(
+pub(crate) async fn replicate(
     transport: &GrpcTransport,
     client: &Client,
     other_region: &Client,

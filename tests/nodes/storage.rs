@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
+use object_store::ObjectStore;
 use stator_model::sync::Mutex;
 use stator_server::Storage;
 use stator_storage::disk::{Crash, CrashDisk, Disk};
@@ -21,9 +22,14 @@ pub(crate) struct NodeStorage {
     engine: Mutex<Arc<MemoryEngine>>,
     /// How much of the disk is in use.
     used_bytes: AtomicU64,
+    backup_objects: Option<Arc<dyn ObjectStore>>,
 }
 
 impl NodeStorage {
+    pub(crate) fn new(backup_objects: Option<Arc<dyn ObjectStore>>) -> Self {
+        Self { backup_objects, ..Self::default() }
+    }
+
     /// Simulates a crash of the storage: the engine may lose unflushed writes. With `power_cut`,
     /// the disks may also lose unsynced pages.
     pub(crate) fn crash(&self, power_cut: bool, draw: u64) {
@@ -63,6 +69,10 @@ impl Storage for NodeStorage {
 
     fn free_bytes(&self, _: &Path) -> io::Result<u64> {
         Ok(DISK_BYTES - self.used_bytes.load(Relaxed))
+    }
+
+    fn backup_objects(&self) -> Option<Arc<dyn ObjectStore>> {
+        self.backup_objects.clone()
     }
 
     fn inspect_engine(&self, _: &Path, _: EngineKind) -> stator_storage::Result<()> {

@@ -8,20 +8,20 @@ use stator_machine::net::TcpStream;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::time::{Instant, timeout_at};
 
-pub(super) struct Connection {
+pub(crate) struct Connection {
     address: String,
     timeout: Duration,
     /// `None` before the first request, and after a request without a valid response.
     stream: Option<BufReader<TcpStream>>,
 }
 
-pub(super) struct Response {
-    pub(super) status: u16,
-    pub(super) body: Value,
+pub(crate) struct Response {
+    pub(crate) status: u16,
+    pub(crate) body: Value,
 }
 
 /// Why a request has no response.
-pub(super) enum Failure {
+pub(crate) enum Failure {
     /// Connecting failed, so no node has received the request.
     NotSent,
     /// The connection broke, or the timeout passed. The request may have been applied.
@@ -37,12 +37,12 @@ impl From<io::Error> for Failure {
 }
 
 impl Connection {
-    pub(super) const fn new(address: String, timeout: Duration) -> Self {
+    pub(crate) const fn new(address: String, timeout: Duration) -> Self {
         Self { address, timeout, stream: None }
     }
 
     /// Sends a request once, and reads its response. Connects first if necessary.
-    pub(super) async fn post(
+    pub(crate) async fn post(
         &mut self,
         operation: &str,
         body: &Value,

@@ -7,7 +7,7 @@
 //! [`requests`] writes the JSON of a call, [`connection`] sends it, and [`results`] reads the
 //! answer.
 
-mod connection;
+pub(crate) mod connection;
 mod requests;
 mod results;
 

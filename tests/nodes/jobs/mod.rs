@@ -1,0 +1,167 @@
+//! Runs the jobs of a cluster while nodes crash or the backup store fails, and compares their
+//! results with a model.
+//!
+//! [`stages`]: the requests and the checks. [`model`]: the expected items. [`api`]: retries.
+//! [`store`]: the backup store and its faults. [`crashes`]: the faults of nodes.
+//! [`journal`]: the events that a failed run prints.
+
+mod api;
+mod crashes;
+mod journal;
+mod model;
+mod stages;
+mod store;
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::Instant;
+
+use object_store::ObjectStore;
+use stator_server::{PlantedJobBug, plant_in_jobs};
+
+use self::crashes::Crashes;
+use self::journal::Journal;
+use self::stages::{Stage, User};
+use self::store::{FailingStore, Timing};
+use crate::cluster::NODE_OF_OTHER_REGION;
+use crate::on_all_processors;
+use crate::scenario::{self, Step, Steps};
+
+/// The seeds that `cargo test` runs.
+pub(crate) const SEEDS: Range<u64> = 0..1;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Faults {
+    None,
+    /// A node crashes in each stage.
+    Crashes,
+    /// Each kind of store call fails once in each stage.
+    EachKind,
+    /// The store call with this number fails.
+    Call(usize, Timing),
+    /// The first put of an export's second file fails.
+    SecondFile,
+}
+
+#[derive(Clone, Copy)]
+struct Plan {
+    seed: u64,
+    faults: Faults,
+    stages: &'static [Stage],
+}
+
+/// A finished run.
+struct Run {
+    /// The virtual milliseconds, or why the run has failed.
+    result: Result<u64, String>,
+    store: FailingStore,
+    journal: Journal,
+}
+
+/// Runs each seed with crashes, and with a failing store. Returns whether all passed.
+pub(crate) fn run_seeds(seeds: Range<u64>) -> bool {
+    check_all(seeds.flat_map(|seed| {
+        [(Faults::EachKind, Stage::WITH_STORE), (Faults::Crashes, Stage::ALL)]
+            .map(|(faults, stages)| Plan { seed, faults, stages })
+    }))
+}
+
+/// Gives each store call with one of these numbers a run in which only it fails. A write fails
+/// before its effect in one run, and after it in another. Returns whether all passed.
+pub(crate) fn fail_each_call(numbers: Range<usize>) -> bool {
+    let sound = Plan { seed: 0, faults: Faults::None, stages: Stage::WITH_STORE };
+    let Some(run) = sound.check() else { return false };
+    let (calls, mut faults) = (run.store.calls(), Vec::new());
+    for number in numbers.take_while(|number| *number < calls.len()) {
+        faults.push(Faults::Call(number, Timing::BeforeEffect));
+        if calls[number].is_write() {
+            faults.push(Faults::Call(number, Timing::AfterEffect));
+        }
+    }
+    check_all(faults.into_iter().map(|faults| Plan { faults, ..sound }))
+}
+
+/// Returns whether a short run passes without each planted bug, and fails with it.
+pub(crate) fn find_bugs() -> bool {
+    let restore = &[Stage::BackUp, Stage::CleanUp, Stage::Restore];
+    let export = &[Stage::EnablePitr, Stage::Export];
+    let restore = Plan { seed: 0, faults: Faults::None, stages: restore };
+    let export = Plan { seed: 0, faults: Faults::SecondFile, stages: export };
+    restore.finds(PlantedJobBug::BackupOfEndedArchiveDeleted, "is missing in the backup store")
+        & export.finds(PlantedJobBug::ResumedExportRepeatsItems, "the export repeats the item")
+}
+
+fn check_all(plans: impl Iterator<Item = Plan> + Send) -> bool {
+    let has_failed = AtomicBool::new(false);
+    on_all_processors(plans, |plan| {
+        has_failed.fetch_or(plan.check().is_none(), Relaxed);
+    });
+    !has_failed.into_inner()
+}
+
+impl Plan {
+    fn finds(self, bug: PlantedJobBug, reason: &str) -> bool {
+        let is_sound = self.check().is_some();
+        plant_in_jobs(Some(bug));
+        let Run { result, journal, .. } = self.run();
+        plant_in_jobs(None);
+        let is_found = result.as_ref().is_err_and(|why| why.contains(reason));
+        if is_found {
+            println!("{bug:?}: found: {result:?}");
+        } else {
+            println!("{journal}{bug:?}: NOT FOUND: expected {reason:?}, but got {result:?}");
+        }
+        is_sound && is_found
+    }
+
+    /// Runs the plan, and prints its result. Returns the run if it passed.
+    fn check(self) -> Option<Run> {
+        let (Self { seed, faults, .. }, begun) = (self, Instant::now());
+        let run = self.run();
+        match &run.result {
+            Ok(ms) => println!(
+                "jobs {seed} with faults {faults:?}: {} s, {} of {} store calls failed, took {:.1} s",
+                ms / 1000,
+                run.store.failures(),
+                run.store.calls().len(),
+                begun.elapsed().as_secs_f64()
+            ),
+            Err(why) => println!("{}jobs {seed} with faults {faults:?} FAILED: {why}", run.journal),
+        }
+        run.result.is_ok().then_some(run)
+    }
+
+    fn run(self) -> Run {
+        let journal = Journal::default();
+        let store = FailingStore::new(self.seed, self.faults, journal.clone());
+        let objects: Arc<dyn ObjectStore> = Arc::new(store.clone());
+        let _logging = journal.capture_logs();
+        let result = scenario::run(self.seed, Some(&objects), |_, steps| {
+            self.play(steps, store.clone(), journal.clone())
+        });
+        Run { result: result.map(|((), ms)| ms), store, journal }
+    }
+
+    async fn play(self, steps: Steps, store: FailingStore, journal: Journal) -> Result<(), String> {
+        if !self.stages.contains(&Stage::Share) {
+            // An idle node costs CPU time, too.
+            steps.lock().push_back(Step::Lose(NODE_OF_OTHER_REGION));
+        }
+        let user = User::create_table(self.faults, store, journal).await?;
+        let mut crashes = Crashes::new(self.seed, steps);
+        for &stage in self.stages {
+            user.api.journal.note(&format!("STAGE {stage:?}"));
+            user.store.begin(stage);
+            let result = match self.faults {
+                Faults::Crashes => crashes.during(&user, stage).await,
+                _ => user.run(stage).await,
+            };
+            result.map_err(|why| format!("{stage:?}: {why}"))?;
+        }
+        if self.faults != Faults::None && crashes.count + user.store.failures() == 0 {
+            return Err("no fault was injected".to_owned());
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,58 @@
+//! Runs a cluster whose faults are chosen by a script on the host of the clients.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use object_store::ObjectStore;
+use stator_model::sync::Mutex;
+
+use crate::cluster::{CLIENTS, Cluster};
+use crate::machine::{Host, World};
+use crate::{PANIC, ROUND_MS};
+
+/// Something that happens to a host.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Step {
+    /// The node stops, and never returns.
+    Lose(u8),
+    /// The node loses its power, and a random part of its unsynced writes.
+    Crash(u8),
+    Restart(u8),
+    LeaveFree(u8, u64),
+    /// The node starts again with an empty engine.
+    Rebuild(u8),
+    Join(u8),
+}
+
+/// The steps that follow the current tick.
+pub(crate) type Steps = Arc<Mutex<VecDeque<Step>>>;
+
+/// Runs a script to its end. Returns its result, and its virtual milliseconds.
+pub(crate) fn run<T, F>(
+    seed: u64,
+    objects: Option<&Arc<dyn ObjectStore>>,
+    script: impl FnOnce(Arc<World>, Steps) -> F,
+) -> Result<(T, u64), String>
+where
+    T: Send + 'static,
+    F: Future<Output = Result<T, String>> + Send + 'static,
+{
+    let dir = tempfile::tempdir().expect("a directory");
+    let world = World::new(seed, false);
+    let mut cluster = Cluster::start(&world, seed, dir.path(), objects);
+    let (steps, outcome) = (Steps::default(), Arc::new(Mutex::new(None)));
+    let (running, shared) = (script(world.clone(), steps.clone()), outcome.clone());
+    let mut clients = Host::start(&world, CLIENTS, 0, async move {
+        let result = running.await;
+        *shared.lock() = Some(result);
+    });
+    let result = (0..ROUND_MS).find_map(|ms| {
+        world.tick(cluster.hosts().chain([&mut clients]));
+        std::mem::take(&mut *steps.lock()).into_iter().for_each(|step| cluster.apply(step));
+        let failure = PANIC.take().or_else(|| cluster.failure());
+        Some(failure.map(Err).or_else(|| outcome.lock().take())?.map(|value| (value, ms)))
+    });
+    clients.kill();
+    cluster.stop();
+    result.unwrap_or_else(|| Err("the scenario does not end".to_owned()))
+}
