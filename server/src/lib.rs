@@ -3,7 +3,7 @@
 //!
 //! # Layers
 //! A module uses only those in the rows below it, and those to its right in its own row.
-//! `tests/main/layers.rs` checks this table.
+//! `tests/layers.rs` checks this table.
 //!
 //! | layer | modules |
 //! |---|---|

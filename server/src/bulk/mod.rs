@@ -16,7 +16,9 @@ mod run;
 
 pub(crate) use self::buckets::AllowedBuckets;
 pub(crate) use self::files::{JobFiles, OBJECTS_MAX};
-pub(crate) use self::operations::{JobKind, JobOrigin, JobQuery, check_request_size, describe_job, failure_of};
+pub(crate) use self::operations::{
+    JobKind, JobOrigin, JobQuery, check_request_size, describe_job, failure_of,
+};
 pub(crate) use self::plan::{INVALID_ITEMS, Stop};
 pub(crate) use self::run::{Attempt, BulkJob, POLL_INTERVAL, context};
 pub(crate) use crate::jobs::records::bulk::{

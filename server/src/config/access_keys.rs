@@ -56,8 +56,7 @@ pub(crate) struct DerivedKey(Arc<RwLock<Option<(String, SigningKey)>>>);
 #[cfg(feature = "server")]
 impl DerivedKey {
     pub(crate) fn get(&self, scope: &str, derive: impl FnOnce() -> SigningKey) -> SigningKey {
-        if let Some((_, key)) = self.0.read().as_ref().filter(|(last, _)| last == scope)
-        {
+        if let Some((_, key)) = self.0.read().as_ref().filter(|(last, _)| last == scope) {
             return key.clone();
         }
         let key = derive();

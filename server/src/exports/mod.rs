@@ -8,4 +8,3 @@ mod layout;
 mod operations;
 mod plan;
 mod run;
-
