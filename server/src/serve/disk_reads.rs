@@ -46,8 +46,9 @@ const ITEM_NS: u64 = 3_000;
 const STALL_NS: u64 = 5_000_000;
 const STALLED_PAGES: usize = 256;
 /// A slow read adds this to the score, and a quick one subtracts 1. So the score rises if more than
-/// 3% of the reads are slow. Fewer can be threads that were only interrupted.
-const SLOW_SCORE: u32 = 32;
+/// one read in nine is slow. On busy processors, fewer can be reads from the page cache whose
+/// threads were only interrupted.
+const SLOW_SCORE: u32 = 8;
 /// When the score reaches this, reads use the pool for `POOL_NS`.
 const POOL_SCORE: u32 = 256;
 const POOL_NS: u64 = 250_000_000;
@@ -112,12 +113,11 @@ impl Forecast {
         if is_hot || self.uses_pool(begun_ns) {
             return;
         }
-        // The score stays just below the limit, so that one or two slow reads renew the pool's
-        // time.
+        // The score stays just below the limit, so that four slow reads renew the pool's time.
         let old = self.score();
         let score = if is_slow { old + SLOW_SCORE } else { old.saturating_sub(1) };
         if score >= POOL_SCORE {
-            self.score.store(POOL_SCORE - SLOW_SCORE, order);
+            self.score.store(POOL_SCORE - 4 * SLOW_SCORE, order);
             self.pool_until_ns.store(begun_ns.saturating_add(took_ns + POOL_NS), order);
         } else if score != old {
             self.score.store(score, order);
@@ -282,7 +282,7 @@ mod tests {
     fn the_pool_is_used_only_while_many_reads_are_slow() {
         let forecast = Forecast::new();
         for (second, (nth, is_pooled)) in
-            (1..).zip([(50, false), (20, true), (1, true), (50, false)])
+            (1..).zip([(12, false), (6, true), (1, true), (12, false)])
         {
             let now_ns = second * 1_000_000_000;
             read(&forecast, now_ns, 10_000, nth);
@@ -295,23 +295,23 @@ mod tests {
     }
 
     #[test]
-    fn only_a_direct_read_renews_the_time_of_the_pool() {
+    fn only_direct_reads_renew_the_time_of_the_pool() {
         let forecast = Forecast::new();
-        read(&forecast, 0, 8, 1);
+        read(&forecast, 0, 32, 1);
         read(&forecast, POOL_NS, 10_000, 1);
         let later_ns = POOL_NS + DISK_NS;
         assert!(forecast.uses_pool(POOL_NS) && !forecast.uses_pool(later_ns));
-        read(&forecast, later_ns, 1, 1);
+        read(&forecast, later_ns, 4, 1);
         assert!(forecast.uses_pool(later_ns));
     }
 
     #[test]
     fn a_hot_key_stays_direct_and_does_not_hide_the_slow_ones() {
         let (forecast, hot, later_ns) = (Forecast::new(), 1 << 40, POOL_NS + DISK_NS);
-        read(&forecast, 0, 8, 1);
+        read(&forecast, 0, 32, 1);
         for now_ns in [0, later_ns] {
             (0..10_000).for_each(|_| forecast.record(hot, now_ns, QUICK_NS));
-            read(&forecast, now_ns, 1, 1);
+            read(&forecast, now_ns, 4, 1);
             assert!(
                 forecast.expects_wait(|| UNKNOWN, now_ns) && !forecast.expects_wait(|| hot, now_ns)
             );
