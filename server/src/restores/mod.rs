@@ -9,6 +9,4 @@ mod plan;
 mod run;
 mod stored;
 
-#[cfg(feature = "server")]
-pub(crate) use self::operations::Source;
 pub(crate) use self::run::RestoreJob;

@@ -58,8 +58,7 @@ impl OwnWrites {
         while self.with(group, |it| it.last_ns = it.last_ns.max(now_ns)).is_none() {
             let mut partitions = self.partitions.write();
             if partitions.len() >= PARTITIONS_MAX {
-                partitions
-                    .retain(|_, it| it.get_mut().is_ok_and(|it| now_ns < it.last_ns + PATIENCE_NS));
+                partitions.retain(|_, it| now_ns < it.get_mut().last_ns + PATIENCE_NS);
             }
             partitions.entry(group).or_default();
         }
