@@ -79,7 +79,7 @@ fn a_damaged_sealed_journal_loses_only_the_batches_from_there_on() {
 fn journals_that_are_in_use_are_not_cut() {
     let dir = sealed(&Crash::new());
     let lock = fs::File::open(dir.path().join("data/lock")).unwrap();
-    lock.lock();
+    lock.lock().unwrap();
     let path = journal_path(&dir, 0);
     fs::write(&path, [9; 100]).unwrap();
     let opened = open(dir.path(), EngineKind::Fjall, &EngineOptions::default());
