@@ -4,12 +4,13 @@ use serde_json::{Value, json};
 use stator_catalog::archives::Filling;
 use stator_catalog::records::TableRecord;
 use stator_catalog::settings::SettingsRecord;
-use stator_model::Result;
 use stator_model::api::validate::csv_separator;
 use stator_model::api::{
-    BulkJobDescription, DescribeImport, ImportCompression, ImportFormat, ImportTable,
+    BulkJobDescription, CreateTable, DescribeImport, ImportCompression, ImportFormat, ImportTable,
     ListBulkJobsAnswer, ListImports,
 };
+use stator_model::schema::{IndexProjection, KeyAttribute};
+use stator_model::{Error, Result};
 
 use crate::backups::Backups;
 use crate::backups::record::invalid_json;
@@ -17,6 +18,9 @@ use crate::bulk::{
     BulkRecord, Csv, Input, JobKind, JobOrigin, JobQuery, Location, Work, describe_job,
 };
 use crate::context::CallContext;
+
+/// The most names in a header, as in DynamoDB's `HeaderList`.
+const COLUMNS_MAX: usize = 255;
 
 /// Puts the items of files into a table that is in use.
 #[derive(Debug)]
@@ -31,6 +35,9 @@ impl Backups {
         request: &ImportTable,
         cx: &CallContext,
     ) -> Result<BulkJobDescription> {
+        if request.csv_header.len() > COLUMNS_MAX {
+            return Err(Error::validation(format!("The header has over {COLUMNS_MAX} names")));
+        }
         let origin = JobOrigin::typed(&request.table.table_name, parameters(request))?;
         Ok(describe_job(&self.start_import(request, None, origin, cx).await?))
     }
@@ -105,20 +112,45 @@ fn parameters(request: &ImportTable) -> Value {
         ImportCompression::Zstd => "ZSTD",
         _ => "NONE",
     };
-    let (mut keys, mut types) = (Vec::new(), Vec::new());
-    for (key, role) in table.key_schema.own_keys().zip(["HASH", "RANGE"]) {
-        let kind = key.key_type.attribute_type().name();
-        keys.push(json!({"AttributeName": key.name, "KeyType": role}));
-        types.push(json!({"AttributeName": key.name, "AttributeType": kind}));
-    }
     json!({
         "ClientToken": request.client_token,
         "S3BucketSource": {"S3Bucket": request.bucket, "S3KeyPrefix": request.prefix},
         "InputFormat": if is_csv { "CSV" } else { "DYNAMODB_JSON" },
         "InputFormatOptions": is_csv.then_some(options),
         "InputCompressionType": compression,
-        "TableCreationParameters": {
-            "TableName": table.table_name, "KeySchema": keys, "AttributeDefinitions": types,
-        },
+        "TableCreationParameters": table_parameters(table),
+        // Only the comparison with a repeated request reads this.
+        "Partitions": table.partitions,
+    })
+}
+
+fn table_parameters(table: &CreateTable) -> Value {
+    let mut types = Vec::new();
+    let mut key_schema = |keys: Vec<&KeyAttribute>, partition_keys: usize| {
+        let mut elements = Vec::new();
+        for (at, key) in keys.into_iter().enumerate() {
+            let role = if at < partition_keys { "HASH" } else { "RANGE" };
+            elements.push(json!({"AttributeName": key.name, "KeyType": role}));
+            let kind = key.key_type.attribute_type().name();
+            let definition = json!({"AttributeName": key.name, "AttributeType": kind});
+            if !types.contains(&definition) {
+                types.push(definition);
+            }
+        }
+        elements
+    };
+    let keys = key_schema(table.key_schema.own_keys().collect(), 1);
+    let mut indexes = Vec::new();
+    for index in &table.global_indexes {
+        let mut projection = json!({"ProjectionType": index.projection.name()});
+        if let IndexProjection::Include(names) = &index.projection {
+            projection["NonKeyAttributes"] = json!(names);
+        }
+        let keys = key_schema(index.keys().collect(), index.partition_keys().count());
+        indexes.push(json!({"IndexName": index.name, "KeySchema": keys, "Projection": projection}));
+    }
+    json!({
+        "TableName": table.table_name, "KeySchema": keys, "AttributeDefinitions": types,
+        "GlobalSecondaryIndexes": (!indexes.is_empty()).then_some(&indexes),
     })
 }

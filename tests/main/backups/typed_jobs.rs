@@ -4,6 +4,7 @@ use serde_json::{Value, json};
 use stator::KeyType;
 use stator_model::ErrorKind;
 use stator_model::api::ImportFormat;
+use stator_model::schema::GlobalIndex;
 use stator_test_support::process::{Database, directory};
 
 use super::disaster::run;
@@ -90,4 +91,25 @@ async fn both_protocols_describe_an_import_of_the_client() {
     let job = client.describe_import().arn(arn).send().await.expect("described");
     assert_eq!((job.item_count, job.error_count), (1, 1));
     assert_eq!(job.failure_code.as_deref(), Some("ItemValidationError"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_client_repeats_and_checks_imports() {
+    let dir = directory();
+    let node = Node::start(dir.path()).await;
+    let client = &node.client;
+    let table = |index_key: KeyType| {
+        let table = client.create_table().table_name("music").partition_key("id", KeyType::N);
+        table.global_index(GlobalIndex::new("by-year", "year", index_key))
+    };
+    let import = |table| client.import_table(table).bucket("files").client_token("t");
+    let first = import(table(KeyType::N)).send().await.expect("started").arn;
+    assert_eq!(import(table(KeyType::N)).send().await.expect("found").arn, first);
+    for other in [table(KeyType::S), table(KeyType::N).partitions(2)] {
+        let error = import(other).send().await.expect_err("another table");
+        assert_eq!(error.kind(), ErrorKind::IdempotentParameterMismatch);
+    }
+    let header = (0..256).map(|it| format!("c{it}")).collect();
+    let wide = import(table(KeyType::N)).format(ImportFormat::Csv).csv_header(header);
+    assert_eq!(wide.send().await.expect_err("too wide").kind(), ErrorKind::Validation);
 }
