@@ -19,16 +19,11 @@ pub(super) struct ExitReason {
 
 /// Appends to `why` the last line that the node logged after offset `log_start`. Also appends
 /// rebuild instructions if the log mentions `--rebuild-engine`.
-pub(super) fn with_last_line(
-    why: String,
-    node: &NodePlan,
-    dir: &Path,
-    log_start: u64,
-) -> ExitReason {
+pub(super) fn with_last_line(why: &str, node: &NodePlan, dir: &Path, log_start: u64) -> ExitReason {
     let log = log_end(&node.log_file, log_start).unwrap_or_default();
     // The last line most likely says why the node ended.
     let line = log.lines().rev().map(str::trim).find(|line| !line.is_empty());
-    let why = line.map_or_else(|| why.clone(), |line| format!("{why}: {line}"));
+    let why = line.map_or_else(|| why.to_owned(), |line| format!("{why}: {line}"));
     match rebuild::advice(&log, dir, node.number) {
         Some(advice) => ExitReason { text: format!("{why}\n{advice}"), needs_rebuild: true },
         None => ExitReason { text: why, needs_rebuild: false },

@@ -48,7 +48,7 @@ pub(super) async fn keep_running(
     while !*stop.borrow() {
         let started = Instant::now();
         let log_start = std::fs::metadata(&node.log_file).map_or(0, |found| found.len());
-        let explain = |why: String| with_last_line(why, &node, &shared.plan.dir, log_start);
+        let explain = |why: String| with_last_line(&why, &node, &shared.plan.dir, log_start);
         let (why, refusal) = match Child::start(&node, rebuild) {
             Ok(child) => match shared.watch(child, &node, first, &mut stop).await {
                 Some(end) if end.was_removed => {
