@@ -83,7 +83,9 @@ async fn exchange(stream: &mut BufReader<TcpStream>, request: &str) -> Result<Re
     }
     let mut bytes = vec![0_u8; length.ok_or_else(|| invalid("no content-length"))?];
     stream.read_exact(&mut bytes).await?;
-    let body = serde_json::from_slice(&bytes).map_err(|_| invalid("no JSON body"))?;
+    // TagResource has no answer.
+    let json = if bytes.is_empty() && status == 200 { &b"{}"[..] } else { &bytes };
+    let body = serde_json::from_slice(json).map_err(|_| invalid("no JSON body"))?;
     Ok(Response { status, body })
 }
 
