@@ -13,7 +13,7 @@ const ALLOWED: [(&str, &[&str]); 12] = [
     ("storage", &["model"]),
     ("consensus", &["storage", "model"]),
     ("catalog", &["consensus", "storage", "model"]),
-    ("backup", &["storage"]),
+    ("backup", &["storage", "model"]),
     ("replicas", &["backup", "catalog", "consensus", "storage", "model"]),
     ("files", &["proto", "model"]),
     ("client", &["proto", "tls", "machine", "model"]),
