@@ -118,7 +118,12 @@ async fn wait_converged(one: &Cluster, other: &Cluster) -> BTreeMap<String, Stri
 async fn delete(node: &Node, id: &str) {
     let key: Item = [("id".to_owned(), AttributeValue::from(id))].into();
     let delete = DeleteItem { table_name: TABLE.into(), key, ..DeleteItem::default() };
-    call_with_retry(node, delete).await.expect("deleted");
+    let wait = Wait::start();
+    // A write is uncertain if it is forwarded to a node that has just crashed.
+    while let Err(error) = call_with_retry(node, delete.clone()).await {
+        assert_eq!(error.kind(), ErrorKind::Uncertain, "{error}");
+        wait.again(error.to_string()).await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
