@@ -9,16 +9,16 @@ use stator_consensus::{GroupId, ReplicaView};
 use stator_model::api::CreateTable;
 use stator_model::schema::{KeyAttribute, KeySchema, KeyType};
 use stator_replicas::comparison::Compared;
+use stator_replicas::mailbox::{Inbox, mailbox};
 use stator_replicas::{HostEvent, Replica};
+use stator_server_data::catalog::table::Table;
+use stator_server_data::config::NodeConfig;
 use stator_storage::item::Region;
 use stator_storage::partition::{Member, PartitionSpec};
 use stator_test_support::wait::{PATIENCE, Wait, until};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-use crate::catalog::table::Table;
-use crate::config::NodeConfig;
-use crate::mailbox::{Inbox, mailbox};
 use crate::node::{Node, Sockets};
 
 pub(crate) const TERM: u64 = 5;

@@ -1,15 +1,11 @@
-//! Checks the imports of the crate's modules against the table of layers in `lib.rs`.
+//! Checks the imports of modules against the table of layers in each of the four `lib.rs`.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-fn source() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("src")
-}
-
 /// The modules in the table, from the highest to the lowest.
-fn modules() -> Vec<String> {
-    let text = std::fs::read_to_string(source().join("lib.rs")).expect("the crate's root");
+fn modules(source: &Path) -> Vec<String> {
+    let text = std::fs::read_to_string(source.join("lib.rs")).expect("the crate's root");
     let rows = text.lines().filter(|line| line.starts_with("//! |"));
     rows.flat_map(|row| row.split('`').skip(1).step_by(2)).map(str::to_owned).collect()
 }
@@ -33,9 +29,15 @@ fn imports(text: &str) -> BTreeSet<&str> {
 
 #[test]
 fn modules_use_only_lower_ones() {
-    let modules = modules();
-    for file in files(&source()) {
-        let path = file.strip_prefix(source()).expect("a source file").with_extension("");
+    for folder in ["src", "protocols/src", "control/src", "data/src"] {
+        check_layers(&Path::new(env!("CARGO_MANIFEST_DIR")).join(folder));
+    }
+}
+
+fn check_layers(source: &Path) {
+    let modules = modules(source);
+    for file in files(source) {
+        let path = file.strip_prefix(source).expect("a source file").with_extension("");
         let module = path.iter().next().and_then(|name| name.to_str()).expect("a name");
         if module == "lib" {
             continue;

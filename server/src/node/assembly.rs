@@ -18,6 +18,32 @@ use stator_replicas::runtime::Runtime;
 use stator_replicas::snapshots::outgoing::Order;
 use stator_replicas::wiring::{BatchSizes, LoopHandles, LoopOptions, connect};
 use stator_replicas::{Replicas, Resources};
+use stator_server_control::backups::Backups;
+use stator_server_control::entry::Entry;
+use stator_server_control::membership::Membership;
+use stator_server_control::membership::identity::NodeIdentity;
+use stator_server_control::parts::NodeParts;
+use stator_server_control::recovery::NodeRecovery;
+use stator_server_control::regions::Regions;
+use stator_server_control::status::StatusReader;
+use stator_server_control::tables::TableOperations;
+use stator_server_control::verify::{Verify, VerifyContext};
+use stator_server_data::admission::{Admission, AdmissionContext};
+use stator_server_data::catalog::state::Catalog;
+use stator_server_data::clock::Clock;
+use stator_server_data::disk_pace::DiskPace;
+use stator_server_data::errors::{StartError, refused};
+use stator_server_data::events::Events;
+use stator_server_data::liveness::NodeLiveness;
+use stator_server_data::peers::introduction::OwnIdentity;
+use stator_server_data::peers::{PeerContext, Peers};
+use stator_server_data::routing::{Router, RoutingState};
+use stator_server_data::runtime::TokioExecutor;
+use stator_server_data::security::Security;
+use stator_server_data::serve::{Service, ServiceContext};
+use stator_server_data::snapshots::ReceivedSnapshots;
+use stator_server_data::state::NodeState;
+use stator_server_data::telemetry::{RequestIds, SlowLog};
 use stator_storage::engine::noted_damage;
 use stator_storage::partition::{KnownItems, PartitionSpec};
 use tokio::sync::mpsc::UnboundedReceiver;
@@ -25,32 +51,6 @@ use tokio::sync::mpsc::UnboundedReceiver;
 use super::Node;
 use super::loops::{self, RunningLoop};
 use super::open_storage::OpenStorage;
-use crate::admission::{Admission, AdmissionContext};
-use crate::backups::Backups;
-use crate::catalog::state::Catalog;
-use crate::clock::Clock;
-use crate::disk_pace::DiskPace;
-use crate::entry::Entry;
-use crate::errors::{StartError, refused};
-use crate::events::Events;
-use crate::liveness::NodeLiveness;
-use crate::membership::Membership;
-use crate::membership::identity::NodeIdentity;
-use crate::parts::NodeParts;
-use crate::peers::introduction::OwnIdentity;
-use crate::peers::{PeerContext, Peers};
-use crate::recovery::NodeRecovery;
-use crate::regions::Regions;
-use crate::routing::{Router, RoutingState};
-use crate::runtime::TokioExecutor;
-use crate::security::Security;
-use crate::serve::{Service, ServiceContext};
-use crate::snapshots::ReceivedSnapshots;
-use crate::state::NodeState;
-use crate::status::StatusReader;
-use crate::tables::TableOperations;
-use crate::telemetry::{RequestIds, SlowLog};
-use crate::verify::{Verify, VerifyContext};
 
 /// How often the engine is flushed.
 const FLUSH_EVERY: Duration = Duration::from_millis(500);
@@ -231,7 +231,10 @@ pub(super) fn assemble_node(
         clock: clock.clone(),
         catalog: catalog.clone(),
         peers: peers.clone(),
-        links: crate::regions::links::Links::new(security.clone(), status.events.clone()),
+        links: stator_server_control::regions::links::Links::new(
+            security.clone(),
+            status.events.clone(),
+        ),
         service: service.clone(),
     });
     #[cfg(not(feature = "server"))]
@@ -277,11 +280,14 @@ pub(super) fn assemble_node(
     });
     let inner = Arc::new(NodeParts {
         #[cfg(not(feature = "server"))]
-        access: crate::security::NoAccessControl,
+        access: stator_server_data::security::NoAccessControl,
         #[cfg(feature = "server")]
-        verifier: Arc::new(crate::signature::Verifier::new(&config, metrics.clone())),
+        verifier: Arc::new(stator_server_control::signature::Verifier::new(
+            &config,
+            metrics.clone(),
+        )),
         #[cfg(feature = "server")]
-        access: Arc::new(crate::access::AccessControl {
+        access: Arc::new(stator_server_control::access::AccessControl {
             security,
             audit: storage.audit,
             keyring: Default::default(),
@@ -294,7 +300,7 @@ pub(super) fn assemble_node(
             dir: dir.clone(),
         }),
         #[cfg(feature = "server")]
-        limits: Arc::new(crate::limits::Limits {
+        limits: Arc::new(stator_server_control::limits::Limits {
             config: config.clone(),
             clock: clock.clone(),
             metrics: metrics.clone(),
@@ -305,7 +311,10 @@ pub(super) fn assemble_node(
             state: Default::default(),
         }),
         #[cfg(feature = "server")]
-        activity: Arc::new(crate::activity::Activity::new(catalog.clone(), status.clone())),
+        activity: Arc::new(stator_server_control::activity::Activity::new(
+            catalog.clone(),
+            status.clone(),
+        )),
         request_ids: RequestIds::new(incarnation, random()),
         slow_log: SlowLog::new(own.0, config.slow_request),
         admission,
@@ -396,7 +405,7 @@ fn service_context(
         is_in_memory: dir.is_none(),
         catalog: catalog.clone(),
         feeds: feeds.clone(),
-        archives: Arc::new(crate::backups::archives(
+        archives: Arc::new(stator_server_control::backups::archives(
             storage.backup_store.clone(),
             &storage.source_stores,
             config,

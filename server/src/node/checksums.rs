@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
+use stator_server_data::metrics::Metrics;
+use stator_server_data::runtime::run_on_storage;
 use stator_storage::partition::{PartitionChecksum, checksum};
 
 use super::Node;
-use crate::metrics::Metrics;
-use crate::runtime::run_on_storage;
 
 /// The checksum of a replica.
 #[derive(Clone, Debug, PartialEq, Eq)]

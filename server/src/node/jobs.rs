@@ -1,14 +1,14 @@
 //! Registers the jobs of all features.
 
 #[cfg(feature = "server")]
-use crate::bulk::{Attempt, BulkJob, Stop, Work};
-use crate::cleanup::CleanupJob;
-use crate::controller::moves::MoveJob;
-use crate::controller::replicas::ReplicaJob;
-use crate::indexes::IndexJob;
-use crate::jobs::{Runner, Task};
-use crate::parts::NodeParts;
-use crate::restores::RestoreJob;
+use stator_server_control::bulk::{Attempt, BulkJob, Stop, Work};
+use stator_server_control::cleanup::CleanupJob;
+use stator_server_control::controller::moves::MoveJob;
+use stator_server_control::controller::replicas::ReplicaJob;
+use stator_server_control::indexes::IndexJob;
+use stator_server_control::jobs::{Runner, Task};
+use stator_server_control::parts::NodeParts;
+use stator_server_control::restores::RestoreJob;
 
 pub(super) fn tasks(node: &NodeParts) -> Vec<Task> {
     let NodeParts { config, peers, service, status, resources, backups, .. } = node;
@@ -43,7 +43,8 @@ pub(super) fn tasks(node: &NodeParts) -> Vec<Task> {
         let bulk = BulkJob::new(backups.clone(), |attempt| Box::pin(move_items(attempt)));
         tasks.push(jobs.task("the control of exports and imports", bulk));
         if peers.is_some() && node.dir.is_some() {
-            let settings = crate::backups::settings::run::SettingsJob(backups.clone());
+            let settings =
+                stator_server_control::backups::settings::run::SettingsJob(backups.clone());
             tasks.push(jobs.task("the backup of settings", settings));
         }
     }

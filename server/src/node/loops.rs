@@ -12,12 +12,11 @@ use stator_replicas::component::{Component, FatalOnPanic, spawn};
 use stator_replicas::mailbox::{Drained, Inbox, Mailbox, mailbox};
 use stator_replicas::wiring::Loops;
 use stator_replicas::{Fatal, Resources};
+use stator_server_data::clock::Clock;
+use stator_server_data::runtime::run_blocking;
 use stator_storage::disk::Disk;
 use stator_storage::log::{Log, LogOptions, LogWriter, Recovery, SegmentFiller, WriterStep};
 use tokio::time::timeout;
-
-use crate::clock::Clock;
-use crate::runtime::run_blocking;
 
 /// A loop that ends when its mailbox is closed and empty.
 pub(super) enum RunningLoop {

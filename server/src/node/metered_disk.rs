@@ -6,12 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use stator_model::sync::Mutex;
+use stator_server_data::disk_pace::Syncs;
+use stator_server_data::faults::Faults;
+use stator_server_data::metrics::Metrics;
 use stator_storage::disk::{Disk, DiskFile};
 use tokio::time::Instant;
-
-use crate::disk_pace::Syncs;
-use crate::faults::Faults;
-use crate::metrics::Metrics;
 
 /// Wraps the log's disk, and records the bytes and duration of each sync, including the writes
 /// since the previous sync.

@@ -14,7 +14,7 @@
 mod assembly;
 mod checksums;
 #[cfg(feature = "server")]
-mod fuzz;
+pub(crate) mod fuzz;
 mod jobs;
 mod loops;
 mod metered_disk;
@@ -35,15 +35,15 @@ use std::time::Duration;
 use stator_model::api::{AnswerDetails, ConsumedCapacity, RequestOptions, ReturnConsumedCapacity};
 use stator_model::{Answer, Request, Result};
 use stator_replicas::mailbox::Mailbox;
+use stator_server_control::entry::Entry;
+use stator_server_control::parts::NodeParts;
+use stator_server_data::context::Caller;
+pub use stator_server_data::errors::StartError;
 
 pub use self::checksums::ReplicaChecksum;
 use self::loops::RunningLoop;
 pub use self::sockets::Sockets;
 pub use self::storage::{FileStorage, Storage};
-use crate::context::Caller;
-use crate::entry::Entry;
-pub use crate::errors::StartError;
-use crate::parts::NodeParts;
 
 /// How often a starting node checks whether it is ready.
 const READY_POLL_INTERVAL: Duration = Duration::from_millis(2);
@@ -63,19 +63,17 @@ pub struct Node {
     http: Option<std::net::SocketAddr>,
 }
 
-impl NodeParts {
-    /// Resolves when a node without other nodes can serve every request. Its clients wait in the
-    /// socket's queue meanwhile. Other nodes must listen at once, because they start together.
-    async fn started_if_alone(self: Arc<Self>) {
-        let state = &self.state;
-        let is_alone = self.peers.as_ref().is_none_or(|peers| peers.nodes().is_empty());
-        let started = async {
-            while is_alone && !(state.has_joined() || state.has_failed() || state.is_stopping()) {
-                tokio::time::sleep(READY_POLL_INTERVAL).await;
-            }
-        };
-        let _ = tokio::time::timeout(self.config.request_timeout, started).await;
-    }
+/// Resolves when a node without other nodes can serve every request. Its clients wait in the
+/// socket's queue meanwhile. Other nodes must listen at once, because they start together.
+async fn started_if_alone(node: Arc<NodeParts>) {
+    let state = &node.state;
+    let is_alone = node.peers.as_ref().is_none_or(|peers| peers.nodes().is_empty());
+    let started = async {
+        while is_alone && !(state.has_joined() || state.has_failed() || state.is_stopping()) {
+            tokio::time::sleep(READY_POLL_INTERVAL).await;
+        }
+    };
+    let _ = tokio::time::timeout(node.config.request_timeout, started).await;
 }
 
 impl Node {
@@ -161,8 +159,11 @@ impl Node {
     #[cfg(feature = "server")]
     pub fn reload(
         &self,
-        config: std::result::Result<crate::config::NodeConfig, crate::config::ConfigError>,
-    ) -> std::result::Result<(), crate::config::ConfigError> {
+        config: std::result::Result<
+            stator_server_data::config::NodeConfig,
+            stator_server_data::config::ConfigError,
+        >,
+    ) -> std::result::Result<(), stator_server_data::config::ConfigError> {
         let reloaded = config.and_then(|it| self.inner.verifier.replace_keys(it.access_keys));
         reloaded.inspect_err(|_| self.inner.metrics.reload_failed())
     }
@@ -182,7 +183,10 @@ impl Node {
     #[doc(hidden)]
     pub fn limit_log(&self) {
         let NodeParts { config, resources, .. } = &*self.inner;
-        crate::telemetry::space::stderr::watch(&config.data_dir, &resources.disk_space);
+        stator_server_data::telemetry::space::stderr::watch(
+            &config.data_dir,
+            &resources.disk_space,
+        );
     }
 
     /// The path of the old engine, if the engine is being rebuilt from other nodes.

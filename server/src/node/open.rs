@@ -6,6 +6,13 @@ use std::sync::Arc;
 use stator_replicas::disk_space::make_room_to_open;
 use stator_replicas::inventory::Inventory;
 use stator_replicas::snapshots::files::SnapshotFiles;
+use stator_server_data::clock::Clock;
+use stator_server_data::config::NodeConfig;
+use stator_server_data::dir::DataDir;
+use stator_server_data::dir::runs::History;
+use stator_server_data::disk_pace::Syncs;
+use stator_server_data::faults::Faults;
+use stator_server_data::metrics::Metrics;
 use stator_storage::disk::MemoryDisk;
 use stator_storage::engine::{Engine, EngineKind, Opened};
 use stator_storage::log::{Log, LogOptions, Recovery};
@@ -15,13 +22,6 @@ use tokio::time::Instant;
 use super::loops::open_log;
 use super::metered_disk::MeteredDisk;
 use super::storage::Storage;
-use crate::clock::Clock;
-use crate::config::NodeConfig;
-use crate::dir::DataDir;
-use crate::dir::runs::History;
-use crate::disk_pace::Syncs;
-use crate::faults::Faults;
-use crate::metrics::Metrics;
 
 /// The log and the engine of a node.
 pub(crate) struct Stores {

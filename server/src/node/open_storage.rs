@@ -5,27 +5,27 @@ use std::sync::Arc;
 use stator_consensus::GroupId;
 use stator_machine::random;
 use stator_replicas::inventory::Inventory;
+use stator_server_control::backups::sources::SourceStore;
+use stator_server_control::backups::store::BackupStore;
+use stator_server_control::membership::identity::NodeIdentity;
+use stator_server_control::recovery::data_loss::logs::StoredLogs;
+use stator_server_data::clock::Clock;
+use stator_server_data::clock::cluster::ClusterClock;
+use stator_server_data::clock::steady::Steady;
+use stator_server_data::config::NodeConfig;
+use stator_server_data::dir::DataDir;
+use stator_server_data::dir::runs::{History, PeerRuns};
+use stator_server_data::errors::{StartError, refused};
+use stator_server_data::faults::Faults;
+use stator_server_data::metrics::Metrics;
+use stator_server_data::peers::runs::Runs;
+use stator_server_data::runtime::run_blocking;
+use stator_server_data::traces::Tracer;
 use stator_storage::Error;
 use stator_storage::engine::Engine;
 
 use super::open::{OpenContext, Stores, open, refuse_losses};
 use super::storage::Storage;
-use crate::backups::sources::SourceStore;
-use crate::backups::store::BackupStore;
-use crate::clock::Clock;
-use crate::clock::cluster::ClusterClock;
-use crate::clock::steady::Steady;
-use crate::config::NodeConfig;
-use crate::dir::DataDir;
-use crate::dir::runs::{History, PeerRuns};
-use crate::errors::{StartError, refused};
-use crate::faults::Faults;
-use crate::membership::identity::NodeIdentity;
-use crate::metrics::Metrics;
-use crate::peers::runs::Runs;
-use crate::recovery::data_loss::logs::StoredLogs;
-use crate::runtime::run_blocking;
-use crate::traces::Tracer;
 
 /// The open log and engine, with the settings, clock and metrics that they were opened with.
 pub(super) struct OpenStorage {
@@ -42,7 +42,7 @@ pub(super) struct OpenStorage {
     pub(super) source_stores: Vec<SourceStore>,
     pub(super) tracer: Option<Arc<Tracer>>,
     #[cfg(feature = "server")]
-    pub(super) audit: Option<crate::audit::AuditLog>,
+    pub(super) audit: Option<stator_server_data::audit::AuditLog>,
     pub(super) dir: Option<Arc<DataDir>>,
 }
 
@@ -56,7 +56,7 @@ pub(super) async fn open_storage(
 ) -> Result<(OpenStorage, Inventory), StartError> {
     let faults = Faults::of(&config).map_err(refused)?;
     #[cfg(feature = "server")]
-    crate::bulk::AllowedBuckets::check(&config).map_err(refused)?;
+    stator_server_control::bulk::AllowedBuckets::check(&config).map_err(refused)?;
     let catalog = super::assembly::catalog_nodes(identity);
     let is_alone = catalog == [identity.own];
     let backup_store = match storage.backup_objects() {
@@ -71,7 +71,7 @@ pub(super) async fn open_storage(
     let incarnation = dir.as_ref().map_or_else(random, |dir| dir.identity().incarnation);
     let metrics = Arc::new(Metrics::new(1, clock.wall_ms()));
     #[cfg(feature = "server")]
-    let audit = crate::audit::AuditLog::open(&config, &metrics)?;
+    let audit = stator_server_data::audit::AuditLog::open(&config, &metrics)?;
     let tracer = Tracer::open(&config, identity.own.0, &metrics)?;
     let disks = storage.clone();
     let opening = OpenContext {

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use stator_consensus::Event;
+use stator_server_data::runtime::run_blocking;
 
 use super::Node;
 use super::loops::{self, RunningLoop};
-use crate::runtime::run_blocking;
 
 /// How long a node tries to hand over its leaderships before it stops.
 const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(3);
@@ -44,7 +44,7 @@ impl Node {
                 task.abort();
             }
         }
-        crate::recovery::stale::store_runs(&self.inner.recovery).await;
+        stator_server_control::recovery::stale::store_runs(&self.inner.recovery).await;
         let resources = self.inner.resources.clone();
         loops::join(self.close_mailboxes(), resources.clone()).await;
         if tokio::time::timeout(TASK_TIMEOUT, self.inner.state.tasks_ended()).await.is_err() {

@@ -5,9 +5,8 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use stator_machine::net::TcpListener;
-
-use crate::config::NodeConfig;
-use crate::errors::{StartError, refused};
+use stator_server_data::config::NodeConfig;
+use stator_server_data::errors::{StartError, refused};
 
 /// Maximum retries to bind an address that is in use.
 const BIND_ATTEMPTS: usize = 10;

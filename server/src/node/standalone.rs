@@ -5,18 +5,18 @@ use std::path::Path;
 use std::sync::Arc;
 
 use stator_consensus::NodeId;
+use stator_server_control::membership::identity::NodeIdentity;
+use stator_server_control::recovery::rebuild;
+use stator_server_data::config::{ByteSize, EngineKind, LOG_SEGMENT_MIN, NodeConfig};
+use stator_server_data::dir::{COMPRESSION_FORMAT, CatalogMember, DataDir, DirError, Mode};
+use stator_server_data::errors::{StartError, refused};
+use stator_server_data::formats::WITH_CHECKED_BACKUPS;
 use stator_storage::disk::{Disk, RealDisk, SparseDisk};
 use stator_storage::engine::{EngineOptions, Opened};
 
 use super::start::Network;
 use super::storage::{FileStorage, Storage};
 use super::{Node, Sockets};
-use crate::config::{ByteSize, EngineKind, LOG_SEGMENT_MIN, NodeConfig};
-use crate::dir::{COMPRESSION_FORMAT, CatalogMember, DataDir, DirError, Mode};
-use crate::errors::{StartError, refused};
-use crate::formats::WITH_CHECKED_BACKUPS;
-use crate::membership::identity::NodeIdentity;
-use crate::recovery::rebuild;
 
 /// The limit for a log in memory. It is reached only while writes arrive faster than truncations.
 const MEMORY_LOG_BUDGET: ByteSize = ByteSize::mib(256);

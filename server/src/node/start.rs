@@ -9,6 +9,14 @@ use futures::FutureExt as _;
 use futures::future::BoxFuture;
 #[cfg(feature = "server")]
 use stator_machine::net::TcpListener;
+use stator_server_control::membership::identity::{self, NodeIdentity};
+use stator_server_control::membership::join_check;
+use stator_server_control::recovery::{data_loss, rebuild, stale};
+use stator_server_data::config::NodeConfig;
+use stator_server_data::dir::runs::StaleMarker;
+use stator_server_data::dir::{DataDir, Mode};
+use stator_server_data::errors::{StartError, refused};
+use stator_server_data::security::Security;
 
 use super::Node;
 use super::assembly::{assemble_node, start_replication};
@@ -16,14 +24,6 @@ use super::open_storage::open_storage;
 use super::sockets::Sockets;
 use super::storage::{FileStorage, Storage};
 use super::stored_replicas::{add_founders, load_stored_nodes, resume};
-use crate::config::NodeConfig;
-use crate::dir::runs::StaleMarker;
-use crate::dir::{DataDir, Mode};
-use crate::errors::{StartError, refused};
-use crate::membership::identity::{self, NodeIdentity};
-use crate::membership::join_check;
-use crate::recovery::{data_loss, rebuild, stale};
-use crate::security::Security;
 
 /// How a node is connected.
 pub(super) struct Network {
@@ -146,20 +146,23 @@ impl Node {
         log_protection(&self.inner, listening);
         // Only a server for tests listens without being able to have peers.
         let answers_as_dynamodb_local = self.inner.peers.is_none();
-        let options = crate::listener::HttpOptions { answers_as_dynamodb_local };
-        let listener = crate::listener::serve(
+        let options = stator_server_protocols::listener::HttpOptions { answers_as_dynamodb_local };
+        let listener = stator_server_protocols::listener::serve(
             self.inner.clone(),
             self.entry.clone(),
             sockets.listener,
             http,
             options,
         );
-        let started = self.inner.clone().started_if_alone();
+        let started = super::started_if_alone(self.inner.clone());
         self.while_serving("the server for clients and nodes", started.then(|()| listener));
         if let Some(admin) = sockets.admin {
             self.admin = Some(admin.local_addr().map_err(refused)?);
-            let listener =
-                crate::listener::serve_admin(self.inner.clone(), self.entry.clone(), admin);
+            let listener = stator_server_protocols::listener::serve_admin(
+                self.inner.clone(),
+                self.entry.clone(),
+                admin,
+            );
             self.while_serving("the server for operators", listener);
         }
         Ok(())
@@ -168,7 +171,7 @@ impl Node {
 
 /// Logs who can use the API of DynamoDB, and what access keys do not protect.
 #[cfg(feature = "server")]
-fn log_protection(node: &crate::parts::NodeParts, listening: SocketAddr) {
+fn log_protection(node: &stator_server_control::parts::NodeParts, listening: SocketAddr) {
     let config = &node.config;
     config.access_keys.warn_of_unusual_values();
     if node.access.is_required() {

@@ -3,9 +3,8 @@
 use stator_catalog::records::CATALOG_GROUP;
 use stator_consensus::NodeId;
 use stator_replicas::inventory::Inventory;
-
-use crate::membership::identity::NodeIdentity;
-use crate::parts::NodeParts;
+use stator_server_control::membership::identity::NodeIdentity;
+use stator_server_control::parts::NodeParts;
 
 /// Starts the replicas, continues interrupted deletions, loads the other nodes, and creates the
 /// catalog if this node is a founder.

@@ -8,35 +8,23 @@ use stator_replicas::snapshots::outgoing::{self, Order};
 use stator_replicas::transactions::Transactions;
 use stator_replicas::upkeep::Upkeep;
 use stator_replicas::upkeep::changes::ChangeRetention;
+use stator_server_control::feeds::FeedRoutes;
+use stator_server_control::jobs::Task;
+use stator_server_control::membership::clocks::ClockWatch;
+use stator_server_control::parts::NodeParts;
+use stator_server_control::recovery::damage::DamageWatch;
+use stator_server_control::recovery::rebuild;
+use stator_server_control::upkeep::catch_up;
+use stator_server_control::upkeep::compression;
+use stator_server_control::upkeep::disk_pace::DiskWatch;
+use stator_server_control::upkeep::events::EventWatch;
+use stator_server_control::upkeep::reclaim::Reclaimer;
+use stator_server_data::runtime::fatal_on_panic;
+use stator_server_data::snapshots::send::SnapshotSender;
 use stator_storage::engine::CompressionState;
 use tokio::sync::mpsc::UnboundedReceiver;
 
 use super::Node;
-use crate::feeds::FeedRoutes;
-use crate::jobs::Task;
-use crate::membership::clocks::ClockWatch;
-use crate::parts::NodeParts;
-use crate::recovery::damage::DamageWatch;
-use crate::recovery::rebuild;
-use crate::runtime::fatal_on_panic;
-use crate::snapshots::send::SnapshotSender;
-use crate::upkeep::balance::Balancer;
-use crate::upkeep::catch_up;
-use crate::upkeep::compression;
-use crate::upkeep::disk_pace::DiskWatch;
-use crate::upkeep::events::EventWatch;
-use crate::upkeep::reclaim::Reclaimer;
-
-impl NodeParts {
-    /// Creates the task that balances the leaders.
-    pub(crate) fn balancer(&self) -> Balancer {
-        Balancer {
-            disk_pace: self.status.disk_pace.clone(),
-            status: self.status.clone(),
-            resources: self.resources.clone(),
-        }
-    }
-}
 
 impl Node {
     /// Starts the background tasks.

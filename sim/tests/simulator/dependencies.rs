@@ -49,7 +49,7 @@ const RESTRICTED: [(&[&str], &[&str]); 6] = [
 ];
 
 /// Returns a crate's dependencies, without dev and build dependencies.
-fn dependencies(folder: &str) -> BTreeSet<String> {
+fn read_dependencies(folder: &str) -> BTreeSet<String> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     let path = if folder == "root" { root } else { root.join(folder) }.join("Cargo.toml");
     let manifest = std::fs::read_to_string(&path).expect("a manifest");
@@ -74,6 +74,18 @@ fn dependencies(folder: &str) -> BTreeSet<String> {
         }
     }
     assert!(!names.is_empty(), "{}", path.display());
+    names
+}
+
+/// Like [`read_dependencies`], but the internal crates of `server` count as a part of it.
+fn dependencies(folder: &str) -> BTreeSet<String> {
+    let mut names = read_dependencies(folder);
+    if folder == "server" {
+        for part in ["protocols", "control", "data"] {
+            names.remove(&format!("stator-server-{part}"));
+            names.extend(read_dependencies(&format!("server/{part}")));
+        }
+    }
     names
 }
 

@@ -18,11 +18,11 @@ const INTERNAL: [&str; 6] = [
 
 /// Other limits: what each bounds, the directory that defines it, and its constant.
 const OTHERS: [(&str, &str, &str); 10] = [
-    ("Nodes in a cluster", "server/src/membership", "NODES_MAX"),
+    ("Nodes in a cluster", "server/control/src/membership", "NODES_MAX"),
     ("Nodes of `stator cluster`", "src/cli/cluster", "NODES_MAX"),
-    ("Addresses in `--initial-nodes` or `--join`", "server/src/config", "NODES_MAX"),
-    ("Origins in `--cors`", "server/src/config", "ORIGINS_MAX"),
-    ("Size of a file of settings or access keys", "server/src/config", "FILE_BYTES_MAX"),
+    ("Addresses in `--initial-nodes` or `--join`", "server/data/src/config", "NODES_MAX"),
+    ("Origins in `--cors`", "server/data/src/config", "ORIGINS_MAX"),
+    ("Size of a file of settings or access keys", "server/data/src/config", "FILE_BYTES_MAX"),
     ("Tags of a table", "model/src/api", "TAGS_MAX"),
     ("Size of a request over HTTP", "model/src", "BATCH_BYTES_MAX"),
     ("Size of an item in Stator's encoding", "model/src", "LOGGED_WRITE_BYTES_MAX"),

@@ -1,7 +1,8 @@
 use std::time::Duration;
 
+use stator_server_data::config::ByteSize;
+
 use super::*;
-use crate::config::ByteSize;
 
 const PATIENCE: Duration = Duration::from_secs(30);
 

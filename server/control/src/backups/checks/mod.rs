@@ -1,0 +1,247 @@
+//! Finds damage in the backup store, and records it in the catalog.
+//!
+//! ```text
+//!  a scan reads all objects ──────────────┐                      ┌─▶ backups are marked as damaged
+//!                                         ├─▶ record ─▶ survey ──┼─▶ lost moments are recorded
+//!  a verify, restore, export or backup ───┘                      └─▶ partitions are copied again
+//! ```
+//!
+//! A *survey* lists an archive, and reads only its documents and its suspect objects. It recomputes
+//! the damage each time, so putting an object back clears it. `run` has the jobs of both.
+
+mod objects;
+pub(super) mod run;
+mod survey;
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::time::Duration;
+
+use futures::future::join_all;
+use stator_backup::names::{self, Name};
+use stator_backup::{Error as StoreError, History, Object, Store as _};
+use stator_machine::random;
+use stator_model::Result;
+use stator_server_data::config::NodeConfig;
+use stator_server_data::context::CallContext;
+use stator_server_data::errors::unavailable;
+use stator_server_data::snapshots::pace::Pace;
+
+pub(crate) use self::objects::{Depth, ObjectCheck};
+use super::Backups;
+use super::record::{ArchiveRecord, BackupRecord, BackupState, Record, Stored};
+use crate::status::damage::{DAMAGE_KIND, DamageRecord, URGENT};
+
+const CALL_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a request waits for a check.
+const REQUEST_WAIT: Duration = Duration::from_secs(2);
+
+/// What the checks of a node share.
+pub(crate) struct Checks {
+    /// The rate of the reads that somebody waits for.
+    pub(crate) pace: Arc<Pace>,
+    /// Whether this process has found the description of an archive, so that it has the right store.
+    pub(crate) knows_store: AtomicBool,
+}
+
+impl Checks {
+    pub(crate) fn new(config: &NodeConfig) -> Self {
+        Self { pace: Arc::new(Pace::new(config.backup_rate.bytes())), knows_store: false.into() }
+    }
+}
+
+impl Record for DamageRecord {
+    const KIND: &'static str = DAMAGE_KIND;
+
+    fn key(&self) -> String {
+        self.archive.clone()
+    }
+}
+
+/// Begins a list at a random place, so that restarts keep no part of it from being read.
+pub(crate) fn rotated<T>(mut list: Vec<T>) -> Vec<T> {
+    let first = random() as usize % list.len().max(1);
+    list.rotate_left(first);
+    list
+}
+
+impl Backups {
+    pub(crate) fn check_context(&self) -> CallContext {
+        self.service.background_context(CALL_TIMEOUT)
+    }
+
+    /// Whether the cluster's format has the records of checks. An embedded database raises its
+    /// format only now.
+    pub(crate) async fn records_checks(&self) -> bool {
+        self.knows_sources()
+            || self.status.peers.is_none()
+                && self.await_sources(&self.check_context()).await.is_ok()
+    }
+
+    /// Whether an error is an outage in an older format, where no survey could end its warning.
+    fn is_unrecorded(&self, error: &StoreError) -> bool {
+        error.is_temporary() && !self.knows_sources()
+    }
+
+    pub(crate) async fn damage_of(&self, archive: &str, cx: &CallContext) -> Result<DamageRecord> {
+        Ok(self.read(archive, cx).await?.map(|Stored(record, _)| record).unwrap_or_default())
+    }
+
+    /// Changes the record of an archive of this cluster, and requests a survey.
+    pub(crate) async fn request_survey(
+        &self,
+        archive: &str,
+        change: impl Fn(&mut DamageRecord),
+        cx: &CallContext,
+    ) -> Result<()> {
+        let Some(Stored(known, _)) = self.read::<ArchiveRecord>(archive, cx).await? else {
+            return Ok(());
+        };
+        loop {
+            let new = || Stored(DamageRecord::new(archive, &known.table.name), 0);
+            let mut record = self.read(archive, cx).await?.unwrap_or_else(new);
+            change(&mut record.0);
+            record.0.needs_survey = true;
+            if self.store_damage(&record, cx).await? {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Returns false if the record has changed. During an upgrade, only a warning is stored.
+    async fn store_damage(&self, record: &Stored<DamageRecord>, cx: &CallContext) -> Result<bool> {
+        if record.0.is_empty() {
+            return self.remove(record, cx).await;
+        }
+        if self.records_checks().await {
+            return self.write(record, cx).await;
+        }
+        // Each report starts another step of the controller, which may report again.
+        let id = format!("{URGENT}{}", record.0.archive);
+        if self.service.records(cx).failure(&id).await?.is_none()
+            && let Some(risk) = record.0.risks(0).into_iter().next()
+        {
+            self.report(&id, risk.text, cx).await?;
+        }
+        Ok(true)
+    }
+
+    /// Records that a read of an archive has failed.
+    pub(crate) async fn report_read_error(
+        &self,
+        archive: &str,
+        error: &StoreError,
+        cx: &CallContext,
+    ) -> Result<()> {
+        if self.is_unrecorded(error) {
+            return Ok(());
+        }
+        let add = |record: &mut DamageRecord| {
+            record.read_error = Some(error.to_string());
+            if let StoreError::Damaged(name, _) = error {
+                record.add_suspect(name);
+            }
+        };
+        self.request_survey(archive, add, cx).await
+    }
+
+    /// Has all objects of an archive read at once, because a job has failed on one of them.
+    pub(crate) async fn request_scan(
+        &self,
+        archive: &str,
+        why: &str,
+        cx: &CallContext,
+    ) -> Result<()> {
+        let add =
+            |it: &mut DamageRecord| (it.read_error, it.needs_scan) = (Some(why.to_owned()), true);
+        self.request_survey(archive, add, cx).await
+    }
+
+    /// Records that a backup cannot be read to its end.
+    pub(super) async fn report_damaged_backup(
+        &self,
+        arn: &str,
+        error: &StoreError,
+        cx: &CallContext,
+    ) -> Result<()> {
+        let Stored(backup, revision) = self.backup(arn, cx).await?;
+        let damaged = BackupRecord { state: BackupState::Damaged(error.to_string()), ..backup };
+        if self.records_checks().await {
+            self.write(&Stored(damaged.clone(), revision), cx).await?;
+        }
+        self.report_read_error(&damaged.archive, error, cx).await
+    }
+
+    /// Waits briefly for the new copy after a failed read, so that a new backup can use it.
+    pub(super) async fn await_checks(&self, archive: &str, cx: &CallContext) {
+        let is_checked = || async {
+            let record = self.damage_of(archive, cx).await.ok()?;
+            (!record.needs_survey && !record.needs_scan).then_some(())
+        };
+        self.service
+            .poll_catalog(REQUEST_WAIT.min(self.service.hold_limit(cx) / 2), is_checked)
+            .await;
+    }
+
+    /// Marks the backups whose manifests are gone, so that an answer need not wait for a survey.
+    pub(crate) async fn check_manifests(&self, backups: &mut [BackupRecord], cx: &CallContext) {
+        let check = async {
+            let (store, cluster) = (self.store().ok()?, &self.cluster_folder(cx).await.ok()?);
+            let available = backups.iter_mut().filter(|it| it.state == BackupState::Available);
+            let missing = join_all(available.map(|backup| async move {
+                let manifest = names::backup(cluster, &backup.table.name, &backup.id);
+                let error =
+                    store.get(&manifest, 0..1).await.err().filter(|it| !it.is_temporary())?;
+                backup.state = BackupState::Damaged(error.to_string());
+                Some((backup.archive.clone(), error))
+            }));
+            let missing =
+                std::collections::BTreeMap::from_iter(missing.await.into_iter().flatten());
+            for (archive, error) in missing {
+                self.report_read_error(&archive, &error, cx).await.ok()?;
+            }
+            Some(())
+        };
+        let _ =
+            tokio::time::timeout(REQUEST_WAIT.min(self.service.hold_limit(cx)), Box::pin(check))
+                .await;
+    }
+
+    /// Reads all runs of an archive, and requests a survey for each one that it cannot read. A run
+    /// that vanishes meanwhile may be garbage, which only a survey can tell.
+    pub async fn scan(&self, archive: &str, pace: &Pace) -> Result<()> {
+        let (store, failed) = (self.store()?, |error| self.store_failed(error));
+        for folder in rotated(store.folders(archive).await.map_err(failed)?) {
+            let mut runs = History::read(store, &folder).await.map_err(failed)?.objects().to_vec();
+            runs.retain(|(name, _)| matches!(name, Name::Items { .. } | Name::Changes { .. }));
+            for (name, bytes) in rotated(runs) {
+                if !self.service.leads_catalog() {
+                    return Err(unavailable("another node leads the catalog"));
+                }
+                let run = Object { name: name.to_string(), bytes };
+                let read = objects::read_run(store, pace, &folder, &run, None).await;
+                self.metrics.backups.scanned.inc_by(bytes);
+                let Some(error) = read.err().filter(|it| !matches!(it, StoreError::Missing(_)))
+                else {
+                    continue;
+                };
+                let (name, cx) = (name.below(&folder), self.check_context());
+                if !self.is_unrecorded(&error)
+                    && !self.damage_of(archive, &cx).await?.suspects.contains(&name)
+                {
+                    // During an upgrade, no survey learns of the suspect.
+                    let why = (!self.records_checks().await).then(|| error.to_string());
+                    let add = |record: &mut DamageRecord| {
+                        record.add_suspect(&name);
+                        record.read_error = record.read_error.take().or_else(|| why.clone());
+                    };
+                    self.request_survey(archive, add, &cx).await?;
+                }
+                if error.is_temporary() {
+                    return Err(failed(error));
+                }
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,188 @@
+//! Runs the checks of the backup store, and records the jumps of the clocks.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use stator_model::Result;
+use stator_server_data::snapshots::pace::Pace;
+use tokio::time::Instant;
+
+use crate::backups::Backups;
+use crate::backups::checks::rotated;
+use crate::backups::record::{ArchiveRecord, BackupRecord, Stored};
+use crate::jobs::{self, Concurrency, Job};
+use crate::status::damage::DamageRecord;
+
+/// The pause after a round is this many times as long as the round, within the limits below.
+const PAUSE_FACTOR: u32 = 10;
+/// The shortest pause, unless uploads are more frequent.
+const PAUSE_MIN: Duration = Duration::from_secs(60);
+const SURVEY_PAUSE_MAX: Duration = Duration::from_secs(3600);
+const SCAN_PAUSE_MAX: Duration = Duration::from_secs(24 * 3600);
+/// The shortest pause before a requested check is repeated.
+const RETRY_PAUSE: Duration = Duration::from_secs(2);
+
+/// Surveys or scans all archives, again and again.
+pub(crate) struct RoundJob {
+    backups: Arc<Backups>,
+    /// The rate of scans. Without one, the task surveys.
+    scan_pace: Option<Pace>,
+}
+
+impl RoundJob {
+    pub(crate) fn surveys(backups: Arc<Backups>) -> Self {
+        Self { backups, scan_pace: None }
+    }
+
+    pub(crate) fn scans(backups: Arc<Backups>, bytes_per_second: u64) -> Self {
+        Self { scan_pace: Some(Pace::new(bytes_per_second)), ..Self::surveys(backups) }
+    }
+
+    async fn survey_all(&self, archives: Vec<String>) -> Result<()> {
+        let (backups, mut listed) = (&self.backups, BTreeMap::<_, Vec<_>>::new());
+        for backup in backups.all::<BackupRecord>(&backups.check_context()).await? {
+            listed.entry(backup.0.archive.clone()).or_default().push(backup);
+        }
+        let mut is_reported = false;
+        for archive in archives {
+            if !backups.service.leads_catalog() {
+                break;
+            }
+            match backups.survey(&archive, Some(listed.remove(&archive).unwrap_or_default())).await
+            {
+                // One record is enough for an outage of the store.
+                Ok(Some(error)) if !std::mem::replace(&mut is_reported, true) => {
+                    backups.report_read_error(&archive, &error, &backups.check_context()).await?;
+                }
+                Ok(_) => {}
+                Err(error) => tracing::debug!(archive, %error, "cannot complete a survey"),
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Job for RoundJob {
+    type Record = ();
+    /// When the next round is due.
+    type Memory = Option<Instant>;
+    const INTERVAL: Duration = Duration::from_secs(1);
+
+    async fn list(&self) -> Result<Vec<(String, ())>> {
+        Ok(jobs::whole_cluster())
+    }
+
+    async fn step(&self, (): (), due: &mut Option<Instant>) -> Result<bool> {
+        let due = due.get_or_insert_with(|| Instant::now() + Self::INTERVAL);
+        let (backups, begun) = (&self.backups, Instant::now());
+        if begun < *due {
+            return Ok(false);
+        }
+        let archives = backups.all::<ArchiveRecord>(&backups.check_context()).await?;
+        let archives: Vec<_> = archives.into_iter().map(|it| it.0.folder).collect();
+        if archives.is_empty() {
+            return Ok(true);
+        }
+        let pause_max = if let Some(pace) = &self.scan_pace {
+            for archive in rotated(archives) {
+                if let Err(error) = backups.scan(&archive, pace).await {
+                    tracing::debug!(archive, %error, "cannot complete a scan");
+                }
+            }
+            SCAN_PAUSE_MAX
+        } else {
+            self.survey_all(archives).await?;
+            SURVEY_PAUSE_MAX
+        };
+        let pause_min = PAUSE_MIN.min(backups.status.archives.options.interval);
+        *due = Instant::now() + (begun.elapsed() * PAUSE_FACTOR).clamp(pause_min, pause_max);
+        Ok(false)
+    }
+}
+
+/// Runs the checks that the records of damage request, and counts the damaged archives.
+pub(crate) struct DamageJob(pub(crate) Arc<Backups>);
+
+impl DamageJob {
+    async fn check(&self, record: &DamageRecord) -> Result<()> {
+        let (backups, archive) = (&self.0, &record.archive);
+        if let Some(error) = backups.survey(archive, None).await? {
+            if record.read_error.is_none() {
+                backups.report_read_error(archive, &error, &backups.check_context()).await?;
+            }
+        } else if record.needs_scan {
+            backups.scan(archive, &backups.checks.pace).await?;
+            backups
+                .request_survey(archive, |it| it.needs_scan = false, &backups.check_context())
+                .await?;
+            backups.survey(archive, None).await?;
+        }
+        Ok(())
+    }
+}
+
+impl Job for DamageJob {
+    type Record = Stored<DamageRecord>;
+    /// The revision that was last checked, and when to check that one again.
+    type Memory = Option<(u64, Instant)>;
+    const INTERVAL: Duration = Duration::from_millis(200);
+    const RECHECK_INTERVAL: Duration = Duration::from_secs(60);
+    const CONCURRENCY: Concurrency = Concurrency::AtMost(1);
+
+    async fn list(&self) -> Result<Vec<(String, Self::Record)>> {
+        let backups = &self.0;
+        let mut records = backups.all::<DamageRecord>(&backups.check_context()).await?;
+        let now_ms = backups.clock.wall_ms();
+        let damaged =
+            records.iter().filter(|it| it.0.risks(now_ms).iter().any(|it| it.is_urgent)).count();
+        backups.metrics.backups.damaged.set(damaged as u64);
+        records.retain(|Stored(it, _)| it.needs_survey || it.needs_scan);
+        Ok(records.into_iter().map(|it| (it.0.archive.clone(), it)).collect())
+    }
+
+    async fn step(&self, record: Self::Record, checked: &mut Self::Memory) -> Result<bool> {
+        let (Stored(record, revision), begun) = (record, Instant::now());
+        if checked.is_none_or(|(known, due)| known != revision || due <= begun) {
+            let result = self.check(&record).await;
+            *checked = Some((revision, Instant::now() + RETRY_PAUSE.max(begun.elapsed())));
+            result?;
+        }
+        Ok(false)
+    }
+
+    fn resign(&self) {
+        self.0.metrics.backups.damaged.set(0);
+    }
+}
+
+/// Keeps the record of the clocks' jumps.
+pub(crate) struct JumpJob(pub(crate) Arc<Backups>);
+
+#[derive(Default)]
+pub(crate) struct JumpMemory {
+    /// The revision that the store has.
+    copied: u64,
+    /// When the record was up to date, without a pending jump.
+    settled: Option<Instant>,
+}
+
+impl Job for JumpJob {
+    type Record = ();
+    type Memory = JumpMemory;
+    const INTERVAL: Duration = Duration::from_secs(1);
+
+    async fn list(&self) -> Result<Vec<(String, ())>> {
+        Ok(jobs::whole_cluster())
+    }
+
+    async fn step(&self, (): (), JumpMemory { copied, settled }: &mut JumpMemory) -> Result<bool> {
+        let (backups, is_pending) = (&self.0, self.0.time.jump().is_some());
+        if is_pending || settled.is_none_or(|at| at.elapsed() >= SURVEY_PAUSE_MAX) {
+            // An error is not reported, because a node may have no store for the copy.
+            let recorded = backups.record_jumps(copied, &backups.check_context()).await;
+            *settled = (recorded == Ok(true) && !is_pending).then(Instant::now);
+        }
+        Ok(false)
+    }
+}

@@ -1,0 +1,304 @@
+//! Finds out which backups and moments of an archive are lost, and repairs what it can.
+//!
+//! # Invariants
+//! - Records and progress are read before the store is listed, so the listing has all that they name.
+//! - A finding counts only if a second look has it too. A listing is not atomic, and the cleanup
+//!   runs beside it.
+//! - A damaged backup is available again only after it was read to its end.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+
+use stator_backup::{Error as StoreError, Manifest, Store, document, names};
+use stator_catalog::records::TableRecord;
+use stator_model::Result;
+use stator_server_data::catalog::table::Table;
+
+use super::objects::{Depth, ObjectCheck, damage};
+use crate::backups::Backups;
+use crate::backups::record::{ArchiveRecord, BackupRecord, BackupState, Stored};
+use crate::status::backups::{Progress, period_start_ms};
+use crate::status::damage::{DamageRecord, DamagedBackups, LostMoments};
+
+/// What the cluster promises of an archive.
+struct Promises {
+    archive: ArchiveRecord,
+    /// The table, while it uploads.
+    live: Option<(Arc<Table>, Progress)>,
+    backups: Vec<Stored<BackupRecord>>,
+    now_ms: u64,
+}
+
+/// The moments that a partition should have.
+struct Span {
+    folder: String,
+    /// `None` for the first one that the store has.
+    first_ms: Option<u64>,
+    last_ms: u64,
+    gap: Option<(u64, u64)>,
+    /// The partition's index, if its next moments build on the last one.
+    continued_by: Option<usize>,
+}
+
+#[derive(Default)]
+struct Findings {
+    record: DamageRecord,
+    /// The backups whose state changes.
+    backups: Vec<Stored<BackupRecord>>,
+    /// The partitions that need a new copy, each with the moment after its last one.
+    copies: Vec<(usize, u64)>,
+    lacks_description: bool,
+    has_objects: bool,
+}
+
+impl Promises {
+    /// The start of the period of recovery.
+    fn window_ms(&self) -> Option<u64> {
+        let live =
+            self.live.as_ref().and_then(|(it, _)| it.record.settings.archive.as_ref()?.recovery);
+        let live = live.map(|it| period_start_ms(it.days, self.now_ms).max(it.since_ms));
+        live.or_else(|| Some(self.archive.window_after_deletion(self.now_ms)?.earliest_ms))
+    }
+
+    fn spans(&self, mut stored: Vec<String>) -> Vec<Span> {
+        let Some((table, progress)) = &self.live else {
+            let Some(last_ms) = self.window_ms().and(self.archive.ended_ms) else {
+                return Vec::new();
+            };
+            if stored.len() < self.archive.table.partitions as usize {
+                stored.push(format!("{}/FIRST-LAST", self.archive.folder));
+            }
+            let span =
+                |folder| Span { folder, first_ms: None, last_ms, gap: None, continued_by: None };
+            return stored.into_iter().map(span).collect();
+        };
+        let partitions = table.partitions().iter().zip(progress.archives()).enumerate();
+        let spans = partitions.filter_map(|(index, (partition, status))| {
+            let it = status?;
+            Some(Span {
+                folder: names::partition(&it.folder, partition.first_hash, partition.last_hash),
+                first_ms: Some(it.first_ms),
+                last_ms: it.latest_ms,
+                gap: it.gap_from_ms.zip(it.gap_to_ms),
+                continued_by: (it.gap_to_ms <= Some(it.latest_ms)).then_some(index),
+            })
+        });
+        spans.collect()
+    }
+}
+
+impl Findings {
+    fn needs_repair(&self) -> bool {
+        self.lacks_description || !self.backups.is_empty() || !self.copies.is_empty()
+    }
+
+    async fn add_backups(
+        &mut self,
+        promises: &Promises,
+        store: &dyn Store,
+        check: &mut ObjectCheck<'_>,
+    ) -> Result<(), StoreError> {
+        let cluster = promises.archive.folder.split("/archives/").next().unwrap_or_default();
+        for Stored(backup, revision) in &promises.backups {
+            let name = names::backup(cluster, &backup.table.name, &backup.id);
+            let error = match document::get::<Manifest>(store, &name).await {
+                Ok(manifest) => match check.manifest(&manifest, Depth::Listing).await?.pop() {
+                    None if backup.state != BackupState::Available => {
+                        check.manifest(&manifest, Depth::Contents).await?.pop()
+                    }
+                    error => error,
+                },
+                unread => damage(unread)?,
+            };
+            let why = error.map(|error| error.to_string());
+            if let Some(why) = why.clone() {
+                let count = self.record.backups.as_ref().map_or(0, |it| it.count) + 1;
+                self.record.backups =
+                    Some(DamagedBackups { count, name: backup.name.clone(), why });
+            }
+            let state = why.map_or(BackupState::Available, BackupState::Damaged);
+            if state != backup.state {
+                self.backups.push(Stored(BackupRecord { state, ..backup.clone() }, *revision));
+            }
+        }
+        Ok(())
+    }
+
+    async fn add_moments(
+        &mut self,
+        promises: &Promises,
+        span: Span,
+        check: &mut ObjectCheck<'_>,
+    ) -> Result<(), StoreError> {
+        let (listing, window_ms) = (check.listing(&span.folder).await?, promises.window_ms());
+        let first_ms = span.first_ms.or(listing.history.first_ms()).unwrap_or(0);
+        // Without recovery, only further backups need the archive.
+        let first_ms = first_ms.max(window_ms.unwrap_or(span.last_ms));
+        for period @ (_, last_ms) in listing.history.periods(first_ms, span.last_ms, span.gap) {
+            let Some((first_ms, error)) = check.first_lost(&listing.history, period).await? else {
+                continue;
+            };
+            let index = span.continued_by.filter(|_| last_ms == span.last_ms);
+            self.copies.extend(index.map(|index| (index, last_ms + 1)));
+            if window_ms.is_some() {
+                let (why, found_ms) = (error.to_string(), promises.now_ms);
+                let all = self.record.moments.get_or_insert(LostMoments {
+                    first_ms,
+                    last_ms,
+                    why,
+                    found_ms,
+                });
+                (all.first_ms, all.last_ms) =
+                    (all.first_ms.min(first_ms), all.last_ms.max(last_ms));
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Backups {
+    /// Surveys an archive. `listed` are its backups, which may be outdated. Returns the error of a
+    /// store that cannot be read.
+    pub(crate) async fn survey(
+        &self,
+        archive: &str,
+        mut listed: Option<Vec<Stored<BackupRecord>>>,
+    ) -> Result<Option<StoreError>> {
+        let mut is_second_look = false;
+        loop {
+            let stored = self.read::<DamageRecord>(archive, &self.check_context()).await?;
+            let Some(promises) = self.promises(archive, listed.take()).await? else {
+                let Some(stored) = stored else { return Ok(None) };
+                return self.remove(&stored, &self.check_context()).await.map(|_| None);
+            };
+            let new = || Stored(DamageRecord::new(archive, &promises.archive.table.name), 0);
+            let Stored(known, revision) = stored.unwrap_or_else(new);
+            let found = match self.look(&promises, &known).await {
+                Ok(found) if found.record == known && !found.needs_repair() => return Ok(None),
+                Ok(found) => found,
+                Err(error) => return Ok(Some(error)),
+            };
+            if !std::mem::replace(&mut is_second_look, true) {
+                continue;
+            }
+            let record = Stored(found.record.clone(), revision);
+            if record.0 != known && !self.store_damage(&record, &self.check_context()).await? {
+                return Ok(None);
+            }
+            let old = known.risks(promises.now_ms);
+            for risk in record.0.risks(promises.now_ms).iter().filter(|it| !old.contains(it)) {
+                tracing::warn!("{}", risk.text);
+            }
+            return self.repair(&promises, found).await.map(|()| None);
+        }
+    }
+
+    async fn promises(
+        &self,
+        folder: &str,
+        listed: Option<Vec<Stored<BackupRecord>>>,
+    ) -> Result<Option<Promises>> {
+        let (cx, now_ms) = (self.check_context(), self.clock.wall_ms());
+        let Some(Stored(archive, _)) = self.read::<ArchiveRecord>(folder, &cx).await? else {
+            return Ok(None);
+        };
+        let mut backups = match listed {
+            Some(listed) => listed,
+            None => {
+                self.find((None, usize::MAX), |it: &BackupRecord| it.archive == folder, &cx).await?
+            }
+        };
+        backups.retain(|Stored(it, _)| {
+            matches!(it.state, BackupState::Available | BackupState::Damaged(_))
+                && it.expires_ms.is_none_or(|expires_ms| now_ms < expires_ms)
+        });
+        let uploads =
+            |it: &TableRecord| it.settings.archive.as_ref().is_some_and(|it| it.folder == folder);
+        let mut live = None;
+        if let Some(record) =
+            self.service.table_record(&archive.table.name, &cx).await?.filter(uploads)
+        {
+            let progress = self.status.progress_of(&record).await;
+            live = Some((Arc::new(Table { record }), progress));
+        }
+        Ok(Some(Promises { archive, live, backups, now_ms }))
+    }
+
+    /// Compares the promises with the store, and changes nothing.
+    async fn look(
+        &self,
+        promises: &Promises,
+        known: &DamageRecord,
+    ) -> Result<Findings, StoreError> {
+        let store = self.store().map_err(|it| StoreError::Unavailable(it.message().to_owned()))?;
+        let mut check = ObjectCheck::new(store, &self.checks.pace, &known.suspects);
+        let record = DamageRecord { backups: None, moments: None, ..known.clone() };
+        let (mut found, folder) = (Findings { record, ..Findings::default() }, &known.archive);
+        found.add_backups(promises, store, &mut check).await?;
+        if promises.live.is_some() || promises.window_ms().is_some() {
+            let folders = store.folders(folder).await?;
+            found.has_objects = !folders.is_empty();
+            let read = document::get::<ArchiveRecord>(store, &names::description(folder)).await;
+            self.checks.knows_store.fetch_or(read.is_ok(), Relaxed);
+            found.lacks_description =
+                damage(read)?.is_some() && (found.has_objects || promises.live.is_some());
+            for span in promises.spans(folders) {
+                found.add_moments(promises, span, &mut check).await?;
+            }
+        }
+        found.record.needs_survey = found.needs_repair();
+        let (record, suspects) = (&mut found.record, check.suspects());
+        record.read_error.take_if(|_| !known.needs_scan);
+        record.suspects.retain(|name| suspects.contains(&name));
+        suspects.into_iter().for_each(|name| record.add_suspect(name));
+        // A loss is no news if the period of recovery has only moved on, or a partition is silent.
+        let is_known = |old: &&LostMoments| match &record.moments {
+            Some(new) => old.first_ms <= new.first_ms && new.last_ms <= old.last_ms,
+            None => promises.live.iter().any(|(_, it)| it.archives().any(|it| it.is_none())),
+        };
+        if let Some(old) = known.moments.as_ref().filter(is_known) {
+            record.moments = Some(old.clone());
+        }
+        Ok(found)
+    }
+
+    async fn repair(&self, promises: &Promises, found: Findings) -> Result<()> {
+        if !self.records_checks().await {
+            return Ok(());
+        }
+        for backup in &found.backups {
+            self.write(backup, &self.check_context()).await?;
+        }
+        if found.lacks_description {
+            if !found.has_objects && !self.is_store_emptied(promises).await? {
+                return Ok(());
+            }
+            let name = names::description(&promises.archive.folder);
+            let written = document::put(self.store()?, &name, &promises.archive).await;
+            written.map_err(|error| self.store_failed(error))?;
+        }
+        let Some((table, _)) = &promises.live else { return Ok(()) };
+        for (index, moment_ms) in found.copies {
+            self.service.copy_again(table, vec![index], moment_ms, &self.check_context()).await?;
+        }
+        Ok(())
+    }
+
+    /// Whether the store has lost a whole archive. Otherwise this node may have another store than
+    /// the others, where it must not begin a second copy (R61).
+    async fn is_store_emptied(&self, promises: &Promises) -> Result<bool> {
+        let Some((table, progress)) = &promises.live else { return Ok(false) };
+        let is_alone = self.status.peers.as_ref().is_none_or(|peers| peers.nodes().is_empty());
+        if progress
+            .partitions
+            .iter()
+            .all(|it| it.as_ref().is_some_and(|it| it.store_problem.is_some()))
+        {
+            // The controller uploads the settings again, so even an emptied store can be compared.
+            let knows_store = is_alone || self.checks.knows_store.load(Relaxed);
+            return Ok(knows_store || self.status.is_store_shared().await);
+        }
+        // Each leader looks for the description before it uploads.
+        self.service.fix_moment(table, &self.check_context()).await.map(|_| false)
+    }
+}

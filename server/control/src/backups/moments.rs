@@ -1,0 +1,175 @@
+//! Chooses the objects that contain a moment, once the partitions have uploaded it.
+
+use std::time::Duration;
+
+use stator_backup::{Error as StoreError, History, Part};
+use stator_catalog::records::TableRecord;
+use stator_model::Result;
+use stator_model::schema::TableStatus;
+use stator_replicas::archive::ArchiveEvent;
+use stator_server_data::advice::counted;
+use stator_server_data::catalog::table::Table;
+use stator_server_data::context::CallContext;
+
+use super::plan::covers_all_hashes;
+use super::store::BackupStore;
+use super::{Backups, store_error};
+use crate::status::backups::Progress;
+
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// What the store has of a moment.
+pub(crate) enum MomentObjects {
+    /// It is being uploaded. If a partition cannot upload, this has the reason.
+    Pending(
+        #[cfg_attr(not(feature = "server"), expect(dead_code, reason = "for exports"))]
+        Option<String>,
+    ),
+    Ready(Vec<Part>),
+    /// Why its objects will never exist.
+    Lost(String),
+}
+
+impl Backups {
+    /// Chooses the objects for the moments from the first to the last one. The archive is given by
+    /// the name of its table, its folder, and the number of its partitions.
+    pub(crate) async fn choose_objects(
+        &self,
+        (table_name, archive, partitions): (&str, &str, u32),
+        [first_ms, last_ms]: [u64; 2],
+        cx: &CallContext,
+    ) -> Result<MomentObjects> {
+        let uploads =
+            |it: &TableRecord| it.settings.archive.as_ref().is_some_and(|it| it.folder == archive);
+        let source = self.service.table_record(table_name, cx).await?.filter(uploads);
+        let (is_uploading, problem) = match source {
+            Some(source) => {
+                let progress = self.status.progress_of(&source).await;
+                (self.is_uploading(source, &progress, last_ms, cx).await, progress.problem)
+            }
+            None => (Ok(false), None),
+        };
+        if is_uploading == Ok(true) {
+            return Ok(MomentObjects::Pending(problem));
+        }
+        let store = self.store()?;
+        let plan = || async {
+            let histories = self.histories(store, archive, partitions).await?;
+            histories.iter().map(|history| history.plan(first_ms, last_ms)).collect()
+        };
+        // A listing can miss both the old and the new object that close an idle partition.
+        let planned = match plan().await {
+            Err(StoreError::NotRestorable(_)) => plan().await,
+            planned => planned,
+        };
+        match planned {
+            Err(error) if error.is_temporary() => Err(self.store_failed(error)),
+            // A partition that does not answer has uploaded the moment before, or will do so later.
+            Err(_) if is_uploading.is_err() => Ok(MomentObjects::Pending(problem)),
+            Err(error) => Ok(MomentObjects::Lost(error.to_string())),
+            Ok(parts) => Ok(MomentObjects::Ready(parts)),
+        }
+    }
+
+    /// Counts a failure of the store.
+    pub(crate) fn store_failed(&self, error: StoreError) -> stator_model::Error {
+        self.metrics.backups.record(ArchiveEvent::StoreFailed);
+        store_error(error)
+    }
+
+    /// Whether a partition has yet to upload a moment. It is asked to do so now.
+    async fn is_uploading(
+        &self,
+        source: TableRecord,
+        progress: &Progress,
+        moment_ms: u64,
+        cx: &CallContext,
+    ) -> Result<bool> {
+        let is_behind = progress.archives().map(|it| it.is_none_or(|it| it.latest_ms < moment_ms));
+        let behind: Vec<_> =
+            is_behind.enumerate().filter_map(|(at, is)| is.then_some(at)).collect();
+        // The partitions of a table that is being deleted get no more settings.
+        let is_stuck = source.status == TableStatus::Deleting
+            && source.settings.taken_up < source.settings.archive_version;
+        if behind.is_empty() || is_stuck {
+            return Ok(false);
+        }
+        // A new leader does not know yet that somebody waits.
+        let is_unaware = |at: &usize| {
+            progress.partitions[*at].as_ref().is_none_or(|it| it.wanted_ms < moment_ms)
+        };
+        let unaware = behind.into_iter().filter(is_unaware).collect();
+        let cx = cx.for_an_attempt(CLOSE_TIMEOUT, self.clock.monotonic_ns());
+        self.service.close_time(&Table { record: source }.into(), unaware, moment_ms, &cx).await?;
+        Ok(true)
+    }
+
+    /// The last moment up to `limit_ms` that the store has of all partitions of an archive.
+    pub(crate) async fn stored_latest_ms(
+        &self,
+        store: &BackupStore,
+        archive: &str,
+        partitions: u32,
+        limit_ms: u64,
+    ) -> stator_backup::Result<u64> {
+        common_end_ms(&self.histories(store, archive, partitions).await?, archive, limit_ms)
+    }
+
+    /// Lists the objects of each partition of an archive.
+    async fn histories(
+        &self,
+        store: &BackupStore,
+        archive: &str,
+        partitions: u32,
+    ) -> stator_backup::Result<Vec<History>> {
+        read_histories(store, &partition_folders(store, archive, partitions).await?).await
+    }
+}
+
+/// The folders of all partitions of an archive. Only the error uses the number of `partitions`.
+pub(crate) async fn partition_folders(
+    store: &BackupStore,
+    archive: &str,
+    partitions: u32,
+) -> stator_backup::Result<Vec<String>> {
+    let folders = store.folders(archive).await?;
+    if !covers_all_hashes(&folders) {
+        return Err(StoreError::NotRestorable(format!(
+            "the folder {archive} of the backup store has {} of {partitions}",
+            folders.len(),
+            partitions = counted(partitions, "partition")
+        )));
+    }
+    Ok(folders)
+}
+
+pub(crate) async fn read_histories(
+    store: &BackupStore,
+    folders: &[String],
+) -> stator_backup::Result<Vec<History>> {
+    let mut histories = Vec::new();
+    for some in folders.chunks(16) {
+        let read = some.iter().map(|folder| History::read(store, folder));
+        histories.extend(futures::future::try_join_all(read).await?);
+    }
+    Ok(histories)
+}
+
+/// The last moment up to `limit_ms` that all partitions of an archive have.
+pub(crate) fn common_end_ms(
+    histories: &[History],
+    archive: &str,
+    mut limit_ms: u64,
+) -> stator_backup::Result<u64> {
+    // A gap of one partition may contain the last moment of another one.
+    loop {
+        let ends = histories.iter().map(|history| history.latest_ms(limit_ms));
+        let Some(end_ms) = ends.min().flatten() else {
+            let text = format!("the folder {archive} has no complete copy of the table");
+            return Err(StoreError::NotRestorable(text));
+        };
+        if std::mem::replace(&mut limit_ms, end_ms) == end_ms {
+            return Ok(end_ms);
+        }
+    }
+}

@@ -1,0 +1,235 @@
+//! The records of archives and backups. The catalog stores them as JSON, and the store has copies,
+//! so their fields are a released format.
+
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use stator_catalog::archives::Document;
+use stator_catalog::records::{TableRecord, record_key};
+use stator_catalog::settings::SettingsRecord;
+use stator_model::api::{BackupDescription, backup_arn};
+use stator_model::{Error, Result};
+use stator_proto::json::{item_from_dynamodb_json, item_to_dynamodb_json};
+use stator_server_data::context::CallContext;
+
+use super::Backups;
+use crate::jobs::records::bulk::BulkRecord;
+use crate::status::backups::{Window, period_start_ms};
+
+/// How many records are listed at once.
+const PAGE: usize = 200;
+
+/// The id of a table in DynamoDB's form.
+pub fn table_uuid(table_id: u32) -> String {
+    format!("00000000-0000-4000-8000-{table_id:012x}")
+}
+
+pub(crate) fn partition_count(table: &TableRecord) -> u32 {
+    u32::try_from(table.partitions.len()).unwrap_or(u32::MAX)
+}
+
+/// A table's keys, indexes and settings.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Definition {
+    pub name: String,
+    pub partitions: u32,
+    /// The catalog's record, without what belongs to the running table.
+    record: Value,
+}
+
+impl Definition {
+    pub(crate) fn of(table: &TableRecord) -> Self {
+        let SettingsRecord { expires_by, hides_expired, indexes, .. } = table.settings.clone();
+        let streams = table.settings.stream().into_iter().copied().collect();
+        let settings =
+            SettingsRecord { expires_by, hides_expired, indexes, streams, ..Default::default() };
+        // A record is invalid without any partition.
+        let first = table.partitions.iter().take(1).cloned().collect();
+        let record = TableRecord { settings, partitions: first, ..table.clone() };
+        let partitions = partition_count(table);
+        Self {
+            name: table.name.clone(),
+            partitions,
+            record: item_to_dynamodb_json(&record.to_item()),
+        }
+    }
+
+    /// The table. Its partitions mean nothing.
+    pub fn table(&self) -> Result<TableRecord> {
+        TableRecord::from_item(&item_from_dynamodb_json(&self.record)?)
+    }
+}
+
+/// An archive, until the cleanup has deleted all its objects.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct ArchiveRecord {
+    pub(crate) folder: String,
+    pub(crate) table: Definition,
+    /// The period of recovery in days, and when it was enabled.
+    pub(crate) recovery: Option<(u32, u64)>,
+    /// The last moment, if the table was deleted with recovery.
+    pub(crate) ended_ms: Option<u64>,
+}
+
+impl ArchiveRecord {
+    /// The moments of a deleted table that are still in its period of recovery.
+    pub(crate) fn window_after_deletion(&self, now_ms: u64) -> Option<Window> {
+        let ((days, since_ms), latest_ms) = self.recovery.zip(self.ended_ms)?;
+        let earliest_ms = period_start_ms(days, now_ms).max(since_ms);
+        (earliest_ms <= latest_ms).then_some(Window { earliest_ms, latest_ms, gap: None })
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct BackupRecord {
+    /// The time of the request, and a random number.
+    pub id: String,
+    pub name: String,
+    pub created_ms: u64,
+    pub moment_ms: u64,
+    /// Only the last backup of a deleted table expires.
+    pub expires_ms: Option<u64>,
+    /// The folder of the archive that has its objects.
+    pub archive: String,
+    pub table: Definition,
+    pub item_count: u64,
+    pub size_bytes: u64,
+    pub state: BackupState,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum BackupState {
+    Creating,
+    Available,
+    Failed(String),
+    /// It was available, but an object is missing or damaged. Needs format 7.
+    Damaged(String),
+    /// The cleanup deletes its manifest, and then the record.
+    Deleted,
+}
+
+impl BackupRecord {
+    /// The key of the record. The keys have the order of creation.
+    pub(crate) fn key_of(table_name: &str, id: &str) -> String {
+        format!("{id}/{table_name}")
+    }
+
+    /// When the backup with this id was requested.
+    pub(crate) fn created_ms_of(id: &str) -> Option<u64> {
+        id.split('-').next()?.parse().ok()
+    }
+
+    pub fn arn(&self) -> String {
+        backup_arn(&self.table.name, &self.id)
+    }
+
+    pub fn describe(&self, shares_disk: bool) -> BackupDescription {
+        let mut it = BackupDescription::default();
+        (it.backup_arn, it.backup_name) = (self.arn(), self.name.clone());
+        (it.table_name, it.shares_disk) = (self.table.name.clone(), shares_disk);
+        (it.created_ms, it.expires_ms) = (self.created_ms, self.expires_ms);
+        (it.item_count, it.size_bytes) = (self.item_count, self.size_bytes);
+        it.is_available = self.state == BackupState::Available;
+        it.is_damaged = matches!(self.state, BackupState::Damaged(_));
+        if let BackupState::Failed(why) | BackupState::Damaged(why) = &self.state {
+            it.failure = Some(why.clone());
+        }
+        it
+    }
+}
+
+/// A kind of record in the catalog.
+pub trait Record: Serialize + DeserializeOwned + Send + Sync {
+    const KIND: &'static str;
+
+    fn key(&self) -> String;
+}
+
+impl Record for ArchiveRecord {
+    const KIND: &'static str = "archive";
+
+    fn key(&self) -> String {
+        self.folder.clone()
+    }
+}
+
+impl Record for BackupRecord {
+    const KIND: &'static str = "backup";
+
+    fn key(&self) -> String {
+        Self::key_of(&self.table.name, &self.id)
+    }
+}
+
+impl Record for BulkRecord {
+    const KIND: &'static str = "transfer";
+
+    fn key(&self) -> String {
+        self.id.clone()
+    }
+}
+
+/// A record, and the revision at which it was read. That is 0 for a new one.
+#[derive(Clone, Debug)]
+pub struct Stored<T>(pub T, pub u64);
+
+impl<T: Record> Stored<T> {
+    fn from_item(item: &stator_model::Item) -> Result<Self> {
+        let Document { json, revision, .. } = Document::from_item(T::KIND, item)?;
+        Ok(Self(serde_json::from_str(&json).map_err(invalid_json)?, revision))
+    }
+
+    fn document(&self) -> Result<Document> {
+        let json = serde_json::to_string(&self.0).map_err(invalid_json)?;
+        Ok(Document { kind: T::KIND, id: self.0.key(), revision: self.1, json })
+    }
+}
+
+#[expect(clippy::needless_pass_by_value, reason = "map_err passes it by value")]
+pub(crate) fn invalid_json(error: serde_json::Error) -> Error {
+    Error::internal(format!("a record of a backup is invalid: {error}"))
+}
+
+impl Backups {
+    pub async fn read<T: Record>(&self, key: &str, cx: &CallContext) -> Result<Option<Stored<T>>> {
+        let item = self.service.records(cx).get(record_key(T::KIND, key)).await?;
+        item.as_ref().map(Stored::from_item).transpose()
+    }
+
+    /// Reads the records after a key, until `limit` of them are wanted.
+    pub async fn find<T: Record>(
+        &self,
+        (mut after, limit): (Option<String>, usize),
+        is_wanted: impl Fn(&T) -> bool,
+        cx: &CallContext,
+    ) -> Result<Vec<Stored<T>>> {
+        let mut found = Vec::new();
+        loop {
+            let page = self.service.records(cx).list(T::KIND, after.as_deref(), Some(PAGE)).await?;
+            for item in &page {
+                let record = Stored::<T>::from_item(item)?;
+                after = Some(record.0.key());
+                found.extend(is_wanted(&record.0).then_some(record));
+            }
+            if page.len() < PAGE || found.len() >= limit {
+                found.truncate(limit);
+                return Ok(found);
+            }
+        }
+    }
+
+    pub async fn all<T: Record>(&self, cx: &CallContext) -> Result<Vec<Stored<T>>> {
+        self.find((None, usize::MAX), |_| true, cx).await
+    }
+
+    /// Stores a record. Returns false if it has changed since it was read.
+    pub async fn write<T: Record>(&self, record: &Stored<T>, cx: &CallContext) -> Result<bool> {
+        self.service.records(cx).store_document(&record.document()?).await
+    }
+
+    /// Deletes a record. Returns false if it has changed since it was read.
+    pub async fn remove<T: Record>(&self, record: &Stored<T>, cx: &CallContext) -> Result<bool> {
+        self.service.records(cx).delete_document(&record.document()?).await
+    }
+}

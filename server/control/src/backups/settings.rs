@@ -1,0 +1,191 @@
+//! The object with a cluster's settings, revocations, keys and policies. `run` uploads it, and
+//! `access::restore` restores it.
+//!
+//! It has no secret: that of a key follows from its id and from `cluster.secret`, which only signs
+//! the object.
+
+#[cfg(feature = "server")]
+pub mod run;
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use stator_backup::{Error as StoreError, Store, document, names};
+use stator_model::api::RecordedTable;
+use stator_server_data::context::CallContext;
+#[cfg(feature = "server")]
+use stator_tls::ClusterSecret;
+
+use super::Backups;
+use super::record::{Record, Stored};
+
+/// How long the answer to a change waits for its upload.
+const UPLOAD_WAIT: Duration = Duration::from_secs(2);
+
+/// The state of a cluster besides the contents of its tables.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct ClusterSettings {
+    pub(crate) saved_ms: u64,
+    pub(crate) copies: Option<u8>,
+    pub(crate) enforces_throughput: bool,
+    pub(crate) requires_tls: bool,
+    /// The serial numbers of certificates.
+    pub(crate) revoked: Vec<String>,
+    /// The catalog's records, in DynamoDB's JSON.
+    pub(crate) keys: Vec<Value>,
+    /// All tables, so that a restore notices those that the store lacks.
+    pub(crate) tables: Vec<TableEntry>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct TableEntry {
+    pub(crate) name: String,
+    pub(crate) has_recovery: bool,
+    /// The id of the cluster whose table it has replaced.
+    pub(crate) restored_from: Option<String>,
+}
+
+impl ClusterSettings {
+    /// Whether a new cluster with the same flags has these settings by itself.
+    pub(crate) fn are_default(&self) -> bool {
+        !self.need_trust() && self.revoked.is_empty()
+    }
+
+    /// Whether a restore leaves something out unless it trusts the object.
+    pub(crate) fn need_trust(&self) -> bool {
+        self.copies.is_some() || self.enforces_throughput || !self.keys.is_empty()
+    }
+}
+
+impl TableEntry {
+    pub(super) fn describe(&self, url_of: impl Fn(&str) -> String) -> RecordedTable {
+        let mut table = RecordedTable::default();
+        (table.table_name, table.has_recovery) = (self.name.clone(), self.has_recovery);
+        table.restored_from = self.restored_from.as_deref().map(url_of);
+        table
+    }
+}
+
+/// The document in the store. A cluster without certificates has no secret to sign it with.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct SignedSettings {
+    /// The JSON of [`ClusterSettings`]. As text, it keeps the bytes that were signed.
+    settings: String,
+    fingerprint: Option<String>,
+    signature: Option<String>,
+}
+
+/// Who has signed a document, as far as a cluster can check.
+#[cfg(feature = "server")]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Signature {
+    /// A cluster with the same secret, or both have none.
+    Own,
+    /// A cluster with another secret, or only one of the two has a secret.
+    Foreign,
+    /// The document names this secret, but does not match its signature.
+    Invalid,
+}
+
+impl SignedSettings {
+    /// Reads the document of a cluster, without checking its signature.
+    pub(crate) async fn read(
+        store: &dyn Store,
+        cluster: &str,
+    ) -> stator_backup::Result<(Self, ClusterSettings)> {
+        let name = names::settings(cluster);
+        let signed: Self = document::get(store, &name).await?;
+        let settings = serde_json::from_str(&signed.settings);
+        Ok((signed, settings.map_err(|error| StoreError::damaged(&name, error))?))
+    }
+}
+
+#[cfg(feature = "server")]
+impl SignedSettings {
+    /// The signature covers the object's name, so it is valid in no other cluster's folder.
+    pub(crate) fn new(
+        settings: &ClusterSettings,
+        cluster: &str,
+        secret: Option<&ClusterSecret>,
+    ) -> serde_json::Result<Self> {
+        let settings = serde_json::to_string(settings)?;
+        let signature = secret.map(|it| it.sign_object(&names::settings(cluster), &settings));
+        Ok(Self { settings, fingerprint: secret.map(ClusterSecret::fingerprint), signature })
+    }
+
+    pub(crate) fn check(&self, cluster: &str, secret: Option<&ClusterSecret>) -> Signature {
+        let matches = |secret: &ClusterSecret| {
+            let expected = secret.sign_object(&names::settings(cluster), &self.settings);
+            self.signature.as_ref().is_some_and(|it| stator_tls::are_equal(it, &expected))
+        };
+        if self.fingerprint != secret.map(ClusterSecret::fingerprint) {
+            Signature::Foreign
+        } else if secret.is_none_or(matches) {
+            Signature::Own
+        } else {
+            Signature::Invalid
+        }
+    }
+}
+
+/// The catalog's record of the last upload. It exists for as long as the object may.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct SettingsUpload {
+    /// The version of the access settings that was last uploaded, or has failed to.
+    pub(crate) access_version: Option<u64>,
+    pub(crate) problem: Option<String>,
+}
+
+impl Record for SettingsUpload {
+    const KIND: &'static str = stator_catalog::archives::SETTINGS_UPLOAD;
+
+    fn key(&self) -> String {
+        Self::KIND.to_owned()
+    }
+}
+
+impl Backups {
+    /// Reads the settings of a cluster. Also returns whether this cluster's secret has signed them.
+    ///
+    /// # Errors
+    /// They cannot be read, or they name this secret and do not match their signature.
+    pub(crate) async fn stored_settings(
+        &self,
+        store: &dyn Store,
+        cluster: &str,
+    ) -> stator_backup::Result<(ClusterSettings, bool)> {
+        let (signed, settings) = SignedSettings::read(store, cluster).await?;
+        #[cfg(not(feature = "server"))]
+        let is_own = signed.fingerprint.is_none();
+        #[cfg(feature = "server")]
+        let is_own = match signed.check(cluster, self.status.security.as_ref().map(|it| &it.secret))
+        {
+            Signature::Invalid => {
+                let why = "it does not match its signature, so somebody has changed it";
+                return Err(StoreError::damaged(&names::settings(cluster), why));
+            }
+            signature => signature == Signature::Own,
+        };
+        Ok((settings, is_own))
+    }
+
+    /// Waits briefly until the store has the last change of a key or a revocation, so that a loss of
+    /// the cluster after the answer does not undo it. A failing store delays no change.
+    pub(crate) async fn await_settings_upload(&self, cx: &CallContext) {
+        let wait = async {
+            self.store.as_ref()?;
+            let version = self.service.records(cx).access_settings().await.ok()?.version;
+            loop {
+                let upload = self.read::<SettingsUpload>(SettingsUpload::KIND, cx).await;
+                let Stored(upload, _) = upload.ok()??;
+                if upload.problem.is_some() || upload.access_version >= Some(version) {
+                    return Some(());
+                }
+                tokio::time::sleep(Duration::from_millis(10)).await;
+            }
+        };
+        let limit = UPLOAD_WAIT.min(cx.left(self.clock.monotonic_ns()) / 2);
+        _ = tokio::time::timeout(limit, wait).await;
+    }
+}

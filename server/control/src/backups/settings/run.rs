@@ -1,0 +1,164 @@
+//! Keeps the cluster's settings, revocations and keys in the backup store.
+//!
+//! Each change is uploaded at once. The object is also read again now and then, which repairs its
+//! loss, damage, and the late upload of a deposed leader. A cluster with nothing to restore has no
+//! object, so it leaves no folder in a shared store.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use stator_backup::{Error as StoreError, Store as _, document, names};
+use stator_catalog::records::TableRecord;
+use stator_model::Result;
+use stator_model::schema::TableStatus;
+use stator_proto::json::item_to_dynamodb_json;
+use stator_replicas::archive::ArchiveEvent;
+use stator_server_data::context::CallContext;
+use tokio::time::Instant;
+
+use crate::backups::Backups;
+use crate::backups::record::{ArchiveRecord, Record as _, Stored};
+use crate::backups::settings::{
+    ClusterSettings, SettingsUpload, Signature, SignedSettings, TableEntry,
+};
+use crate::jobs::{self, Job};
+
+const CALL_TIMEOUT: Duration = Duration::from_secs(10);
+const READ_AGAIN_AFTER: Duration = Duration::from_secs(30);
+const RETRY_AFTER: Duration = Duration::from_secs(2);
+
+pub struct SettingsJob(pub Arc<Backups>);
+
+/// The part of the state that is cheap to read after each write to the catalog.
+#[derive(PartialEq)]
+pub struct Summary {
+    /// Without the keys and revocations, for which `access_version` stands.
+    settings: ClusterSettings,
+    access_version: u64,
+    has_archives: bool,
+}
+
+impl Job for SettingsJob {
+    type Record = ();
+    /// The last state that was handled, and when to handle it again.
+    type Memory = Option<(Summary, Instant)>;
+    const INTERVAL: Duration = Duration::from_secs(1);
+    const RECHECK_INTERVAL: Duration = RETRY_AFTER;
+    const IS_URGENT: bool = true;
+
+    async fn list(&self) -> Result<Vec<(String, ())>> {
+        Ok(jobs::whole_cluster())
+    }
+
+    async fn step(&self, (): (), handled: &mut Self::Memory) -> Result<bool> {
+        if !self.0.knows_sources() {
+            return Ok(true);
+        }
+        let summary = self.summary().await?;
+        if handled.as_ref().is_none_or(|(it, due)| *it != summary || *due <= Instant::now()) {
+            let pause = if self.save(&summary).await? { READ_AGAIN_AFTER } else { RETRY_AFTER };
+            *handled = Some((summary, Instant::now() + pause));
+        }
+        Ok(true)
+    }
+}
+
+fn entry_of(table: &TableRecord) -> Option<TableEntry> {
+    let settings = &table.settings;
+    let is_listed = settings.index_of.is_none() && table.status != TableStatus::Deleting;
+    let restored = settings.restored.as_ref().filter(|it| it.is_successor);
+    is_listed.then(|| TableEntry {
+        name: table.name.clone(),
+        has_recovery: settings.archive.as_ref().is_some_and(|it| it.recovery.is_some()),
+        restored_from: restored.map(|it| it.cluster_id.clone()),
+    })
+}
+
+impl SettingsJob {
+    fn context(&self) -> CallContext {
+        self.0.service.background_context(CALL_TIMEOUT)
+    }
+
+    async fn summary(&self) -> Result<Summary> {
+        let (service, cx) = (&self.0.service, self.context());
+        let records = service.records(&cx);
+        let access = records.access_settings().await?;
+        let mut settings = ClusterSettings {
+            copies: records.copies().await?,
+            enforces_throughput: access.enforces_throughput,
+            requires_tls: access.requires_tls,
+            ..ClusterSettings::default()
+        };
+        let has_archives = !records.list(ArchiveRecord::KIND, None, Some(1)).await?.is_empty();
+        settings.tables = service
+            .read_tables(&cx, |tables| tables.all().filter_map(|it| entry_of(it)).collect())
+            .await?;
+        Ok(Summary { settings, access_version: access.version, has_archives })
+    }
+
+    /// Makes the store match the catalog, and records the result. Returns whether both have worked.
+    async fn save(&self, summary: &Summary) -> Result<bool> {
+        let (backups, cx) = (&self.0, self.context());
+        let records = backups.service.records(&cx);
+        let keys = records.keys().await?;
+        let settings = ClusterSettings {
+            keys: keys.iter().map(|key| item_to_dynamodb_json(&key.to_item())).collect(),
+            revoked: records.revoked().await?,
+            ..summary.settings.clone()
+        };
+        // The default store is lost with the catalog, and nodes that have joined lack it.
+        let is_chosen = backups.tables.config.backup_store.is_some();
+        let is_needed = summary.has_archives || is_chosen && !settings.are_default();
+        let last = match backups.read(SettingsUpload::KIND, &cx).await? {
+            Some(last) => last,
+            None if !is_needed => return Ok(true),
+            None => {
+                backups.write(&Stored(SettingsUpload::default(), 0), &cx).await?;
+                Stored(SettingsUpload::default(), 1)
+            }
+        };
+        let problem = self.upload(is_needed.then_some(settings)).await?;
+        if problem.is_none() && !is_needed {
+            return backups.remove(&last, &self.context()).await;
+        }
+        let (Stored(last, revision), has_worked) = (last, problem.is_none());
+        if let Some(error) = &problem {
+            backups.metrics.backups.record(ArchiveEvent::StoreFailed);
+            if last.problem.is_none() {
+                tracing::warn!(error, "cannot back up the settings and keys: will retry");
+            }
+        }
+        // The text of one outage can differ each time.
+        let problem = problem.map(|new| last.problem.clone().unwrap_or(new));
+        let new = SettingsUpload { access_version: Some(summary.access_version), problem };
+        let is_recorded =
+            new == last || backups.write(&Stored(new, revision), &self.context()).await?;
+        Ok(has_worked && is_recorded)
+    }
+
+    /// Uploads the settings unless the store has them, or deletes them. Returns why the store fails.
+    async fn upload(&self, settings: Option<ClusterSettings>) -> Result<Option<String>> {
+        let (backups, cx) = (&self.0, self.context());
+        let cluster = backups.cluster_folder(&cx).await?;
+        let store = match backups.store() {
+            Ok(store) => store,
+            Err(error) => return Ok(settings.map(|_| error.message().to_owned())),
+        };
+        let secret = backups.status.security.as_ref().map(|security| &security.secret);
+        let name = names::settings(&cluster);
+        let upload = async {
+            let Some(settings) = settings else { return store.delete(&name).await };
+            if let Ok((signed, stored)) = SignedSettings::read(store, &cluster).await
+                && signed.check(&cluster, secret) == Signature::Own
+                && (ClusterSettings { saved_ms: 0, ..stored }) == settings
+            {
+                return Ok(());
+            }
+            let settings = ClusterSettings { saved_ms: backups.clock.wall_ms(), ..settings };
+            let signed = SignedSettings::new(&settings, &cluster, secret);
+            document::put(store, &name, &signed.map_err(|it| StoreError::damaged(&name, it))?).await
+        };
+        let uploaded = backups.in_time_at(store.url(), &cx, upload).await;
+        Ok(uploaded.err().map(|error| error.message().to_owned()))
+    }
+}

@@ -1,0 +1,192 @@
+//! Runs a few bulk jobs at a time, and records their progress and their end.
+
+use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
+use stator_model::{Error, Result};
+use stator_replicas::archive::ArchiveEvent;
+use stator_replicas::upkeep::UpkeepService as _;
+use stator_server_data::context::CallContext;
+use stator_server_data::errors::unavailable;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::Instant;
+
+use super::plan::{self, AT_ONCE, LIFE};
+use super::{BulkRecord, INVALID_ITEMS, State, Stop};
+use crate::backups::Backups;
+use crate::backups::record::Stored;
+use crate::jobs::records::FillingJob;
+use crate::jobs::{self, Concurrency, Job};
+
+const CALL_TIMEOUT: Duration = Duration::from_secs(10);
+/// How often a job checks whether the controller or the partitions have done their part.
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+pub(crate) fn context(backups: &Backups) -> CallContext {
+    backups.service.background_context(CALL_TIMEOUT)
+}
+
+/// Moves the items of a job.
+type Worker = for<'a, 'b> fn(&'a mut Attempt<'b>) -> BoxFuture<'a, Result<(), Stop>>;
+
+/// Lets exports, imports and bulk puts take turns, the oldest first.
+pub struct BulkJob {
+    backups: Arc<Backups>,
+    worker: Worker,
+    permits: Arc<Semaphore>,
+}
+
+#[derive(Default)]
+pub struct BulkMemory {
+    permit: Option<OwnedSemaphorePermit>,
+    /// The revision at which the store has begun to fail, and when.
+    pub(crate) failing: Option<(u64, Instant)>,
+    /// Whether `stator status` shows that the job waits for the store.
+    is_reported: bool,
+}
+
+impl BulkJob {
+    pub fn new(backups: Arc<Backups>, worker: Worker) -> Self {
+        Self { backups, worker, permits: Arc::new(Semaphore::new(AT_ONCE)) }
+    }
+}
+
+impl Job for BulkJob {
+    type Record = BulkRecord;
+    type Memory = BulkMemory;
+    const INTERVAL: Duration = Duration::from_millis(200);
+    const RECHECK_INTERVAL: Duration = Duration::from_secs(3600);
+    const RETRY_PAUSE: Duration = Duration::from_secs(1);
+    const CONCURRENCY: Concurrency = Concurrency::AcrossPasses;
+
+    async fn list(&self) -> Result<Vec<(String, BulkRecord)>> {
+        let (backups, cx) = (&self.backups, context(&self.backups));
+        let filling = jobs::list_tables(&backups.service, |it| FillingJob::of(it)).await?;
+        let all = backups.all::<BulkRecord>(&cx).await?;
+        for (_, job) in filling {
+            if let FillingJob::Import(import) = job
+                && all.iter().all(|it| it.0.id != import.id)
+            {
+                backups.store_bulk_job(*import, &cx).await?;
+            }
+        }
+        for stored in plan::forgotten(&all, backups.service.older_than(LIFE)) {
+            backups.remove(stored, &cx).await?;
+        }
+        let unfinished = all.into_iter().filter(|it| it.0.ended_ms.is_none());
+        Ok(unfinished.map(|it| (it.0.arn(), it.0)).collect())
+    }
+
+    async fn step(&self, listed: BulkRecord, memory: &mut BulkMemory) -> Result<bool> {
+        // A cancelled job need not wait for its turn.
+        if memory.permit.is_none() && listed.state != State::Cancelling {
+            let Ok(permit) = self.permits.clone().try_acquire_owned() else { return Ok(false) };
+            memory.permit = Some(permit);
+        }
+        let backups = &*self.backups;
+        let stored = backups.read::<BulkRecord>(&listed.id, &context(backups)).await?;
+        let Some(Stored(record, revision)) = stored.filter(|it| it.0.ended_ms.is_none()) else {
+            return Ok(true);
+        };
+        let mut attempt = Attempt { backups, record, revision, memory };
+        let result = if attempt.record.state == State::Cancelling {
+            Err(Stop::End(State::Cancelled))
+        } else {
+            // A panic at some file would stop this node, and then each leader that resumes the job.
+            let worked = AssertUnwindSafe((self.worker)(&mut attempt)).catch_unwind().await;
+            worked.map_err(|_| Error::internal("the job has panicked"))?
+        };
+        attempt.finish(result).await.map(|()| true)
+    }
+}
+
+/// A job that this node works on, until it ends or fails.
+pub struct Attempt<'a> {
+    pub backups: &'a Backups,
+    pub record: BulkRecord,
+    revision: u64,
+    pub(crate) memory: &'a mut BulkMemory,
+}
+
+impl Attempt<'_> {
+    /// Records the end of the job, or returns why it needs another attempt.
+    async fn finish(mut self, result: Result<(), Stop>) -> Result<()> {
+        let ended = match result {
+            Ok(()) => self.end(State::Completed).await,
+            Err(Stop::End(state)) => self.end(state).await,
+            paused => paused,
+        };
+        let Self { backups, record: BulkRecord { id, .. }, memory, .. } = self;
+        match ended {
+            Ok(()) | Err(Stop::End(_)) => Ok(()),
+            Err(Stop::Retry(error)) => Err(error),
+            Err(Stop::Store(why) | Stop::Denied(why)) => {
+                backups.metrics.backups.record(ArchiveEvent::StoreFailed);
+                if !memory.is_reported {
+                    let text = format!("the export or import {id} waits: {why}");
+                    memory.is_reported = backups.report(&id, text, &context(backups)).await.is_ok();
+                }
+                Err(unavailable(&why))
+            }
+        }
+    }
+
+    /// Ends a job that the store has kept from all progress for too long.
+    pub fn limit(&mut self, stop: Stop) -> Stop {
+        let (Stop::Store(why) | Stop::Denied(why)) = &stop else { return stop };
+        self.memory.failing.take_if(|(revision, _)| *revision != self.revision);
+        let (_, since) = self.memory.failing.get_or_insert((self.revision, Instant::now()));
+        let Some(text) = plan::reason_to_give_up(&stop, &self.record.progress, since.elapsed())
+        else {
+            return stop;
+        };
+        tracing::warn!(id = self.record.id, "an export or import ends: {why}");
+        Stop::failed("S3AccessDenied", format!("{text}. The nodes' logs have the cause"))
+    }
+
+    /// Records the progress. Fails if another controller has done so, or if the job is cancelled.
+    pub(crate) async fn save(&mut self) -> Result<(), Stop> {
+        let (backups, cx) = (self.backups, context(self.backups));
+        if backups.write(&Stored(self.record.clone(), self.revision), &cx).await? {
+            self.revision += 1;
+            return Ok(());
+        }
+        match backups.read::<BulkRecord>(&self.record.id, &cx).await? {
+            Some(Stored(stored, revision)) if stored.state == State::Cancelling => {
+                self.revision = revision;
+                Err(Stop::End(State::Cancelled))
+            }
+            _ => Err(unavailable("its record has changed").into()),
+        }
+    }
+
+    async fn end(&mut self, state: State) -> Result<(), Stop> {
+        self.record.state = state;
+        let (backups, BulkRecord { id, table_name, work, state, .. }) =
+            (self.backups, &self.record);
+        let has_failed = matches!(state, State::Failed { .. });
+        match state {
+            State::Failed { code, why } => {
+                // Those who read the log or the status may have no right to read items.
+                let why = match code == INVALID_ITEMS {
+                    true => "it has invalid items. DescribeImport names the first one",
+                    false => why,
+                };
+                let text = format!("the {} {id} of {table_name} has failed: {why}", work.name());
+                backups.report(id, text, &context(backups)).await?;
+            }
+            _ => backups.service.records(&context(backups)).delete_failure(id).await?,
+        }
+        self.record.ended_ms = Some(backups.clock.wall_ms());
+        match self.save().await {
+            // It was cancelled too late to change the result.
+            Err(Stop::End(_)) => self.save().await?,
+            saved => saved?,
+        }
+        backups.metrics.backups.bulk_jobs[usize::from(has_failed)].inc();
+        Ok(())
+    }
+}

@@ -1,0 +1,203 @@
+//! Reads the records and the store in a safe order, and deletes what the plan allows.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::{StreamExt as _, TryStreamExt as _};
+use stator_backup::{History, Manifest, Store as _, document, names};
+use stator_catalog::archives::Failure;
+use stator_model::Result;
+use stator_replicas::archive::ArchiveEvent;
+use stator_replicas::upkeep::UpkeepService as _;
+use stator_server_data::context::CallContext;
+use tokio::time::Instant;
+
+use super::plan::{self, BackupEnd, CLEAN_EVERY, Needs, Sweep, Users};
+use crate::backups::Backups;
+use crate::backups::record::{ArchiveRecord, BackupRecord};
+use crate::backups::store::BackupStore;
+use crate::jobs::records::bulk::BulkRecord;
+use crate::jobs::records::restore::RestoreRecord;
+use crate::jobs::{self, Job};
+use crate::status::damage::DamageRecord;
+
+const CALL_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long `stator status` shows a failure.
+const FAILURE_LIFE: Duration = Duration::from_secs(24 * 3600);
+const DELETIONS_AT_ONCE: usize = 8;
+
+pub struct CleanupJob(pub Arc<Backups>);
+
+impl Job for CleanupJob {
+    type Record = ();
+    /// For each archive: when it was cleaned, and what was needed of it then.
+    type Memory = BTreeMap<String, (Instant, Needs)>;
+    const INTERVAL: Duration = Duration::from_secs(2);
+    const RECHECK_INTERVAL: Duration = Duration::from_secs(60);
+
+    async fn list(&self) -> Result<Vec<(String, ())>> {
+        Ok(jobs::whole_cluster())
+    }
+
+    async fn step(&self, (): (), cleaned: &mut Self::Memory) -> Result<bool> {
+        let backups = &self.0;
+        // Nothing expires while the clocks disagree.
+        let (Some(store), Some(now_ms)) = (&backups.store, backups.service.older_than(CLEAN_EVERY))
+        else {
+            return Ok(true);
+        };
+        let failures = self.current_failures().await?;
+        // Each of these is created before the next one can refer to it, so the order matters.
+        let archives = backups.all::<ArchiveRecord>(&self.context()).await?;
+        let mut users = Users { now_ms, ..Users::default() };
+        (users.live, users.restored) = backups
+            .service
+            .read_tables(&self.context(), |tables| {
+                let live = tables.all().filter_map(|it| it.settings.archive.clone());
+                let restored = tables.all().filter_map(|it| Some(RestoreRecord::of(it)?.archive));
+                (live.collect(), restored.collect())
+            })
+            .await?;
+        for damage in backups.all::<DamageRecord>(&self.context()).await? {
+            if backups.read::<ArchiveRecord>(&damage.0.archive, &self.context()).await?.is_none() {
+                backups.remove(&damage, &self.context()).await?;
+            }
+        }
+        if cfg!(feature = "server") {
+            let all = backups.all::<BulkRecord>(&self.context()).await?;
+            users.exported =
+                all.into_iter().filter_map(|it| plan::exported_archive(it.0)).collect();
+        }
+        users.backups = self.end_backups(store, &users, &failures).await?;
+        cleaned.retain(|folder, _| archives.iter().any(|it| it.0.folder == *folder));
+        for archive in &archives {
+            let folder = &archive.0.folder;
+            let last = cleaned.get(folder).map(|(at, needs)| (at.elapsed(), needs));
+            let Some(needs) = users.needs_if_due(&archive.0, last) else { continue };
+            let current = backups.read::<ArchiveRecord>(folder, &self.context()).await?;
+            let Some(sweep) = users.sweep(archive, current.map(|it| it.1), &needs) else {
+                continue;
+            };
+            let swept = self.sweep(store, &archive.0, sweep).await;
+            self.report(folder, &archive.0.table.name, swept.as_ref().err(), &failures).await?;
+            match swept {
+                Ok(true) => _ = backups.remove(archive, &self.context()).await?,
+                Ok(false) => _ = cleaned.insert(folder.clone(), (Instant::now(), needs)),
+                Err(_) => {}
+            }
+        }
+        Ok(true)
+    }
+}
+
+impl CleanupJob {
+    fn context(&self) -> CallContext {
+        self.0.service.background_context(CALL_TIMEOUT)
+    }
+
+    /// Makes `stator status` show why a folder or an object cannot be cleaned, until it can.
+    async fn report(
+        &self,
+        place: &str,
+        table: &str,
+        error: Option<&stator_backup::Error>,
+        failures: &[Failure],
+    ) -> Result<()> {
+        let (id, cx) = (format!("cleanup/{place}"), self.context());
+        let shown = failures.iter().find(|failure| failure.id == id);
+        let Some(error) = error else {
+            let Some(_) = shown else { return Ok(()) };
+            return self.0.service.records(&cx).delete_failure(&id).await;
+        };
+        self.0.metrics.backups.record(ArchiveEvent::StoreFailed);
+        let text = format!("the cleanup of old backups of {table} has failed: {error}");
+        // Each report starts another step, and the text of an outage can differ each time.
+        if shown.is_some_and(|shown| shown.text == text || error.is_temporary()) {
+            return Ok(());
+        }
+        self.0.report(&id, text, &cx).await
+    }
+
+    /// Deletes old failures, and returns the others.
+    async fn current_failures(&self) -> Result<Vec<Failure>> {
+        let before_ms = self.0.service.older_than(FAILURE_LIFE).unwrap_or(0);
+        let records = self.0.service.records(&self.context());
+        let all = records.failures(usize::MAX).await?.into_iter();
+        let (old, current): (Vec<_>, _) = all.partition(|failure| failure.at_ms < before_ms);
+        for failure in old {
+            records.delete_failure(&failure.id).await?;
+        }
+        Ok(current)
+    }
+
+    /// Removes the backups that are deleted or have expired, and fails those whose table has given
+    /// them up. Returns the others.
+    async fn end_backups(
+        &self,
+        store: &BackupStore,
+        users: &Users,
+        failures: &[Failure],
+    ) -> Result<Vec<BackupRecord>> {
+        let (backups, mut left) = (&self.0, Vec::new());
+        for stored in backups.all::<BackupRecord>(&self.context()).await? {
+            let backup = &stored.0;
+            if let Some(end) = users.end_of(backup)
+                && !self.is_held(backup).await?
+            {
+                if end == BackupEnd::Fail {
+                    let why = "its table was deleted without it, or the store has lost its objects"
+                        .to_owned();
+                    backups.fail_backup(stored.clone(), why, &self.context()).await?;
+                } else {
+                    let cluster = backups.cluster_folder(&self.context()).await?;
+                    let manifest = names::backup(&cluster, &backup.table.name, &backup.id);
+                    let error = store.delete(&manifest).await.err();
+                    self.report(&manifest, &backup.table.name, error.as_ref(), failures).await?;
+                    if error.is_none() {
+                        backups.remove(&stored, &self.context()).await?;
+                        continue;
+                    }
+                }
+            }
+            left.push(stored.0);
+        }
+        Ok(left)
+    }
+
+    /// Reads the table again, because the backup may be newer than the list of tables.
+    async fn is_held(&self, backup: &BackupRecord) -> Result<bool> {
+        let table = self.0.service.table_record(&backup.table.name, &self.context()).await?;
+        Ok(table.and_then(|it| it.settings.archive).is_some_and(|it| plan::holds(&it, backup)))
+    }
+
+    /// Deletes the objects that nothing needs. Returns whether the archive's record is needless too.
+    async fn sweep(
+        &self,
+        store: &BackupStore,
+        archive: &ArchiveRecord,
+        mut sweep: Sweep<'_>,
+    ) -> stator_backup::Result<bool> {
+        if sweep.deletes_description() {
+            store.delete(&names::description(&archive.folder)).await?;
+        }
+        for manifest in
+            store.list(&names::backups_of(plan::cluster_of(archive), &archive.table.name)).await?
+        {
+            let Manifest { parts, .. } = document::get(store, &manifest.name).await?;
+            sweep.pin(&manifest.name, &parts);
+        }
+        for folder in store.folders(&archive.folder).await? {
+            let garbage = sweep.garbage(&History::read(store, &folder).await?)?;
+            let delete = |name: String| async move {
+                store.delete(&name).await.map(|()| _ = self.0.metrics.backups.deleted_objects.inc())
+            };
+            futures::stream::iter(garbage)
+                .map(delete)
+                .buffered(DELETIONS_AT_ONCE)
+                .try_collect::<()>()
+                .await?;
+        }
+        Ok(sweep.leaves_nothing())
+    }
+}

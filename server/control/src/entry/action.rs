@@ -1,0 +1,104 @@
+//! What a request is about to do.
+
+use stator_model::Request;
+use stator_model::api::{Access, Memory, OperationKind};
+use stator_model::policy::Need;
+
+#[cfg(feature = "server")]
+use crate::statements::Statements;
+
+/// What a request is about to do.
+pub struct Action<'a> {
+    /// The operation that the caller has named.
+    pub kind: OperationKind,
+    /// What this request reads or writes. A statement may do less than its operation can.
+    pub access: Access,
+    pub memory: Memory,
+    /// The size of the request's message.
+    pub bytes: usize,
+    pub scope: Scope<'a>,
+    /// For the audit log: what the request changes. A typed request needs none.
+    pub detail: &'a str,
+}
+
+/// What a request is about.
+pub enum Scope<'a> {
+    Request(&'a Request),
+    /// Statements of PartiQL, or a request with options that need permissions of their own.
+    Needs(Vec<Need<'a>>),
+    Other(Subject<'a>),
+}
+
+impl<'a> Scope<'a> {
+    /// A whole table, or the cluster.
+    #[inline]
+    pub const fn of_table(table: Option<&'a str>) -> Self {
+        Self::Other(Subject { table, sender: None })
+    }
+}
+
+/// What an operation without a typed request is about.
+#[derive(Clone, Copy, Default)]
+pub struct Subject<'a> {
+    pub table: Option<&'a str>,
+    /// The region that the request claims to come from.
+    pub sender: Option<&'a str>,
+}
+
+impl<'a> Action<'a> {
+    /// The action of a typed request.
+    #[inline]
+    pub const fn of(request: &'a Request, bytes: usize) -> Self {
+        Self::new(request.kind(), Scope::Request(request), bytes)
+    }
+
+    #[cfg(feature = "server")]
+    pub fn of_statements<S: Statements>(request: &'a S, bytes: usize) -> Self {
+        let action = Self::new(S::KIND, Scope::Needs(request.needs()), bytes);
+        if request.is_read() {
+            return Self { access: Access::ReadItems, ..action };
+        }
+        // A statement that writes may become an update.
+        Self { memory: Memory::MessageTwice, ..action }
+    }
+
+    #[inline]
+    pub const fn new(kind: OperationKind, scope: Scope<'a>, bytes: usize) -> Self {
+        Self { kind, access: kind.access(), memory: kind.memory(), bytes, scope, detail: "" }
+    }
+
+    /// Whether a client reads or writes items.
+    pub(crate) fn uses_items(&self) -> bool {
+        matches!(self.access, Access::ReadItems | Access::WriteItems)
+            && self.kind != OperationKind::MergeItems
+    }
+
+    /// The names of all tables that the request uses.
+    pub(crate) fn table_names(&self) -> Vec<&'a str> {
+        match &self.scope {
+            Scope::Request(request) => request.table_names(),
+            Scope::Needs(needs) => {
+                needs.iter().filter_map(|need| need.resource.table_name()).collect()
+            }
+            Scope::Other(subject) => Vec::from_iter(subject.table),
+        }
+    }
+
+    /// All permissions that the request needs.
+    pub fn needs(&self) -> Vec<Need<'a>> {
+        match &self.scope {
+            Scope::Request(request) => request.needs(),
+            Scope::Needs(needs) => needs.clone(),
+            Scope::Other(subject) => vec![self.kind.need(subject.table)],
+        }
+    }
+
+    /// The region that the request claims to come from.
+    pub fn sender(&self) -> Option<&'a str> {
+        match &self.scope {
+            Scope::Request(Request::MergeItems(merge)) => Some(&merge.region_name),
+            Scope::Other(subject) => subject.sender,
+            _ => None,
+        }
+    }
+}

@@ -1,0 +1,120 @@
+//! ExportTableToPointInTime, DescribeExport and ListExports.
+
+use serde_json::{Value, json};
+use stator_model::Result;
+use stator_model::api::{
+    BulkJobDescription, DescribeExport, ExportTableToPointInTime, ListBulkJobsAnswer, ListExports,
+};
+use stator_server_data::catalog::table::Table;
+use stator_server_data::context::CallContext;
+
+use super::plan::{Window, invalid_time};
+use crate::backups::record::partition_count;
+use crate::backups::{Backups, pitr_not_enabled, show_time};
+use crate::bulk::{
+    BulkRecord, Export, JobKind, JobOrigin, JobQuery, Location, State, Work, describe_job,
+};
+
+impl Backups {
+    pub(crate) async fn export_table(
+        &self,
+        request: &ExportTableToPointInTime,
+        cx: &CallContext,
+    ) -> Result<BulkJobDescription> {
+        let origin = JobOrigin::typed(&request.table_name, parameters(request))?;
+        Ok(describe(&self.start_export(request, origin, cx).await?))
+    }
+
+    pub(crate) async fn describe_export(
+        &self,
+        request: &DescribeExport,
+        cx: &CallContext,
+    ) -> Result<BulkJobDescription> {
+        let stored = self.find_bulk_job(JobKind::EXPORT, &request.arn, cx).await?;
+        Ok(describe(&stored.0))
+    }
+
+    pub(crate) async fn list_exports(
+        &self,
+        request: &ListExports,
+        cx: &CallContext,
+    ) -> Result<ListBulkJobsAnswer> {
+        let (table_name, next_token) =
+            (request.table_name.as_deref(), request.next_token.as_deref());
+        let query = JobQuery { table_name, limit: request.limit, next_token };
+        Ok(self.list_bulk_jobs(JobKind::EXPORT, query, cx).await?.answer(describe))
+    }
+
+    pub async fn start_export(
+        &self,
+        request: &ExportTableToPointInTime,
+        origin: JobOrigin,
+        cx: &CallContext,
+    ) -> Result<BulkRecord> {
+        if let Some(earlier) = self.earlier_bulk_job(JobKind::EXPORT, &origin, cx).await? {
+            return Ok(earlier);
+        }
+        let table = self.open_table(&request.table_name, cx).await?;
+        let (Some(archive), Some((_, restorable, progress))) =
+            (&table.settings.archive, self.pitr_of(&table, cx).await?)
+        else {
+            return Err(pitr_not_enabled(&table.name));
+        };
+        let now_ms = self.service.fix_moment(&Table { record: table.clone() }.into(), cx).await?;
+        let window = match request.changes_from_ms {
+            None => Window::Moment(request.moment_ms),
+            Some(from_ms) => Window::Changes {
+                from_ms,
+                until_ms: request.moment_ms,
+                has_old_items: !request.omits_old_items,
+            },
+        };
+        let (after_ms, moment_ms) = window.moments(restorable.earliest_ms, now_ms)?;
+        let has_old_items = matches!(window, Window::Changes { has_old_items: true, .. });
+        for ms in after_ms.into_iter().chain([moment_ms]) {
+            if !(restorable.earliest_ms..=now_ms).contains(&ms) || progress.is_in_gap(ms) {
+                let [earliest, now] = [restorable.earliest_ms, now_ms].map(show_time);
+                return Err(invalid_time(&format!(
+                    "it must be between {earliest} and {now}, outside of gaps"
+                )));
+            }
+            if let Some(why) = self.own_shift(ms, cx).await? {
+                self.report_shift(&format!("an export of {}", table.name), &why, cx).await?;
+            }
+        }
+        let keys = [Some(&table.key_schema.partition), table.key_schema.sort.as_ref()];
+        let export = Export {
+            to: Location { bucket: request.bucket.clone(), prefix: request.prefix.clone() },
+            archive: archive.folder.clone(),
+            partitions: partition_count(&table),
+            keys: keys.into_iter().flatten().map(|key| key.name.clone()).collect(),
+            moment_ms,
+            after_ms,
+            has_old_items,
+        };
+        self.store_bulk_job(self.new_bulk_job(origin, table.id, Work::Export(export)), cx).await
+    }
+}
+
+/// The request as the record of its job keeps it.
+fn parameters(request: &ExportTableToPointInTime) -> Value {
+    json!({
+        "ClientToken": request.client_token,
+        "S3Bucket": request.bucket,
+        "S3Prefix": (!request.prefix.is_empty()).then_some(&request.prefix),
+        // Only the comparison with a repeated request reads this.
+        "Window": [request.changes_from_ms, request.moment_ms, request.omits_old_items],
+    })
+}
+
+fn describe(record: &BulkRecord) -> BulkJobDescription {
+    let mut job = describe_job(record);
+    if let Work::Export(export) = &record.work {
+        job.data_prefix = export.data_prefix(&record.id);
+        job.moment_ms = Some(export.moment_ms);
+        job.changes_from_ms = export.after_ms.map(|ms| ms + 1);
+        job.manifest = (record.state == State::Completed)
+            .then(|| export.key_of(&record.id, "manifest-summary.json"));
+    }
+    job
+}

@@ -1,0 +1,170 @@
+//! Reads the archive, and writes the files of an export.
+
+use std::time::Duration;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
+use md5::{Digest as _, Md5};
+use serde_json::{Value, json};
+use stator_backup::{Cut, Part, Store as _, Version};
+use stator_model::Result;
+use stator_server_data::formats::WITH_CHECKED_BACKUPS;
+use stator_server_data::runtime::run_blocking;
+use tokio::time::Instant;
+
+use super::plan::{self, Step};
+use crate::backups::MomentObjects;
+use crate::bulk::{Attempt, Export, JobFiles, OBJECTS_MAX, POLL_INTERVAL, State, Stop, context};
+
+/// The size of the encoded items in a file.
+const FILE_BYTES: usize = 8 << 20;
+/// A simulation has small tables, and must also resume inside a partition.
+const SIMULATED_FILE_BYTES: usize = 4 << 10;
+/// If the uploads have not failed for this long, earlier failures do not count.
+const STORE_RECOVERED: Duration = Duration::from_secs(90);
+
+impl Attempt<'_> {
+    /// Runs an export. One that does not fit on the node's disk fails, and leaves no files.
+    pub async fn guarded_export(&mut self, export: &Export) -> Result<(), Stop> {
+        let Err(stop) = self.export(export).await else { return Ok(()) };
+        match (&stop, self.backups.object_refusal()) {
+            (Stop::Store(_), Some(why)) => {
+                self.delete_files(export).await?;
+                return Err(Stop::failed("InternalServerError", why));
+            }
+            (Stop::End(State::Failed { code, why }), _) if !code.starts_with("S3") => {
+                self.backups.request_scan(&export.archive, why, &context(self.backups)).await?;
+            }
+            _ => {}
+        }
+        Err(stop)
+    }
+
+    async fn delete_files(&mut self, export: &Export) -> Result<(), Stop> {
+        // If the job continues after a failover, it must not count on these files.
+        self.record.progress = Default::default();
+        self.save().await?;
+        let (store, to) = (self.backups.store()?, export.to.output());
+        let (folder, id) = (format!("{}/{}", to.bucket, to.prefix), &self.record.id);
+        for prefix in [format!("{folder}{id}/"), format!("{folder}data/{id}-")] {
+            for file in store.files(&prefix, usize::MAX).await? {
+                store.delete(&file.name).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn export(&mut self, export: &Export) -> Result<(), Stop> {
+        let (store, id) = (self.backups.store()?, self.record.id.clone());
+        let files = &self.open(&export.to.output(), "").await?;
+        let folder = export.to.output().prefix;
+        let manifest = format!("{folder}{id}/manifest-files.json");
+        let encryption = files.put(&format!("{folder}{id}/_started"), Bytes::new()).await?;
+        if self.backups.tables.catalog.written_format() >= WITH_CHECKED_BACKUPS {
+            self.record.progress.encryption = encryption.map(|it| it.0.to_owned());
+        }
+        let mut lines = Vec::new();
+        if self.record.progress.files > 0 {
+            let (_, stored) = files.get(&manifest, 0..u64::MAX >> 1).await?;
+            lines = plan::recorded_lines(&stored, &self.record.progress);
+        }
+        let parts = self.choose_objects(export).await?;
+        let file_bytes = stator_machine::simulated().map_or(FILE_BYTES, |_| SIMULATED_FILE_BYTES);
+        while let Step::Write { partition, after } =
+            plan::next_step(&self.record.progress, parts.len())
+        {
+            let part = &parts[partition];
+            let mut cut = Cut::open(store, part, export.moments_ms(), after.into()).await?;
+            let mut is_complete = false;
+            while !is_complete {
+                let (mut versions, mut bytes) = (Vec::new(), 0);
+                while bytes < file_bytes && !is_complete {
+                    let next = cut.next().await?;
+                    is_complete = next.is_none();
+                    let Some(version) = next.filter(|it| export.contains(it)) else { continue };
+                    // A slice would keep all that was read with it in memory.
+                    let copy = |it: &Bytes| Bytes::copy_from_slice(it);
+                    let before = version.before.as_ref().filter(|_| version.time.is_some());
+                    let [before, item] = [before, version.item.as_ref()].map(|it| it.map(copy));
+                    bytes += size_of::<Version>()
+                        + before.iter().chain(&item).map(Bytes::len).sum::<usize>();
+                    versions.push(Version { key: copy(&version.key), before, item, ..version });
+                }
+                let key = export.data_key(&id, self.record.progress.files);
+                plan::add_file(&mut self.record.progress, &versions, is_complete);
+                let line = write_file(export, files, &key, versions).await?;
+                lines.extend(format!("{line}\n").bytes());
+                files.put(&manifest, lines.clone().into()).await?;
+                self.save().await?;
+            }
+        }
+        self.check_files(export, files, &lines).await?;
+        let summary =
+            export.summary(&self.record, self.backups.clock.wall_ms()).to_string().into_bytes();
+        for (name, contents) in [("manifest-files", &lines), ("manifest-summary", &summary)] {
+            let sum = STANDARD.encode(Md5::digest(contents));
+            files.put(&format!("{folder}{id}/{name}.md5"), sum.into()).await?;
+        }
+        files.put(&format!("{folder}{id}/manifest-summary.json"), summary.into()).await.map(drop)
+    }
+
+    /// Checks that all data files exist, and are in the manifest. An earlier leader may have written
+    /// to a folder that this node does not see.
+    async fn check_files(
+        &self,
+        export: &Export,
+        files: &JobFiles<'_>,
+        manifest: &[u8],
+    ) -> Result<(), Stop> {
+        let (id, count) = (&self.record.id, self.record.progress.files as usize);
+        if manifest.iter().filter(|byte| **byte == b'\n').count() != count {
+            return Err(Stop::changed("manifest-files.json is incomplete"));
+        }
+        let found = files.list(&export.data_prefix(id), count + OBJECTS_MAX).await?;
+        let is_missing = |key: &String| found.binary_search_by(|it| it.name.cmp(key)).is_err();
+        match (0..count as u64).map(|number| export.data_key(id, number)).find(is_missing) {
+            Some(key) => Err(Stop::changed(format_args!("{key} is missing"))),
+            None => Ok(()),
+        }
+    }
+
+    /// Waits until the store has the moments, and chooses their objects.
+    async fn choose_objects(&mut self, export: &Export) -> Result<Vec<Part>, Stop> {
+        let (table, begun) = (&*self.record.table_name, Instant::now());
+        loop {
+            let (source, cx) =
+                ((table, &*export.archive, export.partitions), context(self.backups));
+            match self.backups.choose_objects(source, export.moments_ms(), &cx).await? {
+                MomentObjects::Ready(parts) => return Ok(parts),
+                MomentObjects::Lost(why) => return Err(Stop::failed("InvalidExportTime", why)),
+                MomentObjects::Pending(Some(why)) => return Err(Stop::Store(why)),
+                MomentObjects::Pending(None) => {}
+            }
+            // A table's first copy can take longer than a job waits for a failing store.
+            self.memory.failing.take_if(|_| begun.elapsed() >= STORE_RECOVERED);
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    }
+}
+
+/// Writes a data file, and returns its line for the manifest.
+async fn write_file(
+    export: &Export,
+    files: &JobFiles<'_>,
+    key: &str,
+    versions: Vec<Version>,
+) -> Result<Value, Stop> {
+    let (owned, count) = (export.clone(), versions.len());
+    let file = run_blocking(move || owned.file(versions)).await;
+    let file = file.map_err(|_| Stop::failed("InternalServerError", "cannot write a file"))?;
+    let file = file.map_err(|error| Stop::failed("InternalServerError", error.message()))?;
+    let sum = Md5::digest(&file);
+    files.put(key, file).await?;
+    Ok(json!({
+        "itemCount": count,
+        "md5Checksum": STANDARD.encode(sum),
+        "etag": format!("{:032x}", u128::from_be_bytes(sum.into())),
+        "dataFileS3Key": key,
+    }))
+}

@@ -1,0 +1,156 @@
+//! ImportTable, DescribeImport, ListImports and StartBulkPutItems.
+
+use serde_json::{Value, json};
+use stator_catalog::archives::Filling;
+use stator_catalog::records::TableRecord;
+use stator_catalog::settings::SettingsRecord;
+use stator_model::api::validate::csv_separator;
+use stator_model::api::{
+    BulkJobDescription, CreateTable, DescribeImport, ImportCompression, ImportFormat, ImportTable,
+    ListBulkJobsAnswer, ListImports,
+};
+use stator_model::schema::{IndexProjection, KeyAttribute};
+use stator_model::{Error, Result};
+use stator_server_data::context::CallContext;
+
+use crate::backups::Backups;
+use crate::backups::record::invalid_json;
+use crate::bulk::{
+    BulkRecord, Csv, Input, JobKind, JobOrigin, JobQuery, Location, Work, describe_job,
+};
+
+/// The most names in a header, as in DynamoDB's `HeaderList`.
+const COLUMNS_MAX: usize = 255;
+
+/// Puts the items of files into a table that is in use.
+#[derive(Debug)]
+pub struct StartBulkPutItems {
+    pub table_name: String,
+    pub input: Input,
+}
+
+impl Backups {
+    pub(crate) async fn import_table(
+        &self,
+        request: &ImportTable,
+        cx: &CallContext,
+    ) -> Result<BulkJobDescription> {
+        if request.csv_header.len() > COLUMNS_MAX {
+            return Err(Error::validation(format!("The header has over {COLUMNS_MAX} names")));
+        }
+        let origin = JobOrigin::typed(&request.table.table_name, parameters(request))?;
+        Ok(describe_job(&self.start_import(request, None, origin, cx).await?))
+    }
+
+    pub(crate) async fn describe_import(
+        &self,
+        request: &DescribeImport,
+        cx: &CallContext,
+    ) -> Result<BulkJobDescription> {
+        let stored = self.find_bulk_job(JobKind::IMPORT, &request.arn, cx).await?;
+        Ok(describe_job(&stored.0))
+    }
+
+    pub(crate) async fn list_imports(
+        &self,
+        request: &ListImports,
+        cx: &CallContext,
+    ) -> Result<ListBulkJobsAnswer> {
+        let (table_name, next_token) =
+            (request.table_name.as_deref(), request.next_token.as_deref());
+        let query = JobQuery { table_name, limit: request.limit, next_token };
+        Ok(self.list_bulk_jobs(JobKind::IMPORT, query, cx).await?.answer(describe_job))
+    }
+
+    /// Creates a table with these options. Clients cannot use it until the import has ended.
+    pub async fn start_import(
+        &self,
+        request: &ImportTable,
+        options: Option<String>,
+        origin: JobOrigin,
+        cx: &CallContext,
+    ) -> Result<BulkRecord> {
+        if let Some(earlier) = self.earlier_bulk_job(JobKind::IMPORT, &origin, cx).await? {
+            return Ok(earlier);
+        }
+        let from = Location { bucket: request.bucket.clone(), prefix: request.prefix.clone() };
+        let separator = csv_separator(request.csv_delimiter.as_deref())?;
+        let csv = (request.format == ImportFormat::Csv)
+            .then(|| Csv { separator, header: request.csv_header.clone() });
+        let input = Input { from, csv, ..Input::default() };
+        let record = self.new_bulk_job(origin, 0, Work::Import(input));
+        let job = serde_json::to_string(&record).map_err(invalid_json)?;
+        let settings =
+            |first: SettingsRecord| first.with_filling(Some(Filling { job, manifest: None }));
+        let TableRecord { id, .. } =
+            self.tables.create_record(&request.table, settings, options, None, cx).await?;
+        self.store_bulk_job(BulkRecord { table_id: id, ..record }, cx).await
+    }
+
+    pub async fn start_bulk_put(
+        &self,
+        request: &StartBulkPutItems,
+        origin: JobOrigin,
+        cx: &CallContext,
+    ) -> Result<BulkRecord> {
+        if let Some(earlier) = self.earlier_bulk_job(JobKind::BULK_PUT, &origin, cx).await? {
+            return Ok(earlier);
+        }
+        let table = self.open_table(&request.table_name, cx).await?;
+        let work = Work::BulkPut(request.input.clone());
+        self.store_bulk_job(self.new_bulk_job(origin, table.id, work), cx).await
+    }
+}
+
+/// The request as the record of its job keeps it. The job reads its compression from there.
+fn parameters(request: &ImportTable) -> Value {
+    let (table, is_csv) = (&request.table, request.format == ImportFormat::Csv);
+    let header = (!request.csv_header.is_empty()).then_some(&request.csv_header);
+    let options = json!({"Csv": {"Delimiter": request.csv_delimiter, "HeaderList": header}});
+    let compression = match request.compression {
+        ImportCompression::Gzip => "GZIP",
+        ImportCompression::Zstd => "ZSTD",
+        _ => "NONE",
+    };
+    json!({
+        "ClientToken": request.client_token,
+        "S3BucketSource": {"S3Bucket": request.bucket, "S3KeyPrefix": request.prefix},
+        "InputFormat": if is_csv { "CSV" } else { "DYNAMODB_JSON" },
+        "InputFormatOptions": is_csv.then_some(options),
+        "InputCompressionType": compression,
+        "TableCreationParameters": table_parameters(table),
+        // Only the comparison with a repeated request reads this.
+        "Partitions": table.partitions,
+    })
+}
+
+fn table_parameters(table: &CreateTable) -> Value {
+    let mut types = Vec::new();
+    let mut key_schema = |keys: Vec<&KeyAttribute>, partition_keys: usize| {
+        let mut elements = Vec::new();
+        for (at, key) in keys.into_iter().enumerate() {
+            let role = if at < partition_keys { "HASH" } else { "RANGE" };
+            elements.push(json!({"AttributeName": key.name, "KeyType": role}));
+            let kind = key.key_type.attribute_type().name();
+            let definition = json!({"AttributeName": key.name, "AttributeType": kind});
+            if !types.contains(&definition) {
+                types.push(definition);
+            }
+        }
+        elements
+    };
+    let keys = key_schema(table.key_schema.own_keys().collect(), 1);
+    let mut indexes = Vec::new();
+    for index in &table.global_indexes {
+        let mut projection = json!({"ProjectionType": index.projection.name()});
+        if let IndexProjection::Include(names) = &index.projection {
+            projection["NonKeyAttributes"] = json!(names);
+        }
+        let keys = key_schema(index.keys().collect(), index.partition_keys().count());
+        indexes.push(json!({"IndexName": index.name, "KeySchema": keys, "Projection": projection}));
+    }
+    json!({
+        "TableName": table.table_name, "KeySchema": keys, "AttributeDefinitions": types,
+        "GlobalSecondaryIndexes": (!indexes.is_empty()).then_some(&indexes),
+    })
+}

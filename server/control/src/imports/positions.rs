@@ -1,0 +1,75 @@
+//! Stores which exports `stator load` has loaded into a table, so that the next load can check its
+//! own, from any machine.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use stator_model::{Error, ErrorKind, Result};
+use stator_proto::v1::{TrackExportsRequest, TrackExportsResponse};
+use stator_server_data::context::CallContext;
+use stator_server_data::errors::unavailable;
+use stator_server_data::formats::WITH_CHECKED_BACKUPS;
+
+use crate::backups::Backups;
+use crate::backups::record::{Record, Stored};
+
+const FORMAT_TIMEOUT: Duration = Duration::from_secs(3);
+const POSITION_BYTES_MAX: usize = 1024;
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+struct ExportPosition {
+    table_id: u32,
+    position: String,
+}
+
+impl Record for ExportPosition {
+    const KIND: &'static str = "export-position";
+
+    fn key(&self) -> String {
+        self.table_id.to_string()
+    }
+}
+
+impl Backups {
+    pub async fn track_exports(
+        &self,
+        request: TrackExportsRequest,
+        cx: &CallContext,
+    ) -> Result<TrackExportsResponse> {
+        let wait = cx.for_at_most(FORMAT_TIMEOUT, cx.arrived_ns);
+        if !self.service.reaches_format(|_| WITH_CHECKED_BACKUPS, &wait).await {
+            let text = "some nodes run a version before 0.1.3";
+            return Err(Error::new(ErrorKind::UnknownOperation, text));
+        }
+        let table_id = self.tables.existing_table(&request.table_name, cx).await?.id;
+        let old = self.read::<ExportPosition>(&table_id.to_string(), cx).await?;
+        let Some(position) = request.position else {
+            let position = old.map(|it| it.0.position).unwrap_or_default();
+            return Ok(TrackExportsResponse { position });
+        };
+        if position.len() > POSITION_BYTES_MAX {
+            let text = format!("The position is longer than {POSITION_BYTES_MAX} bytes");
+            return Err(Error::validation(text));
+        }
+        if old.is_none() {
+            self.remove_unused_positions(cx).await?;
+        }
+        let new = Stored(ExportPosition { table_id, position }, old.map_or(0, |it| it.1));
+        match self.write(&new, cx).await? {
+            true => Ok(TrackExportsResponse { position: new.0.position }),
+            false => Err(unavailable("Another load of exports writes to this table")),
+        }
+    }
+
+    /// Removes the records of deleted tables. This bounds their number by that of the tables.
+    async fn remove_unused_positions(&self, cx: &CallContext) -> Result<()> {
+        let all = self.all::<ExportPosition>(cx).await?;
+        let tables: BTreeSet<_> =
+            self.service.read_tables(cx, |tables| tables.all().map(|it| it.id).collect()).await?;
+        for unused in all.iter().filter(|it| !tables.contains(&it.0.table_id)) {
+            self.remove(unused, cx).await?;
+        }
+        Ok(())
+    }
+}

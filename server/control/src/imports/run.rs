@@ -1,0 +1,230 @@
+//! Writes the items of objects into a table, in the order of their names.
+//!
+//! After a failover, the items since the last recorded progress are put again.
+
+use std::time::Duration;
+
+use futures::future::try_join;
+use futures::{StreamExt as _, TryStreamExt as _};
+use serde_json::json;
+use stator_backup::Object;
+use stator_catalog::records::TableRecord;
+use stator_files::{Compression, Options};
+use stator_model::api::{BatchWriteItem, WriteRequest};
+use stator_model::schema::TableStatus;
+use stator_model::{ErrorKind, Result};
+use stator_server_data::snapshots::pace::Pace;
+use tokio::time::Instant;
+
+use super::input::{self, Portion};
+use super::plan;
+use crate::bulk::{
+    Attempt, BulkRecord, Csv, Input, JobFiles, Location, OBJECTS_MAX, POLL_INTERVAL, State, Stop,
+    Work, context,
+};
+
+const MANIFEST_ADVICE: &str =
+    "it is a manifest of an export. Let S3KeyPrefix end with the export's folder data/";
+const BATCH_ITEMS: usize = 25;
+const BATCHES_AT_ONCE: usize = 16;
+const SAVE_EVERY: Duration = Duration::from_millis(500);
+
+impl Attempt<'_> {
+    /// Fills the new table, and opens it. If the objects cannot be read, it deletes the table.
+    pub async fn import(&mut self, load: &Input) -> Result<(), Stop> {
+        if self.ready_table().await?.settings.filling.is_some() {
+            let loaded = self.load(load).await.map_err(|stop| self.limit(stop));
+            let table = self.ready_table().await?;
+            let Some(new) = plan::table_after(&table, &loaded) else { return loaded };
+            if !self.backups.service.records(&context(self.backups)).change(&table, &new).await? {
+                return Err(stator_server_data::errors::unavailable("the table has changed").into());
+            }
+            loaded?;
+        }
+        while self.ready_table().await?.describe().status == TableStatus::Creating {
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+        plan::outcome(&self.record.progress)
+    }
+
+    /// Waits until the partitions of the job's table have its settings.
+    async fn ready_table(&self) -> Result<TableRecord, Stop> {
+        let (name, id) = (&self.record.table_name, self.record.table_id);
+        loop {
+            let table = self.backups.service.table_record(name, &context(self.backups)).await?;
+            match plan::ready_table(table, id)? {
+                Some(table) => return Ok(table),
+                None => tokio::time::sleep(POLL_INTERVAL).await,
+            }
+        }
+    }
+
+    /// Puts the items of all objects that the job has not yet recorded.
+    pub async fn load(&mut self, load: &Input) -> Result<(), Stop> {
+        let table = self.ready_table().await?;
+        let is_import = matches!(self.record.work, Work::Import(_));
+        let source = if is_import { "/S3BucketSource" } else { "/InputS3Configuration" };
+        let files = &self.open(&load.from, source).await?;
+        let errors_to = match load.errors_to.as_ref().map(Location::output) {
+            Some(to) => Some((self.open(&to, "/OutputS3Configuration").await?, to.prefix)),
+            None => None,
+        };
+        let objects = self.list_input(files, &load.from.prefix).await?;
+        let options = self.read_options(load, is_import);
+        let pace = Pace::new(load.units_max.unwrap_or(u64::MAX));
+        let mut saved = Instant::now();
+        for listed in &objects {
+            let object = &Object { name: files.stored_name(&listed.name), bytes: listed.bytes };
+            let Some(offset) = plan::items_to_skip(&self.record.progress, &object.name) else {
+                continue;
+            };
+            let (mut portions, download) =
+                input::read(files, listed, (table.clone(), options.clone()), offset);
+            let write = async {
+                while let Some(portion) = portions.recv().await {
+                    pace.reserve(portion.units as usize);
+                    self.write_portion(object, portion, errors_to.as_ref()).await?;
+                    if saved.elapsed() >= SAVE_EVERY {
+                        self.save().await?;
+                        saved = Instant::now();
+                    }
+                    pace.take(0).await;
+                }
+                Ok(())
+            };
+            // A failed download ends both at once, so it is never taken for the end of the object.
+            try_join(download, write).await?;
+            if plan::items_to_skip(&self.record.progress, &object.name).is_some() {
+                return Err(Stop::failed(
+                    "InternalServerError",
+                    format!("cannot read {}", object.name),
+                ));
+            }
+        }
+        self.save().await
+    }
+
+    /// Lists the objects to read. A job that continues must find those that it has begun with.
+    async fn list_input(
+        &mut self,
+        files: &JobFiles<'_>,
+        prefix: &str,
+    ) -> Result<Vec<Object>, Stop> {
+        let mut objects = files.list(prefix, OBJECTS_MAX).await?;
+        // The job's own files of errors can have the same prefix.
+        objects.retain(|it| !it.name.contains(&self.record.id));
+        let bytes = objects.iter().map(|it| it.bytes).fold(0, u64::saturating_add);
+        match self.record.progress.input_bytes_total.replace(bytes) {
+            None => self.save().await?,
+            Some(before) if before == bytes => {}
+            Some(before) => {
+                return Err(Stop::changed(format_args!("they have {bytes} bytes, not {before}")));
+            }
+        }
+        Ok(objects)
+    }
+
+    /// The format that the request names.
+    fn read_options(&self, load: &Input, is_import: bool) -> Options {
+        let request = &self.record.parameters;
+        let input = if is_import { request } else { &request["InputS3Configuration"] };
+        let mut options = Options::default();
+        options.import = Some(match input["InputCompressionType"].as_str() {
+            Some("GZIP") => Compression::Gzip,
+            Some("ZSTD") => Compression::Zstd,
+            _ => Compression::None,
+        });
+        // A bulk put reads lines. In an import, a syntax error ends the object, as in DynamoDB.
+        options.skip_invalid = !is_import;
+        if let Some(Csv { separator, header }) = load.csv.clone() {
+            (options.separator, options.header) = (Some(separator), header);
+        }
+        options
+    }
+
+    async fn write_portion(
+        &mut self,
+        object: &Object,
+        portion: Portion,
+        errors_to: Option<&(JobFiles<'_>, String)>,
+    ) -> Result<(), Stop> {
+        let Portion { puts, mut errors, offset, items, bytes, .. } = portion;
+        // Neighbours by hash share a partition.
+        let puts: Vec<_> = puts.into_values().collect();
+        let batches: Vec<_> =
+            puts.chunks(BATCH_ITEMS).map(|batch| self.write_batch(batch)).collect();
+        let refused: Vec<_> =
+            futures::stream::iter(batches).buffer_unordered(BATCHES_AT_ONCE).try_concat().await?;
+        let progress = &mut self.record.progress;
+        progress.items += items - refused.len() as u64;
+        errors.extend(refused);
+        if let Some((files, folder)) = errors_to.filter(|_| !errors.is_empty()) {
+            let line = |(number, why): &(u64, String)| {
+                json!({"Object": object.name, "ItemNumber": number, "ErrorMessage": why})
+                    .to_string()
+                    + "\n"
+            };
+            let name = format!("{folder}{}/errors/{:08}.json", self.record.id, progress.files);
+            files.put(&name, errors.iter().map(line).collect::<String>().into()).await?;
+            progress.files += 1;
+        }
+        if let (None, Some((number, why))) = (&progress.first_error, errors.first()) {
+            let file = object.name.rsplit('/').next().unwrap_or_default();
+            let why = match file.split('.').next() {
+                Some("manifest-files" | "manifest-summary") => MANIFEST_ADVICE,
+                _ => why,
+            };
+            progress.first_error = Some(format!("item {number} of {}: {why:.1000}", object.name));
+        }
+        progress.errors += errors.len() as u64;
+        progress.item_bytes += bytes;
+        progress.input_bytes += if offset == u64::MAX { object.bytes } else { 0 };
+        (progress.position, progress.offset) = (object.name.clone(), offset);
+        Ok(())
+    }
+
+    /// Returns the items that the table has refused, and why.
+    async fn write_batch(&self, batch: &[(u64, WriteRequest)]) -> Result<Vec<(u64, String)>, Stop> {
+        if self.put(batch).await?.is_none() {
+            return Ok(Vec::new());
+        }
+        let mut refused = Vec::new();
+        for one in batch.chunks(1) {
+            refused.extend(self.put(one).await?.map(|why| (one[0].0, why)));
+        }
+        Ok(refused)
+    }
+
+    /// Returns why an item is refused, if one is.
+    async fn put(&self, batch: &[(u64, WriteRequest)]) -> Result<Option<String>, Stop> {
+        let (name, puts) = (&self.record.table_name, batch.iter().map(|(_, put)| put.clone()));
+        let request_items = [(name.clone(), puts.collect())].into();
+        let mut request = BatchWriteItem { request_items, ..BatchWriteItem::default() };
+        loop {
+            let cx = context(self.backups).with_pins();
+            cx.pin_table(name, self.record.table_id);
+            match self.backups.service.batch_write_item(&request, &cx).await {
+                Ok(answer) if answer.unprocessed_items.is_empty() => return Ok(None),
+                Ok(answer) => request.request_items = answer.unprocessed_items,
+                Err(error) => match error.kind() {
+                    ErrorKind::Validation | ErrorKind::ItemCollectionSizeLimitExceeded => {
+                        return Ok(Some(error.message().to_owned()));
+                    }
+                    // Waiting here is cheaper than reading the object again.
+                    _ => self.check_still_wanted().await?,
+                },
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    async fn check_still_wanted(&self) -> Result<(), Stop> {
+        self.ready_table().await?;
+        let stored =
+            self.backups.read::<BulkRecord>(&self.record.id, &context(self.backups)).await?;
+        match stored.is_some_and(|stored| stored.0.state == State::Running) {
+            true => Ok(()),
+            false => Err(Stop::End(State::Cancelled)),
+        }
+    }
+}

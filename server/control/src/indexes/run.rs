@@ -1,0 +1,131 @@
+//! Does the steps of global indexes.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use stator_catalog::indexes::{IndexRecord, entries_of};
+use stator_catalog::mirror::TableMirror;
+use stator_catalog::records::TableRecord;
+use stator_catalog::settings::SettingsRecord;
+use stator_model::Result;
+use stator_model::api::CreateTable;
+use stator_model::schema::{IndexStatus, TableStatus};
+use stator_server_data::serve::Service;
+
+use super::plan::{self, Step};
+use crate::jobs::{self, CATALOG_TIMEOUT, Concurrency, Job};
+use crate::status::StatusReader;
+use crate::tables::TableOperations;
+
+/// Maximum partitions of a global index. It is low because every partition of the table sends to
+/// every partition of the index.
+const PARTITIONS_MAX: usize = 16;
+
+/// Creates, backfills and deletes the global indexes of all tables.
+pub struct IndexJob {
+    pub tables: Arc<TableOperations>,
+    pub status: Arc<StatusReader>,
+    pub service: Arc<Service>,
+}
+
+impl Job for IndexJob {
+    /// All unsettled tables, and the position of one of them.
+    type Record = (Arc<Vec<TableRecord>>, usize);
+    type Memory = ();
+    const INTERVAL: Duration = Duration::from_millis(200);
+    const IS_URGENT: bool = true;
+    const CONCURRENCY: Concurrency = Concurrency::AtMost(1);
+
+    async fn list(&self) -> Result<Vec<(String, Self::Record)>> {
+        let cx = self.service.background_context(CATALOG_TIMEOUT);
+        let tables = Arc::new(self.service.read_tables(&cx, TableMirror::unsettled).await?);
+        Ok(tables
+            .iter()
+            .zip(0..)
+            .map(|(it, at)| (jobs::name_of(it), (tables.clone(), at)))
+            .collect())
+    }
+
+    async fn step(&self, (tables, at): Self::Record, (): &mut ()) -> Result<bool> {
+        let table = &tables[at];
+        match table.settings.index_of {
+            _ if table.status == TableStatus::Deleting => Ok(true),
+            Some(_) => self.delete_unused_entries(table, &tables).await,
+            None => self.update_indexes_of(table, &tables).await,
+        }
+    }
+}
+
+impl IndexJob {
+    /// Starts deleting `entries`, the internal table of a global index, if its index or base table
+    /// is deleted. Returns true if there is nothing to do.
+    async fn delete_unused_entries(
+        &self,
+        entries: &TableRecord,
+        tables: &[TableRecord],
+    ) -> Result<bool> {
+        let is_wanted = |table: &TableRecord| plan::needs_entries(table, entries);
+        if tables.iter().any(is_wanted) {
+            return Ok(true);
+        }
+        // The copy of the records may pair new entries with an older record of their table.
+        let cx = self.service.background_context(CATALOG_TIMEOUT);
+        let name = entries.name.split_once(':').map_or("", |(table, _)| table);
+        if self.service.table_record(name, &cx).await?.as_ref().is_some_and(is_wanted) {
+            return Ok(false);
+        }
+        let deleting = TableRecord { status: TableStatus::Deleting, ..entries.clone() };
+        self.service.records(&cx).change(entries, &deleting).await?;
+        Ok(false)
+    }
+
+    async fn update_indexes_of(&self, table: &TableRecord, tables: &[TableRecord]) -> Result<bool> {
+        let mut indexes = Vec::new();
+        for index in &table.settings.indexes {
+            let status = match plan::next_step(table, index, tables) {
+                Step::Forget => continue,
+                Step::CreateEntries => {
+                    self.create_entries(table, index).await?;
+                    IndexStatus::Creating
+                }
+                Step::CheckBackfill(entries)
+                    if self.status.all_partitions(entries, |it| it.is_seeded).await =>
+                {
+                    IndexStatus::Active
+                }
+                Step::CheckBackfill(_) | Step::Keep => index.status,
+            };
+            indexes.push(IndexRecord { status, ..index.clone() });
+        }
+        if indexes != table.settings.indexes {
+            // The partitions do not need to know this change, so the version of the settings stays.
+            let settings = SettingsRecord { indexes, ..table.settings.clone() };
+            let new = TableRecord { settings, ..table.clone() };
+            self.service
+                .records(&self.service.background_context(CATALOG_TIMEOUT))
+                .change(table, &new)
+                .await?;
+            return Ok(false);
+        }
+        Ok(indexes.iter().all(|index| index.status == IndexStatus::Active))
+    }
+
+    async fn create_entries(&self, table: &TableRecord, index: &IndexRecord) -> Result<()> {
+        let partitions = table.partitions.len().min(PARTITIONS_MAX);
+        let create = CreateTable {
+            table_name: entries_of(&table.name, &index.index.name),
+            key_schema: index.index.key_schema(&table.key_schema),
+            partitions: u32::try_from(partitions).ok(),
+            deletion_protection: false,
+            stream: None,
+            global_indexes: Vec::new(),
+        };
+        let settings = |first: SettingsRecord| SettingsRecord {
+            version: first.version + 1,
+            index_of: Some(plan::owner(table, index)),
+            ..first
+        };
+        let cx = self.service.background_context(CATALOG_TIMEOUT);
+        self.tables.create_record(&create, settings, None, None, &cx).await.map(|_| ())
+    }
+}

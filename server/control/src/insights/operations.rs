@@ -1,0 +1,99 @@
+//! UpdateContributorInsights, DescribeContributorInsights and ListContributorInsights.
+
+use std::sync::Arc;
+
+use stator_catalog::options::insights::{Switch, switches};
+use stator_catalog::records::TableRecord;
+use stator_model::{Error, ErrorKind, Result};
+use stator_server_data::context::CallContext;
+
+use crate::tables::TableOperations;
+
+/// The table or the global index that has a switch.
+#[derive(Debug)]
+pub struct InsightsTarget {
+    pub table_name: String,
+    /// Empty for the table itself.
+    pub index_name: String,
+}
+
+impl InsightsTarget {
+    fn check_index(&self, table: &TableRecord) -> Result<()> {
+        let name = &self.index_name;
+        if name.is_empty() || table.settings.indexes.iter().any(|it| it.index.name == *name) {
+            return Ok(());
+        }
+        let text = format!("Requested resource not found: Index {name} for table {}", table.name);
+        Err(Error::new(ErrorKind::ResourceNotFound, text))
+    }
+
+    /// Its position in a list. A space sorts before all characters of a name.
+    fn token(&self) -> String {
+        format!("{} {}", self.table_name, self.index_name)
+    }
+}
+
+#[derive(Debug)]
+pub struct UpdateInsights {
+    pub target: InsightsTarget,
+    pub is_enabled: bool,
+}
+
+#[derive(Debug)]
+pub struct ListInsights {
+    pub table_name: Option<String>,
+    /// The token of the previous page. Empty for the first page.
+    pub after: String,
+    pub limit: usize,
+}
+
+impl TableOperations {
+    pub async fn update_insights(
+        &self,
+        UpdateInsights { target, is_enabled }: &UpdateInsights,
+        cx: &CallContext,
+    ) -> Result<()> {
+        let switch = Switch { is_enabled: *is_enabled, changed_ms: self.clock.wall_ms() };
+        let changed = self.change_options(&target.table_name, cx, |options, table| {
+            target.check_index(table)?;
+            options.insights = switches(table);
+            options.insights.insert(target.index_name.clone(), switch);
+            Ok(())
+        });
+        changed.await
+    }
+
+    /// `None` if the target was never switched.
+    pub async fn describe_insights(
+        &self,
+        target: &InsightsTarget,
+        cx: &CallContext,
+    ) -> Result<Option<Switch>> {
+        let table = self.existing_table(&target.table_name, cx).await?;
+        target.check_index(&table)?;
+        Ok(switches(&table).remove(&target.index_name))
+    }
+
+    /// Returns a page of the targets that have insights enabled, and the token of the next page.
+    pub async fn list_insights(
+        &self,
+        request: &ListInsights,
+        cx: &CallContext,
+    ) -> Result<(Vec<InsightsTarget>, Option<String>)> {
+        let tables: Vec<Arc<TableRecord>> = match &request.table_name {
+            Some(name) => vec![self.existing_table(name, cx).await?.into()],
+            None => self.service.read_tables(cx, |all| all.all().cloned().collect()).await?,
+        };
+        let enabled = tables.iter().flat_map(|table| {
+            let enabled = switches(table).into_iter().filter(|(_, switch)| switch.is_enabled);
+            enabled.map(|(index_name, _)| InsightsTarget {
+                table_name: table.name.clone(),
+                index_name,
+            })
+        });
+        let mut enabled = enabled.filter(|target| target.token() > request.after);
+        let page: Vec<_> = enabled.by_ref().take(request.limit).collect();
+        let next_token = enabled.next().and(page.last()).map(InsightsTarget::token);
+        Ok((page, next_token))
+    }
+}

@@ -1,0 +1,67 @@
+//! A part of a Stator node: the entry of requests, the features and their jobs.
+//!
+//! This crate is internal to `stator-server`, whose invariants it follows. Its API can change in
+//! any release.
+//!
+//! # Layers
+//! A module uses only those in the rows below it, and those to its right in its own row.
+//! `server/tests/layers.rs` checks this table.
+//!
+//! | layer | modules |
+//! |---|---|
+//! | the entry of requests | `entry`, `health`, `parts`, `signature`, `request_head` |
+//! | background tasks | `recovery`, `controller`, `upkeep`, `feeds` |
+//! | PartiQL | `statements` |
+//! | access | `access`, `limits` |
+//! | tables and the cluster | `activity`, `cleanup`, `imports`, `exports`, `bulk`, `restores`, `backups`, `indexes`, `insights`, `tags`, `tables`, `regions`, `jobs`, `membership`, `verify`, `status` |
+#![allow(missing_docs, rustdoc::private_intra_doc_links, reason = "the crate is internal")]
+#![cfg_attr(
+    not(feature = "server"),
+    allow(dead_code, unreachable_pub, reason = "only listeners and other nodes use it")
+)]
+
+#[cfg(feature = "server")]
+pub mod access;
+#[cfg(feature = "server")]
+pub mod activity;
+pub mod backups;
+#[cfg(feature = "server")]
+pub mod bulk;
+#[cfg(not(feature = "server"))]
+#[path = "bulk/no_server.rs"]
+pub mod bulk;
+pub mod cleanup;
+pub mod controller;
+pub mod entry;
+#[cfg(feature = "server")]
+mod exports;
+pub mod feeds;
+pub mod health;
+#[cfg(feature = "server")]
+pub mod imports;
+pub mod indexes;
+#[cfg(feature = "server")]
+pub mod insights;
+pub mod jobs;
+#[cfg(feature = "server")]
+pub mod limits;
+pub mod membership;
+pub mod parts;
+pub mod recovery;
+#[cfg(feature = "server")]
+pub mod regions;
+#[cfg(not(feature = "server"))]
+#[path = "regions/no_grpc.rs"]
+pub mod regions;
+#[cfg(feature = "server")]
+pub mod request_head;
+pub mod restores;
+#[cfg(feature = "server")]
+pub mod signature;
+#[cfg(feature = "server")]
+pub mod statements;
+pub mod status;
+pub mod tables;
+pub mod tags;
+pub mod upkeep;
+pub mod verify;

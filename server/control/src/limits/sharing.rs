@@ -1,0 +1,55 @@
+//! Exchanges the use of buckets with the catalog's leader. Without it, a node keeps its shares.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use stator_catalog::records::CATALOG_GROUP;
+use stator_consensus::NodeId;
+use stator_proto::peer::v1::{BucketState, BucketUse, ShareBucketsRequest};
+
+use super::Limits;
+use super::buckets::Pools;
+
+const REPORT_EVERY: Duration = Duration::from_millis(100);
+const TIMEOUT: Duration = Duration::from_millis(500);
+
+impl Limits {
+    /// Reports the buckets that are in use, until the node stops.
+    pub async fn share(self: Arc<Self>) {
+        let Some(peers) = &self.peers else { return self.prune().await };
+        let own = peers.identity().node;
+        loop {
+            self.state.used.notified().await;
+            let report = self.state.shares.lock().report(self.clock.monotonic_ns());
+            let states = match self.router.leader_of(CATALOG_GROUP) {
+                Some(leader) if leader == own => self.settle(own, &report),
+                Some(leader) => {
+                    let request = ShareBucketsRequest { buckets: report.clone() };
+                    peers.share_buckets(leader, request, TIMEOUT).await.unwrap_or_default().buckets
+                }
+                None => Vec::new(),
+            };
+            self.state.shares.lock().adopt(&report, &states, self.clock.monotonic_ns());
+            tokio::time::sleep(REPORT_EVERY).await;
+        }
+    }
+
+    /// A node that is alone has whole buckets. Its reports only drop the unused ones.
+    async fn prune(&self) {
+        loop {
+            self.state.used.notified().await;
+            self.state.shares.lock().report(self.clock.monotonic_ns());
+            tokio::time::sleep(REPORT_EVERY).await;
+        }
+    }
+
+    /// Answers a node's report. The answer is empty unless this node leads the catalog.
+    pub fn settle(&self, from: NodeId, report: &[BucketUse]) -> Vec<BucketState> {
+        let mut pools = self.state.pools.lock();
+        if !self.service.leads_catalog() {
+            *pools = Pools::default();
+            return Vec::new();
+        }
+        pools.settle(from, report, self.clock.monotonic_ns())
+    }
+}

@@ -1,0 +1,145 @@
+//! The provisioned throughput of tables and of their global indexes.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use stator_catalog::options::TableOptions;
+use stator_catalog::records::TableRecord;
+use stator_model::error::Retry;
+use stator_model::policy::Resource;
+use stator_model::sync::Mutex;
+use stator_model::{Error, ErrorKind, Result};
+use stator_server_data::context::CallContext;
+
+use super::buckets::{Share, Size};
+use super::{Limits, RETRY_AFTER};
+
+/// As in DynamoDB, a bucket saves the unused capacity of this many seconds.
+const BURST_SECONDS: f64 = 300.0;
+const CACHED_MAX: usize = 4096;
+
+/// The options of tables, by their stored text.
+#[derive(Default)]
+pub(super) struct ProvisionedCache(Mutex<BTreeMap<String, Arc<TableOptions>>>);
+
+impl ProvisionedCache {
+    fn of(&self, table: &TableRecord) -> Arc<TableOptions> {
+        let Some(options) = &table.options else { return Arc::default() };
+        let mut cached = self.0.lock();
+        if let Some(known) = cached.get(options) {
+            return known.clone();
+        }
+        if cached.len() >= CACHED_MAX {
+            cached.clear();
+        }
+        let units = Arc::new(TableOptions::of(table).unwrap_or_default());
+        cached.entry(options.clone()).or_insert(units).clone()
+    }
+}
+
+/// DynamoDB's error for a table, or for one of its global indexes.
+pub(crate) fn throughput_exceeded(of_index: bool) -> Error {
+    let text = match of_index {
+        false => {
+            "The level of configured provisioned throughput for the table was exceeded. Consider \
+             increasing your provisioning level with the UpdateTable API."
+        }
+        true => {
+            "The level of configured provisioned throughput for one or more global secondary \
+             indexes of the table was exceeded. Consider increasing your provisioning level for the \
+             under-provisioned global secondary indexes with the UpdateTable API"
+        }
+    };
+    Error::new(ErrorKind::ProvisionedThroughputExceeded, text).with_retry(Retry::After(RETRY_AFTER))
+}
+
+impl Limits {
+    /// Admits a request for items of these tables and indexes. A batch is admitted if a part of it
+    /// fits, and `cx` then has the size of that part.
+    ///
+    /// # Errors
+    /// `ProvisionedThroughputExceededException`.
+    pub(crate) async fn admit_items(
+        &self,
+        resources: &[Resource<'_>],
+        (writes, is_batch): (bool, bool),
+        cx: &CallContext,
+    ) -> Result<()> {
+        let (mut refusal, mut has_room) = (None, false);
+        for resource in resources {
+            let (name, index) = match *resource {
+                Resource::Table(name) => (name, None),
+                Resource::Index(name, index) => (name, Some(index)),
+                Resource::Stream(_) | Resource::Backup(_) | Resource::Cluster => continue,
+            };
+            // The request itself reports a missing table.
+            let table = self.service.table(name, cx).await;
+            match table.ok().and_then(|table| self.lowest_level(&table.record, index, writes)) {
+                Some((level, of_index)) => {
+                    // A read costs at least half a unit, and a write a whole one.
+                    cx.allow_items(name, (level * if writes { 1.0 } else { 2.0 }).ceil() as usize);
+                    has_room |= level > 0.0;
+                    refusal = refusal.or((level <= 0.0).then_some(of_index));
+                }
+                None => has_room = true,
+            }
+        }
+        let Some(of_index) = refusal.filter(|_| !(is_batch && has_room)) else { return Ok(()) };
+        self.metrics.access.over_throughput.inc();
+        Err(throughput_exceeded(of_index))
+    }
+
+    /// The emptiest bucket that a request needs, and whether it is an index's. A write needs those
+    /// of all global indexes.
+    fn lowest_level(
+        &self,
+        table: &TableRecord,
+        index: Option<&str>,
+        writes: bool,
+    ) -> Option<(f64, bool)> {
+        let units = self.state.provisioned.of(table);
+        // A local index uses the throughput of its table.
+        let read = index.filter(|index| units.indexes.contains_key(*index));
+        let written = units.indexes.keys().filter(|_| writes).map(|index| Some(index.as_str()));
+        let levels = written.chain([read]).filter_map(|index| {
+            Some((self.with_share(table, &units, index, writes, |it| it.level())?, index.is_some()))
+        });
+        levels.min_by(|one, other| one.0.total_cmp(&other.0))
+    }
+
+    /// Takes the capacity that a request has consumed out of the buckets.
+    pub(crate) fn charge(&self, writes: bool, cx: &CallContext) {
+        for (name, usage) in cx.usage() {
+            let Some(table) = self.catalog.tables.last_known(&name) else { continue };
+            let units = self.state.provisioned.of(&table.record);
+            let in_table = usage.table + usage.local_indexes.values().sum::<u64>();
+            let in_indexes = usage.global_indexes.iter().map(|(name, used)| (Some(&**name), *used));
+            for (index, half_units) in in_indexes.chain([(None, in_table)]) {
+                let take = |share: &mut Share| share.take(half_units as f64 / 2.0);
+                self.with_share(&table.record, &units, index, writes, take);
+            }
+        }
+    }
+
+    /// Calls `act` with this node's share of a bucket. `None` in on-demand mode.
+    fn with_share<T>(
+        &self,
+        table: &TableRecord,
+        units: &TableOptions,
+        index: Option<&str>,
+        writes: bool,
+        act: impl FnOnce(&mut Share) -> T,
+    ) -> Option<T> {
+        let of = index.map_or(Some(&units.table), |index| units.indexes.get(index))?;
+        let rate = of.provisioned?[usize::from(writes)] as f64;
+        let size = Size { rate, capacity: BURST_SECONDS * rate };
+        let age = self.clock.wall_ms().saturating_sub(table.created_ms) as f64 / 1000.0;
+        let kind = if writes { "write" } else { "read" };
+        let name = format!("{kind}/{}/{}", table.id, index.unwrap_or_default());
+        let first_level = rate * age.clamp(1.0, BURST_SECONDS);
+        let now_ns = self.clock.monotonic_ns();
+        let result = act(self.state.shares.lock().open(name, size, first_level, now_ns));
+        self.state.used.notify_one();
+        Some(result)
+    }
+}

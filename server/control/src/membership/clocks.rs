@@ -1,0 +1,138 @@
+//! Watches the wall clocks of the nodes, reports those that are wrong, and stores the time that
+//! they agree on: see [`cluster`](stator_server_data::clock::cluster).
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join_all;
+use stator_consensus::NodeId;
+use stator_server_data::clock::Clock;
+use stator_server_data::clock::cluster::ClockReport;
+use stator_server_data::clock::cluster::ClusterClock;
+use stator_server_data::clock::steady::Steady;
+use stator_server_data::dir::DataDir;
+use stator_server_data::liveness::NodeLiveness;
+use stator_server_data::metrics::Metrics;
+use stator_server_data::peers::Peers;
+use stator_server_data::runtime::run_blocking;
+
+/// How often to compare the clocks.
+const COMPARE_EVERY: Duration = Duration::from_secs(1);
+/// How long a node may take to answer with its clock.
+const READ_TIMEOUT: Duration = Duration::from_secs(1);
+/// A clock is reported after it was wrong in this many comparisons, because a node that was paused
+/// briefly sends old times.
+const WRONG_FOR: u32 = 3;
+
+/// Compares the clocks of the nodes.
+pub struct ClockWatch {
+    pub own: NodeId,
+    pub time: Arc<ClusterClock>,
+    pub peers: Option<Arc<Peers>>,
+    pub liveness: Arc<NodeLiveness>,
+    pub metrics: Arc<Metrics>,
+    pub dir: Option<Arc<DataDir>>,
+}
+
+impl ClockWatch {
+    /// Periodically compares the clocks, logs warnings and stores the agreed time, until it is
+    /// cancelled.
+    pub async fn run(self) {
+        let mut watched = Watched::default();
+        let mut stored = Steady::default();
+        loop {
+            tokio::time::sleep(COMPARE_EVERY).await;
+            self.read_outdated().await;
+            let report = self.time.compare();
+            let own_ms = report.ahead_ms.get(&self.own).copied().unwrap_or_default();
+            self.metrics.clock(own_ms, report.is_agreed);
+            for warning in watched.warnings(&report) {
+                tracing::warn!("{warning}");
+            }
+            let steady = self.time.steady();
+            if let Some(dir) = &self.dir
+                && !steady.is_close_to(&stored)
+            {
+                let (path, latest) = (dir.path().to_owned(), steady.clone());
+                if let Ok(Err(error)) = run_blocking(move || latest.store(&path)).await {
+                    tracing::debug!(%error, "cannot store the cluster's time");
+                }
+                stored = steady;
+            }
+        }
+    }
+
+    /// Reads the clocks of connected nodes that do not send them with their messages.
+    async fn read_outdated(&self) {
+        let Some(peers) = &self.peers else { return };
+        let outdated = peers.nodes().into_iter();
+        let now_ns = self.time.monotonic_ns();
+        let is_unreachable = |it| self.liveness.is_unreachable(it, now_ns);
+        let outdated = outdated.filter(|it| self.time.is_outdated(*it) && !is_unreachable(*it));
+        join_all(outdated.map(|it| peers.read_clock(it, READ_TIMEOUT))).await;
+    }
+}
+
+/// Counts for how many consecutive comparisons each clock has been wrong, and no majority has
+/// agreed.
+#[derive(Debug, Default)]
+struct Watched {
+    wrong: BTreeMap<NodeId, u32>,
+    disagree: u32,
+}
+
+impl Watched {
+    /// Returns the new warnings. Each fault is reported once while it lasts.
+    fn warnings(&mut self, report: &ClockReport) -> Vec<String> {
+        let mut warnings = Vec::new();
+        self.disagree = if report.is_agreed { 0 } else { self.disagree.saturating_add(1) };
+        if self.disagree == WRONG_FOR {
+            let known = report.ahead_ms.len();
+            warnings.push(format!(
+                "no majority of the nodes' clocks agrees ({known} known): items do not expire, and streams keep their records"
+            ));
+        }
+        let wrong: BTreeMap<NodeId, i64> = report.wrong().collect();
+        self.wrong.retain(|node, _| wrong.contains_key(node));
+        let than = if report.is_agreed { "the cluster's time" } else { "this node's clock" };
+        for (node, ahead_ms) in wrong {
+            let times = self.wrong.entry(node).or_default();
+            *times = times.saturating_add(1);
+            if *times == WRONG_FOR {
+                let (seconds, side) = (
+                    ahead_ms.unsigned_abs() / 1000,
+                    if ahead_ms > 0 { "ahead of" } else { "behind" },
+                );
+                warnings.push(format!("the clock of node {node} is {seconds} s {side} {than}"));
+            }
+        }
+        warnings
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_clock_is_reported_once_while_it_is_wrong() {
+        let mut watched = Watched::default();
+        let report = |is_agreed, ahead_ms| ClockReport {
+            is_agreed,
+            ahead_ms: [(NodeId(1), 0), (NodeId(2), ahead_ms)].into(),
+        };
+        let mut warnings_for = |report: ClockReport| {
+            (0..2 * WRONG_FOR).flat_map(|_| watched.warnings(&report)).collect::<Vec<_>>()
+        };
+        assert_eq!(warnings_for(report(true, 100)), [""; 0]);
+        let hours = 8 * 3600 * 1000;
+        let warning = "the clock of node 2 is 28800 s ahead of the cluster's time";
+        assert_eq!(warnings_for(report(true, hours)), [warning]);
+        assert_eq!(warnings_for(report(true, hours)), [""; 0]);
+        assert_eq!(warnings_for(report(true, 0)), [""; 0]);
+        let warnings = warnings_for(report(false, -hours));
+        assert!(warnings[0].starts_with("no majority"), "{warnings:?}");
+        assert_eq!(warnings[1..], ["the clock of node 2 is 28800 s behind this node's clock"]);
+    }
+}

@@ -1,0 +1,248 @@
+//! Describes the cluster and the routes to a table's partitions, for clients and operators.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use stator_catalog::archives::{Document, SETTINGS_UPLOAD};
+use stator_catalog::nodes::NodeState;
+use stator_catalog::records::{CATALOG_GROUP, NodeRecord};
+use stator_consensus::NodeId;
+use stator_model::Result;
+use stator_proto::peer::v1 as wire;
+use stator_proto::v1;
+use stator_server_data::context::CallContext;
+use stator_server_data::formats::{FIRST, NEWEST};
+use stator_server_data::liveness::UNREACHABLE_AFTER;
+
+use super::Membership;
+use crate::status::copies::count_copies;
+use crate::status::damage::read_risks;
+use crate::status::moves::evacuations;
+use crate::status::partitions::describe_partitions;
+use crate::status::state::ClusterState;
+
+/// A description has at most so many failures of backups and restores.
+const FAILURES_MAX: usize = 20;
+
+impl Membership {
+    /// Reads the catalog, and asks all nodes for their replicas.
+    pub async fn cluster_state(&self, cx: &CallContext) -> ClusterState {
+        ClusterState::read(&self.service, &self.status, || known_nodes(self), cx).await
+    }
+}
+
+/// Describes which nodes serve a table, for clients that call the leaders directly.
+pub async fn describe_routes(
+    membership: &Membership,
+    name: &str,
+    cx: &CallContext,
+) -> Result<v1::DescribeRoutesResponse> {
+    let table = membership.service.table(name, cx).await?;
+    let mut nodes = BTreeMap::new();
+    let mut partitions = Vec::new();
+    // A client keeps its own endpoint if the node does not know the address that reaches it.
+    let has_endpoints = membership.peers.is_some() && !membership.config.lacks_address();
+    for partition in table.partitions() {
+        let leader = membership.router.leader_of(partition.group);
+        for member in partition.members.iter().filter(|_| has_endpoints) {
+            if let Some(endpoint) = membership.endpoint_of(member.node) {
+                nodes.insert(member.node, endpoint);
+            }
+        }
+        partitions.push(v1::PartitionRoute {
+            group: partition.group.0,
+            first_hash: partition.first_hash,
+            last_hash: partition.last_hash,
+            leader_node_id: leader.map(|leader| leader.0),
+            replica_node_ids: partition.members.iter().map(|member| member.node.0).collect(),
+        });
+    }
+    let nodes = nodes.into_iter().map(|(node, endpoint)| v1::NodeEndpoint {
+        node_id: node.0,
+        endpoint,
+        zone: String::new(),
+    });
+    Ok(v1::DescribeRoutesResponse {
+        table_id: table.record.id,
+        key_schema: Some(table.schema().clone().into()),
+        hash_name: stator_model::key::HASH_NAME.to_owned(),
+        generation: table
+            .partitions()
+            .iter()
+            .map(|partition| partition.generation)
+            .max()
+            .unwrap_or(0),
+        nodes: nodes.collect(),
+        partitions,
+    })
+}
+
+/// Describes the state of the cluster. While the catalog has no leader, the description contains
+/// only the nodes that this node knows, and no tables.
+pub async fn describe_cluster(
+    membership: &Membership,
+    cx: &CallContext,
+) -> v1::DescribeClusterResponse {
+    describe_state(membership, &membership.cluster_state(cx).await, cx).await
+}
+
+/// Like [`describe_cluster`], for a state that has been read.
+pub async fn describe_state(
+    membership: &Membership,
+    cluster: &ClusterState,
+    cx: &CallContext,
+) -> v1::DescribeClusterResponse {
+    let (clocks, jump) = (membership.time.compare(), membership.time.jump());
+    let clocks = clocks.after(jump);
+    let ignored_clock_jump = jump.and_then(|it| {
+        Some(v1::IgnoredClockJump {
+            ahead_ms: it.ahead_ms.try_into().ok()?,
+            accepted_ms: it.accepted_ms(),
+        })
+    });
+    let wrong: BTreeMap<NodeId, i64> = clocks.wrong().collect();
+    let mut evacuations = evacuations(cluster);
+    let (mut nodes, mut removed_nodes) = (Vec::new(), Vec::new());
+    for record in &cluster.nodes {
+        let evacuation = evacuations.remove(&record.id);
+        let list = match record.state {
+            NodeState::Removed if evacuation.is_none() => continue,
+            NodeState::Removed => &mut removed_nodes,
+            _ => &mut nodes,
+        };
+        let is_evacuated = record.state != NodeState::Active && cluster.records.is_ok();
+        list.push(v1::NodeDescription {
+            clock_ahead_ms: wrong.get(&record.id).copied().unwrap_or(0),
+            evacuation: is_evacuated.then(|| evacuation.unwrap_or_default()),
+            ..describe_node(membership, cluster, record)
+        });
+    }
+    // A node that does not vote in the catalog remembers a leader that may be gone.
+    let has_catalog = cluster.records.is_ok()
+        || membership.status.hears_quorum(&membership.service.catalog_configuration());
+    let catalog_leader = membership.router.leader_of(CATALOG_GROUP).filter(|_| has_catalog);
+    let cluster_id = membership.peers.as_ref().and_then(|peers| peers.cluster_id());
+    let (partitions, partition_count) = describe_partitions(cluster);
+    let written = membership.catalog.written_format();
+    let mut failures = match cluster.records {
+        Ok(_) => membership.service.records(cx).failures(FAILURES_MAX).await.unwrap_or_default(),
+        Err(_) => Vec::new(),
+    };
+    let settings_backup_problem = match cluster.records {
+        Ok(_) => settings_backup_problem(membership, cx).await,
+        Err(_) => None,
+    };
+    let now_ms = membership.resources.runtime.clock.wall_ms();
+    let backup_risks = match cluster.records {
+        Ok(_) => read_risks(&membership.service, &mut failures, now_ms, cx).await,
+        Err(_) => Vec::new(),
+    };
+    let is_upgrading = (FIRST..NEWEST).contains(&written);
+    v1::DescribeClusterResponse {
+        cluster_id: cluster_id.unwrap_or_default(),
+        answering_node_id: membership.record.id.0,
+        catalog_leader_node_id: catalog_leader.map(|leader| leader.0),
+        format_version: membership.catalog.required_format(),
+        nodes,
+        removed_nodes,
+        partitions,
+        partition_count: u32::try_from(partition_count).unwrap_or(u32::MAX),
+        clocks_disagree: !clocks.is_agreed,
+        copies: Some(count_copies(cluster)),
+        enforces_throughput: membership.catalog.enforces_throughput(),
+        backups: membership
+            .status
+            .describe_backups(cluster, ignored_clock_jump.map_or(0, |it| it.ahead_ms)),
+        backup_risks,
+        backup_store_warnings: cluster.store_warnings(),
+        ignored_clock_jump,
+        backup_failures: failures.into_iter().map(|failure| failure.text).collect(),
+        settings_backup_problem,
+        upgrade: is_upgrading.then(|| pending_upgrade(cluster, written + 1)),
+    }
+}
+
+/// Reads the result of the last upload, as `backups::settings` has recorded it.
+async fn settings_backup_problem(membership: &Membership, cx: &CallContext) -> Option<String> {
+    let key = stator_catalog::records::record_key(SETTINGS_UPLOAD, SETTINGS_UPLOAD);
+    let item = membership.service.records(cx).get(key).await.ok()??;
+    let json = Document::from_item(SETTINGS_UPLOAD, &item).ok()?.json;
+    serde_json::from_str::<serde_json::Value>(&json).ok()?["problem"].as_str().map(str::to_owned)
+}
+
+fn describe_node(
+    membership: &Membership,
+    cluster: &ClusterState,
+    record: &NodeRecord,
+) -> v1::NodeDescription {
+    let report = cluster.reports.get(&record.id);
+    let replicas = report.map_or(&[][..], |report| &report.groups);
+    let leaders = replicas.iter().filter(|status| status.role() == wire::ReplicaRole::Leader);
+    let (liveness, silent_ms) = membership.status.liveness.of(record.id, cluster.asked_ns);
+    let (state, liveness) = match record.state {
+        NodeState::Removed => (v1::NodeState::Removed, v1::Liveness::Dead),
+        _ if cluster.records.is_err() => (v1::NodeState::Unspecified, liveness),
+        NodeState::Active => (v1::NodeState::Active, liveness),
+        NodeState::Draining => (v1::NodeState::Draining, liveness),
+    };
+    let unheard = report.iter().flat_map(|report| &report.silent_ms).filter(|(node, ms)| {
+        cluster.answers(NodeId(**node)) && u128::from(**ms) >= UNREACHABLE_AFTER.as_millis()
+    });
+    v1::NodeDescription {
+        node_id: record.id.0,
+        endpoint: format!("http://{}", record.address),
+        zone: record.zone.clone(),
+        version: record.version.clone(),
+        state: state.into(),
+        liveness: liveness.into(),
+        silent_ms,
+        partitions_led: u32::try_from(leaders.count()).unwrap_or(u32::MAX),
+        replicas: u32::try_from(replicas.len()).unwrap_or(u32::MAX),
+        health: report.and_then(|report| report.health.clone()),
+        unheard_node_ids: unheard.map(|(node, _)| *node).collect(),
+        free_bytes: report.and_then(|report| report.free_bytes),
+        slow_disk: replicas.iter().any(|status| status.slow_disk),
+        disk_full: cluster.has_full_disk(record.id),
+        backup_bytes: report.map_or(0, |it| it.backup_bytes),
+        is_rebuilding: report.is_some_and(|report| report.is_rebuilding),
+        transactions: report.and_then(|report| report.transactions),
+        security: report.and_then(|report| report.security.clone()),
+        lost_audit_lines: report.map_or(0, |it| it.lost_audit_lines),
+        unreachable_regions: report.map(|it| it.unreachable_regions.clone()).unwrap_or_default(),
+        compression_pending: report.is_some_and(|report| report.compression_pending),
+        trace_problem: report.and_then(|report| report.trace_problem.clone()),
+        log_sync_us: replicas.iter().map(|status| status.log_sync_us).max().unwrap_or(0),
+        ..v1::NodeDescription::default()
+    }
+}
+
+/// Lists the nodes that keep the cluster from writing the next format (R37).
+fn pending_upgrade(cluster: &ClusterState, format_version: u32) -> v1::PendingUpgrade {
+    let mut upgrade = v1::PendingUpgrade { format_version, ..Default::default() };
+    for node in cluster.nodes.iter().filter(|node| node.state != NodeState::Removed) {
+        match cluster.reports.get(&node.id) {
+            None => upgrade.silent_node_ids.push(node.id.0),
+            Some(report) if report.newest_format < format_version => {
+                upgrade.outdated_node_ids.push(node.id.0);
+            }
+            Some(_) => {}
+        }
+    }
+    upgrade
+}
+
+/// The nodes that are known without the catalog.
+fn known_nodes(membership: &Membership) -> Vec<NodeRecord> {
+    let record = |id, address, state| {
+        let (zone, version) = (String::new(), String::new());
+        NodeRecord { id, address, zone, version, incarnation: 0, state }
+    };
+    let others = membership.peers.iter().flat_map(|peers| peers.nodes());
+    let ids: BTreeSet<NodeId> = others.chain([membership.record.id]).collect();
+    let members = ids
+        .into_iter()
+        .filter_map(|id| Some(record(id, membership.address_of(id)?, NodeState::Active)));
+    let removed = membership.roster().nodes.into_iter().filter(|node| node.removed);
+    let removed = removed.map(|it| record(NodeId(it.node_id), it.address, NodeState::Removed));
+    let nodes: BTreeMap<_, _> = members.chain(removed).map(|node| (node.id, node)).collect();
+    nodes.into_values().collect()
+}

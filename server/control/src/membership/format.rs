@@ -1,0 +1,175 @@
+//! Which format the cluster writes: of logs, engines, records of the catalog, and messages between
+//! nodes.
+//!
+//! A node reads every format up to the newest that it knows, and writes the cluster's. The
+//! catalog's `cluster` record has two numbers: `format_version`, which a program has to know to
+//! start, and `written_format`, which the nodes write. The node that leads the catalog raises them
+//! one after the other, each when every node of the cluster answers that it knows the next format.
+//! Until the first is raised, each node can go back to the older program.
+//!
+//! Two steps are needed because an older program can start between the poll and the change of the
+//! record. It reads `format_version` only when it starts. After that number is raised no older
+//! program starts, so a second poll finds all that run.
+//!
+//! The leader polls the running programs, because the catalog's record of a node can describe a
+//! newer program that has been replaced by an older one (R37). A node that does not answer keeps
+//! the numbers as they are until it is removed: it may come back with the older program.
+//!
+//! A change of a format checks
+//! [`Catalog::written_format`](stator_server_data::catalog::state::Catalog::written_format) wherever it writes,
+//! and raises [`NEWEST`](stator_server_data::formats::NEWEST) and [`dir::FORMAT`].
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join_all;
+use stator_catalog::records::{CATALOG_GROUP, record_key};
+use stator_catalog::requests::{held, raise_format, write_format};
+use stator_catalog::security::AccessSettings;
+use stator_consensus::NodeId;
+use stator_model::{Error, Item, Result};
+use stator_proto::peer::v1 as wire;
+use stator_server_data::context::CallContext;
+use stator_server_data::dir;
+use stator_server_data::formats::{FIRST, WITH_CHECKED_BACKUPS, WITH_TRANSACTIONS};
+
+use super::Membership;
+
+/// How often a node reads the cluster's format.
+const READ_EVERY: Duration = Duration::from_secs(3);
+/// Replaces `READ_EVERY` while the cluster writes an older format than this program knows.
+const READ_EVERY_UNTIL_RAISED: Duration = Duration::from_millis(500);
+const STEP_TIMEOUT: Duration = Duration::from_secs(5);
+const POLL_TIMEOUT: Duration = Duration::from_secs(2);
+
+impl Membership {
+    /// Periodically reads the cluster's format version, and raises it when possible, until the node
+    /// stops.
+    pub async fn follow_format(self: Arc<Self>) {
+        let mut has_stepped = false;
+        loop {
+            let is_raised =
+                self.peers.is_none() || self.catalog.written_format() >= self.config.newest_format;
+            if !has_stepped {
+                let pause = if is_raised { READ_EVERY } else { READ_EVERY_UNTIL_RAISED };
+                let _ = tokio::time::timeout(pause, self.catalog.format_wanted.notified()).await;
+            }
+            if self.catalog.written_format() > 0 {
+                let cx = self.service.background_context(STEP_TIMEOUT);
+                has_stepped = self.update_format(&cx).await.unwrap_or_else(|error| {
+                    tracing::debug!(%error, "cannot read or raise the cluster's format version");
+                    false
+                });
+            }
+        }
+    }
+
+    /// Reads the cluster's format, and takes the next step to raise it if this node leads the
+    /// catalog and every node knows the next one. Returns whether it has taken a step.
+    pub async fn update_format(&self, cx: &CallContext) -> Result<bool> {
+        let cluster = self.service.records(cx).get(record_key("cluster", "cluster")).await?;
+        let cluster = cluster.unwrap_or_default();
+        let written = self.adopt_format(&cluster)?;
+        let next = written + 1;
+        // An embedded database needs the newer formats only for transactions and backups. Until
+        // then, older programs can still open it.
+        if next > self.config.newest_format
+            || self.peers.is_none() && !self.catalog.is_format_wanted()
+            || !self.service.leads_catalog()
+            || !self.all_know(next, &cluster, cx).await?
+        {
+            return Ok(false);
+        }
+        let is_required = number(&cluster, "format_version") == Some(next);
+        let change = if is_required { write_format(written) } else { raise_format(written) };
+        let has_stepped = held(Box::pin(self.service.write(&change, &cx.to_catalog())).await)?;
+        if has_stepped && is_required {
+            tracing::info!(
+                format = next,
+                "all nodes support this format version: the cluster writes it"
+            );
+        }
+        Ok(has_stepped)
+    }
+
+    /// Records the formats of the cluster, and returns the one that it writes.
+    ///
+    /// # Errors
+    /// The record has no format version, or this program does not support the required one. The
+    /// latter also stops the node.
+    pub(crate) fn adopt_format(&self, cluster: &Item) -> Result<u32> {
+        let format = number(cluster, "format_version");
+        let format = format.ok_or_else(|| Error::internal("the catalog has no format version"))?;
+        let written = number(cluster, "written_format").unwrap_or(format);
+        let newest = self.config.newest_format;
+        // An older program reads the catalog only after it has replayed the log.
+        if let Some((dir, needed)) = self.dir.as_ref().zip(directory_format(format.min(newest)))
+            && let Err(error) = dir.require_format(needed)
+        {
+            tracing::warn!(%error, "cannot store the format of the data directory");
+        }
+        self.catalog.set_formats(written, format);
+        // Nodes without certificates read the record only here.
+        self.catalog.set_enforces_throughput(AccessSettings::of(cluster).enforces_throughput);
+        if format > newest {
+            let why = format!(
+                "the cluster uses format {format}, and this program supports up to {newest}: start a newer version of Stator on this node"
+            );
+            self.state.fail(&why);
+            return Err(Error::internal(why));
+        }
+        Ok(written)
+    }
+
+    /// Whether every other node reports that it supports `format`. This includes founders without a
+    /// catalog record, which may still be starting.
+    async fn all_know(&self, format: u32, cluster: &Item, cx: &CallContext) -> Result<bool> {
+        let founders = number(cluster, "founders").map_or(0, u64::from);
+        let mut others: BTreeSet<NodeId> = (1..=founders).map(NodeId).collect();
+        for record in self.service.records(cx).all_nodes().await? {
+            match record.state {
+                stator_catalog::nodes::NodeState::Removed => others.remove(&record.id),
+                _ => others.insert(record.id),
+            };
+        }
+        others.remove(&self.record.id);
+        let newest = join_all(others.into_iter().map(|other| self.newest_on(other))).await;
+        Ok(newest.into_iter().all(|newest| newest.is_some_and(|newest| newest >= format)))
+    }
+
+    /// The newest format that the program on a node knows, if it answers.
+    async fn newest_on(&self, other: NodeId) -> Option<u32> {
+        let request = wire::ReplicaStatusRequest { groups: vec![CATALOG_GROUP.0] };
+        let answer = self.peers.as_ref()?.replica_status(other, request, POLL_TIMEOUT).await;
+        answer.ok().map(|answer| answer.newest_format.max(FIRST))
+    }
+}
+
+/// The format of `node.toml` that keeps out the programs that do not know a cluster's `format`.
+const fn directory_format(format: u32) -> Option<u64> {
+    match format {
+        WITH_CHECKED_BACKUPS.. => Some(dir::FORMAT),
+        WITH_TRANSACTIONS => Some(dir::TLS_AND_TRANSACTIONS_FORMAT),
+        _ => None,
+    }
+}
+
+fn number(cluster: &Item, name: &str) -> Option<u32> {
+    cluster.get(name)?.as_n()?.to_u64()?.try_into().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use stator_server_data::formats::NEWEST;
+
+    use super::*;
+
+    #[test]
+    fn each_new_format_keeps_the_previous_version_out_of_the_directory() {
+        assert_eq!(directory_format(WITH_TRANSACTIONS), Some(3), "the newest that 0.1.2 reads");
+        for format in WITH_TRANSACTIONS..=NEWEST {
+            assert!(directory_format(format) > directory_format(format - 1), "format {format}");
+        }
+    }
+}

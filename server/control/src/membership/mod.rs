@@ -1,0 +1,78 @@
+//! Which nodes belong to the cluster.
+//!
+//! ```text
+//! founding     creates a cluster                    identity      determines a node's id at its start
+//! joining      adds nodes                           join_check    refuses `--join` for another cluster
+//! operations   drains and removes nodes             rounds        keeps a node a member
+//! roster       tracks all nodes and the catalog     addresses     finds nodes that have moved
+//! format       raises the cluster's format          clocks        warns about wrong clocks
+//! description  describes the cluster and its routes
+//! ```
+
+mod addresses;
+pub mod clocks;
+pub mod description;
+mod format;
+pub mod founding;
+pub mod identity;
+pub mod join_check;
+pub mod joining;
+pub mod operations;
+pub(crate) mod roster;
+pub(crate) mod rounds;
+
+use std::sync::Arc;
+
+use stator_catalog::records::NodeRecord;
+use stator_consensus::NodeId;
+use stator_replicas::Resources;
+use stator_replicas::lifecycle::Lifecycle;
+use stator_server_data::catalog::state::Catalog;
+use stator_server_data::clock::cluster::ClusterClock;
+use stator_server_data::config::NodeConfig;
+use stator_server_data::dir::DataDir;
+use stator_server_data::peers::Peers;
+use stator_server_data::routing::Router;
+use stator_server_data::serve::Service;
+use stator_server_data::state::NodeState;
+
+use crate::status::StatusReader;
+
+/// The advice for a node that cannot continue with its data directory, and whose data other nodes
+/// have.
+pub(crate) const JOIN_AGAIN: &str =
+    "start the node with an empty --data-dir and with --join ADDRESS instead of --initial-nodes";
+
+/// This node's membership in its cluster.
+pub struct Membership {
+    /// This node's record for the catalog.
+    pub record: NodeRecord,
+    pub config: Arc<NodeConfig>,
+    pub time: Arc<ClusterClock>,
+    pub state: Arc<NodeState>,
+    pub peers: Option<Arc<Peers>>,
+    pub catalog: Arc<Catalog>,
+    pub router: Arc<Router>,
+    pub status: Arc<StatusReader>,
+    pub service: Arc<Service>,
+    pub lifecycle: Arc<Lifecycle>,
+    pub resources: Arc<Resources>,
+    pub dir: Option<Arc<DataDir>>,
+    pub roster: roster::Roster,
+}
+
+impl Membership {
+    /// The URL of a node, if it is known.
+    pub fn endpoint_of(&self, id: NodeId) -> Option<String> {
+        self.address_of(id).map(|address| format!("http://{address}"))
+    }
+
+    /// The address of a node, if it is known.
+    pub fn address_of(&self, id: NodeId) -> Option<String> {
+        if id == self.record.id {
+            Some(self.record.address.clone())
+        } else {
+            self.peers.as_ref()?.address(id)
+        }
+    }
+}

@@ -1,0 +1,90 @@
+//! The parts of a running node.
+
+use std::sync::Arc;
+
+use stator_consensus::NodeId;
+use stator_replicas::Resources;
+use stator_replicas::lifecycle::Lifecycle;
+use stator_replicas::wiring::LoopHandles;
+use stator_server_data::admission::Admission;
+use stator_server_data::catalog::state::Catalog;
+use stator_server_data::clock::Clock;
+use stator_server_data::clock::cluster::ClusterClock;
+use stator_server_data::config::NodeConfig;
+use stator_server_data::dir::DataDir;
+use stator_server_data::metrics::Metrics;
+use stator_server_data::peers::Peers;
+use stator_server_data::routing::Router;
+use stator_server_data::serve::Service;
+use stator_server_data::snapshots::ReceivedSnapshots;
+use stator_server_data::state::NodeState;
+use stator_server_data::telemetry::{RequestIds, SlowLog};
+use tokio::sync::Notify;
+
+use crate::backups::Backups;
+use crate::membership::Membership;
+use crate::recovery::NodeRecovery;
+use crate::regions::Regions;
+use crate::status::StatusReader;
+use crate::tables::TableOperations;
+use crate::upkeep::balance::Balancer;
+use crate::verify::Verify;
+
+/// The parts of a node, for its listeners and its start. Each part owns its state, and holds the
+/// other parts that it needs.
+pub struct NodeParts {
+    pub config: Arc<NodeConfig>,
+    #[cfg(feature = "server")]
+    pub verifier: Arc<crate::signature::Verifier>,
+    #[cfg(feature = "server")]
+    pub access: Arc<crate::access::AccessControl>,
+    #[cfg(not(feature = "server"))]
+    pub access: stator_server_data::security::NoAccessControl,
+    #[cfg(feature = "server")]
+    pub limits: Arc<crate::limits::Limits>,
+    #[cfg(feature = "server")]
+    pub activity: Arc<crate::activity::Activity>,
+    pub clock: Arc<dyn Clock>,
+    pub time: Arc<ClusterClock>,
+    pub catalog: Arc<Catalog>,
+    pub router: Arc<Router>,
+    /// Notified when a read finds damaged data.
+    pub damage_found: Arc<Notify>,
+    pub state: Arc<NodeState>,
+    pub metrics: Arc<Metrics>,
+    pub request_ids: RequestIds,
+    pub slow_log: SlowLog,
+    /// The other nodes. `None` for an embedded database.
+    pub peers: Option<Arc<Peers>>,
+    pub admission: Arc<Admission>,
+    pub service: Arc<Service>,
+    pub tables: Arc<TableOperations>,
+    pub backups: Arc<Backups>,
+    pub status: Arc<StatusReader>,
+    pub membership: Arc<Membership>,
+    pub verify: Arc<Verify>,
+    pub snapshots: ReceivedSnapshots,
+    pub loops: LoopHandles,
+    pub recovery: Arc<NodeRecovery>,
+    pub regions: Arc<Regions>,
+    pub lifecycle: Arc<Lifecycle>,
+    pub resources: Arc<Resources>,
+    pub dir: Option<Arc<DataDir>>,
+}
+
+impl NodeParts {
+    /// This node's id.
+    #[inline]
+    pub fn id(&self) -> NodeId {
+        self.resources.own
+    }
+
+    /// Creates the task that balances the leaders.
+    pub fn balancer(&self) -> Balancer {
+        Balancer {
+            disk_pace: self.status.disk_pace.clone(),
+            status: self.status.clone(),
+            resources: self.resources.clone(),
+        }
+    }
+}

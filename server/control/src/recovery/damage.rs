@@ -1,0 +1,117 @@
+//! Rebuilds the engine after damaged data was found in it.
+//!
+//! If a read finds damage, its replica stops, and the others serve. If a merge of files finds
+//! damage, the merge fails. The node continues with the rest until the other nodes have all of its
+//! data. Then it stops, and its next start rebuilds the engine.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use stator_machine::socket::Dialer;
+use stator_replicas::Resources;
+use stator_replicas::damage::Inspector;
+use stator_replicas::damage::{DamagedFile, with_remedy};
+use stator_server_data::config::NodeConfig;
+use stator_server_data::dir::DataDir;
+use stator_server_data::errors::{StartError, refused};
+use stator_server_data::runtime::run_on_storage;
+use stator_server_data::state::NodeState;
+use tokio::sync::Notify;
+
+use super::rebuild;
+use super::rebuild::AGREE_TIMEOUT;
+
+/// How often to ask the other nodes whether they have the data for a rebuild.
+const ASK_INTERVAL: Duration = Duration::from_secs(10);
+/// The length of the wall-clock time slot ("turn") in which a node may stop for a rebuild. Turns
+/// keep several damaged nodes from stopping at once, for example after a power cut.
+const TURN_MS: u64 = 4_000;
+const TURNS: u64 = 5;
+/// How long a node waits for the others to agree to its rebuild. It is shorter than `TURN_MS`, so
+/// that the node stops within its own time slot.
+const ASK_IN_TURN: Duration = Duration::from_millis(TURN_MS - 1_000);
+
+/// Stops the node for a rebuild when its engine is damaged.
+pub struct DamageWatch {
+    pub dialer: Dialer,
+    pub config: Arc<NodeConfig>,
+    pub state: Arc<NodeState>,
+    pub damage_found: Arc<Notify>,
+    pub inspector: Arc<Inspector>,
+    pub resources: Arc<Resources>,
+    pub dir: Option<Arc<DataDir>>,
+}
+
+impl DamageWatch {
+    /// Waits for reports of damage, and stops the node for a rebuild once the other nodes have its
+    /// data.
+    pub async fn run(self) {
+        loop {
+            self.damage_found.notified().await;
+            let Some(dir) = &self.dir else { return };
+            while let Some(DamagedFile { what, file }) = self.find().await {
+                tracing::error!(what, "the engine is damaged");
+                // A node with the only copy of a partition keeps the data that it can still read.
+                if !self.resources.replicas.have_others_data() {
+                    break;
+                }
+                loop {
+                    let Err(why) = self.others_agree(dir).await else {
+                        return self.state.fail(&with_remedy(&what));
+                    };
+                    tracing::warn!(%why, "cannot rebuild the damaged engine yet: will retry");
+                    tokio::time::sleep(ASK_INTERVAL).await;
+                    // The damaged data may have been deleted with its table.
+                    if !file.exists() {
+                        break;
+                    }
+                }
+            }
+        }
+    }
+
+    async fn find(&self) -> Option<DamagedFile> {
+        let inspector = self.inspector.clone();
+        run_on_storage(&self.resources, move |_| inspector.find()).await.ok().flatten()
+    }
+
+    /// Checks that the other nodes have this node's data, waits for this node's time slot, and
+    /// checks again.
+    async fn others_agree(&self, dir: &DataDir) -> Result<(), StartError> {
+        rebuild::others_agree(&self.config, dir, &self.dialer, AGREE_TIMEOUT).await?;
+        tokio::time::sleep(until_turn(
+            self.resources.own.0,
+            self.resources.runtime.clock.wall_ms(),
+        ))
+        .await;
+        // Give up before this node's time slot ends. Otherwise several nodes could stop at the same
+        // time.
+        let agreed = rebuild::others_agree(&self.config, dir, &self.dialer, AGREE_TIMEOUT);
+        let agreed = tokio::time::timeout(ASK_IN_TURN, agreed).await;
+        agreed.unwrap_or_else(|_| {
+            Err(refused("the other nodes did not agree within this node's turn"))
+        })
+    }
+}
+
+/// How long it is until a node's next turn begins.
+fn until_turn(node: u64, wall_ms: u64) -> Duration {
+    let round_ms = TURNS * TURN_MS;
+    let begins_ms = node % TURNS * TURN_MS;
+    Duration::from_millis((begins_ms + round_ms - wall_ms % round_ms) % round_ms)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn nodes_take_turns_whenever_they_meet_damage() {
+        for (first_ms, second_ms) in [(0, 0), (4_000, 0), (0, 4_000), (19_999, 20_001), (7, 11_234)]
+        {
+            let asks_at = |node, wall_ms| wall_ms + until_turn(node, wall_ms).as_millis() as u64;
+            let apart_ms = asks_at(1, first_ms).abs_diff(asks_at(2, second_ms));
+            assert!(apart_ms >= TURN_MS, "{first_ms} and {second_ms}: {apart_ms} ms apart");
+        }
+    }
+}

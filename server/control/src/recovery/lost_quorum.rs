@@ -1,0 +1,342 @@
+//! Removes nodes that are lost together with the quorums of partitions: `stator node remove --lost`
+//! (R33).
+//!
+//! The catalog may be one of these partitions, so it is restored first. Each partition continues on
+//! its best surviving replica ([`stator_replicas::lifecycle::lost_quorum`]), and the controller
+//! then adds its other copies. Every step can be repeated.
+
+mod plan;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join_all;
+use stator_catalog::nodes::NodeState;
+use stator_catalog::records::{CATALOG_GROUP, TableRecord};
+use stator_consensus::{Configuration, GroupId, NodeId, ReplicaId};
+use stator_model::{Error, Result};
+use stator_proto::peer::v1 as wire;
+use stator_proto::v1;
+use stator_replicas::lifecycle::{NewReplica, ReplicaName};
+use stator_server_data::dir::MEMBER_CHANGES_FORMAT;
+use stator_server_data::dir::members::KnownNode;
+use stator_server_data::errors::unavailable;
+use stator_server_data::formats::WITH_MEMBER_CHANGES;
+use stator_server_data::peers::CallFailure;
+use stator_server_data::wire::{from_configurations, to_replica_spec, to_table_settings};
+use stator_storage::partition::TableSettings;
+use tokio::time::Instant;
+
+use self::plan::{CatalogQuorum, Restoration, plan};
+use super::NodeRecovery;
+
+const CALL_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long a node may take to apply the rest of a replica's log.
+const RESTORE_TIMEOUT: Duration = Duration::from_secs(20);
+/// How long the steps are repeated after errors.
+const PATIENCE: Duration = Duration::from_secs(45);
+const RETRY_PAUSE: Duration = Duration::from_millis(200);
+
+/// A partition that has lost its quorum.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct LostPartition {
+    pub(crate) table_name: String,
+    pub(crate) group: u64,
+    /// The node whose replica remains, and may lack the latest writes. `None` if all items are
+    /// lost.
+    pub(crate) survivor: Option<NodeId>,
+}
+
+/// The losses that the operator has confirmed: the surviving node of each group.
+pub(crate) type AcceptedLosses = BTreeMap<u64, Option<NodeId>>;
+
+impl LostPartition {
+    fn is_accepted(&self, accepted: &AcceptedLosses) -> bool {
+        accepted.get(&self.group).is_some_and(|shown| shown.is_none() || *shown == self.survivor)
+    }
+}
+
+impl NodeRecovery {
+    /// Removes nodes without which partitions have no quorum, or only lists these partitions.
+    pub async fn remove_lost_nodes(
+        &self,
+        request: v1::RemoveLostNodesRequest,
+    ) -> Result<v1::RemoveLostNodesResponse> {
+        let nodes: BTreeSet<NodeId> = request.node_ids.into_iter().map(NodeId).collect();
+        if nodes.is_empty() {
+            return Err(Error::validation("no node is given: name the nodes that are lost"));
+        }
+        let accepted =
+            request.accepted_losses.iter().map(|it| (it.group, it.survivor_node_id.map(NodeId)));
+        let accepted = request.is_confirmed.then(|| accepted.collect());
+        let lost = self.remove_lost(&Vec::from_iter(nodes), accepted).await?;
+        let partitions = lost.into_iter().map(|partition| v1::LostPartition {
+            table_name: partition.table_name,
+            group: partition.group,
+            survivor_node_id: partition.survivor.map(|node| node.0),
+        });
+        Ok(v1::RemoveLostNodesResponse { partitions: partitions.collect() })
+    }
+
+    /// Returns the partitions that have no quorum without `nodes`. With `accepted` losses, removes
+    /// these nodes and restores the partitions.
+    ///
+    /// # Errors
+    /// One of `nodes` is unknown or answers, another node does not answer, no replica of the
+    /// catalog is left, or more would be lost than is accepted.
+    async fn remove_lost(
+        &self,
+        nodes: &[NodeId],
+        accepted: Option<AcceptedLosses>,
+    ) -> Result<Vec<LostPartition>> {
+        let known = self.membership.roster().nodes;
+        let is_known = |node: &NodeId| known.iter().any(|it| it.node_id == node.0);
+        if let Some(unknown) = nodes.iter().find(|node| !is_known(node)) {
+            return Err(Error::validation(format!(
+                "node {unknown} is not a member of this cluster"
+            )));
+        }
+        let (lost, others): (Vec<_>, Vec<_>) = known
+            .into_iter()
+            .partition(|node| node.removed || nodes.contains(&NodeId(node.node_id)));
+        if let Some(running) = self.status.answering_nodes(nodes.iter().copied()).await.first() {
+            return Err(Error::validation(format!(
+                "node {running} answers, so it is not lost: remove it without --lost"
+            )));
+        }
+        let ids = |nodes: &[KnownNode]| {
+            nodes.iter().map(|node| NodeId(node.node_id)).collect::<BTreeSet<_>>()
+        };
+        let removal = LostNodes {
+            node: self,
+            others: ids(&others),
+            lost: ids(&lost),
+            named: nodes.iter().copied().collect(),
+        };
+        let affected = removal.affected_partitions().await?;
+        if let Some(accepted) = accepted {
+            if let Some(more) = affected.iter().find(|it| !it.is_accepted(&accepted)) {
+                return Err(Error::validation(format!(
+                    "table {} would lose more than was confirmed, so nothing was changed",
+                    more.table_name
+                )));
+            }
+            lost.into_iter()
+                .for_each(|node| self.membership.record_node(KnownNode { removed: true, ..node }));
+            self.membership.store_roster().await;
+            let deadline = Instant::now() + PATIENCE;
+            while let Err(error) = removal.restore_all(&affected).await {
+                if Instant::now() >= deadline {
+                    return Err(error);
+                }
+                tokio::time::sleep(RETRY_PAUSE).await;
+            }
+        }
+        Ok(affected)
+    }
+
+    /// Makes replicas on this node the only members of their groups.
+    pub async fn restore_here(
+        &self,
+        replicas: Vec<NewReplica>,
+        settings: TableSettings,
+    ) -> Result<Vec<(GroupId, Arc<Configuration>)>, String> {
+        self.raise_format()?;
+        self.lifecycle.restore_quorums(replicas, settings).await
+    }
+
+    /// Raises the format of the data directory before a replica skips indexes. A cluster without a
+    /// quorum may not have raised it (R36).
+    pub fn raise_format(&self) -> Result<(), String> {
+        let Some(dir) = &self.dir else { return Ok(()) };
+        dir.require_format(MEMBER_CHANGES_FORMAT).map_err(|error| error.to_string())
+    }
+}
+
+/// The removal of lost nodes.
+struct LostNodes<'a> {
+    node: &'a NodeRecovery,
+    /// The lost nodes, and those that were removed earlier.
+    lost: BTreeSet<NodeId>,
+    others: BTreeSet<NodeId>,
+    /// The nodes that the operator has named.
+    named: BTreeSet<NodeId>,
+}
+
+impl LostNodes<'_> {
+    /// Asks all remaining nodes for their replicas. A silent node may have a better replica, or a
+    /// quorum with the others.
+    async fn reports(&self) -> Result<Vec<wire::ReplicaStatusResponse>> {
+        let status = &self.node.status;
+        let reports = self.others.iter().map(|node| async move {
+            match status.report_of(*node, &[], CALL_TIMEOUT).await.ok() {
+                Some(report) if report.newest_format >= WITH_MEMBER_CHANGES => Ok(report),
+                Some(_) => Err(Error::validation(format!(
+                    "node {node} runs an older version of Stator: upgrade it first"
+                ))),
+                None => Err(Error::validation(format!(
+                    "node {node} does not answer: start it, or name it as lost too"
+                ))),
+            }
+        });
+        join_all(reports).await.into_iter().collect()
+    }
+
+    /// Finds the partitions without a quorum, and changes nothing.
+    async fn affected_partitions(&self) -> Result<Vec<LostPartition>> {
+        let (service, reports) = (&self.node.service, self.reports().await?);
+        let catalog = service.catalog_table();
+        let of_catalog = plan(&catalog.record, &self.lost, &reports, CatalogQuorum::Present)?;
+        let cx = service.background_context(CALL_TIMEOUT);
+        let (records, quorum) = match of_catalog.is_empty() {
+            true => (service.records(&cx), CatalogQuorum::Present),
+            false => (service.stale_records(&cx), CatalogQuorum::Lost),
+        };
+        let tables = records.tables().await?;
+        let mut restorations = of_catalog;
+        for table in &tables {
+            restorations.extend(plan(table, &self.lost, &reports, quorum)?);
+        }
+        Ok(restorations.iter().map(Restoration::loss).collect())
+    }
+
+    /// Restores all partitions without a quorum. `confirmed` are the losses that the operator has
+    /// accepted.
+    async fn restore_all(&self, confirmed: &[LostPartition]) -> Result<()> {
+        let (service, reports) = (&self.node.service, self.reports().await?);
+        self.restore_table(&service.catalog_table().record, &reports, confirmed).await?;
+        let cx = service.background_context(CALL_TIMEOUT);
+        let records = service.records(&cx);
+        // The restored catalog may have forgotten ids that are in use.
+        let tables_in_use =
+            reports.iter().flat_map(|report| &report.groups).map(|status| status.group >> 32);
+        let last_table = tables_in_use.max().unwrap_or(0);
+        if records.last_id("table").await? < last_table {
+            records.set_last_forgotten_table(last_table).await?;
+        }
+        let nodes_in_use = self.lost.union(&self.others).map(|node| node.0);
+        let founders = self.node.catalog.founders.len() as u64;
+        for (kind, in_use) in [
+            ("table", Some(last_table)),
+            ("node", nodes_in_use.max().map(|id| id.saturating_sub(founders))),
+        ] {
+            while records.last_id(kind).await? < in_use.unwrap_or(0) {
+                records.next_id(kind).await?;
+            }
+        }
+        // Ask the catalog: the roster also lists the nodes of an interrupted removal as removed.
+        let known = records.all_nodes().await?;
+        let is_removed =
+            |node: NodeId| known.iter().any(|it| it.id == node && it.state == NodeState::Removed);
+        let newly_lost = self.named.iter().filter(|node| !is_removed(**node)).count();
+        let nodes_before = (self.others.len() + newly_lost) as u64;
+        if records.nodes_before_loss().await? < nodes_before {
+            records.set_nodes_before_loss(nodes_before).await?;
+        }
+        for node in &self.lost {
+            records.set_node_state(*node, NodeState::Removed).await?;
+        }
+        for table in records.tables().await? {
+            self.restore_table(&table, &reports, confirmed).await?;
+        }
+        Ok(())
+    }
+
+    async fn restore_table(
+        &self,
+        table: &TableRecord,
+        reports: &[wire::ReplicaStatusResponse],
+        confirmed: &[LostPartition],
+    ) -> Result<()> {
+        let restorations = plan(table, &self.lost, reports, CatalogQuorum::Present)?;
+        if restorations.iter().any(|it| it.is_empty && !confirmed.contains(&it.loss())) {
+            return Err(unavailable(&format!(
+                "a partition of table {} has no replica left, which was not confirmed: run the command again",
+                table.name
+            )));
+        }
+        if restorations.iter().any(|restoration| restoration.is_empty) && table.settings.version > 0
+        {
+            self.apply_settings_again(table).await?;
+        }
+        for restoration in &restorations {
+            self.restore(restoration).await.map_err(|why| {
+                unavailable(&format!(
+                    "cannot restore a partition of table {} on node {}: {why}",
+                    table.name, restoration.node
+                ))
+            })?;
+        }
+        Ok(())
+    }
+
+    /// Makes the controller apply a table's settings again, in case a node crashes while it creates
+    /// an empty partition.
+    async fn apply_settings_again(&self, table: &TableRecord) -> Result<()> {
+        let service = &self.node.service;
+        let mut pending = table.clone();
+        pending.settings.taken_up = table.settings.taken_up.min(table.settings.version - 1);
+        match service
+            .records(&service.background_context(CALL_TIMEOUT))
+            .change(table, &pending)
+            .await?
+        {
+            true => Ok(()),
+            false => Err(unavailable("the table is being changed")),
+        }
+    }
+
+    async fn restore(&self, restoration: &Restoration<'_>) -> Result<(), String> {
+        let Restoration { table, partition, node, is_empty } = restoration;
+        let NodeRecovery { catalog, peers, lifecycle, .. } = self.node;
+        let group = partition.group;
+        let settings = table.settings.for_partitions();
+        // A replica without data must make way for the empty one.
+        let earlier = is_empty.then(|| ReplicaName { group, added_at: partition.version - 1 });
+        let restored = match peers.as_ref().filter(|_| *node != self.node.id()) {
+            None => {
+                lifecycle.remove_replicas(earlier.into_iter().collect()).await?;
+                self.node
+                    .restore_here(vec![lifecycle.new_replica(table, partition)?], settings)
+                    .await?
+            }
+            Some(peers) => {
+                let text = |failure: CallFailure| failure.to_string();
+                let earlier = earlier.and_then(|it| ReplicaId::added(it.added_at, *node));
+                let replicas =
+                    earlier.map(|it| wire::ReplicaName { group: group.0, replica_id: it.0 });
+                let removal =
+                    wire::RemoveReplicasRequest { replicas: replicas.into_iter().collect() };
+                peers.remove_replicas(*node, removal, RESTORE_TIMEOUT).await.map_err(text)?;
+                let request = wire::RestoreQuorumRequest {
+                    specs: vec![to_replica_spec(table, partition, *node)],
+                    settings: Some(to_table_settings(&settings)),
+                };
+                let restored =
+                    peers.restore_quorum(*node, request, RESTORE_TIMEOUT).await.map_err(text)?;
+                from_configurations(&restored)
+            }
+        };
+        for (_, configuration) in restored.iter().filter(|(group, _)| *group == CATALOG_GROUP) {
+            catalog.update(configuration);
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_confirmation_covers_only_the_losses_that_were_shown() {
+        let lost = |group, survivor| LostPartition { table_name: String::new(), group, survivor };
+        let accepted = AcceptedLosses::from([(1, Some(NodeId(3))), (2, None)]);
+        assert!(lost(1, Some(NodeId(3))).is_accepted(&accepted));
+        assert!(lost(2, Some(NodeId(3))).is_accepted(&accepted), "less is lost");
+        for more in [lost(1, None), lost(1, Some(NodeId(4))), lost(3, Some(NodeId(3)))] {
+            assert!(!more.is_accepted(&accepted), "{more:?}");
+        }
+    }
+}

@@ -1,0 +1,312 @@
+//! Starts and describes restores. A restore is a new table whose record names what to load.
+
+use stator_backup::{Locator, StoreId, names};
+use stator_catalog::archives::Filling;
+use stator_catalog::options::TableOptions;
+use stator_catalog::records::TableRecord;
+use stator_catalog::settings::SettingsRecord;
+use stator_model::api::{
+    CreateTable, DescribeRestore, RestoreDescription, RestoreTableFromBackup,
+    RestoreTableToPointInTime,
+};
+use stator_model::error::ErrorCode;
+use stator_model::limits::RESTORES_MAX;
+use stator_model::schema::{IndexStatus, TableStatus};
+use stator_model::{Error, ErrorKind, Result};
+use stator_server_data::context::CallContext;
+use stator_storage::partition::archive::TEXT_BYTES_MAX;
+
+use crate::backups::record::{ArchiveRecord, BackupRecord, Definition, Stored, invalid_json};
+use crate::backups::{
+    Backups, SMALL_ITEMS_MAX, in_use, pitr_not_enabled, show_time, table_not_found,
+};
+use crate::jobs::records::restore::RestoreRecord;
+use crate::status::backups::Window;
+
+/// What a restore reads, and the table that it creates.
+pub struct Source {
+    /// The keys, indexes and settings of the new table.
+    pub table: TableRecord,
+    pub job: RestoreRecord,
+    partitions: u32,
+    /// The text of a [`Locator`]. Without one, the controller chooses the objects.
+    manifest: Option<String>,
+}
+
+/// The id under which the catalog has the failure of a restore.
+pub(crate) fn failure_id(target: &str) -> String {
+    format!("restore/{target}")
+}
+
+impl Source {
+    pub(super) fn of_backup(backup: &BackupRecord, manifest: String) -> Result<Self> {
+        let mut source = Self::of_archive(&backup.archive, &backup.table, backup.moment_ms)?;
+        (source.job.backup_arn, source.job.item_count) = (Some(backup.arn()), backup.item_count);
+        Ok(Self { manifest: Some(manifest), ..source })
+    }
+
+    pub(super) fn of_archive(
+        folder: &str,
+        definition: &Definition,
+        moment_ms: u64,
+    ) -> Result<Self> {
+        let mut table = definition.table()?;
+        table.settings.indexes.retain(|index| index.status != IndexStatus::Deleting);
+        let job = RestoreRecord {
+            source_name: table.name.clone(),
+            archive: folder.to_owned(),
+            backup_arn: None,
+            moment_ms,
+            item_count: 0,
+            recovery_days: None,
+            allows_partial: false,
+            is_successor: false,
+        };
+        Ok(Self { table, job, partitions: definition.partitions, manifest: None })
+    }
+
+    /// Makes the partitions read a store directly.
+    pub(super) fn located_in(self, store: Option<StoreId>) -> Result<Self> {
+        let moment_ms = self.manifest.is_none().then_some(self.job.moment_ms);
+        let name = self.manifest.unwrap_or_else(|| self.job.archive.clone());
+        let locator = Locator { store, name, moment_ms }.to_string();
+        if locator.len() > TEXT_BYTES_MAX {
+            return Err(Error::validation("The name of the stored table's folder is too long"));
+        }
+        Ok(Self { manifest: Some(locator), ..self })
+    }
+
+    /// Leaves out what DynamoDB does not restore: stream, expiry, protection, tags and class.
+    pub(super) fn without_settings(mut self) -> Self {
+        let table = &mut self.table;
+        let indexes = std::mem::take(&mut table.settings.indexes);
+        table.settings = SettingsRecord { indexes, ..SettingsRecord::default() };
+        table.deletion_protection = false;
+        let options = TableOptions::of(table).ok().filter(|_| table.options.is_some());
+        table.options = options.and_then(|mut options| {
+            (options.tags, options.class) = Default::default();
+            options.to_json().ok()
+        });
+        self
+    }
+}
+
+impl Backups {
+    pub(crate) async fn restore_table_from_backup(
+        &self,
+        request: &RestoreTableFromBackup,
+        cx: &CallContext,
+    ) -> Result<RestoreDescription> {
+        let source = self.source_of_backup(&request.backup_arn, cx).await?;
+        self.restore(source, &request.target_table_name, request.allows_partial, cx).await
+    }
+
+    pub(crate) async fn restore_table_to_point_in_time(
+        &self,
+        request: &RestoreTableToPointInTime,
+        cx: &CallContext,
+    ) -> Result<RestoreDescription> {
+        let source =
+            self.source_of_moment(&request.source_table_name, request.moment_ms, cx).await?;
+        self.restore(source, &request.target_table_name, request.allows_partial, cx).await
+    }
+
+    pub(super) async fn restore(
+        &self,
+        mut source: Source,
+        target: &str,
+        allows_partial: bool,
+        cx: &CallContext,
+    ) -> Result<RestoreDescription> {
+        if allows_partial {
+            self.await_sources(cx).await?;
+            source.job.allows_partial = true;
+        }
+        let warning = self.shift_of(&source.job, source.manifest.as_deref(), cx).await?;
+        let mut description = describe(&self.start_restore(source, target, cx).await?);
+        description.warning = warning;
+        Ok(description)
+    }
+
+    pub async fn source_of_backup(&self, arn: &str, cx: &CallContext) -> Result<Source> {
+        let backup = self.available_backup(arn, cx).await?;
+        let manifest =
+            names::backup(&self.cluster_folder(cx).await?, &backup.table.name, &backup.id);
+        Ok(Source::of_backup(&backup, manifest)?.without_settings())
+    }
+
+    /// Finds the table that had this name at a moment. By default that is its last one.
+    pub async fn source_of_moment(
+        &self,
+        name: &str,
+        moment_ms: Option<u64>,
+        cx: &CallContext,
+    ) -> Result<Source> {
+        let mut refusal = None;
+        let table = self.service.table_record(name, cx).await?.filter(TableRecord::is_open);
+        if let Some(table) = &table
+            && let Some(archive) = &table.settings.archive
+            && let Some((_, window, progress)) = self.pitr_of(table, cx).await?
+        {
+            let moment_ms = moment_ms.unwrap_or(window.latest_ms);
+            refusal = refusal_of(moment_ms, window, progress.is_in_gap(moment_ms));
+            if refusal.is_none() {
+                let mut source =
+                    Source::of_archive(&archive.folder, &Definition::of(table), moment_ms)?;
+                source.job.item_count = progress.counts().0;
+                return Ok(source.without_settings());
+            }
+        }
+        // A table that exists hides its deleted predecessors, unless the moment is before its time.
+        let is_earlier = table.as_ref().is_none_or(|it| {
+            it.status == TableStatus::Deleting || moment_ms.is_some_and(|ms| ms < it.created_ms)
+        });
+        let is_deleted = |it: &ArchiveRecord| is_earlier && it.table.name == name;
+        for Stored(archive, _) in self.find((None, usize::MAX), is_deleted, cx).await?.iter().rev()
+        {
+            let Some(window) = archive.window_after_deletion(self.clock.wall_ms()) else {
+                continue;
+            };
+            let moment_ms = moment_ms.unwrap_or(window.latest_ms);
+            match refusal_of(moment_ms, window, false) {
+                Some(error) => refusal = refusal.or(Some(error)),
+                None => {
+                    let source = Source::of_archive(&archive.folder, &archive.table, moment_ms)?;
+                    return Ok(source.without_settings());
+                }
+            }
+        }
+        let not_enabled = |_| pitr_not_enabled(name);
+        Err(refusal.or(table.map(not_enabled)).unwrap_or_else(|| table_not_found(name)))
+    }
+
+    /// Creates the record of the new table.
+    pub async fn start_restore(
+        &self,
+        source: Source,
+        target: &str,
+        cx: &CallContext,
+    ) -> Result<TableRecord> {
+        let Source { table, job, partitions, manifest } = source;
+        if manifest.as_deref().is_none_or(|it| Locator::parse(it).store.is_none()) {
+            self.store()?;
+        }
+        self.service.await_format("Backups", cx).await?;
+        self.check_restore(&job, target, cx).await?;
+        let create = CreateTable {
+            table_name: target.to_owned(),
+            key_schema: table.key_schema,
+            partitions: Some(partitions),
+            deletion_protection: table.deletion_protection,
+            stream: table.settings.stream().map(|stream| stream.view),
+            global_indexes: table.settings.indexes.into_iter().map(|it| it.index).collect(),
+        };
+        create.validate()?;
+        if let Some(why) = self.shift_of(&job, manifest.as_deref(), cx).await? {
+            self.report_shift(&format!("the restored table {target}"), &why, cx).await?;
+        }
+        let filling = Filling { job: serde_json::to_string(&job).map_err(invalid_json)?, manifest };
+        let SettingsRecord { expires_by, hides_expired, .. } = table.settings;
+        let settings = |first: SettingsRecord| SettingsRecord {
+            expires_by,
+            hides_expired,
+            ..first.with_filling(Some(filling))
+        };
+        self.service.records(cx).delete_failure(&failure_id(target)).await?;
+        let created =
+            self.tables.create_record(&create, settings, table.options, table.copies, cx).await?;
+        if job.item_count <= SMALL_ITEMS_MAX {
+            self.tables.complete(&created, cx).await;
+        }
+        Ok(created)
+    }
+
+    async fn check_restore(
+        &self,
+        job: &RestoreRecord,
+        target: &str,
+        cx: &CallContext,
+    ) -> Result<()> {
+        if let Some(other) = self.service.table_record(target, cx).await? {
+            let (text, code) = match RestoreRecord::of(&other) {
+                Some(RestoreRecord { backup_arn, source_name, .. }) => {
+                    let from = backup_arn.unwrap_or(source_name);
+                    (
+                        format!("Table: {target} is already being restored from backup: {from}"),
+                        ErrorCode::TableInUse,
+                    )
+                }
+                None => (format!("Table already exists: {target}"), ErrorCode::TableAlreadyExists),
+            };
+            return Err(Error::new(ErrorKind::ResourceInUse, text).with_code(code));
+        }
+        let running = self.restores(cx).await?;
+        if let Some(arn) = &job.backup_arn
+            && running.iter().any(|other| other.backup_arn == job.backup_arn)
+        {
+            return Err(in_use(format!("Backup is being used to restore another table: {arn}")));
+        }
+        if running.len() >= RESTORES_MAX {
+            let text =
+                format!("Subscriber limit exceeded: Only {RESTORES_MAX} restores can run at once");
+            return Err(Error::new(ErrorKind::LimitExceeded, text));
+        }
+        Ok(())
+    }
+
+    pub(crate) async fn describe_restore(
+        &self,
+        request: &DescribeRestore,
+        cx: &CallContext,
+    ) -> Result<RestoreDescription> {
+        let name = &request.table_name;
+        // A failure is recorded before its table is deleted.
+        let table = self.service.table_record(name, cx).await?;
+        let mut description = RestoreDescription::default();
+        match table.filter(|table| table.status != TableStatus::Deleting) {
+            Some(table) => {
+                description = describe(&table);
+                description.item_count = self.status.count_items(&table).await.0;
+            }
+            None => {
+                let failure = self.service.records(cx).failure(&failure_id(name)).await?;
+                description.failure = Some(failure.ok_or_else(|| table_not_found(name))?.text);
+                description.table_name.clone_from(name);
+            }
+        }
+        Ok(description)
+    }
+}
+
+fn describe(table: &TableRecord) -> RestoreDescription {
+    let (mut description, job) = (RestoreDescription::default(), RestoreRecord::of(table));
+    description.table_name.clone_from(&table.name);
+    description.is_complete =
+        table.describe().status == TableStatus::Active && !table.settings.is_pending();
+    description.moment_ms = job.as_ref().map(|job| job.moment_ms);
+    if let Some(it) = job.as_ref().map(RestoreRecord::origin).or(table.settings.restored.clone()) {
+        description.source = Some(format!("{}/{}", it.cluster_id, it.table_name));
+        (description.source_ms, description.loss) = (it.moment_ms, it.loss);
+    }
+    description.expected_item_count = job.map_or(0, |job| job.item_count);
+    description
+}
+
+/// Why a moment cannot be restored.
+pub(super) fn refusal_of(moment_ms: u64, window: Window, is_in_gap: bool) -> Option<Error> {
+    let [moment, earliest, latest] =
+        [moment_ms, window.earliest_ms, window.latest_ms].map(show_time);
+    let text = if !(window.earliest_ms..=window.latest_ms).contains(&moment_ms) {
+        format!(
+            "RestoreDateTime '{moment}' must be within EarliestRestorableDateTime '{earliest}' and \
+             LatestRestorableDateTime '{latest}'"
+        )
+    } else if is_in_gap {
+        format!(
+            "RestoreDateTime '{moment}' is inside a gap: its changes never reached the backup store"
+        )
+    } else {
+        return None;
+    };
+    Some(Error::validation(text).with_code(ErrorCode::InvalidRestoreTime))
+}

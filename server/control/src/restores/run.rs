@@ -1,0 +1,151 @@
+//! The steps of a restore: chooses its objects, and opens or deletes the table when all partitions
+//! have ended. A store that refuses writes stops none of them.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use stator_backup::{Locator, Manifest, Store as _, document, names};
+use stator_catalog::archives::{ArchiveSetting, Filling, Recovery, Restored};
+use stator_catalog::records::TableRecord;
+use stator_model::Result;
+use stator_model::error::ErrorCode;
+use stator_model::schema::TableStatus;
+use stator_server_data::context::CallContext;
+
+use super::operations::failure_id;
+use super::plan::{self, End, Step};
+use crate::backups::record::partition_count;
+use crate::backups::{Backups, MomentObjects};
+use crate::jobs::records::restore::RestoreRecord;
+use crate::jobs::{self, CATALOG_TIMEOUT, Job};
+
+pub struct RestoreJob(pub Arc<Backups>);
+
+impl Job for RestoreJob {
+    type Record = (RestoreRecord, Arc<TableRecord>);
+    type Memory = ();
+    const INTERVAL: Duration = Duration::from_millis(200);
+    const IS_URGENT: bool = true;
+
+    async fn list(&self) -> Result<Vec<(String, Self::Record)>> {
+        jobs::list_tables(&self.0.service, |it| Some((RestoreRecord::of(it)?, it.clone()))).await
+    }
+
+    async fn step(&self, (job, table): Self::Record, (): &mut ()) -> Result<bool> {
+        let (backups, table) = (&*self.0, &*table);
+        let Some(filling) = &table.settings.filling else { return Ok(true) };
+        let Some(step) = plan::next_step(table, filling) else { return Ok(false) };
+        let cx = backups.service.background_context(CATALOG_TIMEOUT);
+        let manifest = names::job(&backups.cluster_folder(&cx).await?, &table.id.to_string());
+        let run = RestoreRun { backups, table, filling, job, manifest };
+        match step {
+            Step::ChooseObjects => run.choose_objects().await?,
+            Step::CheckEnd => run.check_end().await?,
+            Step::DeleteManifest => drop(backups.store()?.delete(&run.manifest).await),
+        }
+        Ok(step == Step::DeleteManifest)
+    }
+}
+
+struct RestoreRun<'a> {
+    backups: &'a Backups,
+    table: &'a TableRecord,
+    filling: &'a Filling,
+    job: RestoreRecord,
+    /// The name for the job's manifest, if it needs one.
+    manifest: String,
+}
+
+impl RestoreRun<'_> {
+    fn context(&self) -> CallContext {
+        self.backups.service.background_context(CATALOG_TIMEOUT)
+    }
+
+    async fn change(&self, new: TableRecord) -> Result<bool> {
+        self.backups.service.records(&self.context()).change(self.table, &new).await
+    }
+
+    async fn report(&self, what: String) -> Result<()> {
+        let text = format!("the restore of the table {} {what}", self.table.name);
+        self.backups.report(&failure_id(&self.table.name), text, &self.context()).await
+    }
+
+    async fn choose_objects(&self) -> Result<()> {
+        let Self { backups, table, job, .. } = self;
+        let (name, moment_ms) = (job.archive.clone(), job.moment_ms);
+        let by_partitions = Locator { store: None, name, moment_ms: Some(moment_ms) }.to_string();
+        let source = (&*job.source_name, &*job.archive, partition_count(table));
+        let locator = match backups.choose_objects(source, [moment_ms; 2], &self.context()).await? {
+            MomentObjects::Pending(_) => return Ok(()),
+            MomentObjects::Lost(_) if job.allows_partial => by_partitions,
+            MomentObjects::Lost(why) => return self.fail(&why).await,
+            MomentObjects::Ready(parts) => {
+                let manifest = Manifest { moment_ms, about: Default::default(), parts };
+                match document::put(backups.store()?, &self.manifest, &manifest).await {
+                    Ok(()) => self.manifest.clone(),
+                    Err(_) if backups.knows_sources() => by_partitions,
+                    Err(error) => return Err(backups.store_failed(error)),
+                }
+            }
+        };
+        let filling = Filling { manifest: Some(locator), ..self.filling.clone() };
+        let settings = table.settings.with_filling(Some(filling));
+        self.change(TableRecord { settings, ..self.table.clone() }).await.map(drop)
+    }
+
+    async fn check_end(&self) -> Result<()> {
+        let partitions = self.backups.status.progress_of(self.table).await.partitions;
+        match plan::end(&partitions, self.job.allows_partial) {
+            None => Ok(()),
+            Some(End::Open { loss }) => self.open(loss).await,
+            Some(End::Fail(why)) => self.fail(why).await,
+        }
+    }
+
+    async fn open(&self, loss: Option<String>) -> Result<()> {
+        let Self { backups, table, job, .. } = self;
+        let (mut settings, is_whole) = (table.settings.with_filling(None), loss.is_none());
+        if let Some(days) = job.recovery_days {
+            let recovery = Some(Recovery { days, since_ms: backups.clock.wall_ms() });
+            match backups.begin_archive(table, &self.context()).await {
+                Ok(archive) => settings.archive = Some(ArchiveSetting { recovery, ..archive }),
+                Err(error) if error.code() == Some(ErrorCode::BackupStoreUnavailable) => {
+                    let why = error.message();
+                    self.report(format!("has failed to turn its recovery on: {why}")).await?;
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        if let Some(loss) = &loss {
+            backups.request_scan(&job.archive, loss, &self.context()).await?;
+            self.report(format!("is partial: {loss}")).await?;
+        }
+        // This node may not have read the format yet for which the request has waited.
+        let is_known = backups.knows_sources() || job.allows_partial || job.is_successor;
+        settings.restored = is_known.then(|| Restored { loss, ..job.origin() });
+        if self.change(TableRecord { settings, ..self.table.clone() }).await? {
+            backups.metrics.backups.restores[usize::from(!is_whole)].inc();
+            if is_whole {
+                tracing::info!(
+                    table = table.name,
+                    from = job.source_name,
+                    "all items are restored"
+                );
+            }
+            if self.filling.manifest.as_ref() == Some(&self.manifest) {
+                drop(backups.store()?.delete(&self.manifest).await);
+            }
+        }
+        Ok(())
+    }
+
+    /// Deletes the table, so that it never looks complete.
+    async fn fail(&self, why: &str) -> Result<()> {
+        self.backups.request_scan(&self.job.archive, why, &self.context()).await?;
+        self.report(format!("has failed: {why}")).await?;
+        if self.change(TableRecord { status: TableStatus::Deleting, ..self.table.clone() }).await? {
+            self.backups.metrics.backups.restores[1].inc();
+        }
+        Ok(())
+    }
+}

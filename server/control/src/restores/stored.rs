@@ -1,0 +1,219 @@
+//! Finds and restores the tables that another cluster has left in a store. It only reads that store
+//! (R60).
+
+use std::collections::BTreeSet;
+
+use stator_backup::{Error as StoreError, names};
+use stator_model::api::{
+    ListStoredTables, ListStoredTablesAnswer, RestoreDescription, RestoreStoredTable, StoredTable,
+};
+use stator_model::{Error, ErrorKind, Result};
+use stator_server_data::context::CallContext;
+use tokio::time::Instant;
+
+use super::operations::{Source, refusal_of};
+use crate::backups::moments::{common_end_ms, partition_folders, read_histories};
+use crate::backups::record::{ArchiveRecord, BackupRecord, Definition};
+use crate::backups::sources::{ClusterFolder, PAGE_TIME};
+use crate::backups::{Backups, show_time, store_error, table_not_found};
+use crate::status::backups::{Window, period_start_ms};
+
+/// What the store has of a table with recovery.
+struct StoredPitr {
+    archive: ArchiveRecord,
+    window: Window,
+    /// The last moment up to the requested one. It is earlier if that is inside a gap.
+    moment_ms: stator_backup::Result<u64>,
+    /// Why changes after the window cannot be restored, although the store has them.
+    break_in_history: Option<StoreError>,
+}
+
+impl Backups {
+    pub(crate) async fn list_stored_tables(
+        &self,
+        request: &ListStoredTables,
+        cx: &CallContext,
+    ) -> Result<ListStoredTablesAnswer> {
+        let folder = self.folder_at(&request.store_url, cx).await?;
+        let page = async {
+            let (mut names, mut answer) = (BTreeSet::new(), ListStoredTablesAnswer::default());
+            names.extend(folder.names_in(&names::descriptions_of(&folder.name, "")).await?);
+            names.extend(folder.names_in(&names::backups_of(&folder.name, "")).await?);
+            names.retain(|name| Some(name) > request.exclusive_start_table_name.as_ref());
+            let begun = Instant::now();
+            while let Some(name) = names.pop_first() {
+                answer.tables.extend(folder.table(&name, request.allows_partial).await?);
+                if begun.elapsed() >= PAGE_TIME && !names.is_empty() {
+                    answer.last_evaluated_table_name = Some(name);
+                    break;
+                }
+            }
+            Ok(answer)
+        };
+        self.in_time_at(folder.store().url(), cx, page).await
+    }
+
+    pub(crate) async fn restore_stored_table(
+        &self,
+        request: &RestoreStoredTable,
+        cx: &CallContext,
+    ) -> Result<RestoreDescription> {
+        let folder = self.folder_at(&request.store_url, cx).await?;
+        let mut source = self.stored_source(&folder, request, cx).await?;
+        if request.omits_settings {
+            source = source.without_settings();
+        }
+        if request.omits_settings || request.omits_recovery {
+            source.job.recovery_days = None;
+        }
+        if request.omits_expiry {
+            (source.table.settings.expires_by, source.table.settings.hides_expired) = (None, false);
+        }
+        if folder.source.id.is_some() {
+            self.await_sources(cx).await?;
+        }
+        // Otherwise the controller writes a manifest, which older nodes need.
+        if self.knows_sources() {
+            source.job.is_successor = !request.omits_settings;
+            source = source.located_in(folder.source.id)?;
+        }
+        self.restore(source, &request.target_table_name, request.allows_partial, cx).await
+    }
+
+    async fn stored_source(
+        &self,
+        folder: &ClusterFolder,
+        request: &RestoreStoredTable,
+        cx: &CallContext,
+    ) -> Result<Source> {
+        let (url, name) = (folder.store().url(), &request.source_table_name);
+        if let Some(arn) = &request.backup_arn {
+            let manifest = folder.manifest_of(arn);
+            let (backup, _) = self.in_time_at(url, cx, folder.backup(&manifest)).await?;
+            return Source::of_backup(&backup, manifest);
+        }
+        let limit_ms = request.moment_ms.unwrap_or(u64::MAX);
+        let recovery = folder.pitr(name, limit_ms, request.allows_partial);
+        let recovery = self.in_time_at(url, cx, recovery).await.transpose();
+        let refusal = match recovery.map(|it| it?.into_source(request.moment_ms)) {
+            Some(Ok(source)) => return Ok(source),
+            None => None,
+            // Only a caller that names a moment accepts an older backup instead of the recovery.
+            Some(Err(it)) if it.kind() == ErrorKind::Unavailable || request.moment_ms.is_none() => {
+                return Err(it);
+            }
+            Some(Err(error)) => Some(error),
+        };
+        let backup = self.in_time_at(url, cx, folder.last_backup(name, limit_ms)).await?;
+        match (backup, refusal) {
+            (Some((backup, manifest)), _) => Source::of_backup(&backup, manifest),
+            (None, Some(refusal)) => Err(refusal),
+            (None, None) => {
+                let ids = self.in_time_at(url, cx, folder.backup_ids(name)).await?;
+                let first_ms = ids.iter().find_map(|id| BackupRecord::created_ms_of(id));
+                Err(no_backup(name, first_ms))
+            }
+        }
+    }
+}
+
+/// The error for a table that has no recovery, and no backup up to the requested moment.
+fn no_backup(name: &str, first_ms: Option<u64>) -> Error {
+    let Some(first) = first_ms.map(show_time) else { return table_not_found(name) };
+    table_not_found(name).with_message(format!(
+        "{name} has no recovery, and its first backup ({first}) is later than the requested moment"
+    ))
+}
+
+impl StoredPitr {
+    fn into_source(self, limit_ms: Option<u64>) -> Result<Source> {
+        let Self { archive, window, moment_ms, break_in_history } = self;
+        if let (None, Some(why)) = (limit_ms, break_in_history) {
+            return Err(Error::validation(format!(
+                "{} can only be restored as of {}: {why}. Request that moment to accept this",
+                archive.table.name,
+                show_time(window.latest_ms)
+            )));
+        }
+        let wanted_ms = limit_ms.unwrap_or(u64::MAX).min(window.latest_ms);
+        if let Some(refusal) = refusal_of(wanted_ms, window, false) {
+            return Err(refusal);
+        }
+        let moment_ms = moment_ms.map_err(store_error)?;
+        let mut source = Source::of_archive(&archive.folder, &archive.table, moment_ms)?;
+        source.job.recovery_days = archive.recovery.map(|(days, _)| days);
+        Ok(source)
+    }
+}
+
+fn with_expiry(mut table: StoredTable, definition: &Definition) -> StoredTable {
+    let settings = definition.table().map(|it| it.settings).unwrap_or_default();
+    (table.expires_by, table.hides_expired) = (settings.expires_by, settings.hides_expired);
+    table
+}
+
+impl ClusterFolder {
+    /// Describes the newest state of a table. A damaged object affects only its own table.
+    async fn table(
+        &self,
+        name: &str,
+        is_partial: bool,
+    ) -> stator_backup::Result<Option<StoredTable>> {
+        let mut table = StoredTable::default();
+        name.clone_into(&mut table.table_name);
+        let mut found = |error: StoreError| {
+            table.problem = Some(error.to_string());
+            if error.is_temporary() { Err(error) } else { Ok(()) }
+        };
+        let recovery = match self.pitr(name, u64::MAX, is_partial).await {
+            Err(error) => found(error).map(|()| None)?,
+            Ok(recovery) => recovery,
+        };
+        if let Some(StoredPitr { archive, window, break_in_history, .. }) = recovery {
+            table.problem = break_in_history.map(|error| error.to_string());
+            (table.earliest_ms, table.latest_ms) = (Some(window.earliest_ms), window.latest_ms);
+            table.is_deleted = archive.ended_ms.is_some();
+            table.recovery_days = archive.recovery.map(|(days, _)| days);
+            return Ok(Some(with_expiry(table, &archive.table)));
+        }
+        match self.last_backup(name, u64::MAX).await {
+            Ok(Some((backup, _))) => {
+                (table.latest_ms, table.is_deleted) =
+                    (backup.moment_ms, backup.expires_ms.is_some());
+                return Ok(Some(with_expiry(table, &backup.table)));
+            }
+            Ok(None) => {}
+            Err(error) => found(error)?,
+        }
+        Ok(table.problem.is_some().then_some(table))
+    }
+
+    /// With `is_partial`, the partitions that have lost objects do not hold the others back.
+    async fn pitr(
+        &self,
+        name: &str,
+        limit_ms: u64,
+        is_partial: bool,
+    ) -> stator_backup::Result<Option<StoredPitr>> {
+        let Some(archive) = self.archive(name, limit_ms).await? else { return Ok(None) };
+        let (store, folder) = (self.store(), &archive.folder);
+        let (days, since_ms) = archive.recovery.unwrap_or_default();
+        let end_ms = archive.ended_ms.unwrap_or(u64::MAX);
+        let partitions = match is_partial {
+            true => store.folders(folder).await?,
+            false => partition_folders(store, folder, archive.table.partitions).await?,
+        };
+        let mut histories = read_histories(store, &partitions).await?;
+        if is_partial && histories.iter().any(|it| it.check_end(end_ms).is_ok()) {
+            histories.retain(|it| it.check_end(end_ms).is_ok());
+        }
+        let latest_ms = common_end_ms(&histories, folder, end_ms)?;
+        let earliest_ms = period_start_ms(days, latest_ms).max(since_ms).min(latest_ms);
+        Ok(Some(StoredPitr {
+            window: Window { earliest_ms, latest_ms, gap: None },
+            moment_ms: common_end_ms(&histories, folder, limit_ms.min(latest_ms)),
+            break_in_history: histories.iter().find_map(|it| it.check_end(end_ms).err()),
+            archive,
+        }))
+    }
+}

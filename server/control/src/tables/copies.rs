@@ -1,0 +1,145 @@
+//! Sets the number of copies of the cluster and of tables, and places the replicas of a new table.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use stator_catalog::nodes::{COPIES_DEFAULT, NodeState, copies_wanted};
+use stator_catalog::placement::{self, Candidate};
+use stator_catalog::records::NodeRecord;
+use stator_consensus::NodeId;
+use stator_model::api::{CreateTableAnswer, CreateTableWithCopies, DescribeTable, check_copies};
+use stator_model::error::ErrorCode;
+use stator_model::schema::TableStatus;
+use stator_model::{Error, ErrorKind, Result};
+use stator_proto::v1;
+use stator_server_data::context::CallContext;
+use stator_server_data::formats::WITH_MEMBER_CHANGES;
+
+use super::operations::TableCreation;
+use super::{TableOperations, busy};
+
+/// How long a setting waits for the cluster's format. A new cluster raises it within about two
+/// seconds.
+const FORMAT_TIMEOUT: Duration = Duration::from_secs(8);
+const FORMAT_POLL_INTERVAL: Duration = Duration::from_millis(25);
+
+impl TableOperations {
+    pub async fn create_table_with_copies(
+        &self,
+        request: &CreateTableWithCopies,
+        cx: &CallContext,
+    ) -> Result<CreateTableAnswer> {
+        // An embedded database has one copy of everything, and its format has no place for the
+        // setting.
+        let copies = match self.status.peers {
+            Some(_) => Some(self.storable_copies(request.copies, cx).await?),
+            None => None,
+        };
+        let table = &request.table;
+        let request = TableCreation { table, options: None, copies, reports_busy: false };
+        Ok(CreateTableAnswer { table: self.create(request, cx).await?.table })
+    }
+
+    pub async fn set_cluster_copies(
+        &self,
+        request: v1::SetClusterCopiesRequest,
+        cx: &CallContext,
+    ) -> Result<v1::SetClusterCopiesResponse> {
+        let copies = self.storable_copies(request.copies, cx).await?;
+        self.service.records(cx).set_copies(copies).await?;
+        tracing::info!(copies, "the operator set the cluster's number of copies");
+        Ok(v1::SetClusterCopiesResponse {})
+    }
+
+    pub async fn set_table_copies(
+        &self,
+        request: v1::SetTableCopiesRequest,
+        cx: &CallContext,
+    ) -> Result<v1::SetTableCopiesResponse> {
+        let name = request.table_name;
+        DescribeTable { table_name: name.clone() }.validate()?;
+        let copies = match request.copies {
+            Some(copies) => Some(self.storable_copies(copies, cx).await?),
+            None => None,
+        };
+        let table = self.existing_table(&name, cx).await?;
+        if table.status == TableStatus::Deleting
+            || !self.service.records(cx).set_table_copies(&table, copies).await?
+        {
+            return Err(busy(&table, "deleted"));
+        }
+        Ok(v1::SetTableCopiesResponse {})
+    }
+
+    /// Validates a number of copies, and waits briefly until all nodes can read it (R36).
+    async fn storable_copies(&self, copies: u32, cx: &CallContext) -> Result<u8> {
+        let copies = check_copies(copies)?;
+        // Leave a part of the time for the write itself.
+        let timeout = FORMAT_TIMEOUT.min(cx.left(self.clock.monotonic_ns()) * 4 / 5);
+        let raised = async {
+            while self.catalog.written_format() < WITH_MEMBER_CHANGES {
+                tokio::time::sleep(FORMAT_POLL_INTERVAL).await;
+            }
+        };
+        tokio::time::timeout(timeout, raised).await.map(|()| copies).map_err(|_| {
+            let what = "The number of copies cannot be set until all nodes run this version: `stator status` names the nodes that the \
+                        upgrade waits for";
+            Error::new(ErrorKind::ResourceInUse, what)
+        })
+    }
+
+    /// The nodes that accept new replicas. Waits briefly for a cluster that is starting.
+    pub async fn active_nodes(&self, cx: &CallContext) -> Result<Vec<NodeRecord>> {
+        let service = &*self.service;
+        let started = || async {
+            let nodes = service.records(cx).all_nodes().await;
+            let is_starting = |nodes: &Vec<NodeRecord>| {
+                nodes.len() < self.catalog.founders.len() || self.catalog.written_format() == 0
+            };
+            (!nodes.as_ref().is_ok_and(is_starting)).then_some(nodes)
+        };
+        let nodes = match started().await {
+            Some(nodes) => Some(nodes),
+            None => service.poll_catalog(service.hold_limit(cx), started).await,
+        };
+        let starting = "The cluster is still starting: not all founding nodes have joined";
+        let mut nodes = nodes.ok_or_else(|| too_few_nodes(starting))??;
+        nodes.retain(|node| node.state == NodeState::Active);
+        Ok(nodes)
+    }
+
+    /// Combines the nodes on which replicas can be placed with their `loads`.
+    pub(super) async fn candidates(
+        &self,
+        nodes: Vec<NodeRecord>,
+        loads: &BTreeMap<NodeId, (usize, usize)>,
+    ) -> Result<Vec<Candidate>> {
+        if nodes.is_empty() {
+            let what = "All nodes are draining: run `stator node drain NODE --cancel`";
+            return Err(too_few_nodes(what));
+        }
+        let heard = nodes.iter().map(|node| node.id).filter(|node| !self.status.is_silent(*node));
+        let answering = self.status.answering_nodes(heard).await;
+        let nodes =
+            nodes.into_iter().map(|node| (node.id, node.zone, answering.contains(&node.id)));
+        Ok(placement::candidates_with(self.service.catalog_table().partitions(), loads, nodes))
+    }
+
+    /// The number of replicas for each partition of a new table with this `setting` of its own.
+    pub(super) async fn initial_copies(
+        &self,
+        setting: Option<u8>,
+        candidates: &[Candidate],
+        cx: &CallContext,
+    ) -> Result<usize> {
+        let setting = match setting {
+            Some(setting) => setting,
+            None => self.service.records(cx).copies().await?.unwrap_or(COPIES_DEFAULT),
+        };
+        Ok(copies_wanted(setting, candidates.len(), 0))
+    }
+}
+
+fn too_few_nodes(what: &str) -> Error {
+    Error::new(ErrorKind::LimitExceeded, what).with_code(ErrorCode::TooFewNodes)
+}

@@ -1,0 +1,280 @@
+//! The [`operations`] on tables, and their changes of the catalog's records. Their
+//! answers wait for the [`completion`] of the change by the controller.
+
+mod completion;
+mod copies;
+mod indexes;
+mod local_counts;
+pub mod operations;
+#[cfg(feature = "server")]
+mod sharing;
+mod time_to_live;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use stator_catalog::indexes::{IndexRecord, entries_of};
+use stator_catalog::options::TableOptions;
+use stator_catalog::placement::place;
+use stator_catalog::records::TableRecord;
+use stator_catalog::settings::SettingsRecord;
+use stator_model::api::{CreateTable, StreamSwitch, UpdateTable};
+use stator_model::error::ErrorCode;
+use stator_model::limits::TABLES_MAX;
+use stator_model::schema::{TableDescription, TableStatus};
+use stator_model::{Error, ErrorKind, Result};
+use stator_server_data::catalog::state::Catalog;
+use stator_server_data::clock::Clock;
+use stator_server_data::config::NodeConfig;
+use stator_server_data::context::CallContext;
+use stator_server_data::formats::{WITH_CHANGES, WITH_FEEDS};
+use stator_server_data::metrics::Metrics;
+use stator_server_data::serve::Service;
+
+use self::completion::AnsweredChanges;
+use crate::regions::Regions;
+use crate::status::StatusReader;
+
+/// How long to wait for the size of an index.
+const COUNT_TIMEOUT: Duration = Duration::from_secs(1);
+/// Maximum attempts to update a table's record. An attempt fails if the record was changed
+/// concurrently.
+const ATTEMPTS: usize = 5;
+
+/// Creates, describes, changes and deletes tables.
+pub struct TableOperations {
+    pub config: Arc<NodeConfig>,
+    pub clock: Arc<dyn Clock>,
+    pub metrics: Arc<Metrics>,
+    pub regions: Arc<Regions>,
+    pub catalog: Arc<Catalog>,
+    pub status: Arc<StatusReader>,
+    pub service: Arc<Service>,
+    /// `None` if the answer to a change waits for its completion.
+    pub answered: Option<AnsweredChanges>,
+}
+
+impl TableOperations {
+    /// Stores the record of a new table. `settings` can adjust the settings that are derived from
+    /// the request. `copies` is the table's own setting for the number of copies.
+    pub async fn create_record(
+        &self,
+        request: &CreateTable,
+        settings: impl FnOnce(SettingsRecord) -> SettingsRecord,
+        options: Option<String>,
+        copies: Option<u8>,
+        cx: &CallContext,
+    ) -> Result<TableRecord> {
+        let exists = || {
+            let what = format!("Table already exists: {}", request.table_name);
+            Error::new(ErrorKind::ResourceInUse, what).with_code(ErrorCode::TableAlreadyExists)
+        };
+        let nodes = self.active_nodes(cx).await?;
+        let (is_taken, count, loads, base_copies) = self
+            .service
+            .read_tables(cx, |tables| {
+                let name = &request.table_name;
+                let base = name.split_once(':').and_then(|(base, _)| tables.get(base));
+                let copies = base.map(|base| base.copies);
+                (tables.get(name).is_some(), tables.table_count(), tables.loads().clone(), copies)
+            })
+            .await?;
+        if is_taken {
+            return Err(exists());
+        }
+        let created_ms = self.clock.wall_ms();
+        let settings = settings(self.first_settings(request, created_ms)?);
+        // The internal tables that store global indexes do not count toward the table limit.
+        if settings.index_of.is_none() && count >= TABLES_MAX {
+            let what = format!(
+                "Subscriber limit exceeded: There is a limit of {TABLES_MAX} tables per subscriber"
+            );
+            let error = Error::new(ErrorKind::LimitExceeded, what);
+            return Err(error.with_code(ErrorCode::TooManyTables));
+        }
+        let candidates = self.candidates(nodes, &loads).await?;
+        let partitions = request.partitions.unwrap_or(self.config.table_partitions);
+        // A global index has the copies of its table.
+        let setting = base_copies.unwrap_or(copies);
+        let factor = self.initial_copies(setting, &candidates, cx).await?;
+        let id = self.service.new_table_id(cx).await?;
+        let record = TableRecord {
+            name: request.table_name.clone(),
+            id,
+            status: TableStatus::Creating,
+            key_schema: request.key_schema.clone(),
+            created_ms,
+            deletion_protection: request.deletion_protection,
+            settings,
+            options,
+            copies,
+            partitions: place(id, partitions, factor, candidates),
+        };
+        if !self.service.records(cx).create(&record.to_item()).await? {
+            return Err(exists());
+        }
+        Ok(record)
+    }
+
+    /// Changes a table's record. `options` returns the options for the new record.
+    pub async fn change_table(
+        &self,
+        request: &UpdateTable,
+        mut options: impl FnMut(&TableRecord) -> Result<Option<String>>,
+        cx: &CallContext,
+    ) -> Result<TableRecord> {
+        // Only these changes are refused while earlier settings are being applied. Deletion
+        // protection is exempt, so that a table with a stuck partition can still be deleted.
+        let changes_settings = request.stream.is_some()
+            || request.replica_update.is_some()
+            || request.global_index_update.is_some();
+        // This retry loop cannot use `change_record`, whose callback is synchronous: a replica
+        // update calls other regions.
+        for _ in 0..ATTEMPTS {
+            let record = self.existing_table(&request.table_name, cx).await?;
+            let is_busy = changes_settings && record.settings.is_updating();
+            if record.status != TableStatus::Active || !record.is_open() || is_busy {
+                return Err(busy(&record, "updated"));
+            }
+            let mut new = record.clone();
+            new.deletion_protection =
+                request.deletion_protection.unwrap_or(record.deletion_protection);
+            if let Some(switch) = request.stream {
+                new.settings = self.switch_stream(&record, switch)?;
+            }
+            if let Some(update) = &request.global_index_update {
+                new.settings = new.settings.with_indexes(self.update_indexes(&record, update)?);
+            }
+            if let Some(update) = &request.replica_update {
+                let regions = self.regions.update_replicas(&record, update, cx).await?;
+                new.settings = new.settings.with_regions(regions);
+            }
+            new.options = options(&new)?;
+            if new == record || self.service.records(cx).change(&record, &new).await? {
+                return Ok(new);
+            }
+        }
+        Err(busy(&self.existing_table(&request.table_name, cx).await?, "updated"))
+    }
+
+    /// Changes only the options of a table, and completes the change.
+    pub(crate) async fn change_options(
+        &self,
+        name: &str,
+        cx: &CallContext,
+        change: impl Fn(&mut TableOptions, &TableRecord) -> Result<()>,
+    ) -> Result<()> {
+        let options = |record: &TableRecord| {
+            let mut options = TableOptions::of(record)?;
+            change(&mut options, record)?;
+            options.to_json().map(Some)
+        };
+        let update = UpdateTable { table_name: name.to_owned(), ..UpdateTable::default() };
+        let record = self.change_table(&update, options, cx).await?;
+        self.complete(&record, cx).await;
+        Ok(())
+    }
+
+    /// Changes a table's record, and returns the new one. `change` is called again if another node
+    /// changes the record at the same time.
+    ///
+    /// # Errors
+    /// The errors of `change`, or `ResourceInUse` if every attempt conflicts with a concurrent
+    /// change. `done` names the action in that error's message, such as "deleted".
+    pub async fn change_record(
+        &self,
+        name: &str,
+        done: &str,
+        cx: &CallContext,
+        change: impl Fn(&TableRecord) -> Result<TableRecord>,
+    ) -> Result<TableRecord> {
+        for _ in 0..ATTEMPTS {
+            let record = self.existing_table(name, cx).await?;
+            let new = change(&record)?;
+            if new == record || self.service.records(cx).change(&record, &new).await? {
+                return Ok(new);
+            }
+        }
+        Err(busy(&self.existing_table(name, cx).await?, done))
+    }
+
+    /// Builds the initial settings of a new table: its stream and its global indexes.
+    fn first_settings(&self, request: &CreateTable, created_ms: u64) -> Result<SettingsRecord> {
+        let mut settings = SettingsRecord::default();
+        if let Some(view) = request.stream {
+            self.catalog.check_format(WITH_CHANGES)?;
+            settings = settings.with_stream(view, created_ms, self.service.stream_retention_ms());
+        }
+        if !request.global_indexes.is_empty() {
+            self.catalog.check_format(WITH_FEEDS)?;
+            let indexes = request.global_indexes.iter().cloned();
+            let indexes = indexes.map(|index| IndexRecord::new(index, created_ms));
+            settings = settings.with_indexes(indexes.collect());
+        }
+        Ok(settings)
+    }
+
+    /// The settings after enabling or disabling the stream.
+    fn switch_stream(&self, table: &TableRecord, switch: StreamSwitch) -> Result<SettingsRecord> {
+        let (settings, now_ms) = (&table.settings, self.clock.wall_ms());
+        match (switch, settings.stream()) {
+            (StreamSwitch::On(view), None) => {
+                self.catalog.check_format(WITH_CHANGES)?;
+                Ok(settings.with_stream(view, now_ms, self.service.ended_streams_kept_ms()))
+            }
+            (StreamSwitch::Off, Some(_)) => Ok(settings.without_stream(now_ms)),
+            (StreamSwitch::On(_), Some(_)) => Err(Error::validation(format!(
+                "Table already has an enabled stream: TableName: {}",
+                table.name
+            ))
+            .with_code(ErrorCode::StreamAlreadyEnabled)),
+            (StreamSwitch::Off, None) => Err(Error::validation(format!(
+                "Table has no stream to disable: TableName: {}",
+                table.name
+            ))
+            .with_code(ErrorCode::StreamNotEnabled)),
+        }
+    }
+
+    /// Describes a table, with the number and size of its items.
+    async fn describe_with_counts(&self, record: &TableRecord) -> TableDescription {
+        let mut table = record.describe();
+        (table.item_count, table.size_bytes) = self.status.count_items(record).await;
+        for index in &mut table.global_indexes {
+            let name = entries_of(&record.name, &index.index.name);
+            let entries = self
+                .service
+                .table_record(&name, &self.service.background_context(COUNT_TIMEOUT))
+                .await;
+            // If the index's record cannot be read in time, report the index as empty.
+            if let Ok(Some(entries)) = entries {
+                (index.item_count, index.size_bytes) = self.status.count_items(&entries).await;
+            }
+        }
+        table
+    }
+
+    pub async fn existing_table(&self, name: &str, cx: &CallContext) -> Result<TableRecord> {
+        let record = self.service.table_record(name, cx).await?;
+        record.ok_or_else(|| {
+            let what = format!("Requested resource not found: Table: {name} not found");
+            Error::new(ErrorKind::ResourceNotFound, what).with_code(ErrorCode::TableNotFound)
+        })
+    }
+}
+
+/// The error for a table that cannot be changed now. `done` is what the client wanted, such as
+/// "deleted".
+pub(crate) fn busy(record: &TableRecord, done: &str) -> Error {
+    let what = format!(
+        "Attempt to change a resource which is still in use: Table is being {}: {}",
+        match record.describe().status {
+            TableStatus::Creating => "created",
+            TableStatus::Deleting => "deleted",
+            TableStatus::Updating => "updated",
+            _ => done,
+        },
+        record.name
+    );
+    Error::new(ErrorKind::ResourceInUse, what).with_code(ErrorCode::TableInUse)
+}

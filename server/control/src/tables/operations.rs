@@ -1,0 +1,221 @@
+//! CreateTable, DescribeTable, ListTables, UpdateTable and DeleteTable.
+//!
+//! DynamoDB's API has options that the typed API lacks, and is stricter. Both use `create`,
+//! `describe`, `update` and `delete`, which take these differences as parameters.
+
+use stator_catalog::indexes::IndexRecord;
+use stator_catalog::options::{OptionsChange, TableOptions};
+use stator_catalog::records::TableRecord;
+use stator_model::api::{
+    CreateTable, CreateTableAnswer, DeleteTable, DeleteTableAnswer, DescribeTable,
+    DescribeTableAnswer, ListTables, ListTablesAnswer, UpdateTable, UpdateTableAnswer,
+};
+use stator_model::error::ErrorCode;
+use stator_model::limits::LIST_TABLES_MAX;
+use stator_model::schema::{IndexStatus, ReplicaStatus, TableDescription, TableStatus};
+use stator_model::{AttributeValue, Error, ErrorKind, Result};
+use stator_server_data::context::CallContext;
+
+use super::{TableOperations, busy};
+
+pub struct TableCreation<'a> {
+    pub table: &'a CreateTable,
+    pub options: Option<&'a TableOptions>,
+    /// The table's own setting for the number of copies.
+    pub copies: Option<u8>,
+    /// Whether the error says that a table of this name is being created or deleted, as in
+    /// DynamoDB. Otherwise it only says that the table exists.
+    pub reports_busy: bool,
+}
+
+pub struct TableDeletion<'a> {
+    pub table_name: &'a str,
+    /// Whether to refuse a table that is being changed, as DynamoDB does. Otherwise a broken table
+    /// can be deleted.
+    pub needs_settled: bool,
+}
+
+/// A table after an operation.
+pub struct TableAnswer {
+    pub table: TableDescription,
+    pub record: TableRecord,
+    /// The previous options, if the operation has changed them.
+    pub old_options: Option<TableOptions>,
+}
+
+impl TableOperations {
+    pub async fn create_table(
+        &self,
+        table: &CreateTable,
+        cx: &CallContext,
+    ) -> Result<CreateTableAnswer> {
+        let request = TableCreation { table, options: None, copies: None, reports_busy: false };
+        Ok(CreateTableAnswer { table: self.create(request, cx).await?.table })
+    }
+
+    pub async fn create(
+        &self,
+        request: TableCreation<'_>,
+        cx: &CallContext,
+    ) -> Result<TableAnswer> {
+        let TableCreation { table, options, copies, reports_busy } = request;
+        let created = async {
+            if reports_busy
+                && let Some(other) = self.service.table_record(&table.table_name, cx).await?
+                && matches!(other.describe().status, TableStatus::Creating | TableStatus::Deleting)
+            {
+                return Err(busy(&other, "changed"));
+            }
+            let needed = options.and_then(TableOptions::first_partitions);
+            let needed = needed.map(|needed| needed.min(self.config.table_partitions));
+            let table = CreateTable { partitions: table.partitions.or(needed), ..table.clone() };
+            let options = options.map(TableOptions::to_json).transpose()?;
+            self.create_record(&table, |first| first, options, copies, cx).await
+        };
+        let record = self.await_rival_creation(&table.table_name, created.await, cx).await?;
+        self.complete(&record, cx).await;
+        Ok(TableAnswer { table: record.describe(), record, old_options: None })
+    }
+
+    pub(crate) async fn describe_table(
+        &self,
+        request: &DescribeTable,
+        cx: &CallContext,
+    ) -> Result<DescribeTableAnswer> {
+        Ok(DescribeTableAnswer { table: self.describe(&request.table_name, cx).await?.table })
+    }
+
+    pub async fn describe(&self, name: &str, cx: &CallContext) -> Result<TableAnswer> {
+        let record = self.existing_table(name, cx).await?;
+        let table = self.describe_with_counts(&record).await;
+        Ok(TableAnswer { table, record, old_options: None })
+    }
+
+    pub async fn list_tables(
+        &self,
+        request: &ListTables,
+        cx: &CallContext,
+    ) -> Result<ListTablesAnswer> {
+        let limit = request.limit.map_or(LIST_TABLES_MAX, |limit| limit as usize);
+        let after = request.exclusive_start_table_name.as_deref();
+        // One more than the limit shows whether there is a next page.
+        let items = self.service.records(cx).list("table", after, Some(limit + 1)).await?;
+        let mut table_names: Vec<String> = items
+            .iter()
+            .filter_map(|item| item.get("id").and_then(AttributeValue::as_s))
+            .map(str::to_owned)
+            .collect();
+        let more = table_names.len() > limit;
+        table_names.truncate(limit);
+        let last_evaluated_table_name = table_names.last().filter(|_| more).cloned();
+        Ok(ListTablesAnswer { table_names, last_evaluated_table_name })
+    }
+
+    pub(crate) async fn update_table(
+        &self,
+        table: &UpdateTable,
+        cx: &CallContext,
+    ) -> Result<UpdateTableAnswer> {
+        let updated = self.update(table, &OptionsChange::default(), cx).await?;
+        Ok(UpdateTableAnswer { table: updated.table })
+    }
+
+    pub async fn update(
+        &self,
+        request: &UpdateTable,
+        change: &OptionsChange,
+        cx: &CallContext,
+    ) -> Result<TableAnswer> {
+        let mut old_options = None;
+        let options = |new: &TableRecord| {
+            if *change == OptionsChange::default() {
+                return Ok(new.options.clone());
+            }
+            let old = old_options.insert(TableOptions::of(new)?);
+            old.with(change, new, self.clock.wall_ms())?.to_json().map(Some)
+        };
+        let record = self.change_table(request, options, cx).await?;
+        let table = self.describe_with_counts(&record).await;
+        self.complete(&record, cx).await;
+        Ok(TableAnswer { table, record, old_options })
+    }
+
+    pub(crate) async fn delete_table(
+        &self,
+        request: &DeleteTable,
+        cx: &CallContext,
+    ) -> Result<DeleteTableAnswer> {
+        let request = TableDeletion { table_name: &request.table_name, needs_settled: false };
+        Ok(DeleteTableAnswer { table: self.delete(request, cx).await?.table })
+    }
+
+    pub async fn delete(
+        &self,
+        request: TableDeletion<'_>,
+        cx: &CallContext,
+    ) -> Result<TableAnswer> {
+        let mut counted = None;
+        if request.needs_settled {
+            let record = self.existing_table(request.table_name, cx).await?;
+            check_settled(&record)?;
+            // Count first: the controller removes the replicas as soon as the record changes.
+            counted = Some(self.describe_with_counts(&record).await);
+        }
+        let record = self.change_record(request.table_name, "deleted", cx, once_deleted).await?;
+        // Only drop the cached record here. The catalog's leader removes the replicas in the
+        // background.
+        self.catalog.tables.remove(&record.name);
+        let TableDescription { status, replicas, .. } = record.describe();
+        let table = match counted {
+            Some(counted) => TableDescription { status, replicas, ..counted },
+            None => self.describe_with_counts(&record).await,
+        };
+        self.complete(&record, cx).await;
+        Ok(TableAnswer { table, record, old_options: None })
+    }
+}
+
+/// Refuses to delete a table that is being changed.
+pub fn check_settled(record: &TableRecord) -> Result<()> {
+    const INDEXES: &str = "Attempt to change a resource which is still in use: Cannot delete table while indexes are being created, \
+                           updated, or deleted.";
+    let is_changing = |index: &IndexRecord| index.status != IndexStatus::Active;
+    match record.describe().status {
+        TableStatus::Active | TableStatus::Updating
+            if record.settings.indexes.iter().any(is_changing) =>
+        {
+            Err(Error::new(ErrorKind::ResourceInUse, INDEXES))
+        }
+        TableStatus::Active => Ok(()),
+        _ => Err(busy(record, "deleted")),
+    }
+}
+
+/// Returns the table's record marked for deletion, or an error if the table is busy or protected.
+fn once_deleted(record: &TableRecord) -> Result<TableRecord> {
+    match record.status {
+        // As in DynamoDB, deleting a table that is already being deleted succeeds.
+        TableStatus::Deleting => return Ok(record.clone()),
+        TableStatus::Active => {}
+        _ => return Err(busy(record, "deleted")),
+    }
+    if record.deletion_protection {
+        return Err(Error::validation(
+            "Resource cannot be deleted as it is currently protected against deletion. Disable deletion protection first.",
+        )
+        .with_code(ErrorCode::TableProtected));
+    }
+    let regions = record.settings.regions.as_ref();
+    match regions.filter(|regions| regions.others().next().is_some()) {
+        Some(regions) if regions.status() == Some(ReplicaStatus::Creating) => {
+            Err(busy(record, "created"))
+        }
+        // Only mark this region as leaving. The table is deleted after the other regions have
+        // received its writes.
+        Some(regions) => {
+            let settings = record.settings.with_regions(regions.deleted());
+            Ok(TableRecord { settings, ..record.clone() })
+        }
+        None => Ok(TableRecord { status: TableStatus::Deleting, ..record.clone() }),
+    }
+}

@@ -1,0 +1,83 @@
+//! UpdateTimeToLive and DescribeTimeToLive.
+
+use stator_catalog::records::TableRecord;
+use stator_model::api::{
+    DescribeTimeToLive, DescribeTimeToLiveAnswer, TimeToLiveStatus, UpdateTimeToLive,
+    UpdateTimeToLiveAnswer,
+};
+use stator_model::error::ErrorCode;
+use stator_model::schema::TableStatus;
+use stator_model::{Error, Result};
+use stator_server_data::context::CallContext;
+use stator_server_data::formats::WITH_CHANGES;
+
+use super::{TableOperations, busy};
+
+impl TableOperations {
+    pub async fn update_time_to_live(
+        &self,
+        request: &UpdateTimeToLive,
+        cx: &CallContext,
+    ) -> Result<UpdateTimeToLiveAnswer> {
+        let attribute = &request.attribute_name;
+        let change = |record: &TableRecord| self.with_expiry(record, request);
+        let changed = self.change_record(&request.table_name, "updated", cx, change).await?;
+        self.complete(&changed, cx).await;
+        Ok(UpdateTimeToLiveAnswer { attribute_name: attribute.clone(), enabled: request.enabled })
+    }
+
+    /// Returns a table's record with the requested expiry.
+    fn with_expiry(&self, record: &TableRecord, request: &UpdateTimeToLive) -> Result<TableRecord> {
+        let attribute = &request.attribute_name;
+        if record.describe().status != TableStatus::Active {
+            return Err(busy(record, "updated"));
+        }
+        let refused = match &record.settings.expires_by {
+            Some(by) if by != attribute => Some((
+                format!(
+                    "TimeToLive is active on a different AttributeName: current AttributeName is {by}"
+                ),
+                ErrorCode::TimeToLiveAttributeDiffers,
+            )),
+            Some(_) if request.enabled && request.hide_expired == record.settings.hides_expired => {
+                let why = "TimeToLive is already enabled".to_owned();
+                Some((why, ErrorCode::TimeToLiveAlreadyEnabled))
+            }
+            None if !request.enabled => {
+                let why = "TimeToLive is already disabled".to_owned();
+                Some((why, ErrorCode::TimeToLiveAlreadyDisabled))
+            }
+            _ => None,
+        };
+        if let Some((why, code)) = refused {
+            return Err(Error::validation(why).with_code(code));
+        }
+        self.catalog.check_format(WITH_CHANGES)?;
+        let settings = record.settings.with_expiry(
+            request.enabled.then(|| attribute.clone()),
+            request.enabled && request.hide_expired,
+        );
+        Ok(TableRecord { settings, ..record.clone() })
+    }
+
+    pub(crate) async fn describe_time_to_live(
+        &self,
+        request: &DescribeTimeToLive,
+        cx: &CallContext,
+    ) -> Result<DescribeTimeToLiveAnswer> {
+        let settings = self.existing_table(&request.table_name, cx).await?.settings;
+        let is_taken_up = settings.taken_up >= settings.expiry_version;
+        let status = match (settings.expires_by.is_some(), !is_taken_up) {
+            (true, true) => TimeToLiveStatus::Enabling,
+            (true, false) => TimeToLiveStatus::Enabled,
+            // Report expiry as disabled at once, even if the partitions are still applying
+            // settings.
+            (false, _) => TimeToLiveStatus::Disabled,
+        };
+        Ok(DescribeTimeToLiveAnswer {
+            status,
+            attribute_name: settings.expires_by,
+            hides_expired: settings.hides_expired,
+        })
+    }
+}

@@ -1,0 +1,55 @@
+//! TagResource, UntagResource and ListTagsOfResource.
+
+use stator_catalog::options::TableOptions;
+use stator_model::Result;
+use stator_model::api::tags::check_count;
+use stator_model::api::{
+    ListTagsOfResource, ListTagsOfResourceAnswer, TagResource, TagResourceAnswer, UntagResource,
+    UntagResourceAnswer,
+};
+use stator_model::stream::table_arn;
+use stator_server_data::context::CallContext;
+
+use super::name_missing_arn;
+use crate::tables::TableOperations;
+
+impl TableOperations {
+    pub(crate) async fn tag_resource(
+        &self,
+        request: &TagResource,
+        cx: &CallContext,
+    ) -> Result<TagResourceAnswer> {
+        let changed = self.change_options(&request.table_name, cx, |options, _| {
+            options.tags.extend(request.tags.clone());
+            check_count(options.tags.len())
+        });
+        changed.await.map_err(|error| name_missing_arn(error, &table_arn(&request.table_name)))?;
+        Ok(TagResourceAnswer::default())
+    }
+
+    pub(crate) async fn untag_resource(
+        &self,
+        request: &UntagResource,
+        cx: &CallContext,
+    ) -> Result<UntagResourceAnswer> {
+        let changed = self.change_options(&request.table_name, cx, |options, _| {
+            options.tags.retain(|key, _| !request.tag_keys.contains(key));
+            Ok(())
+        });
+        changed.await.map_err(|error| name_missing_arn(error, &table_arn(&request.table_name)))?;
+        Ok(UntagResourceAnswer::default())
+    }
+
+    pub(crate) async fn list_tags_of_resource(
+        &self,
+        request: &ListTagsOfResource,
+        cx: &CallContext,
+    ) -> Result<ListTagsOfResourceAnswer> {
+        let name = &request.table_name;
+        let table = self.existing_table(name, cx).await;
+        let table = table.map_err(|error| name_missing_arn(error, &table_arn(name)))?;
+        let mut answer = ListTagsOfResourceAnswer::default();
+        answer.tags = TableOptions::of(&table)?.tags;
+        Ok(answer)
+    }
+}

@@ -1,0 +1,130 @@
+//! Background verification: compares replicas while writes continue, and reads the log again.
+//!
+//! Replicas apply entries at different times, so they are compared at one place in the partition's
+//! log: an entry that requests checksums. The entry changes nothing. Each replica that applies it
+//! keeps a view of the partition at this entry.
+//!
+//! ```text
+//!  leader: compare ──▶ entry i, requests checksums ──▶ every replica applies it ──▶ `views`: at entry i, for a while
+//!             └──────── SumReplica(i, hashes) ────────▶ `sum`: reads the view, item by item ──┐
+//!          `verdict` ◀── checksum, count, or an error ────────────────────────────────────────┘
+//!             └─ differs ──▶ TellComparison to all replicas ──▶ log, metrics, `stator status`; a suspect stops serving
+//! ```
+//!
+//! - [`compare`]: a comparison, which the partition's leader makes. [`sum`]: the checksum of a
+//!   replica.
+//! - [`background`]: compares all partitions piece by piece, and reads the log's full segments.
+//!   [`schedule`]: which partition is next. [`fast_writes`]: when a piece has to wait.
+//!
+//! Computing a checksum also verifies the checksum of each item. A replica with a damaged or
+//! unreadable item becomes a suspect. It does not stop, as it would if a client read the item,
+//! because two replicas can be damaged in different places.
+//!
+//! # Invariants
+//! - A replica is compared only if it is known to have all its data at the entry. Otherwise it is
+//!   "not compared", which is never an alarm (R18).
+//! - Fewer than half of the replicas are suspects, so that the others can continue without them. A
+//!   suspect is cleared only by a comparison in which it equals the majority. The difference also
+//!   ends when the suspects have been replaced.
+//!
+//! # Caveats
+//! - Results are kept in the memory of the running nodes. After all of them have restarted, a
+//!   difference must be found again.
+//! - The leader counts the items of a partition. If it had lost an item that was then written
+//!   again, all replicas record one item too many. They differ from their records whenever the
+//!   whole partition is compared at once.
+//! - On an engine without snapshots, a partition can be compared only while nothing is written to
+//!   it.
+
+mod background;
+mod compare;
+mod fast_writes;
+mod schedule;
+mod sum;
+mod verdict;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use stator_replicas::Resources;
+use stator_replicas::applier::ApplyMailbox;
+pub use stator_replicas::comparison::Comparison;
+use stator_replicas::views::Views;
+use stator_replicas::wiring::LoopHandles;
+use stator_server_data::catalog::state::Catalog;
+use stator_server_data::config::NodeConfig;
+use stator_server_data::dir::DataDir;
+use stator_server_data::metrics::Metrics;
+use stator_server_data::peers::Peers;
+use stator_server_data::serve::Service;
+use stator_server_data::snapshots::pace::Pace;
+use stator_server_data::state::NodeState;
+use tokio::sync::Semaphore;
+
+#[cfg(feature = "server")]
+pub use self::sum::to_wire as sum_to_wire;
+use crate::status::StatusReader;
+
+/// Maximum concurrent checksum computations for comparisons that users request. Further ones wait.
+const SUMS_MAX: usize = 2;
+/// The maximum number of concurrent comparisons that clients request from this node.
+const REQUESTS_MAX: usize = 16;
+
+/// The longest timeout of a client's comparison, which reads the whole partition.
+pub const VERIFY_TIME_MAX: Duration = Duration::from_secs(600);
+
+/// Compares the replicas of a node with those of others, and verifies its log.
+pub struct Verify {
+    views: Arc<Views>,
+    /// Limits the read rate of background verification. `None` if it is off.
+    pace: Option<Pace>,
+    /// The size of the engine's write buffers.
+    buffer_bytes: u64,
+    sums: Semaphore,
+    requests: Semaphore,
+    applier: ApplyMailbox,
+    catalog: Arc<Catalog>,
+    metrics: Arc<Metrics>,
+    state: Arc<NodeState>,
+    peers: Option<Arc<Peers>>,
+    status: Arc<StatusReader>,
+    service: Arc<Service>,
+    pub resources: Arc<Resources>,
+    dir: Option<Arc<DataDir>>,
+}
+
+/// The parts of the node that a [`Verify`] uses.
+pub struct VerifyContext {
+    pub catalog: Arc<Catalog>,
+    pub metrics: Arc<Metrics>,
+    pub state: Arc<NodeState>,
+    pub status: Arc<StatusReader>,
+    pub service: Arc<Service>,
+    pub dir: Option<Arc<DataDir>>,
+}
+
+impl Verify {
+    pub fn new(config: &NodeConfig, loops: &LoopHandles, context: VerifyContext) -> Self {
+        let VerifyContext { catalog, metrics, state, status, service, dir } = context;
+        let rate = config.scrub_rate.bytes();
+        Self {
+            views: loops.views.clone(),
+            pace: (rate > 0).then(|| Pace::new(rate)),
+            buffer_bytes: config.memory_plan().engine_buffers,
+            sums: Semaphore::new(SUMS_MAX),
+            requests: Semaphore::new(REQUESTS_MAX),
+            applier: loops.applier.clone(),
+            peers: status.peers.clone(),
+            resources: status.resources.clone(),
+            catalog,
+            metrics,
+            state,
+            status,
+            service,
+            dir,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

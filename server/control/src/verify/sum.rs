@@ -1,0 +1,180 @@
+//! Computes the checksum of a replica at an entry.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use stator_consensus::GroupId;
+use stator_proto::peer::v1 as wire;
+use stator_replicas::views::VIEW_LIFETIME;
+use stator_replicas::{Replica, Resources, bulk};
+use stator_server_data::runtime::run_on_storage;
+use stator_storage::partition::{
+    Counters, PartitionApplier, PartitionChecksum, PartitionView, Summing,
+};
+use tokio::time::Instant;
+
+use super::Verify;
+use super::verdict::ChecksumResult;
+
+/// How many bytes a comparison in the background reads before it checks the rate limit again.
+const SLOW_STEP: usize = 64 << 10;
+/// How many bytes any other comparison reads at once.
+const STEP: usize = 1 << 20;
+/// How often to check whether a replica has applied an entry.
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+/// How long a node without disk space waits for the entry. It has probably dropped it.
+const SCARCE_PATIENCE: Duration = Duration::from_millis(500);
+
+impl Verify {
+    /// Computes the checksum of the replica here at an entry.
+    pub async fn checksum_here(&self, request: &wire::SumReplicaRequest) -> ChecksumResult {
+        let Some(replica) = self.resources.replicas.get(GroupId(request.group)) else {
+            return ChecksumResult::Unknown(
+                "the node has no replica of the partition, or the replica stopped".into(),
+            );
+        };
+        let summed = async {
+            let view = self.view_at(&replica, request.index).await?;
+            self.compute_checksum(&replica, view, request).await
+        };
+        summed.await.unwrap_or_else(ChecksumResult::Unknown)
+    }
+
+    /// Returns a view of the replica here at an entry, once it has applied it.
+    async fn view_at(&self, replica: &Replica, index: u64) -> Result<PartitionView, String> {
+        let begun = Instant::now();
+        let is_scarce = self.resources.disk_space.is_scarce();
+        let patience = if is_scarce { SCARCE_PATIENCE } else { VIEW_LIFETIME };
+        loop {
+            // Read the applied index before looking for the view. The view is stored before the
+            // index advances, so this order cannot miss it.
+            let is_past = replica.view.applied() >= index;
+            match self.views.take(replica.spec.group, index) {
+                Some(Some(view)) => return Ok(view),
+                Some(None) => return Err("it does not have all its data yet".to_owned()),
+                None if is_past => {
+                    return Err(
+                        "it had already applied later entries: run the command again".to_owned()
+                    );
+                }
+                None if begun.elapsed() >= patience => {
+                    return Err("it did not apply the entry in time".to_owned());
+                }
+                None => tokio::time::sleep(POLL_INTERVAL).await,
+            }
+        }
+    }
+
+    /// Computes the checksum of a view. If `slowly` is set, the rate limit of background
+    /// verification applies.
+    ///
+    /// # Errors
+    /// The replica lacks data, its data changed while it was read, or background verification is
+    /// off although `slowly` is set.
+    pub(super) async fn compute_checksum(
+        &self,
+        replica: &Replica,
+        view: PartitionView,
+        request: &wire::SumReplicaRequest,
+    ) -> Result<ChecksumResult, String> {
+        let data_version = replica.data.note().ok_or("it does not have all its data yet")?;
+        let pace = self.pace.as_ref().filter(|_| request.slowly);
+        if request.slowly && pace.is_none() {
+            return Err("background comparisons are off on its node (scrub_rate = 0)".to_owned());
+        }
+        let _permit = match pace {
+            Some(_) => None,
+            None => self.sums.acquire().await.ok(),
+        };
+        let step_bytes = if request.slowly { SLOW_STEP } else { STEP };
+        let bytes = view.size_bytes().min(step_bytes as u64);
+        let step = move |summing: &mut Summing| bulk::run(bytes, || summing.step(step_bytes));
+        let mut summing = view.sum(&(request.first_hash..=request.last_hash));
+        loop {
+            let (back, read) = blocking(&self.resources, summing, step).await?;
+            match read {
+                Ok(Some(bytes)) => {
+                    self.metrics.scrubbed_items(bytes as u64);
+                    if let Some(pace) = pace {
+                        pace.take(bytes).await;
+                    }
+                    summing = back;
+                }
+                Ok(None) => {
+                    let group = replica.spec.group;
+                    let finish = move |applier: &PartitionApplier| back.finish(applier);
+                    let finished = self.applier.with(group, finish).await?;
+                    // A reopened engine may have lost some of the data that was read.
+                    if !replica.data.holds(data_version) {
+                        return Err("its data was replaced during the comparison".to_owned());
+                    }
+                    return finished.map(ChecksumResult::Sum).ok_or_else(|| {
+                        "on sled, a partition can be compared only while nothing is written to it"
+                            .to_owned()
+                    });
+                }
+                // The data was not replaced meanwhile, so any error counts as damage, including
+                // disk read errors and unrecognized data.
+                Err(error) if replica.data.holds(data_version) => {
+                    let group = replica.spec.group.0;
+                    tracing::error!(group, %error, "a replica contains unreadable or unexpected data");
+                    return Ok(ChecksumResult::Damaged(error.to_string()));
+                }
+                Err(error) => return Err(error.to_string()),
+            }
+        }
+    }
+}
+
+/// Reads on a thread that may block.
+async fn blocking<T: Send + 'static>(
+    resources: &Arc<Resources>,
+    mut summing: Summing,
+    read: impl FnOnce(&mut Summing) -> T + Send + 'static,
+) -> Result<(Summing, T), String> {
+    let read = run_on_storage(resources, move |_| {
+        let read = read(&mut summing);
+        (summing, read)
+    });
+    read.await.map_err(|_| "the reader panicked".to_owned())
+}
+
+/// Converts a checksum, or the reason that there is none, for another node.
+pub fn to_wire(summed: ChecksumResult) -> wire::SumReplicaResponse {
+    use wire::sum_replica_response::Result as WireResult;
+    let reported = match summed {
+        ChecksumResult::Sum(PartitionChecksum { sum, counted, recorded, .. }) => {
+            WireResult::Sum(wire::ItemSum {
+                sum,
+                item_count: counted.item_count,
+                size_bytes: counted.size_bytes,
+                recorded_item_count: recorded.item_count,
+                recorded_size_bytes: recorded.size_bytes,
+            })
+        }
+        ChecksumResult::Damaged(what) => WireResult::Damaged(what),
+        ChecksumResult::Unknown(why_not) => WireResult::WhyNot(why_not),
+    };
+    wire::SumReplicaResponse { result: Some(reported) }
+}
+
+/// Converts the checksum that another node sent for its replica at an entry.
+pub(super) fn from_wire(reported: wire::SumReplicaResponse, index: u64) -> ChecksumResult {
+    use wire::sum_replica_response::Result as WireResult;
+    match reported.result {
+        Some(WireResult::Sum(reported)) => ChecksumResult::Sum(PartitionChecksum {
+            index,
+            sum: reported.sum,
+            counted: Counters { item_count: reported.item_count, size_bytes: reported.size_bytes },
+            recorded: Counters {
+                item_count: reported.recorded_item_count,
+                size_bytes: reported.recorded_size_bytes,
+            },
+        }),
+        Some(WireResult::Damaged(what)) => ChecksumResult::Damaged(what),
+        Some(WireResult::WhyNot(why_not)) => ChecksumResult::Unknown(why_not),
+        None => {
+            ChecksumResult::Unknown("its node returned neither a checksum nor a reason".to_owned())
+        }
+    }
+}

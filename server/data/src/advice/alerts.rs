@@ -1,0 +1,104 @@
+//! Checks that the status and the console report everything that an alert rule does.
+
+use std::collections::BTreeSet;
+
+use stator_proto::v1::{
+    DescribeClusterResponse, Liveness, NodeSecurity, RecentRequests, RegionLag, TableBackups,
+};
+
+use super::testing::{Fault, copies, health, healthy, lose_copy, with};
+use super::{Level, findings};
+
+fn requests(cluster: &mut DescribeClusterResponse) -> &mut RecentRequests {
+    health(cluster).requests.insert(RecentRequests { count: 10_000, ..Default::default() })
+}
+
+fn backups(cluster: &mut DescribeClusterResponse) -> &mut TableBackups {
+    cluster.backups = vec![TableBackups { table_name: "music".into(), ..Default::default() }];
+    &mut cluster.backups[0]
+}
+
+fn security(cluster: &mut DescribeClusterResponse) -> &mut NodeSecurity {
+    let valid = NodeSecurity { requires_tls: true, first_expiry_ms: 1 << 50, ..Default::default() };
+    cluster.nodes[2].security.insert(valid)
+}
+
+/// Each rule, a part of its finding, and a state in which it just fires.
+const RULES: &[(&str, &str, Fault)] = &[
+    ("NodeDown", "node 3 does not answer", |it| it.nodes[2].set_liveness(Liveness::Dead)),
+    ("NodeLost", "node 3 does not hear node 2", |it| it.nodes[2].unheard_node_ids = vec![2]),
+    ("NodeNotReady", "node 3 is not ready: why", |it| health(it).not_ready = vec!["why".into()]),
+    ("NodeRestarts", "node 3 has restarted 3 times", |it| health(it).restarts = 3),
+    ("PartitionWithoutLeader", "no leader: table music", |it| {
+        it.partitions[1].leader_node_id = None;
+    }),
+    ("TableLacksCopies", "lack data", |it| lose_copy(&mut copies(it).tables[0])),
+    ("CatalogLacksCopies", "lack data", |it| lose_copy(copies(it).catalog.get_or_insert_default())),
+    ("CatalogLacksCopies", "copies of the catalog", |it| {
+        let catalog = copies(it).catalog.get_or_insert_default();
+        (catalog.copies, catalog.too_few_replicas) = (1, true);
+    }),
+    ("ReplicaDamaged", "differ", |it| it.partitions[1].differs_at = 7),
+    ("ReplicaDamaged", "its data is damaged", |it| health(it).has_damaged_engine = true),
+    ("DiskNearlyFull", "can store only 3814 MiB", |it| {
+        it.nodes[2].free_bytes = Some(3_999_999_999);
+    }),
+    ("DiskNearlyFull", "full disks: table music", |it| {
+        it.nodes[1..].iter_mut().for_each(|node| node.disk_full = true);
+    }),
+    ("DiskSlow", "disk of node 3 is slow", |it| it.nodes[2].slow_disk = true),
+    ("BackupLate", "cannot be restored yet", |it| backups(it).is_late = true),
+    ("BackupDamaged", "is damaged", |it| {
+        let text = "the backup first of music is damaged".to_owned();
+        it.backup_risks.push(stator_proto::v1::BackupRisk { text, is_urgent: true });
+    }),
+    ("BackupGap", "no moment of music", |it| {
+        let table = backups(it);
+        (table.gap_from_ms, table.gap_to_ms) = (Some(0), Some(9000));
+    }),
+    ("RequestsFail", "failed with Some", |it| requests(it).failed = [("Some".into(), 101)].into()),
+    ("RequestsThrottled", "throttled with Some", |it| {
+        requests(it).throttled = [("Some".into(), 61)].into();
+    }),
+    ("RequestsThrottled", "61 times", |it| requests(it).overloads = 61),
+    ("RequestsSlow", "250 ms", |it| requests(it).slow = 101),
+    ("ItemsLocked", "1 old lock", |it| {
+        it.nodes[2].transactions.get_or_insert_default().old_locks = 1;
+    }),
+    ("IndexLags", "index year of music lags", |it| {
+        health(it).index_lags_ms = [("music:year".into(), 60_001)].into();
+    }),
+    ("ClocksDisagree", "clocks", |it| it.clocks_disagree = true),
+    ("CertificateExpires", "expires", |it| security(it).first_expiry_ms = 1000),
+    ("SecurityProblem", "node 3: why", |it| security(it).problems = vec!["why".into()]),
+    ("AuditLogLosesLines", "audit log", |it| it.nodes[2].lost_audit_lines = 1),
+    ("RegionUnreachable", "region us cannot", |it| {
+        it.nodes[2].unreachable_regions = [("us".into(), "why".into())].into();
+    }),
+    ("RegionLags", "region us lags", |it| {
+        it.partitions[1].region_lags = vec![RegionLag { region_name: "us".into(), lag_ms: 60_001 }];
+    }),
+    ("RegionClockAhead", "clock of region us", |it| {
+        health(it).region_clocks_ahead_ms = [("us".into(), 1001)].into();
+    }),
+    ("RegionConflicts", "conflicted with region us", |it| {
+        health(it).conflicting_regions = [("music".into(), "us".into())].into();
+    }),
+];
+
+#[test]
+fn each_alert_rule_has_a_finding() {
+    assert_eq!(findings(&healthy(), 0), []);
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../packaging/monitoring/alerts.yml");
+    let file = std::fs::read_to_string(path).expect("the rules");
+    let in_file = file.lines().filter_map(|line| Some(line.split_once("alert: ")?.1.to_owned()));
+    let covered = RULES.iter().map(|(name, ..)| format!("Stator{name}"));
+    assert_eq!(BTreeSet::from_iter(in_file), BTreeSet::from_iter(covered));
+    for (rule, part, fault) in RULES {
+        let all = findings(&with(*fault), 0);
+        assert!(
+            all.iter().any(|it| it.level < Level::Info && it.text.contains(part)),
+            "{rule}: {all:?}"
+        );
+    }
+}

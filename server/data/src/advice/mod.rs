@@ -1,0 +1,251 @@
+//! Finds the problems in the description of a cluster, each with its solution. `stator status` and
+//! the console show them, and each alert rule has one. [`StopCheck`] decides whether a node may stop.
+
+#[cfg(test)]
+mod alerts;
+mod backups;
+mod compression;
+mod copies;
+mod nodes;
+mod requests;
+mod security;
+mod stop;
+mod tables;
+#[cfg(test)]
+mod testing;
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use stator_consensus::GroupId;
+use stator_proto::v1::{DescribeClusterResponse, PartitionDescription};
+
+pub use self::backups::delayed_deletion;
+pub use self::backups::{backup_warnings, gap, settings_warning, urgent_backup_risk};
+pub use self::copies::{
+    ADD_NODE, is_under_replicated, missing_copies, solution_in, upgrade_advice,
+};
+pub use self::nodes::{address, founding, node_troubles};
+pub use self::stop::{StopCheck, StopVerdict};
+pub use self::tables::unavailable_tables;
+
+/// How urgent a finding is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub enum Level {
+    /// Data is at risk, wrong or unavailable. This fails `stator status --check`.
+    Alarm,
+    /// An operator should act.
+    Warning,
+    /// An operator may want to act.
+    Note,
+    /// A plain fact.
+    Info,
+}
+
+/// One line about a cluster. Commands in its text are between backticks.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Finding {
+    /// How urgent it is.
+    pub level: Level,
+    /// The problem and its solution.
+    pub text: String,
+}
+
+impl Level {
+    pub fn of(self, text: impl Into<String>) -> Finding {
+        Finding { level: self, text: text.into() }
+    }
+}
+
+impl fmt::Display for Finding {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let prefix = match self.level {
+            Level::Alarm => "ALARM: ",
+            Level::Warning => "WARNING: ",
+            Level::Note => "NOTE: ",
+            Level::Info => "",
+        };
+        write!(f, "{prefix}{}", self.text)
+    }
+}
+
+/// Returns all findings about a cluster.
+#[must_use]
+pub fn findings(cluster: &DescribeClusterResponse, now_ms: u64) -> Vec<Finding> {
+    // All other findings would only be consequences, with harmful advice.
+    if let Some(why) = founding(cluster) {
+        return vec![Level::Warning.of(why)];
+    }
+    let counted = cluster.copies.iter().flat_map(|it| it.catalog.iter().chain(&it.tables));
+    let mut all = tables::findings(cluster);
+    all.extend(missing_copies(counted));
+    all.extend(upgrade_advice(cluster).map(|text| Level::Note.of(text)));
+    all.extend(compression::pending(cluster));
+    all.extend(copies::full_disk_warning(cluster));
+    all.extend(nodes::findings(cluster));
+    all.extend(requests::findings(cluster));
+    all.extend(drains(cluster));
+    all.extend(clocks(cluster));
+    all.extend(security::findings(cluster, now_ms));
+    all.extend(transactions(cluster));
+    all.extend(backups::findings(cluster));
+    all.extend(outages(cluster));
+    all.extend(cluster.partitions.iter().filter_map(difference));
+    all
+}
+
+/// Formats a number with its noun, as in `1 item` and `2 copies`.
+#[must_use]
+pub fn counted(count: impl fmt::Display, noun: &str) -> String {
+    match (count.to_string(), noun.strip_suffix('y').filter(|stem| !stem.ends_with(['a', 'e']))) {
+        (count, _) if count == "1" => format!("1 {noun}"),
+        (count, Some(stem)) => format!("{count} {stem}ies"),
+        (count, None) => format!("{count} {noun}s"),
+    }
+}
+
+/// Formats ids as `node 1` or `nodes 1, 2`.
+#[must_use]
+pub fn list_nodes(nodes: &[impl ToString]) -> String {
+    let ids: Vec<_> = nodes.iter().map(ToString::to_string).collect();
+    format!("{} {}", if ids.len() == 1 { "node" } else { "nodes" }, ids.join(", "))
+}
+
+/// Formats milliseconds since the Unix epoch, to the second and in UTC.
+#[must_use]
+pub fn time(ms: u64) -> String {
+    let at = jiff::Timestamp::from_second((ms / 1000).cast_signed());
+    at.unwrap_or(jiff::Timestamp::MAX).to_string()
+}
+
+/// The name of a partition for people, such as `music/0`.
+#[must_use]
+pub fn partition_name(partition: &PartitionDescription) -> String {
+    GroupId(partition.group).name_in(&partition.table_name)
+}
+
+/// The highest lag of other regions in milliseconds, by table and region.
+#[must_use]
+pub fn region_lags(cluster: &DescribeClusterResponse) -> BTreeMap<(&str, &str), u64> {
+    let mut lags = BTreeMap::new();
+    for partition in &cluster.partitions {
+        for lag in &partition.region_lags {
+            let known = lags.entry((&*partition.table_name, &*lag.region_name)).or_insert(0);
+            *known = lag.lag_ms.max(*known);
+        }
+    }
+    lags
+}
+
+/// The regions and the collector of traces that nodes cannot reach.
+fn outages(cluster: &DescribeClusterResponse) -> impl Iterator<Item = Finding> {
+    let regions = cluster.nodes.iter().flat_map(|node| &node.unreachable_regions);
+    let regions = regions.collect::<BTreeMap<_, _>>().into_iter().map(|(region, why)| {
+        Level::Warning.of(format!(
+            "region {region} cannot be reached ({why}): start its nodes. If it is lost for good, \
+             run `stator region remove {region} --lost`"
+        ))
+    });
+    regions.chain(cluster.nodes.iter().filter_map(|node| {
+        let (id, why) = (node.node_id, node.trace_problem.as_ref()?);
+        let text = format!("node {id} cannot send traces ({why}): check its --otlp-endpoint");
+        Some(Level::Warning.of(text))
+    }))
+}
+
+/// Describes how the replicas of a partition differ, if they do.
+fn difference(partition: &PartitionDescription) -> Option<Finding> {
+    if partition.differs_at == 0 {
+        return None;
+    }
+    let suspects = partition.replicas.iter().filter(|replica| replica.suspect);
+    let suspects: Vec<String> =
+        suspects.map(|replica| format!("node {}", replica.node_id)).collect();
+    let detail = match &suspects[..] {
+        [] => "there is no majority to tell which one is right".to_owned(),
+        suspects => format!(
+            "{} has other data than the majority, and does not serve this partition. Rebuild its engine: restart the node once with \
+             `stator serve --rebuild-engine`; under `stator cluster`, stop the cluster and start it with --rebuild-engine NODE",
+            suspects.join(", ")
+        ),
+    };
+    let name = partition_name(partition);
+    Some(Level::Alarm.of(format!("the replicas of partition {name} differ: {detail}")))
+}
+
+/// The nodes with a wrong clock, and an alarm if no majority of the clocks agrees.
+fn clocks(cluster: &DescribeClusterResponse) -> impl Iterator<Item = Finding> {
+    let than = if cluster.clocks_disagree {
+        format!("that of node {}", cluster.answering_node_id)
+    } else {
+        "most others".to_owned()
+    };
+    let wrong = cluster.nodes.iter().filter(|node| node.clock_ahead_ms != 0);
+    let wrong = wrong.map(move |node| {
+        let (id, seconds) = (node.node_id, node.clock_ahead_ms.unsigned_abs() / 1000);
+        let side = if node.clock_ahead_ms > 0 { "ahead of" } else { "behind" };
+        Level::Warning.of(format!(
+            "the clock of node {id} is {seconds} s {side} {than}: set it, as with `timedatectl set-ntp true`"
+        ))
+    });
+    wrong.chain(cluster.clocks_disagree.then(|| {
+        Level::Alarm.of(
+            "no majority of the nodes' clocks agrees: items do not expire, and streams keep their records",
+        )
+    }))
+}
+
+/// The nodes with old locks, and the conflicts if there were any.
+fn transactions(cluster: &DescribeClusterResponse) -> Vec<Finding> {
+    let (mut all, mut conflicts, mut aborts) = (Vec::new(), 0u64, 0u64);
+    for (node, counts) in cluster.nodes.iter().filter_map(|it| Some((it.node_id, it.transactions?)))
+    {
+        conflicts = conflicts.saturating_add(counts.conflicts);
+        aborts = aborts.saturating_add(counts.aborts);
+        if counts.old_locks > 0 {
+            all.push(Level::Warning.of(format!(
+                "node {node} has {} of transactions: they stay until the partitions that coordinate them have a majority",
+                counted(counts.old_locks, "old lock")
+            )));
+        }
+    }
+    if conflicts > 0 || aborts > 0 {
+        let (conflicts, aborts) = (counted(conflicts, "conflict"), counted(aborts, "attempt"));
+        all.push(Level::Info.of(format!(
+            "transactions since the nodes started: {conflicts}, {aborts} aborted and repeated"
+        )));
+    }
+    all
+}
+
+/// The progress of each draining node.
+fn drains(cluster: &DescribeClusterResponse) -> impl Iterator<Item = Finding> {
+    cluster.nodes.iter().filter_map(|node| {
+        let (id, evacuation) = (node.node_id, node.evacuation.as_ref()?);
+        Some(match (evacuation.replicas_left, evacuation.blocked.first()) {
+            (0, _) => Level::Info
+                .of(format!("node {id} is drained: `stator node remove {id}` removes it")),
+            (left, None) => {
+                Level::Info.of(format!("node {id} is draining: {} left", counted(left, "replica")))
+            }
+            (_, Some(blocked)) => Level::Warning.of(format!(
+                "the drain of node {id} is blocked: {}",
+                solution_in(cluster, blocked.obstacle())
+            )),
+        })
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_one_is_singular() {
+        let texts =
+            [(1, "item"), (0, "item"), (11, "copy"), (2, "key")].map(|it| counted(it.0, it.1));
+        assert_eq!(texts, ["1 item", "0 items", "11 copies", "2 keys"]);
+    }
+}

@@ -1,0 +1,157 @@
+//! Describes what a request changes. Parameters have DynamoDB's names on every protocol.
+
+use serde_json::{Value, json};
+use stator_model::Request;
+use stator_model::api::{
+    Access, GlobalIndexUpdate, OperationKind, ReplicaUpdate, StreamSwitch, UpdateTable,
+};
+use stator_model::shape::{Document, Field};
+use stator_model::stream::table_arn;
+use stator_proto::policy::POLICY_BYTES_MAX;
+
+/// Each parameter has its own limit, so that a long one cannot hide the others.
+const PARAMETER_BYTES_MAX: usize = 1500;
+/// More elements do not fit into a parameter.
+const ELEMENTS_MAX: usize = 100;
+/// The longest description. A whole policy fits.
+pub const BYTES_MAX: usize = POLICY_BYTES_MAX + 200;
+
+/// Describes a request of DynamoDB's API. Empty unless it is a change.
+pub fn of_parameters(kind: OperationKind, fields: &[Field<'_>]) -> String {
+    if kind.access() == Access::ChangeTables { listed(&object(fields)) } else { String::new() }
+}
+
+/// Describes a typed request. Empty if its operation and its table say all.
+pub fn of_request(request: &Request) -> String {
+    listed(&match request {
+        Request::UpdateTable(it) => of_update(it),
+        Request::CreateTableWithCopies(it) => json!({"Copies": it.copies}),
+        Request::UpdateTimeToLive(it) => json!({"TimeToLiveSpecification": {
+            "AttributeName": it.attribute_name, "Enabled": it.enabled,
+        }}),
+        Request::UpdateContinuousBackups(it) => json!({"PointInTimeRecoverySpecification": {
+            "PointInTimeRecoveryEnabled": it.enabled, "RecoveryPeriodInDays": it.recovery_days,
+        }}),
+        Request::TagResource(it) => {
+            let tags = it.tags.iter().take(ELEMENTS_MAX);
+            let tags = tags.map(|(key, value)| json!({"Key": key, "Value": value}));
+            json!({"ResourceArn": table_arn(&it.table_name), "Tags": Value::from_iter(tags)})
+        }
+        Request::UntagResource(it) => {
+            let keys = Vec::from_iter(it.tag_keys.iter().take(ELEMENTS_MAX));
+            json!({"ResourceArn": table_arn(&it.table_name), "TagKeys": keys})
+        }
+        Request::ExportTableToPointInTime(it) => json!({
+            "S3Bucket": it.bucket, "S3Prefix": it.prefix, "ExportTime": it.moment_ms.map(time),
+            "ExportFromTime": it.changes_from_ms.map(time),
+        }),
+        Request::ImportTable(it) => {
+            json!({"S3BucketSource": {"S3Bucket": it.bucket, "S3KeyPrefix": it.prefix}})
+        }
+        Request::CreateBackup(it) => json!({"BackupName": it.backup_name}),
+        Request::DeleteBackup(it) => json!({"BackupArn": it.backup_arn}),
+        Request::RestoreTableFromBackup(it) => json!({
+            "BackupArn": it.backup_arn, "TargetTableName": it.target_table_name,
+            "AllowsPartial": it.allows_partial.then_some(true),
+        }),
+        Request::RestoreTableToPointInTime(it) => json!({
+            "SourceTableName": it.source_table_name, "TargetTableName": it.target_table_name,
+            "RestoreDateTime": it.moment_ms.map(time),
+            "AllowsPartial": it.allows_partial.then_some(true),
+        }),
+        Request::RestoreStoredTable(it) => json!({
+            "SourceTableName": it.source_table_name, "TargetTableName": it.target_table_name,
+            "RestoreDateTime": it.moment_ms.map(time),
+            "AllowsPartial": it.allows_partial.then_some(true),
+            "Store": without_secrets(&it.store_url), "BackupArn": it.backup_arn,
+        }),
+        Request::RestoreStoredSettings(it) => {
+            json!({"Store": without_secrets(&it.store_url), "TrustsStore": it.trusts_store})
+        }
+        Request::DeleteStoredBackups(it) => json!({
+            "Store": without_secrets(&it.store_url), "SourceTableName": it.table_name,
+            "BackupArn": it.backup_arn,
+        }),
+        _ => Value::Null,
+    })
+}
+
+/// A URL without its user and its query.
+fn without_secrets(url: &str) -> Option<&str> {
+    url.split('?').next()?.rsplit('@').next()
+}
+
+fn of_update(update: &UpdateTable) -> Value {
+    let stream = update.stream.map(|it| json!({"StreamEnabled": it != StreamSwitch::Off}));
+    let replica = update.replica_update.as_ref().map(|it| match it {
+        ReplicaUpdate::Create(name) => json!([{"Create": {"RegionName": name}}]),
+        ReplicaUpdate::Delete(name) => json!([{"Delete": {"RegionName": name}}]),
+    });
+    let index = update.global_index_update.as_ref().map(|it| match it {
+        GlobalIndexUpdate::Create(index) => json!([{"Create": {"IndexName": index.name}}]),
+        GlobalIndexUpdate::Rebuild(name) => json!([{"Rebuild": {"IndexName": name}}]),
+        GlobalIndexUpdate::Delete(name) => json!([{"Delete": {"IndexName": name}}]),
+    });
+    json!({
+        "DeletionProtectionEnabled": update.deletion_protection, "StreamSpecification": stream,
+        "ReplicaUpdates": replica, "GlobalSecondaryIndexUpdates": index,
+    })
+}
+
+/// The statements of a policy. Any other text may be a secret in the wrong place.
+pub fn of_policy(text: &str) -> String {
+    let json = (text.len() <= POLICY_BYTES_MAX).then(|| serde_json::from_str::<Value>(text).ok());
+    json.flatten().unwrap_or_default()["Statement"].to_string()
+}
+
+pub(super) fn time(ms: u64) -> String {
+    format!("{:.3}", jiff::Timestamp::from_millisecond(ms.cast_signed()).unwrap_or_default())
+}
+
+/// The start of a text, up to the first character that begins at `bytes_max` or later.
+pub fn shortened(text: &str, bytes_max: usize) -> &str {
+    let end = text.char_indices().map(|(at, _)| at).find(|at| *at >= bytes_max);
+    &text[..end.unwrap_or(text.len())]
+}
+
+/// Writes parameters as `NAME=JSON`.
+fn listed(parameters: &Value) -> String {
+    let all = parameters.as_object().into_iter().flatten();
+    let given = all.filter(|(name, it)| {
+        !it.is_null() && !["TableName", "ClientToken"].contains(&name.as_str())
+    });
+    let texts = given
+        .map(|(name, it)| format!("{name}={}", shortened(&it.to_string(), PARAMETER_BYTES_MAX)));
+    texts.collect::<Vec<_>>().join(" ")
+}
+
+fn object(fields: &[Field<'_>]) -> Value {
+    fields.iter().map(|(name, value)| (name.to_string(), to_json(value))).collect()
+}
+
+fn to_json(document: &Document<'_>) -> Value {
+    match document {
+        Document::Boolean(it) => (*it).into(),
+        Document::Number(it) => (*it).into(),
+        Document::Text(it) => shortened(it, PARAMETER_BYTES_MAX).into(),
+        Document::List(list) => list.iter().take(ELEMENTS_MAX).map(to_json).collect(),
+        Document::Map(fields) => object(fields),
+        Document::Null => Value::Null,
+        Document::Value(_) | Document::Item(_) | Document::Present => "...".into(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use stator_model::api::RestoreStoredTable;
+
+    use super::*;
+
+    #[test]
+    fn a_restore_names_its_store_without_secrets_and_says_that_it_may_be_partial() {
+        let mut restore = RestoreStoredTable::default();
+        (restore.store_url, restore.allows_partial) = ("s3://a:secret@far/x?b=secret".into(), true);
+        let text = of_request(&restore.into());
+        assert!(text.contains(r#"Store="far/x""#) && text.contains("AllowsPartial=true"), "{text}");
+    }
+}

@@ -1,0 +1,126 @@
+//! What this node knows about the catalog: its table, the cached records of other tables, and the
+//! cluster's format.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+
+use stator_consensus::{Configuration, NodeId};
+use stator_model::Result;
+use stator_model::sync::RwLock;
+use stator_storage::compression::BlockCompression;
+use tokio::sync::Notify;
+
+use super::table::Table;
+use super::table_cache::TableCache;
+use crate::errors::unavailable;
+
+/// The catalog, as this node knows it.
+pub struct Catalog {
+    /// The nodes with the founding replicas of the catalog, in order of their rank.
+    pub founders: Vec<NodeId>,
+    /// The newest known members of the catalog's group, and the catalog's own table with these
+    /// members.
+    own: RwLock<(Arc<Configuration>, Arc<Table>)>,
+    /// The cached records of all tables except the catalog's own.
+    pub tables: Arc<TableCache>,
+    /// Notified after a write to the catalog on this node, and when a new index may be complete.
+    pub changed: Notify,
+    /// Notified when a request waits for the newest format.
+    pub format_wanted: Notify,
+    is_format_wanted: AtomicBool,
+    enforces_throughput: AtomicBool,
+    written_format: AtomicU32,
+    required_format: AtomicU32,
+}
+
+impl Catalog {
+    /// `founders` are the nodes with the founding replicas of the catalog.
+    pub fn new(founders: &[NodeId]) -> Self {
+        let table = Table::catalog(founders);
+        let configuration = Configuration::founding(table.partitions()[0].members.iter().copied());
+        Self {
+            founders: founders.to_vec(),
+            own: RwLock::new((Arc::new(configuration), Arc::new(table))),
+            tables: Arc::default(),
+            changed: Notify::new(),
+            format_wanted: Notify::new(),
+            is_format_wanted: AtomicBool::new(false),
+            enforces_throughput: AtomicBool::new(false),
+            written_format: AtomicU32::new(0),
+            required_format: AtomicU32::new(0),
+        }
+    }
+
+    /// The newest known members of the catalog's group, and the catalog's own table.
+    pub fn own(&self) -> (Arc<Configuration>, Arc<Table>) {
+        self.own.read().clone()
+    }
+
+    /// Records a committed configuration of the catalog's group, unless a newer one is known.
+    pub fn update(&self, configuration: &Arc<Configuration>) {
+        if configuration.index <= self.own().0.index {
+            return;
+        }
+        let mut own = self.own.write();
+        let mut record = own.1.record.clone();
+        if record.partitions[0].update(configuration) {
+            *own = (configuration.clone(), Arc::new(Table { record }));
+        }
+    }
+
+    /// The format that the cluster writes; 0 before this node has read it.
+    pub fn written_format(&self) -> u32 {
+        self.written_format.load(Ordering::Relaxed)
+    }
+
+    /// The compression of backups and snapshots that all nodes can read.
+    pub fn compression(&self) -> BlockCompression {
+        match self.written_format() {
+            crate::formats::WITH_CHECKED_BACKUPS.. => BlockCompression::Lz4,
+            _ => BlockCompression::Off,
+        }
+    }
+
+    /// The format that a program must support to start in this cluster; 0 before this node has read
+    /// it.
+    pub fn required_format(&self) -> u32 {
+        self.required_format.load(Ordering::Relaxed)
+    }
+
+    /// Makes this node read the cluster's format at once, and raise it if it can.
+    pub fn want_newest_format(&self) {
+        self.is_format_wanted.store(true, Ordering::Relaxed);
+        self.format_wanted.notify_one();
+    }
+
+    /// Whether a request has needed the newest format.
+    pub fn is_format_wanted(&self) -> bool {
+        self.is_format_wanted.load(Ordering::Relaxed)
+    }
+
+    /// Whether the cluster limits tables to their provisioned throughput.
+    pub fn enforces_throughput(&self) -> bool {
+        self.enforces_throughput.load(Ordering::Relaxed)
+    }
+
+    pub fn set_enforces_throughput(&self, is_enforced: bool) {
+        self.enforces_throughput.store(is_enforced, Ordering::Relaxed);
+    }
+
+    pub fn set_formats(&self, written: u32, required: u32) {
+        self.written_format.store(written, Ordering::Relaxed);
+        self.required_format.store(required, Ordering::Relaxed);
+    }
+
+    /// Checks that all nodes support a format.
+    ///
+    /// # Errors
+    /// `Unavailable` if the cluster still writes an older format, or if this node has not read the
+    /// catalog yet.
+    pub fn check_format(&self, format: u32) -> Result<()> {
+        if self.written_format() < format {
+            return Err(unavailable("The cluster is still starting: try again in a few seconds"));
+        }
+        Ok(())
+    }
+}

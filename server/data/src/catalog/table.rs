@@ -1,0 +1,76 @@
+//! A table as this node knows it from the catalog.
+
+use stator_catalog::options::TableOptions;
+use stator_catalog::records::{
+    CATALOG_GROUP, CATALOG_NAME, CATALOG_TABLE, PartitionRecord, TableRecord, catalog_schema,
+};
+use stator_catalog::settings::SettingsRecord;
+use stator_consensus::{Member, NodeId, ReplicaId};
+use stator_model::expiry::Hidden;
+use stator_model::index_tags;
+use stator_model::schema::{GlobalIndex, KeySchema, TableStatus};
+
+/// A table's catalog record, with helpers to find its partitions, key schema and indexes.
+#[derive(Debug)]
+pub struct Table {
+    pub record: TableRecord,
+}
+
+impl Table {
+    pub const fn schema(&self) -> &KeySchema {
+        &self.record.key_schema
+    }
+
+    pub fn partitions(&self) -> &[PartitionRecord] {
+        &self.record.partitions
+    }
+
+    pub fn global_indexes(&self) -> Vec<GlobalIndex> {
+        self.record.settings.indexes.iter().map(|record| record.index.clone()).collect()
+    }
+
+    /// Whether the table's tags allow strong reads of a global index over HTTP.
+    pub fn has_opted_in(&self, index_name: &str) -> bool {
+        TableOptions::of(&self.record)
+            .is_ok_and(|it| index_tags::has_opted_in(&it.tags, index_name))
+    }
+
+    /// Returns the filter that hides expired items from reads. `None` if the table does not hide
+    /// them, or the nodes' clocks do not agree on a time.
+    pub(crate) fn hidden(&self, agreed_ms: Option<u64>) -> Option<Hidden> {
+        let settings = &self.record.settings;
+        let attribute = settings.expires_by.as_ref().filter(|_| settings.hides_expired)?;
+        Some(Hidden { attribute: attribute.clone(), now: agreed_ms? / 1000 })
+    }
+
+    /// The index of the partition that contains a hash.
+    pub fn index_of(&self, hash: u64) -> usize {
+        let partitions = &self.record.partitions;
+        partitions.partition_point(|partition| partition.last_hash < hash).min(partitions.len() - 1)
+    }
+
+    /// The catalog's own table.
+    pub fn catalog(nodes: &[NodeId]) -> Self {
+        let members = (1..)
+            .zip(nodes)
+            .map(|(replica, node)| Member { replica: ReplicaId(replica), node: *node });
+        Self {
+            record: TableRecord {
+                name: CATALOG_NAME.to_owned(),
+                id: CATALOG_TABLE,
+                status: TableStatus::Active,
+                key_schema: catalog_schema(),
+                created_ms: 0,
+                deletion_protection: true,
+                settings: SettingsRecord::default(),
+                options: None,
+                copies: None,
+                partitions: vec![PartitionRecord::founded(
+                    CATALOG_GROUP,
+                    (0, u64::MAX),
+                    members.collect(),
+                )],
+            },
+        }
+    }
+}

@@ -1,0 +1,267 @@
+//! The sources of settings, and how they are combined.
+
+use std::fs;
+use std::net::SocketAddr;
+use std::path::Path;
+
+use super::names;
+use super::value::Value;
+use super::{AccessKeys, AdminListen, ConfigError, NodeConfig, PartialConfig};
+use crate::text;
+
+/// The maximum size of a file of settings or access keys.
+const FILE_BYTES_MAX: u64 = 1 << 20;
+
+/// Generates the code that handles each setting. A field that is missing in the list does not
+/// compile.
+macro_rules! settings {
+    ($($name:ident)+) => {
+        /// The names of all settings.
+        pub(super) const NAMES: &[&str] = &[$(stringify!($name)),+];
+
+        impl PartialConfig {
+            /// Combines two sources: these settings override those of `base`.
+            #[must_use]
+            pub fn over(self, base: Self) -> Self {
+                Self { $($name: self.$name.or(base.$name)),+ }
+            }
+
+            fn set_toml(&mut self, name: &str, value: &toml::Value) -> Result<(), Problem> {
+                match name {
+                    $(stringify!($name) => self.$name = Some(Value::from_toml(value)?),)+
+                    _ => return Err(Problem::Unknown),
+                }
+                Ok(())
+            }
+
+            fn set_text(&mut self, name: &str, text: &str) -> Result<(), Problem> {
+                match name {
+                    $(stringify!($name) => self.$name = Some(Value::parse(text)?),)+
+                    _ => return Err(Problem::Unknown),
+                }
+                Ok(())
+            }
+        }
+    };
+}
+
+settings! {
+    data_dir listen advertise admin_listen admin_hosts http_listen access_keys cors initial_nodes join peer_address zone region engine memory log_budget log_segment
+    restore_stores restore_credentials
+    min_free snapshot_rate scrub_rate replace_after stream_retention change_log_budget reads insecure rebuild_engine log_format log_filter slow_request request_timeout max_connections
+    max_in_flight_requests accept_data_loss require_signed_bodies certs_dir audit_log audit_items audit_budget
+    transfer_buckets
+    table_partitions query_threads backup_store backup_credentials backup_interval backup_rate insecure_console log_requests otlp_endpoint
+}
+
+/// Why a setting was refused.
+enum Problem {
+    Unknown,
+    NotAllowed(String),
+}
+
+impl From<String> for Problem {
+    fn from(allowed: String) -> Self {
+        Self::NotAllowed(allowed)
+    }
+}
+
+impl PartialConfig {
+    /// Reads the settings in a text.
+    ///
+    /// # Errors
+    /// If it is not TOML, or has an unknown setting or an invalid value.
+    pub fn from_toml(text: &str) -> Result<Self, ConfigError> {
+        let table: toml::Table = text.parse().map_err(|error| not_toml(text, &error))?;
+        let mut settings = Self::default();
+        for (name, value) in &table {
+            settings.set_toml(name, value).map_err(|problem| match (problem, value) {
+                (Problem::NotAllowed(allowed), _) => ConfigError::new(name, value, allowed),
+                (Problem::Unknown, toml::Value::Table(section)) => {
+                    names::unknown_section(name, section)
+                }
+                (Problem::Unknown, _) => names::unknown_key(name),
+            })?;
+        }
+        Ok(settings)
+    }
+
+    /// Reads the settings in a file.
+    ///
+    /// # Errors
+    /// The file cannot be read, or [`PartialConfig::from_toml`] refuses its content.
+    pub fn from_file(file: &Path) -> Result<Self, ConfigError> {
+        let text = read(file).map_err(|error| {
+            ConfigError::text(format!("cannot read config = {}: {error}", file.display()))
+        })?;
+        Self::from_toml(&text).map_err(|error| error.at(file.display()))
+    }
+
+    /// Reads the settings in environment variables, whose names start with `STATOR_`. An empty
+    /// variable counts as missing.
+    ///
+    /// # Errors
+    /// A misspelt setting, or an invalid value.
+    pub fn from_env(
+        variables: impl IntoIterator<Item = (String, String)>,
+    ) -> Result<Self, ConfigError> {
+        let mut settings = Self::default();
+        for (variable, name, text) in names::prefixed_variables(variables) {
+            let refused = match settings.set_text(&name.to_ascii_lowercase(), &text) {
+                Ok(()) => continue,
+                Err(Problem::NotAllowed(allowed)) => ConfigError::new(&variable, text, allowed),
+                Err(Problem::Unknown) => match names::refuse_variable(&variable, &name, &text) {
+                    Some(refused) => refused,
+                    None => continue,
+                },
+            };
+            return Err(refused.at("environment"));
+        }
+        Ok(settings)
+    }
+
+    /// Adds the defaults, and checks the settings.
+    ///
+    /// # Errors
+    /// The access keys cannot be read, there is no default admin port, or [`NodeConfig::validate`]
+    /// refuses a setting.
+    pub fn build(self) -> Result<NodeConfig, ConfigError> {
+        self.build_with(&[])
+    }
+
+    /// Like `build`, with the access key in these environment variables.
+    fn build_with(self, variables: &[(String, String)]) -> Result<NodeConfig, ConfigError> {
+        let defaults = NodeConfig::default();
+        let listen = self.listen.unwrap_or(defaults.listen);
+        let data_dir = self.data_dir.unwrap_or(defaults.data_dir);
+        let audit_items = self.audit_items.unwrap_or(defaults.audit_items);
+        let is_audited = self.certs_dir.is_some() || audit_items;
+        let audit_log = self.audit_log.or_else(|| is_audited.then(|| data_dir.join("audit.log")));
+        let mut config = NodeConfig {
+            listen,
+            admin_listen: admin_listen(self.admin_listen, listen)?,
+            http_listen: self.http_listen,
+            access_keys: self
+                .access_keys
+                .as_deref()
+                .map(|file| keys_in("access_keys", file))
+                .transpose()?
+                .unwrap_or_default(),
+            require_signed_bodies: self
+                .require_signed_bodies
+                .unwrap_or(defaults.require_signed_bodies),
+            admin_hosts: self.admin_hosts.unwrap_or_default(),
+            cors: self.cors.unwrap_or_default(),
+            certs_dir: self.certs_dir,
+            audit_log: audit_log.filter(|file| file != Path::new("off")),
+            audit_items,
+            backup_store: self.backup_store,
+            backup_credentials: self.backup_credentials,
+            backup_interval: self.backup_interval.unwrap_or(defaults.backup_interval),
+            transfer_buckets: self.transfer_buckets.unwrap_or_default(),
+            backup_rate: self.backup_rate.unwrap_or(defaults.backup_rate),
+            restore_stores: self.restore_stores.unwrap_or_default(),
+            restore_credentials: self.restore_credentials,
+            audit_budget: self.audit_budget.unwrap_or(defaults.audit_budget),
+            enforces_throughput: defaults.enforces_throughput,
+            anonymous_rate: defaults.anonymous_rate,
+            data_dir,
+            advertise: self.advertise,
+            initial_nodes: self.initial_nodes.unwrap_or_default(),
+            join: self.join.unwrap_or_default(),
+            peer_address: self.peer_address.unwrap_or_default(),
+            zone: self.zone,
+            region: self.region.unwrap_or(defaults.region),
+            engine: self.engine.unwrap_or(defaults.engine),
+            memory: self.memory.unwrap_or(defaults.memory),
+            log_budget: self.log_budget.unwrap_or(defaults.log_budget),
+            log_segment: self.log_segment.unwrap_or(defaults.log_segment),
+            min_free: self.min_free.unwrap_or(defaults.min_free),
+            snapshot_rate: self.snapshot_rate.unwrap_or(defaults.snapshot_rate),
+            scrub_rate: self.scrub_rate.unwrap_or(defaults.scrub_rate),
+            replace_after: self.replace_after.map_or(defaults.replace_after, |it| it.0),
+            stream_retention: self.stream_retention.unwrap_or(defaults.stream_retention),
+            change_log_budget: self.change_log_budget.unwrap_or(defaults.change_log_budget),
+            reads: self.reads.unwrap_or(defaults.reads),
+            insecure: self.insecure.unwrap_or(defaults.insecure),
+            rebuild_engine: self.rebuild_engine.unwrap_or(defaults.rebuild_engine),
+            accept_data_loss: self.accept_data_loss,
+            log_format: self.log_format.unwrap_or(defaults.log_format),
+            log_filter: self.log_filter.unwrap_or(defaults.log_filter),
+            log_requests: self.log_requests.unwrap_or(defaults.log_requests),
+            otlp_endpoint: self.otlp_endpoint,
+            insecure_console: self.insecure_console.unwrap_or(defaults.insecure_console),
+            slow_request: self.slow_request.unwrap_or(defaults.slow_request),
+            request_timeout: self.request_timeout.unwrap_or(defaults.request_timeout),
+            max_connections: self.max_connections.unwrap_or(defaults.max_connections),
+            max_in_flight_requests: self
+                .max_in_flight_requests
+                .unwrap_or(defaults.max_in_flight_requests),
+            table_partitions: self.table_partitions.unwrap_or(defaults.table_partitions),
+            query_threads: self.query_threads.unwrap_or(defaults.query_threads),
+            timing: defaults.timing,
+            newest_format: defaults.newest_format,
+            #[cfg(feature = "faults")]
+            faults: None,
+        };
+        config.access_keys.add_variables(variables)?;
+        config.validate()?;
+        Ok(config)
+    }
+}
+
+/// Combines all sources and checks the settings. The order of precedence is `flags`, environment,
+/// file, defaults.
+///
+/// # Errors
+/// The file cannot be read, or a setting is unknown or invalid.
+pub fn load(
+    file: Option<&Path>,
+    variables: impl IntoIterator<Item = (String, String)>,
+    flags: PartialConfig,
+) -> Result<NodeConfig, ConfigError> {
+    let variables: Vec<_> = variables.into_iter().collect();
+    let file = file.map(PartialConfig::from_file).transpose()?.unwrap_or_default();
+    let environment = PartialConfig::from_env(variables.iter().cloned())?;
+    flags.over(environment).over(file).build_with(&variables)
+}
+
+/// The access keys in a file.
+pub fn keys_in(setting: &'static str, file: &Path) -> Result<AccessKeys, ConfigError> {
+    let keys = read(file).and_then(|text| AccessKeys::parse(&text));
+    keys.map_err(|why| ConfigError::new(setting, file.display(), why))
+}
+
+/// The address of the admin port: by default, the port after `listen`.
+fn admin_listen(
+    asked: Option<AdminListen>,
+    listen: SocketAddr,
+) -> Result<Option<SocketAddr>, ConfigError> {
+    match asked {
+        Some(AdminListen::Off) => Ok(None),
+        Some(AdminListen::At(address)) => Ok(Some(address)),
+        None if listen.port() == 0 => Ok(Some(listen)),
+        None => match listen.port().checked_add(1) {
+            Some(port) => Ok(Some(SocketAddr::new(listen.ip(), port))),
+            None => Err(ConfigError::new(
+                "listen",
+                listen,
+                "the admin port is the next port by default, and there is none after 65535; set admin_listen to an address or to off",
+            )),
+        },
+    }
+}
+
+fn read(file: &Path) -> Result<String, String> {
+    let length = fs::metadata(file).map_err(|error| error.to_string())?.len();
+    if length > FILE_BYTES_MAX {
+        return Err(format!("it is longer than {FILE_BYTES_MAX} bytes"));
+    }
+    text::decode(fs::read(file).map_err(|error| error.to_string())?)
+}
+
+fn not_toml(text: &str, error: &toml::de::Error) -> ConfigError {
+    let before = error.span().and_then(|span| text.get(..span.start)).unwrap_or("");
+    let line = before.matches('\n').count() + 1;
+    ConfigError::text(format!("line {line} is not valid TOML: {}", error.message()))
+}

@@ -1,0 +1,85 @@
+//! `members.toml`: the nodes of the cluster and the replicas of the catalog, as this node last knew
+//! them.
+//!
+//! The founders stay in `node.toml`, whose format older programs read (R31, R36).
+
+use std::path::Path;
+
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use stator_catalog::nodes::NodeState;
+use stator_catalog::records::NodeRecord;
+use stator_consensus::Configuration;
+
+use super::identity::{from_hex, one_line, read_small, to_hex};
+use super::{DirError, write_whole};
+
+const FILE: &str = "members.toml";
+
+/// A node that belongs or has belonged to the cluster.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KnownNode {
+    pub node_id: u64,
+    pub address: String,
+    #[serde(serialize_with = "to_hex", deserialize_with = "from_hex")]
+    pub incarnation: u64,
+    pub removed: bool,
+}
+
+impl From<&NodeRecord> for KnownNode {
+    fn from(record: &NodeRecord) -> Self {
+        Self {
+            node_id: record.id.0,
+            address: record.address.clone(),
+            incarnation: record.incarnation,
+            removed: record.state == NodeState::Removed,
+        }
+    }
+}
+
+/// The content of `members.toml`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StoredMembers {
+    /// The members of the catalog's group. `None` while these are the founders.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(serialize_with = "encode", deserialize_with = "decode")]
+    pub catalog: Option<Configuration>,
+    #[serde(default)]
+    pub nodes: Vec<KnownNode>,
+}
+
+impl StoredMembers {
+    /// Reads the file of a data directory. The result is empty if it does not exist.
+    pub fn read(dir: &Path) -> Result<Self, DirError> {
+        let file = dir.join(FILE);
+        let text = read_small(&file)?.unwrap_or_default();
+        toml::from_str(&text)
+            .map_err(|error| DirError::Damaged { file, reason: one_line(error.message()) })
+    }
+
+    /// Replaces the file of a data directory.
+    pub fn write(&self, dir: &Path) -> Result<(), DirError> {
+        let text = toml::to_string(self);
+        let text = text.map_err(|error| DirError::Damaged {
+            file: dir.join(FILE),
+            reason: error.to_string(),
+        })?;
+        write_whole(dir, FILE, &format!("# The members of the cluster. Written by Stator.\n{text}"))
+    }
+}
+
+fn encode<S: Serializer>(
+    catalog: &Option<Configuration>,
+    serializer: S,
+) -> Result<S::Ok, S::Error> {
+    catalog.as_ref().map(|it| BASE64_STANDARD.encode(it.encode())).serialize(serializer)
+}
+
+fn decode<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Configuration>, D::Error> {
+    let bytes = BASE64_STANDARD.decode(String::deserialize(deserializer)?).ok();
+    let configuration = bytes.and_then(|bytes| Configuration::decode(&bytes));
+    configuration
+        .map(Some)
+        .ok_or_else(|| serde::de::Error::custom("invalid members of the catalog"))
+}

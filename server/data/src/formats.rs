@@ -1,0 +1,25 @@
+//! The versions of the format of logs, engines, records and messages. `membership::format` raises
+//! the one that a cluster writes.
+
+/// The newest format that this program knows.
+pub const NEWEST: u32 = WITH_CHECKED_BACKUPS;
+
+/// The format from which the cluster records damage in its backups, and backs up its settings.
+pub const WITH_CHECKED_BACKUPS: u32 = 7;
+/// The format from which a forwarded read can ask for the leader's progress.
+pub const WITH_LEADER_PROGRESS: u32 = 7;
+/// The format from which one call can forward several shares of a batch.
+pub const WITH_BUNDLES: u32 = 7;
+/// The format from which leaders confirm that a global index has their writes (R83).
+pub const WITH_STRONG_INDEX_READS: u32 = 7;
+/// The format from which partitions may have locks, commit records and tokens (R47).
+pub const WITH_TRANSACTIONS: u32 = 6;
+/// The format from which the members of groups may change (R36).
+pub const WITH_MEMBER_CHANGES: u32 = 5;
+/// The first released format. New clusters start with it, because their founders may run different
+/// versions. It is also assumed for nodes that do not report their newest format.
+pub const FIRST: u32 = 4;
+/// The format from which all nodes support global indexes and several regions.
+pub const WITH_FEEDS: u32 = 4;
+/// The format from which all nodes support change logs.
+pub const WITH_CHANGES: u32 = 3;

@@ -1,0 +1,59 @@
+//! Gauges about the whole cluster, as this node sees it.
+
+use prometheus_client::metrics::family::Family;
+
+use super::{Level, Registration};
+
+type Levels = Family<[(&'static str, String); 1], Level>;
+
+pub struct ClusterMetrics {
+    nodes: Levels,
+    table_items: Levels,
+    table_bytes: Levels,
+    regions: Levels,
+}
+
+impl ClusterMetrics {
+    pub(super) fn register(t: &mut Registration<'_>) -> Self {
+        let mut family = |name, help| {
+            let family = Levels::default();
+            t.0.register(name, help, family.clone());
+            family
+        };
+        Self {
+            nodes: family("nodes", "Reachable and unreachable nodes, including this one"),
+            table_items: family("table_items", "Items in a table, as last counted with the copies"),
+            table_bytes: family("table_size_bytes", "Size of the items in a table"),
+            regions: family(
+                "region_reachable",
+                "Whether this node reaches a region that it sends writes to",
+            ),
+        }
+    }
+
+    pub fn nodes(&self, alive: usize, lost: usize) {
+        replace(&self.nodes, "state", [("alive", alive as u64), ("lost", lost as u64)]);
+    }
+
+    /// Sets the number of items and their size for all tables.
+    pub fn tables(&self, sizes: &[(&str, (u64, u64))]) {
+        replace(&self.table_items, "table", sizes.iter().map(|(name, size)| (*name, size.0)));
+        replace(&self.table_bytes, "table", sizes.iter().map(|(name, size)| (*name, size.1)));
+    }
+
+    pub fn regions<'a>(&self, reachable: impl Iterator<Item = (&'a str, bool)>) {
+        replace(&self.regions, "region", reachable.map(|(name, is)| (name, is.into())));
+    }
+}
+
+/// Replaces all series, so that those of deleted things disappear.
+fn replace<'a>(
+    family: &Levels,
+    label: &'static str,
+    values: impl IntoIterator<Item = (&'a str, u64)>,
+) {
+    family.clear();
+    for (name, value) in values {
+        family.get_or_create(&[(label, name.to_owned())]).set(value);
+    }
+}

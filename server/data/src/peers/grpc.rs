@@ -1,0 +1,413 @@
+//! Sends messages and calls to other nodes. All gRPC code of `peers` is here.
+
+use std::error::Error;
+use std::time::Duration;
+
+use stator_consensus::NodeId;
+use stator_machine::socket::Dialer;
+use stator_proto::access::Access;
+pub(crate) use stator_proto::channel::Channel;
+use stator_proto::metadata::{
+    MESSAGE_BYTES_MAX, PEER_CLUSTER, PEER_FORWARD_LANE, PEER_FOUNDERS, PEER_INCARNATION, PEER_LANE,
+    PEER_NODE, PEER_REFUSED, PEER_TO, PEER_TO_INCARNATION,
+};
+use stator_proto::operation::Effect;
+use stator_proto::peer::v1 as wire;
+use stator_proto::peer::v1::peer_client::PeerClient;
+use stator_proto::status::{from_status, never_served};
+use stator_proto::v1;
+use stator_proto::v1::stator_client::StatorClient;
+use tokio_stream::Stream;
+use tonic::codegen::http::HeaderMap;
+use tonic::codegen::http::header::DATE;
+use tonic::metadata::{Ascii, MetadataValue};
+use tonic::service::Interceptor;
+use tonic::service::interceptor::InterceptedService;
+use tonic::transport::Endpoint;
+use tonic::{Code, Request, Response, Status, Streaming};
+
+use super::introduction::{CallerIdentity, OwnIdentity, Rejection};
+use super::{CONNECT_TIMEOUT, Failed};
+use crate::dir::runs::{PeerRun, Run};
+
+/// The header with the receiver's last run that the sender knows.
+const PEER_TO_RUN: &str = "stator-peer-to-run";
+/// The header of a refusal with the number of the run that the caller lacks.
+const PEER_KNOWN_RUN: &str = "stator-peer-known-run";
+
+/// The largest message between nodes: a forwarded request, or a batch of entries.
+pub const PEER_MESSAGE_BYTES_MAX: usize = MESSAGE_BYTES_MAX + (4 << 20);
+
+pub async fn connect(address: &str, dialer: &Dialer) -> Result<Channel, String> {
+    let endpoint = Endpoint::from_shared(format!("http://{address}"))
+        .map_err(|error| format!("invalid address {address}: {error}"))?
+        .connect_timeout(CONNECT_TIMEOUT)
+        .tcp_nodelay(true)
+        .http2_keep_alive_interval(Duration::from_secs(5))
+        .keep_alive_timeout(Duration::from_secs(5))
+        // Send keep-alives on idle connections too. Otherwise a call that starts on an idle
+        // connection may get no keep-alive checks.
+        .keep_alive_while_idle(true)
+        .initial_stream_window_size(4 << 20)
+        .initial_connection_window_size(16 << 20);
+    let connected = Channel::connect_with(endpoint, &Access::new(dialer.clone(), None)).await;
+    connected.map_err(|error| {
+        let causes = std::iter::successors(Some(&error as &dyn Error), |&error| error.source());
+        format!("no connection to {address}: {}", causes.last().unwrap_or(&error))
+    })
+}
+
+/// Asks to join the cluster. This is the only call that a node may make before it is a member.
+pub async fn join(
+    channel: Channel,
+    request: wire::JoinRequest,
+) -> Result<wire::JoinResponse, Failed> {
+    into_result(PeerClient::new(channel).join(request).await)
+}
+
+/// Asks for the state of the cluster, as clients do.
+pub async fn describe_cluster(channel: Channel) -> Result<v1::DescribeClusterResponse, Failed> {
+    let client = StatorClient::new(channel);
+    let mut client = client.max_decoding_message_size(PEER_MESSAGE_BYTES_MAX);
+    into_result(client.describe_cluster(v1::DescribeClusterRequest {}).await)
+}
+
+/// A client for the calls between nodes. Each call names its sender and the node that it is for.
+pub(crate) struct Client(PeerClient<InterceptedService<Channel, Credentials>>);
+
+impl Client {
+    pub(super) fn new(channel: Channel, credentials: Credentials) -> Self {
+        let client = PeerClient::with_interceptor(channel, credentials);
+        let client = client.max_decoding_message_size(PEER_MESSAGE_BYTES_MAX);
+        Self(client.max_encoding_message_size(PEER_MESSAGE_BYTES_MAX))
+    }
+
+    pub(super) async fn forward(
+        mut self,
+        request: wire::ForwardRequest,
+    ) -> Result<wire::ForwardResponse, Failed> {
+        into_result(self.0.forward(request).await)
+    }
+
+    pub(super) async fn ensure_replicas(
+        mut self,
+        request: wire::EnsureReplicasRequest,
+    ) -> Result<wire::EnsureReplicasResponse, Failed> {
+        into_result(self.0.ensure_replicas(request).await)
+    }
+
+    pub(super) async fn configure(
+        mut self,
+        request: wire::ConfigureRequest,
+    ) -> Result<wire::ConfigureResponse, Failed> {
+        into_result(self.0.configure(request).await)
+    }
+
+    pub(super) async fn changed_tables(
+        mut self,
+        request: wire::ChangedTablesRequest,
+    ) -> Result<wire::ChangedTablesResponse, Failed> {
+        into_result(self.0.changed_tables(request).await)
+    }
+
+    pub(super) async fn invalidate_table(
+        mut self,
+        request: wire::InvalidateTableRequest,
+    ) -> Result<wire::InvalidateTableResponse, Failed> {
+        into_result(self.0.invalidate_table(request).await)
+    }
+
+    pub(super) async fn refresh_access(
+        mut self,
+        request: wire::RefreshAccessRequest,
+    ) -> Result<wire::RefreshAccessResponse, Failed> {
+        into_result(self.0.refresh_access(request).await)
+    }
+
+    pub(super) async fn share_buckets(
+        mut self,
+        request: wire::ShareBucketsRequest,
+    ) -> Result<wire::ShareBucketsResponse, Failed> {
+        into_result(self.0.share_buckets(request).await)
+    }
+
+    pub(super) async fn describe_activity(mut self) -> Result<wire::NodeActivity, Failed> {
+        into_result(self.0.describe_activity(wire::DescribeActivityRequest {}).await)
+    }
+
+    pub(super) async fn await_index(
+        mut self,
+        request: wire::AwaitIndexRequest,
+    ) -> Result<wire::AwaitIndexResponse, Failed> {
+        into_result(self.0.await_index(request).await)
+    }
+
+    pub(super) async fn change_members(
+        mut self,
+        request: wire::ChangeMembersRequest,
+    ) -> Result<wire::ChangeMembersResponse, Failed> {
+        into_result(self.0.change_members(request).await)
+    }
+
+    pub(super) async fn restore_quorum(
+        mut self,
+        request: wire::RestoreQuorumRequest,
+    ) -> Result<wire::ChangeMembersResponse, Failed> {
+        into_result(self.0.restore_quorum(request).await)
+    }
+
+    pub(super) async fn describe_members(
+        mut self,
+        request: wire::DescribeMembersRequest,
+    ) -> Result<wire::ClusterMembers, Failed> {
+        into_result(self.0.describe_members(request).await)
+    }
+
+    pub(super) async fn describe_logs(
+        mut self,
+        request: wire::DescribeLogsRequest,
+    ) -> Result<wire::DescribeLogsResponse, Failed> {
+        into_result(self.0.describe_logs(request).await)
+    }
+
+    pub(super) async fn skip_lost_writes(
+        mut self,
+        request: wire::SkipLostWritesRequest,
+    ) -> Result<wire::SkipLostWritesResponse, Failed> {
+        into_result(self.0.skip_lost_writes(request).await)
+    }
+
+    pub(super) async fn remove_replicas(
+        mut self,
+        request: wire::RemoveReplicasRequest,
+    ) -> Result<wire::RemoveReplicasResponse, Failed> {
+        into_result(self.0.remove_replicas(request).await)
+    }
+
+    pub(super) async fn replica_status(
+        mut self,
+        request: wire::ReplicaStatusRequest,
+    ) -> Result<wire::ReplicaStatusResponse, Failed> {
+        into_result(self.0.replica_status(request).await)
+    }
+
+    /// Reads the node's wall clock, in milliseconds since the Unix epoch; 0 if the answer has no
+    /// date.
+    pub(super) async fn wall_ms(
+        mut self,
+        request: wire::ReplicaStatusRequest,
+    ) -> Result<u64, Failed> {
+        Ok(date_ms(self.0.replica_status(request).await?.metadata().as_ref()))
+    }
+
+    pub(super) async fn compare_partition(
+        mut self,
+        request: wire::ComparePartitionRequest,
+    ) -> Result<wire::ComparePartitionResponse, Failed> {
+        into_result(self.0.compare_partition(request).await)
+    }
+
+    pub(super) async fn sum_replica(
+        mut self,
+        request: wire::SumReplicaRequest,
+    ) -> Result<wire::SumReplicaResponse, Failed> {
+        into_result(self.0.sum_replica(request).await)
+    }
+
+    pub(super) async fn tell_comparison(
+        mut self,
+        request: wire::TellComparisonRequest,
+    ) -> Result<wire::TellComparisonResponse, Failed> {
+        into_result(self.0.tell_comparison(request).await)
+    }
+
+    /// Streams the frames of a snapshot, or of a part of it, and returns the receiver's receipt.
+    pub(crate) async fn send_snapshot(
+        mut self,
+        frames: impl Stream<Item = wire::SnapshotFrame> + Send + 'static,
+    ) -> Result<wire::SnapshotReceipt, Failed> {
+        into_result(self.0.send_snapshot(frames).await)
+    }
+
+    /// Opens a stream of messages. `known_run` is the receiver's last run that this node knows.
+    pub(super) async fn messages(
+        mut self,
+        frames: impl Stream<Item = wire::PeerFrame> + Send + 'static,
+        known_run: Option<PeerRun>,
+    ) -> Result<Incoming, Failed> {
+        let mut request = Request::new(frames);
+        if let Some(PeerRun { incarnation, run: Run { number, id, synced }, .. }) = known_run
+            && let Ok(value) = format!("{incarnation:x}-{number:x}-{id:x}-{synced:x}").parse()
+        {
+            request.metadata_mut().insert(PEER_TO_RUN, value);
+        }
+        let answer = self.0.messages(request).await?;
+        let from = signature(answer.metadata().as_ref());
+        let ticket = number(answer.metadata().as_ref(), PEER_LANE, 16);
+        let forward_ticket = number(answer.metadata().as_ref(), PEER_FORWARD_LANE, 16);
+        let wall_ms = date_ms(answer.metadata().as_ref());
+        Ok(Incoming { from, ticket, forward_ticket, wall_ms, frames: answer.into_inner() })
+    }
+}
+
+/// The answer to a stream of messages.
+pub(super) struct Incoming {
+    /// The node that accepted the stream, and the incarnation of its data directory. `None` if the
+    /// server is not a node.
+    pub(super) from: Option<(NodeId, u64)>,
+    /// The ticket that this node must present to open a lane. `None` if the other node does not
+    /// support lanes.
+    pub(super) ticket: Option<u64>,
+    /// The same for a lane for forwarded requests.
+    pub(super) forward_ticket: Option<u64>,
+    /// The node's wall clock when it answered, in milliseconds since the Unix epoch; 0 if unknown.
+    pub(super) wall_ms: u64,
+    frames: Streaming<wire::PeerFrame>,
+}
+
+impl Incoming {
+    /// Waits for the end of the stream. The other node sends nothing on it.
+    pub(super) async fn end(&mut self) {
+        while let Ok(Some(_)) = self.frames.message().await {}
+    }
+}
+
+/// Adds this node's id and the incarnation of its data directory to an answer.
+pub fn sign<T>(answer: &mut Response<T>, own: &OwnIdentity) {
+    answer.metadata_mut().insert(PEER_NODE, own.node.0.into());
+    if let Ok(value) = format!("{:x}", own.incarnation).parse() {
+        answer.metadata_mut().insert(PEER_INCARNATION, value);
+    }
+}
+
+/// Reads the sender's node id and incarnation from the headers of a call or an answer.
+fn signature(headers: &HeaderMap) -> Option<(NodeId, u64)> {
+    Some((NodeId(number(headers, PEER_NODE, 10)?), number(headers, PEER_INCARNATION, 16)?))
+}
+
+/// Reads which run of the data directory `incarnation` the sender of a call knows.
+pub fn known_run(headers: &HeaderMap, incarnation: u64) -> Option<Run> {
+    let mut fields = headers.get(PEER_TO_RUN)?.to_str().ok()?.split('-');
+    let mut next = || u64::from_str_radix(fields.next()?, 16).ok();
+    next().filter(|meant| *meant == incarnation)?;
+    Some(Run { number: next()?, id: next()?, synced: next()? })
+}
+
+fn number(headers: &HeaderMap, name: &str, radix: u32) -> Option<u64> {
+    u64::from_str_radix(headers.get(name)?.to_str().ok()?, radix).ok()
+}
+
+/// Reads the date header of an answer, in whole seconds. Nodes of older versions report their clock
+/// only in this way.
+fn date_ms(headers: &HeaderMap) -> u64 {
+    let parser = jiff::fmt::rfc2822::DateTimeParser::new();
+    let date = headers.get(DATE).and_then(|date| parser.parse_timestamp(date).ok());
+    date.and_then(|date| u64::try_from(date.as_millisecond()).ok()).unwrap_or(0)
+}
+
+fn into_result<T>(answer: Result<Response<T>, Status>) -> Result<T, Failed> {
+    answer.map(Response::into_inner).map_err(Failed::from)
+}
+
+impl From<Status> for Failed {
+    fn from(status: Status) -> Self {
+        let reason = status.metadata().get(PEER_REFUSED);
+        let received = from_status(&status, Effect::Write);
+        Self {
+            shown: format!("{:?}: {}", status.code(), status.message()),
+            message: status.message().to_owned(),
+            refusal: reason.map(|reason| reason.to_str().unwrap_or_default().to_owned()),
+            lost_run: number(status.metadata().as_ref(), PEER_KNOWN_RUN, 16),
+            // An older node answers a method that it does not know with this code.
+            from_stator: received.from_stator || status.code() == Code::Unimplemented,
+            never_served: never_served(&status),
+            is_invalid: status.code() == Code::InvalidArgument,
+            error: received.error,
+        }
+    }
+}
+
+impl<'a> CallerIdentity<'a> {
+    /// Reads the sender's identity from the headers of a call.
+    pub fn of_call(headers: &'a HeaderMap) -> Result<Self, Rejection> {
+        let text = |name| headers.get(name).and_then(|value| value.to_str().ok());
+        let (node, incarnation) = signature(headers).ok_or(Rejection::Nameless)?;
+        Ok(Self {
+            cluster_id: text(PEER_CLUSTER).unwrap_or_default(),
+            node,
+            incarnation,
+            founders: text(PEER_FOUNDERS).unwrap_or_default(),
+            to: number(headers, PEER_TO, 10)
+                .map(|to| (NodeId(to), number(headers, PEER_TO_INCARNATION, 16))),
+        })
+    }
+}
+
+impl From<Rejection> for Status {
+    fn from(rejection: Rejection) -> Self {
+        let code = match rejection {
+            Rejection::Nameless => Code::Unauthenticated,
+            Rejection::NotAMember(_) => Code::PermissionDenied,
+            _ => Code::FailedPrecondition,
+        };
+        let mut status = Self::new(code, rejection.to_string());
+        status.metadata_mut().insert(PEER_REFUSED, MetadataValue::from_static(rejection.name()));
+        if let Rejection::Stale { lost_run, .. } = rejection
+            && let Ok(value) = format!("{lost_run:x}").parse()
+        {
+            status.metadata_mut().insert(PEER_KNOWN_RUN, value);
+        }
+        status
+    }
+}
+
+/// Adds the identity of the sender, and of the node that is called, to each call.
+#[derive(Clone, Debug)]
+pub(crate) struct Credentials {
+    cluster_id: Option<MetadataValue<Ascii>>,
+    node: MetadataValue<Ascii>,
+    incarnation: Option<MetadataValue<Ascii>>,
+    founders: Option<MetadataValue<Ascii>>,
+    to: Option<MetadataValue<Ascii>>,
+    to_incarnation: Option<MetadataValue<Ascii>>,
+}
+
+impl Credentials {
+    pub(crate) fn new(own: &OwnIdentity, cluster_id: Option<&str>) -> Self {
+        Self {
+            cluster_id: cluster_id.and_then(|id| id.parse().ok()),
+            node: own.node.0.into(),
+            incarnation: format!("{:x}", own.incarnation).parse().ok(),
+            founders: own.founders_text().parse().ok(),
+            to: None,
+            to_incarnation: None,
+        }
+    }
+
+    /// Sets the node that the calls are for, and the incarnation of its data directory if it is
+    /// known.
+    pub(super) fn to(self, node: NodeId, incarnation: Option<u64>) -> Self {
+        let to_incarnation = incarnation.and_then(|known| format!("{known:x}").parse().ok());
+        Self { to: Some(node.0.into()), to_incarnation, ..self }
+    }
+}
+
+impl Interceptor for Credentials {
+    fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
+        let metadata = request.metadata_mut();
+        metadata.insert(PEER_NODE, self.node.clone());
+        let others = [
+            (PEER_CLUSTER, &self.cluster_id),
+            (PEER_INCARNATION, &self.incarnation),
+            (PEER_FOUNDERS, &self.founders),
+            (PEER_TO, &self.to),
+            (PEER_TO_INCARNATION, &self.to_incarnation),
+        ];
+        for (name, value) in others {
+            if let Some(value) = value {
+                metadata.insert(name, value.clone());
+            }
+        }
+        Ok(request)
+    }
+}

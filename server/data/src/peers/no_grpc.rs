@@ -1,0 +1,209 @@
+//! Replaces `grpc` in builds without gRPC. They cannot connect to other nodes, so `Channel` and
+//! `Client` are uninhabited types.
+
+use stator_consensus::NodeId;
+use stator_machine::socket::Dialer;
+use stator_proto::peer::v1 as wire;
+use stator_proto::v1;
+use tokio_stream::Stream;
+
+use super::Failed;
+use super::introduction::OwnIdentity;
+
+#[derive(Clone)]
+pub enum Channel {}
+
+pub async fn connect(address: &str, _: &Dialer) -> Result<Channel, String> {
+    Err(format!(
+        "no connection to {address}: this build has no network support: enable the feature `server`"
+    ))
+}
+
+pub async fn join(channel: Channel, _: wire::JoinRequest) -> Result<wire::JoinResponse, Failed> {
+    match channel {}
+}
+
+pub async fn describe_cluster(channel: Channel) -> Result<v1::DescribeClusterResponse, Failed> {
+    match channel {}
+}
+
+#[derive(Clone)]
+pub(crate) struct Credentials;
+
+impl Credentials {
+    pub(crate) const fn new(_: &OwnIdentity, _: Option<&str>) -> Self {
+        Self
+    }
+
+    pub(super) const fn to(self, _: NodeId, _: Option<u64>) -> Self {
+        self
+    }
+}
+
+pub(crate) struct Client(Channel);
+
+impl Client {
+    pub(super) fn new(channel: Channel, _: Credentials) -> Self {
+        Self(channel)
+    }
+
+    pub(super) async fn forward(
+        self,
+        _: wire::ForwardRequest,
+    ) -> Result<wire::ForwardResponse, Failed> {
+        match self.0 {}
+    }
+
+    pub(super) async fn ensure_replicas(
+        self,
+        _: wire::EnsureReplicasRequest,
+    ) -> Result<wire::EnsureReplicasResponse, Failed> {
+        match self.0 {}
+    }
+
+    pub(super) async fn configure(
+        self,
+        _: wire::ConfigureRequest,
+    ) -> Result<wire::ConfigureResponse, Failed> {
+        match self.0 {}
+    }
+
+    pub(super) async fn changed_tables(
+        self,
+        _: wire::ChangedTablesRequest,
+    ) -> Result<wire::ChangedTablesResponse, Failed> {
+        match self.0 {}
+    }
+
+    pub(super) async fn invalidate_table(
+        self,
+        _: wire::InvalidateTableRequest,
+    ) -> Result<wire::InvalidateTableResponse, Failed> {
+        match self.0 {}
+    }
+
+    pub(super) async fn await_index(
+        self,
+        _: wire::AwaitIndexRequest,
+    ) -> Result<wire::AwaitIndexResponse, Failed> {
+        match self.0 {}
+    }
+
+    pub(super) async fn change_members(
+        self,
+        _: wire::ChangeMembersRequest,
+    ) -> Result<wire::ChangeMembersResponse, Failed> {
+        match self.0 {}
+    }
+
+    pub(super) async fn restore_quorum(
+        self,
+        _: wire::RestoreQuorumRequest,
+    ) -> Result<wire::ChangeMembersResponse, Failed> {
+        match self.0 {}
+    }
+
+    pub(super) async fn describe_members(
+        self,
+        _: wire::DescribeMembersRequest,
+    ) -> Result<wire::ClusterMembers, Failed> {
+        match self.0 {}
+    }
+
+    pub(super) async fn describe_logs(
+        self,
+        _: wire::DescribeLogsRequest,
+    ) -> Result<wire::DescribeLogsResponse, Failed> {
+        match self.0 {}
+    }
+
+    pub(super) async fn skip_lost_writes(
+        self,
+        _: wire::SkipLostWritesRequest,
+    ) -> Result<wire::SkipLostWritesResponse, Failed> {
+        match self.0 {}
+    }
+
+    pub(super) async fn remove_replicas(
+        self,
+        _: wire::RemoveReplicasRequest,
+    ) -> Result<wire::RemoveReplicasResponse, Failed> {
+        match self.0 {}
+    }
+
+    pub(super) async fn replica_status(
+        self,
+        _: wire::ReplicaStatusRequest,
+    ) -> Result<wire::ReplicaStatusResponse, Failed> {
+        match self.0 {}
+    }
+
+    pub(super) async fn wall_ms(self, _: wire::ReplicaStatusRequest) -> Result<u64, Failed> {
+        match self.0 {}
+    }
+
+    pub(super) async fn compare_partition(
+        self,
+        _: wire::ComparePartitionRequest,
+    ) -> Result<wire::ComparePartitionResponse, Failed> {
+        match self.0 {}
+    }
+
+    pub(super) async fn sum_replica(
+        self,
+        _: wire::SumReplicaRequest,
+    ) -> Result<wire::SumReplicaResponse, Failed> {
+        match self.0 {}
+    }
+
+    pub(super) async fn tell_comparison(
+        self,
+        _: wire::TellComparisonRequest,
+    ) -> Result<wire::TellComparisonResponse, Failed> {
+        match self.0 {}
+    }
+
+    pub(crate) async fn send_snapshot(
+        self,
+        _: impl Stream<Item = wire::SnapshotFrame> + Send + 'static,
+    ) -> Result<wire::SnapshotReceipt, Failed> {
+        match self.0 {}
+    }
+
+    pub(super) async fn messages(
+        self,
+        _: impl Stream<Item = wire::PeerFrame> + Send + 'static,
+        _: Option<crate::dir::runs::PeerRun>,
+    ) -> Result<Incoming, Failed> {
+        match self.0 {}
+    }
+}
+
+pub(super) struct Incoming {
+    pub(super) from: Option<(NodeId, u64)>,
+    pub(super) ticket: Option<u64>,
+    pub(super) forward_ticket: Option<u64>,
+    pub(super) wall_ms: u64,
+    never: Channel,
+}
+
+impl Incoming {
+    pub(super) async fn end(&mut self) {
+        match self.never {}
+    }
+}
+
+#[derive(Default)]
+pub(super) struct ForwardLane(());
+
+impl ForwardLane {
+    pub(super) async fn keep_open(&self, _: &str, _: u64, _: &Dialer) {}
+
+    pub(super) async fn forward(
+        &self,
+        _: &wire::ForwardRequest,
+        _: std::time::Duration,
+    ) -> Result<Option<wire::ForwardResponse>, Failed> {
+        Ok(None)
+    }
+}

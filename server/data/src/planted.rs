@@ -1,0 +1,73 @@
+//! Bugs that can be planted in a node, one at a time, to show that the simulation of whole nodes
+//! finds them.
+//!
+//! Only builds with the feature `faults` can plant them. In all others, [`planted`] is always
+//! false, and nothing of a bug is left in the code.
+
+/// A bug that can be planted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PlantedBug {
+    /// Routing: a write is sent again after its answer was lost.
+    LostWriteSentAgain,
+    /// Forwarding: a write is sent again after its leader was replaced.
+    WriteOfReplacedLeaderSentAgain,
+}
+
+#[cfg(feature = "faults")]
+impl PlantedBug {
+    /// All bugs that can be planted.
+    pub const ALL: [Self; 2] = [Self::LostWriteSentAgain, Self::WriteOfReplacedLeaderSentAgain];
+}
+
+/// A bug that can be planted in the plan of a job.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum PlantedJobBug {
+    /// Cleanup: once a table uploads no more, the objects of its backups are deleted.
+    BackupOfEndedArchiveDeleted,
+    /// Export: a resume inside a partition repeats its first items.
+    ResumedExportRepeatsItems,
+}
+
+#[cfg(feature = "faults")]
+thread_local! {
+    static IN_JOBS: std::cell::Cell<Option<PlantedJobBug>> = const { std::cell::Cell::new(None) };
+    static PLANTED: std::cell::Cell<Option<PlantedBug>> = const { std::cell::Cell::new(None) };
+}
+
+/// Plants a bug in all nodes that run on this thread. `None` removes it.
+#[cfg(feature = "faults")]
+pub fn plant(bug: Option<PlantedBug>) {
+    PLANTED.set(bug);
+}
+
+/// Whether this bug is planted in this thread.
+#[cfg(feature = "faults")]
+pub(crate) fn planted(bug: PlantedBug) -> bool {
+    PLANTED.get() == Some(bug)
+}
+
+/// Whether this bug is planted in this thread: never, in this build.
+#[cfg(not(feature = "faults"))]
+#[inline(always)]
+pub(crate) const fn planted(_: PlantedBug) -> bool {
+    false
+}
+
+/// Like [`plant`], for a bug in a job.
+#[cfg(feature = "faults")]
+#[doc(hidden)]
+pub fn plant_in_jobs(bug: Option<PlantedJobBug>) {
+    IN_JOBS.set(bug);
+}
+
+#[cfg(feature = "faults")]
+pub fn planted_in_jobs(bug: PlantedJobBug) -> bool {
+    IN_JOBS.get() == Some(bug)
+}
+
+#[cfg(not(feature = "faults"))]
+pub const fn planted_in_jobs(_: PlantedJobBug) -> bool {
+    false
+}

@@ -1,0 +1,42 @@
+//! Stands in for the certificates in a build without listeners.
+
+use std::sync::Arc;
+
+use stator_machine::socket::Dialer;
+use stator_model::api::{RestoreStoredSettings, RestoreStoredSettingsAnswer};
+use stator_proto::v1::NodeSecurity;
+
+use crate::config::NodeConfig;
+use crate::context::CallContext;
+use crate::dir::Identity;
+use crate::errors::StartError;
+use crate::metrics::Metrics;
+
+pub enum Security {}
+
+impl Security {
+    pub fn open(_: &NodeConfig, _: &Identity) -> Result<Option<Arc<Self>>, StartError> {
+        Ok(None)
+    }
+
+    pub fn dialer(_: Option<&Arc<Self>>, _: Option<&str>) -> Dialer {
+        Dialer::default()
+    }
+
+    pub fn report(&self, _: &Metrics) -> NodeSecurity {
+        match *self {}
+    }
+}
+
+/// Stands in for the keys and revocations.
+pub struct NoAccessControl;
+
+impl NoAccessControl {
+    pub(crate) async fn restore_stored_settings(
+        &self,
+        _: &RestoreStoredSettings,
+        _: &CallContext,
+    ) -> stator_model::Result<RestoreStoredSettingsAnswer> {
+        Err(stator_model::Error::validation("An embedded database has no settings and no keys"))
+    }
+}

@@ -1,0 +1,276 @@
+//! Connects [`Transactions`] to this node: to its hosts, to the leaders on other nodes, and to its
+//! metrics. `wire` encodes the calls between nodes, and `memory` admits the items that are read.
+
+mod memory;
+mod wire;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use stator_model::api::Memory;
+use stator_model::error::Retry;
+use stator_model::{Error, ErrorKind, Result};
+use stator_proto::operation::Effect;
+use stator_proto::peer::v1::Operation;
+use stator_replicas::Replica;
+use stator_replicas::runtime::Runtime;
+use stator_replicas::transactions::{
+    Call, Failure, Reply, TransactionEvent, TransactionService, Transactions,
+};
+use stator_storage::partition::transactions::{Place, Step, StepOutcome};
+use stator_storage::partition::{PartitionOutcome, PartitionRequest};
+
+use crate::admission::RETRY_AFTER;
+use crate::catalog::table::Table;
+use crate::clock::Clock as _;
+use crate::context::{CallContext, Caller, Freshness};
+use crate::formats::WITH_CHECKED_BACKUPS;
+use crate::routing::{Attempt, Forwarded, Located, PartitionCall, not_here};
+use crate::serve::Service;
+
+impl Service {
+    /// The coordinator of this node.
+    ///
+    /// # Errors
+    /// The node is being dropped.
+    pub(crate) fn transactions(&self) -> Result<Transactions> {
+        let runtime = Runtime { executor: self.executor.clone(), clock: self.clock.clone() };
+        Ok(Transactions { runtime, service: self.this.upgrade().ok_or_else(|| not_here(None))? })
+    }
+
+    /// Waits briefly for all locked items of a replica, because a transaction is answered before
+    /// they are written.
+    pub(super) async fn await_finishes(&self, replica: &Replica) {
+        if let Ok(transactions) = self.transactions() {
+            let items = [replica.spec.items()];
+            drop(transactions.before_read(replica, &items, Freshness::Eventual, u64::MAX).await);
+        }
+    }
+
+    /// Makes the leader of a partition serve a call. `None` if a table has changed or is deleted.
+    pub async fn call_leader(
+        &self,
+        to: &Place,
+        call: &Call,
+        cx: &CallContext,
+    ) -> Result<Option<Reply>> {
+        let is_deleted = &AtomicBool::new(false);
+        let locate = || async move {
+            let table = self.table_of(to, cx).await?;
+            is_deleted.store(table.is_none(), Ordering::Relaxed);
+            let deleted = || Error::new(ErrorKind::ResourceNotFound, "The table is deleted");
+            Ok(Located::by_hash(table.ok_or_else(deleted)?, to.hash, ()))
+        };
+        match self.route_call(locate, call, cx).await {
+            Err(_) if is_deleted.load(Ordering::Relaxed) => Ok(None),
+            result => result,
+        }
+    }
+
+    /// Closes the partition at `index` of a table that is being deleted. Returns whether its
+    /// replicas may be removed, or `None` if it does not answer (R54).
+    pub async fn close_partition(
+        &self,
+        table: &Arc<Table>,
+        index: usize,
+        cx: &CallContext,
+    ) -> Option<bool> {
+        let locate = || std::future::ready(Ok(Located::at(table.clone(), index, ())));
+        match self.route_call(locate, &Call::Close, cx).await {
+            Ok(Some(Reply::Closed(is_closed))) => Some(is_closed),
+            _ => None,
+        }
+    }
+
+    async fn route_call<L: Future<Output = Result<Located<()>>>>(
+        &self,
+        locate: impl Fn() -> L,
+        call: &Call,
+        cx: &CallContext,
+    ) -> Result<Option<Reply>> {
+        let call = PartitionCall {
+            freshness: Freshness::Strong,
+            prefers_leader: false,
+            serve: |replica: Arc<Replica>, ()| async move {
+                self.serve_call(&replica, call.clone(), cx).await
+            },
+            request: || call,
+            answer: |reply| self.admit_reply(reply),
+            if_outdated: || None,
+        };
+        self.router.route_any(cx, locate, call).await
+    }
+
+    /// The table of a place, even while it is being deleted. `None` once it is gone.
+    async fn table_of(&self, place: &Place, cx: &CallContext) -> Result<Option<Arc<Table>>> {
+        match self.table(&place.table_name, cx).await {
+            Ok(table) if table.record.id == place.table_id => Ok(Some(table)),
+            Err(error) if error.kind() != ErrorKind::ResourceNotFound => Err(error),
+            _ => {
+                self.catalog.tables.remove(&place.table_name);
+                let record = Box::pin(self.table_record(&place.table_name, cx)).await?;
+                let record = record.filter(|record| record.id == place.table_id);
+                Ok(record.map(|record| Arc::new(Table { record })))
+            }
+        }
+    }
+
+    /// Serves a call that another node has sent, and returns the encoded reply.
+    pub async fn serve_forwarded_call(
+        &self,
+        replica: &Arc<Replica>,
+        message: Bytes,
+        cx: &CallContext,
+    ) -> Result<Bytes> {
+        let (bytes, call) = (message.len(), wire::decode_call(message)?);
+        // Finishing and asking are not refused, because they end waits (R52).
+        let _permit = match call {
+            Call::Run(_) | Call::Prepare(..) => {
+                Some(self.admission.admit(Memory::MessageTwice, bytes)?)
+            }
+            Call::Finish(..) | Call::Ask(_) | Call::Close => None,
+        };
+        match self.serve_call(replica, call, cx).await {
+            Attempt::Done(reply) => wire::encode_reply(reply?),
+            _ => Err(not_here(None)),
+        }
+    }
+
+    /// The future is boxed, because a call can cause further calls.
+    fn serve_call<'a>(
+        &'a self,
+        replica: &'a Arc<Replica>,
+        call: Call,
+        cx: &'a CallContext,
+    ) -> BoxFuture<'a, Attempt<Option<Reply>>> {
+        Box::pin(async move {
+            let traced = cx.trace.as_ref().map(|trace| (trace, self.clock.monotonic_ns()));
+            let served = async { self.transactions()?.serve(replica, call, cx.deadline_ns).await };
+            let served = served.await;
+            if let Some((trace, begun_ns)) = traced {
+                trace.stage("transaction", begun_ns, self.clock.monotonic_ns());
+            }
+            match served {
+                Err(Failure::Gone) => Attempt::Done(Ok(None)),
+                served => served.map(Some).into(),
+            }
+        })
+    }
+
+    fn context_until(&self, deadline_ns: u64) -> CallContext {
+        let now_ns = self.clock.monotonic_ns();
+        CallContext::new(Caller::Background, "transaction".into(), now_ns, deadline_ns)
+    }
+}
+
+impl TransactionService for Service {
+    fn submit<'a>(
+        &'a self,
+        replica: &'a Replica,
+        request: PartitionRequest,
+        deadline_ns: u64,
+    ) -> BoxFuture<'a, Result<PartitionOutcome, Failure>> {
+        Box::pin(async move {
+            let commits_locks = matches!(&request, PartitionRequest::Transaction(step)
+                if matches!(&**step, Step::Commit(commit) if !commit.places.is_empty()));
+            if commits_locks {
+                self.faults.before_commit();
+            }
+            match self.submit_here(replica, request, &self.context_until(deadline_ns)).await {
+                Attempt::Done(result) => {
+                    let mut outcome = result?;
+                    if let PartitionOutcome::Transaction(StepOutcome::Evaluated(part)) =
+                        &mut outcome
+                    {
+                        if commits_locks && !part.has_failed() {
+                            self.faults.after_commit();
+                        }
+                        self.admit_items(std::slice::from_mut(&mut part.results))?;
+                    }
+                    Ok(outcome)
+                }
+                Attempt::NotHere(leader) => Err(Failure::NotHere(leader)),
+                Attempt::NoAnswer(_) | Attempt::StaleRoute => Err(Failure::NotHere(None)),
+            }
+        })
+    }
+
+    fn call<'a>(
+        &'a self,
+        to: &'a Place,
+        call: Call,
+        deadline_ns: u64,
+    ) -> BoxFuture<'a, Result<Reply, Failure>> {
+        Box::pin(async move {
+            let finishes_commit = matches!(call, Call::Finish(_, Some(_)));
+            if finishes_commit && let Some(delay) = self.faults.finish_delay(to.hash) {
+                tokio::time::sleep(delay).await;
+            }
+            match self.call_leader(to, &call, &self.context_until(deadline_ns)).await {
+                Ok(reply) => {
+                    if finishes_commit {
+                        self.faults.after_finish();
+                    }
+                    reply.ok_or(Failure::Gone)
+                }
+                // Another partition has no leader. The caller must not take this for a fault of
+                // the partition that it has called.
+                Err(error) if error.retry() == Retry::Elsewhere => {
+                    Err(error.with_retry(Retry::After(RETRY_AFTER)).into())
+                }
+                Err(error) => Err(error.into()),
+            }
+        })
+    }
+
+    fn agreed_ms(&self) -> Option<u64> {
+        self.time.agreed_ms()
+    }
+
+    fn older_than(&self, age: Duration) -> Option<u64> {
+        self.time.older_than(u64::try_from(age.as_millis()).unwrap_or(u64::MAX))
+    }
+
+    fn keeps_read_units(&self) -> bool {
+        self.catalog.written_format() >= WITH_CHECKED_BACKUPS
+    }
+
+    fn record(&self, event: TransactionEvent) {
+        self.metrics.transactions.record(event);
+    }
+}
+
+impl<T> From<Result<T, Failure>> for Attempt<T> {
+    fn from(result: Result<T, Failure>) -> Self {
+        match result {
+            Ok(value) => Self::Done(Ok(value)),
+            Err(Failure::Error(error)) => Self::Done(Err(error)),
+            Err(Failure::NotHere(leader)) => Self::NotHere(leader),
+            Err(Failure::Gone) => Self::StaleRoute,
+        }
+    }
+}
+
+/// Every call counts as a write, so that routing never sends it twice (R49).
+impl Forwarded for &Call {
+    type Answer = Option<Reply>;
+
+    fn effect(&self) -> Effect {
+        Effect::Write
+    }
+
+    fn metered_table(&self) -> Option<&str> {
+        None
+    }
+
+    fn encode(self) -> Result<(Operation, Bytes)> {
+        Ok((Operation::Transaction, wire::encode_call(self)))
+    }
+
+    fn decode(_: Operation, bytes: Bytes) -> Result<Self::Answer> {
+        wire::decode_reply(bytes)
+    }
+}

@@ -1,0 +1,77 @@
+//! Lets a request wait for the format that it needs. A new cluster takes a moment to reach it.
+
+use std::time::Duration;
+
+use stator_model::backoff::Backoff;
+use stator_model::{Error, Result};
+
+use crate::context::CallContext;
+use crate::formats::{WITH_CHECKED_BACKUPS, WITH_STRONG_INDEX_READS, WITH_TRANSACTIONS};
+use crate::serve::Service;
+
+const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(2);
+const INDEX_READ_TIMEOUT: Duration = Duration::from_secs(5);
+
+impl Service {
+    /// Waits briefly until the cluster writes the format of transactions and backups (R47).
+    ///
+    /// # Errors
+    /// `ValidationException` if a node runs an older version, or does not answer.
+    pub async fn await_format(&self, features: &str, cx: &CallContext) -> Result<()> {
+        // A new cluster passes through each format. Only the last keeps the capacity of a replay.
+        let wants_next = cx.is_metered() && self.catalog.written_format() < WITH_TRANSACTIONS;
+        let wanted = |left| match wants_next && left > TRANSACTION_TIMEOUT / 2 {
+            true => WITH_CHECKED_BACKUPS,
+            false => WITH_TRANSACTIONS,
+        };
+        self.require_format(wanted, features, "0.1.2", TRANSACTION_TIMEOUT, cx).await
+    }
+
+    pub(super) async fn await_confirmation_format(&self, cx: &CallContext) -> Result<()> {
+        // Only the call between nodes is new. An embedded database keeps its format.
+        if self.router.peers.is_none() {
+            return Ok(());
+        }
+        let features = "Consistent reads of global indexes";
+        self.require_format(|_| WITH_STRONG_INDEX_READS, features, "0.1.3", INDEX_READ_TIMEOUT, cx)
+            .await
+    }
+
+    async fn require_format(
+        &self,
+        wanted: impl Fn(Duration) -> u32,
+        features: &str,
+        version: &str,
+        timeout: Duration,
+        cx: &CallContext,
+    ) -> Result<()> {
+        if self.reaches_format(wanted, &cx.for_at_most(timeout, cx.arrived_ns)).await {
+            return Ok(());
+        }
+        self.catalog.check_format(1)?;
+        Err(Error::validation(format!(
+            "{features} need all nodes to run version {version} or later: `stator status` names \
+             the nodes that the upgrade waits for"
+        )))
+    }
+
+    /// Waits for the format that `wanted` returns, given the time that is left. Returns false
+    /// shortly before the deadline of `wait`.
+    pub async fn reaches_format(
+        &self,
+        wanted: impl Fn(Duration) -> u32,
+        wait: &CallContext,
+    ) -> bool {
+        let left = || wait.left(self.clock.monotonic_ns());
+        let mut backoff = Backoff::new(Duration::from_millis(1), Duration::from_millis(25));
+        while self.catalog.written_format() < wanted(left()) {
+            let pause = backoff.next_pause();
+            if left() <= pause {
+                return false;
+            }
+            self.catalog.want_newest_format();
+            tokio::time::sleep(pause).await;
+        }
+        true
+    }
+}

@@ -1,0 +1,204 @@
+//! Confirms that a global index has every answered write, before a strong read of it (R83).
+//!
+//! A round asks the leader of each partition of the table. The leader reads its applied index in a
+//! strong read that waits for its locks, and answers when the global index has all entries up to
+//! there. Unlike in `index_waits`, any doubt fails the round.
+
+use std::future::ready;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use futures::{StreamExt as _, TryStreamExt as _};
+use prost::Message;
+use stator_catalog::indexes::IndexRecord;
+use stator_model::{Error, Result};
+use stator_proto::operation::Effect;
+use stator_proto::peer::v1::{ConfirmIndexRequest, ConfirmIndexResponse, Operation};
+use stator_replicas::Replica;
+use stator_storage::partition::read::ReadError;
+use stator_storage::partition::{AppliedRecord, Settings, TableIndex};
+use tokio::time::timeout;
+
+use crate::catalog::table::Table;
+use crate::context::{CallContext, Freshness};
+use crate::errors::unavailable;
+use crate::routing::{Attempt, Forwarded, Located, PartitionCall, not_here};
+use crate::serve::Service;
+use crate::serve::local::Items;
+
+const PARTITIONS_AT_ONCE: usize = 64;
+/// A round has a deadline of its own, so that an impatient read does not fail the others.
+const ROUND_TIMEOUT: Duration = Duration::from_secs(6);
+/// How often a waiting leader checks that it still leads, and that the index still exists.
+const CHECK_INTERVAL: Duration = Duration::from_millis(100);
+
+impl Service {
+    /// Returns true once the index has all writes that were answered before this call. Returns
+    /// false if a partition does not confirm that in time.
+    ///
+    /// # Errors
+    /// A node runs an older version, or this node is stopping.
+    pub async fn confirm_index(
+        &self,
+        table: &Arc<Table>,
+        index: &IndexRecord,
+        cx: &CallContext,
+    ) -> Result<bool> {
+        self.await_confirmation_format(cx).await?;
+        let stopping = || unavailable("the node is stopping");
+        let id = (table.record.id, index.index.name.clone(), index.begun_ms);
+        let (ticket, runner) = self.index_rounds.join(&id);
+        if let Some(runner) = runner {
+            let (service, table) = (self.this.upgrade().ok_or_else(stopping)?, table.clone());
+            let request = ConfirmIndexRequest { index_name: id.1, epoch: id.2 };
+            self.executor.spawn(Box::pin(async move {
+                runner.run(|| service.run_index_round(&table, &request)).await;
+            }));
+        }
+        let result = timeout(cx.left(self.clock.monotonic_ns()), ticket.result()).await;
+        result.unwrap_or(Some(false)).ok_or_else(stopping)
+    }
+
+    /// Asks all partitions of a table. Returns whether they have confirmed every hash.
+    fn run_index_round<'a>(
+        &'a self,
+        table: &'a Arc<Table>,
+        request: &'a ConfirmIndexRequest,
+    ) -> BoxFuture<'a, bool> {
+        Box::pin(async move {
+            self.metrics.strong_index_round();
+            let cx = &self.background_context(ROUND_TIMEOUT);
+            let calls = futures::stream::iter(0..table.partitions().len())
+                .map(|at| self.confirm_partition(table, at, request, cx));
+            let answers: Result<Vec<_>> =
+                calls.buffer_unordered(PARTITIONS_AT_ONCE).try_collect().await;
+            if let Err(error) = &answers {
+                let (table, index) = (table.record.name.as_str(), request.index_name.as_str());
+                tracing::debug!(table, index, %error, "cannot confirm that an index is current");
+            }
+            answers.is_ok_and(covers_all_hashes)
+        })
+    }
+
+    fn confirm_partition<'a>(
+        &'a self,
+        table: &'a Arc<Table>,
+        at: usize,
+        request: &'a ConfirmIndexRequest,
+        cx: &'a CallContext,
+    ) -> BoxFuture<'a, Result<ConfirmIndexResponse>> {
+        Box::pin(async move {
+            let locate = || ready(Ok(Located::at(table.clone(), at, ())));
+            let call = PartitionCall {
+                freshness: Freshness::Strong,
+                prefers_leader: false,
+                serve: |replica: Arc<Replica>, ()| async move {
+                    self.confirm_index_here(&replica, request, cx).await.then(|it| Ok(Some(it)))
+                },
+                request: || request.clone(),
+                answer: |hashes: ConfirmIndexResponse| Ok(Some(hashes)),
+                if_outdated: || Some(None),
+            };
+            let hashes = self.router.route_any(cx, locate, call).await?;
+            hashes.ok_or_else(|| unavailable("the table has changed"))
+        })
+    }
+
+    /// Waits until an index has the answered writes of a partition that this node leads.
+    pub async fn confirm_index_here(
+        &self,
+        replica: &Replica,
+        request: &ConfirmIndexRequest,
+        cx: &CallContext,
+    ) -> Attempt<ConfirmIndexResponse> {
+        let (first_hash, last_hash) = (replica.spec.hash_start, replica.spec.hash_end);
+        let confirmed = ConfirmIndexResponse { first_hash, last_hash };
+        let mut first_applied = None;
+        loop {
+            let items = Items::Hashes(first_hash, last_hash);
+            let read = || ready(self.read_feed_target(replica, request));
+            let read = self.read_items_here(replica, Freshness::Strong, items, cx, read).await;
+            let (index, applied) = match read {
+                Attempt::Done(Ok(read)) => read,
+                failed => return failed.and_then(|_| Attempt::NotHere(None)),
+            };
+            // Later writes must not prolong the wait.
+            let applied = *first_applied.get_or_insert(applied);
+            let left = cx.left(self.clock.monotonic_ns());
+            let delivered = self.feeds.wait_for_delivery(replica, &index, applied);
+            if timeout(CHECK_INTERVAL.min(left), delivered).await.is_ok() {
+                return Attempt::Done(Ok(confirmed));
+            }
+            if left <= CHECK_INTERVAL {
+                return Attempt::Done(Err(unavailable("the index lags")));
+            }
+        }
+    }
+
+    /// Reads a global index from a partition's settings, and the partition's last applied entry.
+    fn read_feed_target(
+        &self,
+        replica: &Replica,
+        request: &ConfirmIndexRequest,
+    ) -> Result<(TableIndex, u64), ReadError> {
+        let (engine, group) = (self.engine.as_ref(), replica.spec.group);
+        let settings = Settings::read(engine, group)?;
+        let is_meant =
+            |it: &&TableIndex| it.epoch == request.epoch && it.index.name == request.index_name;
+        let index = settings.indexes.iter().find(is_meant).cloned();
+        let index =
+            index.ok_or_else(|| ReadError::Refused(unavailable("the index has changed")))?;
+        Ok((index, AppliedRecord::expect(engine, group)?.mark.index))
+    }
+
+    /// Serves a call that another node has sent, and returns the encoded reply.
+    pub async fn serve_forwarded_confirmation(
+        &self,
+        replica: &Replica,
+        message: Bytes,
+        cx: &CallContext,
+    ) -> Result<Bytes> {
+        let request: ConfirmIndexRequest = decode(message)?;
+        match self.confirm_index_here(replica, &request, cx).await {
+            Attempt::Done(hashes) => Ok(hashes?.encode_to_vec().into()),
+            _ => Err(not_here(None)),
+        }
+    }
+}
+
+fn covers_all_hashes(mut ranges: Vec<ConfirmIndexResponse>) -> bool {
+    ranges.sort_unstable_by_key(|range| range.first_hash);
+    let end = ranges.iter().try_fold(0_u128, |next, range| {
+        (u128::from(range.first_hash) == next).then_some(u128::from(range.last_hash) + 1)
+    });
+    end == Some(1 << 64)
+}
+
+fn decode<T: Message + Default>(message: Bytes) -> Result<T> {
+    T::decode(message).map_err(|error| Error::internal(format!("invalid confirmation: {error}")))
+}
+
+impl Forwarded for ConfirmIndexRequest {
+    type Answer = ConfirmIndexResponse;
+
+    fn effect(&self) -> Effect {
+        Effect::Read
+    }
+
+    fn metered_table(&self) -> Option<&str> {
+        None
+    }
+
+    fn encode(self) -> Result<(Operation, Bytes)> {
+        Ok((Operation::ConfirmIndex, self.encode_to_vec().into()))
+    }
+
+    fn decode(_: Operation, bytes: Bytes) -> Result<ConfirmIndexResponse> {
+        decode(bytes)
+    }
+}
+
+#[cfg(all(test, feature = "server"))]
+mod tests;

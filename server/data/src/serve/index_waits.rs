@@ -1,0 +1,112 @@
+//! Lets a read of a global index show the writes that this node has answered.
+//!
+//! The read asks the leaders of the written partitions to send their changes at once, and waits
+//! until the index has them. It then goes to the index's leader, because followers apply later.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use futures::future::join_all;
+use stator_consensus::{GroupId, NodeId};
+use stator_proto::peer::v1 as wire;
+
+use super::recent_writes::PendingWrite;
+use crate::catalog::table::Table;
+use crate::context::CallContext;
+use crate::serve::Service;
+
+/// The longest time that a read waits for its index.
+const WAIT_MAX: Duration = Duration::from_secs(1);
+
+impl Service {
+    /// Records a write to the partition at `index`, if this node answers the client. Drop the
+    /// result when the write has ended.
+    pub(super) fn begin_write(
+        &self,
+        table: &Table,
+        index: usize,
+        cx: &CallContext,
+    ) -> Option<PendingWrite<'_>> {
+        let is_own = cx.target.is_none();
+        is_own.then(|| self.recent_writes.begin(table, index, self.clock.as_ref()))?
+    }
+
+    /// Waits until an index has the writes that this node has answered, unless the index has a
+    /// backlog. Returns whether the read should go to the index's leader.
+    pub(super) async fn await_index(&self, table: &Table, index: &str, cx: &CallContext) -> bool {
+        let (id, now_ns) = (table.record.id, self.clock.monotonic_ns());
+        let Some(writes) = self.recent_writes.unconfirmed(id, index, now_ns) else { return false };
+        if writes.groups.is_empty() {
+            return true;
+        }
+        let limit = WAIT_MAX.min(cx.left(now_ns) / 4);
+        let mut leaders = self.leaders_of(table, &writes.groups);
+        leaders.retain(|node, _| {
+            *node == self.own || !self.router.liveness.is_unreachable(*node, now_ns)
+        });
+        let waits =
+            leaders.into_iter().map(|(at, groups)| self.await_index_on(at, groups, index, limit));
+        let current: BTreeSet<u64> = join_all(waits).await.into_iter().flatten().collect();
+        let is_current = writes.groups.iter().all(|group| current.contains(&group.0));
+        self.metrics.index_awaited(is_current);
+        let now_ns = self.clock.monotonic_ns();
+        self.recent_writes.record_wait(id, index, writes.last, (!is_current).then_some(now_ns));
+        is_current
+    }
+
+    /// Waits briefly until all indexes have the writes that this node has answered. A node does
+    /// this before it stops, because it does not remember the writes after a restart.
+    pub async fn await_all_indexes(&self) {
+        let cx = &self.background_context(4 * WAIT_MAX);
+        let names = self.recent_writes.table_names(self.clock.monotonic_ns());
+        let waits = names.iter().map(|name| async move {
+            let Ok(table) = self.table(name, cx).await else { return };
+            for index in &table.record.settings.indexes {
+                self.await_index(&table, &index.index.name, cx).await;
+            }
+        });
+        let _ = tokio::time::timeout(WAIT_MAX, join_all(waits)).await;
+    }
+
+    /// Sorts partitions by their leaders. If a leader is unknown, all voters are listed.
+    fn leaders_of(&self, table: &Table, groups: &[GroupId]) -> BTreeMap<NodeId, Vec<u64>> {
+        let mut nodes: BTreeMap<NodeId, Vec<u64>> = BTreeMap::new();
+        for partition in
+            table.partitions().iter().filter(|it| groups.binary_search(&it.group).is_ok())
+        {
+            let voters = || partition.members.iter().map(|member| member.node).collect();
+            for node in self.router.leader_of(partition.group).map_or_else(voters, |it| vec![it]) {
+                nodes.entry(node).or_default().push(partition.group.0);
+            }
+        }
+        nodes
+    }
+
+    async fn await_index_on(
+        &self,
+        node: NodeId,
+        groups: Vec<u64>,
+        index: &str,
+        limit: Duration,
+    ) -> Vec<u64> {
+        if node == self.own {
+            return self.await_index_here(&groups, index, limit).await;
+        }
+        let Some(peers) = &self.router.peers else { return Vec::new() };
+        let timeout_ms = u32::try_from(limit.as_millis()).unwrap_or(u32::MAX);
+        let request = wire::AwaitIndexRequest { groups, index_name: index.to_owned(), timeout_ms };
+        peers.await_index(node, request, limit).await.unwrap_or_default().groups
+    }
+
+    /// Waits until an index has the applied writes of those `groups` that this node leads. Returns
+    /// the groups whose writes it has.
+    pub async fn await_index_here(&self, groups: &[u64], index: &str, limit: Duration) -> Vec<u64> {
+        let waits = groups.iter().map(|group| async move {
+            let replica = self.replicas.get(GroupId(*group)).filter(|it| it.is_led_by(self.own))?;
+            self.await_finishes(&replica).await;
+            self.feeds.wait_for_index(&replica, index, self.clock.as_ref()).await.then_some(*group)
+        });
+        let waited = tokio::time::timeout(limit.min(WAIT_MAX), join_all(waits)).await;
+        waited.into_iter().flatten().flatten().collect()
+    }
+}

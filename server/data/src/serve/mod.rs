@@ -1,0 +1,186 @@
+//! Serves the operations on items and streams, and reads and writes the catalog's [`records`].
+//!
+//! [`Service`] looks up the table, and has the request served by a replica on this node ([`local`])
+//! or by another node ([`routing`](crate::routing)).
+
+mod batch;
+mod closing;
+mod coordination;
+mod disk_reads;
+mod format_waits;
+mod index_confirmation;
+mod index_reads;
+mod index_rounds;
+mod index_waits;
+mod item;
+pub mod local;
+mod merge;
+mod one_turn;
+pub mod page_reads;
+pub mod pages;
+mod recent_writes;
+pub mod records;
+mod remote_clocks;
+mod settings;
+mod stages;
+pub(crate) mod streams;
+mod transactions;
+mod upkeep;
+mod watch;
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use stator_catalog::records::CATALOG_GROUP;
+use stator_consensus::NodeId;
+use stator_replicas::archive::Archives;
+use stator_replicas::disk_space::DiskSpace;
+use stator_replicas::feeds::FeedProgress;
+use stator_replicas::lifecycle::Lifecycle;
+use stator_replicas::runtime::Executor;
+use stator_replicas::{Replicas, Resources};
+use stator_storage::engine::Engine;
+use tokio::sync::Notify;
+
+use self::disk_reads::DiskReads;
+use self::index_rounds::IndexRounds;
+pub use self::one_turn::in_one_turn;
+use self::recent_writes::RecentWrites;
+use self::records::Mirror;
+use self::remote_clocks::RemoteClocks;
+use self::transactions::RecentTokens;
+use crate::admission::Admission;
+use crate::catalog::state::Catalog;
+use crate::clock::Clock;
+use crate::clock::cluster::ClusterClock;
+use crate::config::NodeConfig;
+use crate::context::{CallContext, Caller};
+use crate::events::Events;
+use crate::faults::Faults;
+use crate::metrics::Metrics;
+use crate::routing::Router;
+
+/// Reads and writes items, streams and the catalog's records, on whichever node they are.
+pub struct Service {
+    /// For work that outlives its request.
+    this: Weak<Self>,
+    own: NodeId,
+    pub config: Arc<NodeConfig>,
+    pub clock: Arc<dyn Clock>,
+    time: Arc<ClusterClock>,
+    pub engine: Arc<dyn Engine>,
+    log: Arc<stator_storage::log::Log>,
+    executor: Arc<dyn Executor>,
+    /// Whether the engine and the log are in memory, so that no thread waits for a disk.
+    is_in_memory: bool,
+    pub replicas: Arc<Replicas>,
+    pub disk_space: Arc<DiskSpace>,
+    pub catalog: Arc<Catalog>,
+    mirror: Mirror,
+    remote_clocks: RemoteClocks,
+    feeds: Arc<FeedProgress>,
+    archives: Arc<Archives>,
+    index_rounds: IndexRounds,
+    recent_writes: RecentWrites,
+    recent_tokens: RecentTokens,
+    disk_reads: Arc<DiskReads>,
+    router: Arc<Router>,
+    pub admission: Arc<Admission>,
+    pub metrics: Arc<Metrics>,
+    events: Arc<Events>,
+    faults: Faults,
+    /// Notified when a read finds damaged data.
+    damage_found: Arc<Notify>,
+    /// How many requests this node has made itself.
+    background_requests: AtomicU64,
+    /// Must be the last field, so that it is dropped after the engine: it keeps the data directory
+    /// locked.
+    pub lifecycle: Arc<Lifecycle>,
+}
+
+/// The parts of the node that a [`Service`] uses, besides its [`Resources`].
+pub struct ServiceContext {
+    pub config: Arc<NodeConfig>,
+    pub time: Arc<ClusterClock>,
+    pub is_in_memory: bool,
+    pub catalog: Arc<Catalog>,
+    pub feeds: Arc<FeedProgress>,
+    pub archives: Arc<Archives>,
+    pub router: Arc<Router>,
+    pub admission: Arc<Admission>,
+    pub metrics: Arc<Metrics>,
+    pub events: Arc<Events>,
+    pub faults: Faults,
+    pub damage_found: Arc<Notify>,
+    pub lifecycle: Arc<Lifecycle>,
+}
+
+impl Service {
+    pub fn new(resources: &Resources, context: ServiceContext) -> Arc<Self> {
+        Arc::new_cyclic(|this| Self {
+            this: this.clone(),
+            own: resources.own,
+            config: context.config,
+            clock: resources.runtime.clock.clone(),
+            time: context.time,
+            engine: resources.engine.clone(),
+            log: resources.log.clone(),
+            executor: resources.runtime.executor.clone(),
+            is_in_memory: context.is_in_memory,
+            replicas: resources.replicas.clone(),
+            disk_space: resources.disk_space.clone(),
+            catalog: context.catalog,
+            mirror: Mirror::default(),
+            remote_clocks: RemoteClocks::default(),
+            feeds: context.feeds,
+            archives: context.archives,
+            index_rounds: IndexRounds::default(),
+            recent_writes: RecentWrites::default(),
+            recent_tokens: RecentTokens::default(),
+            disk_reads: DiskReads::new(resources.runtime.clock.clone(), context.metrics.clone()),
+            router: context.router,
+            admission: context.admission,
+            metrics: context.metrics,
+            events: context.events,
+            faults: context.faults,
+            damage_found: context.damage_found,
+            background_requests: AtomicU64::new(0),
+            lifecycle: context.lifecycle,
+        })
+    }
+
+    /// The context of a request that this node makes itself.
+    pub fn background_context(&self, timeout: Duration) -> CallContext {
+        let number = self.background_requests.fetch_add(1, Ordering::Relaxed);
+        self.context(Caller::Background, format!("node-{}-{number}", self.own).into(), timeout)
+    }
+
+    /// The context of a request that starts at this moment.
+    pub fn context(&self, caller: Caller, request_id: Arc<str>, timeout: Duration) -> CallContext {
+        let timeout_ns = u64::try_from(timeout.as_nanos()).unwrap_or(u64::MAX);
+        let now_ns = self.clock.monotonic_ns();
+        CallContext::new(caller, request_id, now_ns, now_ns.saturating_add(timeout_ns))
+    }
+
+    /// Whether this node leads the catalog, as far as is known.
+    pub fn leads_catalog(&self) -> bool {
+        self.replicas.get(CATALOG_GROUP).is_some_and(|replica| replica.is_led_by(self.own))
+    }
+
+    /// The applied index of this node's replica of the catalog, if it has one.
+    pub fn catalog_applied(&self) -> Option<u64> {
+        self.replicas.get(CATALOG_GROUP).map(|replica| replica.view.applied())
+    }
+
+    /// How long changes are kept for streams, in milliseconds.
+    pub fn stream_retention_ms(&self) -> u64 {
+        u64::try_from(self.config.stream_retention.as_millis()).unwrap_or(u64::MAX)
+    }
+
+    /// How long disabled streams are kept, in milliseconds. Forever while the nodes' clocks do not
+    /// agree.
+    pub fn ended_streams_kept_ms(&self) -> u64 {
+        self.time.agreed_ms().map_or(u64::MAX, |_| self.stream_retention_ms())
+    }
+}

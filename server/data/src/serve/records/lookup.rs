@@ -1,0 +1,218 @@
+//! Looks up tables: in the cache, then in the catalog, and if that has no leader, in the replica of
+//! the catalog on this node.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use stator_catalog::indexes::kind_of;
+use stator_catalog::records::{
+    CATALOG_GROUP, CATALOG_TABLE, NodeRecord, TableRecord, catalog_schema, record_key,
+};
+use stator_consensus::{Configuration, NodeId};
+use stator_model::error::ErrorCode;
+use stator_model::key::Key;
+use stator_model::schema::{KeySchema, TableStatus};
+use stator_model::{Error, ErrorKind, Item, Result};
+use stator_storage::partition::get;
+
+use crate::catalog::table::Table;
+use crate::catalog::table_cache::CachedTable;
+use crate::context::CallContext;
+use crate::context::Caller;
+use crate::serve::Service;
+
+/// How long the catalog may take to refresh a cached record.
+const REFRESH_TIMEOUT: Duration = Duration::from_millis(250);
+
+/// How long the catalog may take to confirm a record before a request is refused because of it.
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The error for a table that does not exist or does not accept requests.
+pub(in crate::serve) fn no_table() -> Error {
+    let error = Error::new(ErrorKind::ResourceNotFound, "Requested resource not found");
+    error.with_code(ErrorCode::TableNotFound)
+}
+
+impl Service {
+    /// The catalog's own table, with the newest members that this node knows.
+    pub fn catalog_table(&self) -> Arc<Table> {
+        self.own_catalog().1
+    }
+
+    /// The newest members of the catalog's group that this node knows.
+    pub fn catalog_configuration(&self) -> Arc<Configuration> {
+        self.own_catalog().0
+    }
+
+    fn own_catalog(&self) -> (Arc<Configuration>, Arc<Table>) {
+        if let Some(replica) = self.replicas.get(CATALOG_GROUP) {
+            self.catalog.update(&replica.configuration());
+        }
+        self.catalog.own()
+    }
+
+    /// Returns the table for a client's request. Requests of nodes to the catalog get the catalog's
+    /// own table.
+    async fn table_for(&self, name: &str, cx: &CallContext) -> Result<Arc<Table>> {
+        if cx.of_catalog || cx.target.is_some_and(|target| target.group == CATALOG_GROUP) {
+            return Ok(self.catalog_table());
+        }
+        self.table(name, cx).await
+    }
+
+    /// Returns the table for a client's request, and the request as prepared for its key schema.
+    ///
+    /// # Errors
+    /// The errors of [`Service::table`] and of `prepare`.
+    pub(crate) async fn prepare_for_schema<T>(
+        &self,
+        name: &str,
+        cx: &CallContext,
+        prepare: impl Fn(&KeySchema) -> Result<T>,
+    ) -> Result<(Arc<Table>, T)> {
+        self.prepare_for_table(name, cx, |table| prepare(table.schema())).await
+    }
+
+    /// Looks up the table for a client's request, and returns it with the result of calling
+    /// `prepare` on it.
+    ///
+    /// # Errors
+    /// The errors of [`Service::table`] and of `prepare`.
+    pub async fn prepare_for_table<T>(
+        &self,
+        name: &str,
+        cx: &CallContext,
+        prepare: impl Fn(&Table) -> Result<T>,
+    ) -> Result<(Arc<Table>, T)> {
+        let if_open = |table: &Table| {
+            cx.check_pin(&table.record)?;
+            // Only an import gets past the first node to a table that is being filled.
+            let is_import = table.record.settings.filling.is_some()
+                && (cx.target.is_some() || matches!(cx.caller, Caller::Background));
+            if table.record.is_open() || is_import { prepare(table) } else { Err(no_table()) }
+        };
+        self.prepare_with(self.table_for(name, cx).await?, cx, if_open).await
+    }
+
+    /// Like `prepare_for_table`, but also accepts a table that is closed to clients' reads and
+    /// writes.
+    pub async fn prepare_for_any_table<T>(
+        &self,
+        name: &str,
+        cx: &CallContext,
+        prepare: impl Fn(&Table) -> Result<T>,
+    ) -> Result<(Arc<Table>, T)> {
+        self.prepare_with(self.table(name, cx).await?, cx, prepare).await
+    }
+
+    /// Calls `prepare` on a table. If it fails, calls it again on the current record, because the
+    /// cached one may be outdated.
+    async fn prepare_with<T>(
+        &self,
+        known: Arc<Table>,
+        cx: &CallContext,
+        prepare: impl Fn(&Table) -> Result<T>,
+    ) -> Result<(Arc<Table>, T)> {
+        if let Ok(prepared) = prepare(&known) {
+            return Ok((known, prepared));
+        }
+        let table = self.current_table(known, cx).await?;
+        let prepared = prepare(&table)?;
+        Ok((table, prepared))
+    }
+
+    /// Fetches a table's record again. Call this before a request is refused because of `known`.
+    /// Returns `known` if the catalog does not answer.
+    ///
+    /// # Errors
+    /// `ResourceNotFoundException`.
+    pub(crate) async fn current_table(
+        &self,
+        known: Arc<Table>,
+        cx: &CallContext,
+    ) -> Result<Arc<Table>> {
+        if known.record.id == CATALOG_TABLE {
+            return Ok(known);
+        }
+        let timeout = CONFIRM_TIMEOUT.min(cx.left(self.clock.monotonic_ns()) / 4);
+        self.fetch_table(&known.record.name, Some(&known), timeout, cx).await
+    }
+
+    /// Returns a table that accepts requests.
+    ///
+    /// Only the catalog's leader can tell that a table does not exist. Without a leader, a cached
+    /// record is used, or the local replica of the catalog. That is safe, because a node that does
+    /// not have a partition refuses the request.
+    ///
+    /// # Errors
+    /// `ResourceNotFoundException`, or the error of reading the catalog.
+    pub async fn table(&self, name: &str, cx: &CallContext) -> Result<Arc<Table>> {
+        let now_ns = self.clock.monotonic_ns();
+        let left = cx.left(now_ns);
+        let (timeout, cached) = match self.catalog.tables.get(name, now_ns) {
+            CachedTable::Fresh(table) => return Ok(table),
+            CachedTable::Stale(table) => (REFRESH_TIMEOUT.min(left / 4), Some(table)),
+            CachedTable::Missing => (left / 2, None),
+        };
+        self.fetch_table(name, cached.as_ref(), timeout, cx).await
+    }
+
+    /// Reads a table from the catalog, and caches it. Returns `cached` if that takes more than
+    /// `timeout`. The future is boxed here, so that requests which find their table cached do not
+    /// pay for it.
+    #[inline(never)]
+    fn fetch_table<'a>(
+        &'a self,
+        name: &'a str,
+        cached: Option<&'a Arc<Table>>,
+        timeout: Duration,
+        cx: &'a CallContext,
+    ) -> BoxFuture<'a, Result<Arc<Table>>> {
+        Box::pin(async move {
+            let ticket = self.catalog.tables.begin_fetch();
+            let lookup = cx.for_at_most(timeout, self.clock.monotonic_ns());
+            let record = match self.table_record(name, &lookup).await {
+                Ok(record) => record,
+                Err(error) => match cached {
+                    Some(table) => return Ok(table.clone()),
+                    None => Some(self.table_record_here(name).ok_or(error)?),
+                },
+            };
+            let is_usable = |record: &TableRecord| {
+                matches!(record.status, TableStatus::Active | TableStatus::Updating)
+            };
+            let Some(record) = record.filter(is_usable) else {
+                self.catalog.tables.remove(name);
+                return Err(no_table());
+            };
+            let table = Arc::new(Table { record });
+            self.catalog.tables.insert(table.clone(), ticket, self.clock.monotonic_ns());
+            Ok(table)
+        })
+    }
+
+    /// Reads a table's record from the catalog's leader.
+    pub async fn table_record(&self, name: &str, cx: &CallContext) -> Result<Option<TableRecord>> {
+        let item = self.records(cx).get(record_key(kind_of(name), name)).await?;
+        item.map(|item| TableRecord::from_item(&item)).transpose()
+    }
+
+    /// Reads the record of an active table from the replica of the catalog on this node.
+    fn table_record_here(&self, name: &str) -> Option<TableRecord> {
+        let record =
+            TableRecord::from_item(&self.catalog_record_here(kind_of(name), name)?).ok()?;
+        (record.status == TableStatus::Active).then_some(record)
+    }
+
+    /// Reads a node's record from the replica of the catalog on this node.
+    pub fn node_record_here(&self, node: NodeId) -> Option<NodeRecord> {
+        NodeRecord::from_item(&self.catalog_record_here("node", &node.to_string())?).ok()
+    }
+
+    fn catalog_record_here(&self, kind: &str, id: &str) -> Option<Item> {
+        let catalog = self.replicas.get(CATALOG_GROUP)?;
+        let key = Key::of_key_attributes(&catalog_schema(), &record_key(kind, id)).ok()?;
+        catalog.read(|| get(self.engine.as_ref(), &catalog.spec, &key).ok()??.decode().ok())
+    }
+}

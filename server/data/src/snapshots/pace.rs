@@ -1,0 +1,89 @@
+//! Limits the rate of background work, in bytes per second.
+
+use stator_model::sync::Mutex;
+use stator_storage::pacer::Pacer;
+use tokio::time::Instant;
+
+/// A [`Pacer`] with a fixed rate and the runtime's clock. All users share it.
+pub struct Pace {
+    bytes_per_second: u64,
+    created: Instant,
+    pacer: Mutex<Pacer>,
+}
+
+impl Pace {
+    pub fn new(bytes_per_second: u64) -> Self {
+        Self {
+            bytes_per_second: bytes_per_second.max(1),
+            created: Instant::now(),
+            pacer: Mutex::default(),
+        }
+    }
+
+    /// Returns the rate limit.
+    pub const fn bytes_per_second(&self) -> u64 {
+        self.bytes_per_second
+    }
+
+    /// Waits until the rate limit allows `bytes` more. Idle time earns no credit for later bursts.
+    pub async fn take(&self, bytes: usize) {
+        tokio::time::sleep_until(self.reserve(bytes)).await;
+    }
+
+    /// Makes later users wait for `bytes` more, and returns when these may begin.
+    pub fn reserve(&self, bytes: usize) -> Instant {
+        let mut pacer = self.pacer.lock();
+        let now = Instant::now();
+        now + pacer.reserve(bytes as u64, self.bytes_per_second, now - self.created)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    const RATE: u64 = 1_000_000;
+
+    /// Measures how long the rate limit takes to pass these bytes and all earlier ones.
+    async fn time_for(pace: &Pace, frames: usize, bytes: usize) -> Duration {
+        let begun = Instant::now();
+        for _ in 0..frames {
+            pace.take(bytes).await;
+        }
+        // A frame is sent at the start of its time slot, and the next frame waits for the end of
+        // that slot.
+        pace.take(0).await;
+        begun.elapsed()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn bytes_take_the_time_that_the_rate_gives_them() {
+        let pace = Pace::new(RATE);
+        assert_eq!(time_for(&pace, 1, 0).await, Duration::ZERO);
+        for (frames, bytes) in [(1, 500_000), (20, 100_000), (1, 3_000_000)] {
+            let wanted = Duration::from_micros((frames * bytes) as u64);
+            let took = time_for(&pace, frames, bytes).await;
+            // Timers have a resolution of one millisecond.
+            assert!(took >= wanted && took <= wanted + Duration::from_millis(1), "{took:?}");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn users_share_the_rate_and_save_nothing_up() {
+        let pace = Pace::new(RATE);
+        tokio::time::sleep(Duration::from_secs(60)).await;
+        let begun = Instant::now();
+        let all = std::iter::repeat_with(|| time_for(&pace, 10, 100_000)).take(4);
+        futures::future::join_all(all).await;
+        let (took, wanted) = (begun.elapsed(), Duration::from_secs(4));
+        assert!(took >= wanted && took <= wanted + Duration::from_millis(1), "{took:?}");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_slowest_rate_is_one_byte_in_a_second() {
+        let pace = Pace::new(0);
+        assert_eq!(time_for(&pace, 3, 1).await, Duration::from_secs(3));
+    }
+}

@@ -1,0 +1,190 @@
+//! The operations of DynamoDB and DynamoDB Streams, and whether Stator supports them.
+//!
+//! Stator answers each operation that has a request schema ([`Shape::of_request`]). Some of these
+//! report that a feature is disabled. It refuses all others by name.
+//! `docs/guide/dynamodb-operations.md` lists them; a test compares it with `manual`.
+
+use serde_json::{Value, json};
+use stator_model::schema::TableDescription;
+use stator_model::shape::{STREAMS_OPERATIONS as OF_STREAMS, Shape};
+use stator_model::{Error, ErrorKind, Result};
+
+use super::policies;
+
+/// The prefix of the operation in `X-Amz-Target`.
+const DYNAMODB: &str = "DynamoDB_20120810.";
+const STREAMS: &str = "DynamoDBStreams_20120810.";
+
+/// Alternatives to refused operations.
+const INSTEAD: [(&[&str], &str); 4] = [
+    (
+        &["CreateGlobalTable", "UpdateGlobalTable", "DescribeGlobalTable"],
+        "use UpdateTable with ReplicaUpdates",
+    ),
+    (
+        &["DescribeGlobalTableSettings", "UpdateGlobalTableSettings"],
+        "use UpdateTable in each region",
+    ),
+    (
+        &[
+            "EnableKinesisStreamingDestination",
+            "UpdateKinesisStreamingDestination",
+            "DisableKinesisStreamingDestination",
+        ],
+        "use DynamoDB Streams",
+    ),
+    (&policies::CHANGES, "tables have no policies"),
+];
+
+/// The operation that a header `X-Amz-Target` names.
+///
+/// # Errors
+/// `UnknownOperationException` with a fixed text for an operation that is refused.
+pub(super) fn named(target: Option<&str>) -> Result<(&str, &'static Shape)> {
+    let target = target.unwrap_or_default();
+    let of_streams = target.strip_prefix(STREAMS).filter(|name| OF_STREAMS.contains(name));
+    let of_dynamodb = target.strip_prefix(DYNAMODB).filter(|name| !OF_STREAMS.contains(name));
+    let name = of_streams.or(of_dynamodb).unwrap_or_default();
+    // A change of a policy is refused later, so only its `ResourceArn` is read.
+    let read_as = if policies::CHANGES.contains(&name) { policies::GET } else { name };
+    Ok((name, Shape::of_request(read_as).ok_or_else(|| refused(name))?))
+}
+
+/// Returns the error for an unknown or unsupported operation, with an alternative if there is one.
+pub(super) fn refused(name: &str) -> Error {
+    let text = if !stator_model::shape::OPERATIONS.contains(&name) {
+        // DynamoDB sends no message for an unknown operation.
+        String::new()
+    } else {
+        let instead = INSTEAD.iter().find(|(names, _)| names.contains(&name));
+        let instead = instead.map(|(_, instead)| format!(": {instead}")).unwrap_or_default();
+        format!("Stator does not support the operation {name}{instead}")
+    };
+    Error::new(ErrorKind::UnknownOperation, text)
+}
+
+/// The answer of an operation that is the same for every table and node.
+pub(super) fn constant(operation: &str) -> Option<Value> {
+    Some(match operation {
+        // The default quotas of an account.
+        "DescribeLimits" => json!({
+            "AccountMaxReadCapacityUnits": 80_000, "AccountMaxWriteCapacityUnits": 80_000,
+            "TableMaxReadCapacityUnits": 40_000, "TableMaxWriteCapacityUnits": 40_000,
+        }),
+        "ListGlobalTables" => json!({"GlobalTables": []}),
+        _ => return None,
+    })
+}
+
+/// The answer of an operation that reports a feature of a table as disabled.
+pub(super) fn disabled(operation: &str, table: &TableDescription) -> Option<Value> {
+    let name = &table.table_name;
+    Some(match operation {
+        "DescribeKinesisStreamingDestination" => {
+            json!({"TableName": name, "KinesisDataStreamDestinations": []})
+        }
+        "DescribeTableReplicaAutoScaling" => {
+            let replicas = table.replicas.iter().map(|replica| {
+                json!({"RegionName": replica.region_name, "ReplicaStatus": replica.status.name()})
+            });
+            let replicas: Value = replicas.collect();
+            let status = table.status.name();
+            json!({"TableAutoScalingDescription": {"TableName": name, "TableStatus": status, "Replicas": replicas}})
+        }
+        _ => return None,
+    })
+}
+
+/// The page of the manual that lists all operations.
+#[cfg(test)]
+fn manual() -> String {
+    use std::fmt::Write as _;
+
+    /// Notes on supported operations.
+    const NOTES: [(&str, &str); 8] = [
+        ("DescribeLimits", "the default quotas of an account, which Stator does not enforce"),
+        ("DescribeEndpoints", "the address that was asked"),
+        (
+            "UpdateContributorInsights",
+            "switches the sample of [hot keys](../operations/console.md#hot-keys)",
+        ),
+        ("DescribeKinesisStreamingDestination", "no destinations"),
+        ("DescribeTableReplicaAutoScaling", "replicas without scaling policies"),
+        ("GetResourcePolicy", "`PolicyNotFoundException`"),
+        ("ListContributorInsights", "lists the enabled ones"),
+        ("ListGlobalTables", "an empty list"),
+    ];
+    let mut page = "\
+# Operations of DynamoDB's API
+
+All operations of DynamoDB and DynamoDB Streams, and what Stator does with them over [HTTP](dynamodb-api.md):
+
+- **works**: as in DynamoDB
+- **disabled**: reports that the table does not use the feature
+- **refused**: fails with `UnknownOperationException` and a text that names the operation
+
+The three operations on resource policies fail with `ResourceNotFoundException` if the table does not exist.
+
+| operation | | |
+|---|---|---|
+"
+    .to_owned();
+    for name in stator_model::shape::OPERATIONS {
+        let note = NOTES.iter().find(|(noted, _)| *noted == name).map(|(_, note)| *note);
+        let instead = INSTEAD.iter().find(|(names, _)| names.contains(&name));
+        let instead = instead.map(|(_, instead)| *instead);
+        let is_list = constant(name).is_some() && name.starts_with("List");
+        let is_disabled = is_list
+            || name == "GetResourcePolicy"
+            || disabled(name, &super::tests::tables::described()).is_some();
+        let kind = match Shape::of_request(name) {
+            Some(_) if is_disabled => "disabled",
+            Some(_) => "works",
+            None => "refused",
+        };
+        let note = note.or(instead).unwrap_or_default();
+        let cells = format!("| `{name}` | {kind} | {note}");
+        let _ = writeln!(page, "{} |", cells.trim_end());
+    }
+    page
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Run this test with `STATOR_WRITE_MANUAL=1` to regenerate
+    /// `docs/guide/dynamodb-operations.md`.
+    #[test]
+    fn the_manual_lists_every_operation() {
+        const PAGE: &str =
+            concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/guide/dynamodb-operations.md");
+        let page = manual();
+        if std::env::var_os("STATOR_WRITE_MANUAL").is_some() {
+            std::fs::write(PAGE, &page).expect("written");
+        }
+        let written = std::fs::read_to_string(PAGE).expect("a page");
+        assert_eq!(written, page, "run this test with STATOR_WRITE_MANUAL=1");
+    }
+
+    #[test]
+    fn every_operation_is_answered_or_refused_by_name() {
+        let targets = |name: &str| [DYNAMODB, STREAMS].map(|prefix| format!("{prefix}{name}"));
+        for name in stator_model::shape::OPERATIONS {
+            let [own, other] = if OF_STREAMS.contains(&name) {
+                let [dynamodb, streams] = targets(name);
+                [streams, dynamodb]
+            } else {
+                targets(name)
+            };
+            match named(Some(&own)) {
+                Ok((found, _)) => assert_eq!(found, name),
+                Err(error) => assert!(error.message().contains(name), "{error}"),
+            }
+            let error = named(Some(&other)).expect_err("another service's prefix");
+            assert_eq!(error.message(), refused("").message());
+        }
+        let known = |name: &&str| stator_model::shape::OPERATIONS.contains(name);
+        assert!(INSTEAD.iter().flat_map(|(names, _)| *names).all(known));
+    }
+}

@@ -1,0 +1,145 @@
+//! Translates the operations on one table, with the options that only this API has.
+
+use serde_json::{Value, json};
+use stator_catalog::options::{OptionsChange, TableOptions};
+use stator_model::Result;
+use stator_model::api::{DeleteTable, DescribeTable, Request};
+use stator_model::schema::{TableDescription, TableStatus};
+use stator_server_control::tables::TableOperations;
+use stator_server_control::tables::operations::{TableAnswer, TableCreation, TableDeletion};
+use stator_server_data::context::CallContext;
+
+use super::fields::Fields;
+use super::{Region, changing, description, operations, options, restores, tables};
+
+/// A request about a table.
+#[derive(Debug)]
+pub(super) struct TableCall {
+    /// The equivalent request of the typed API.
+    pub(super) request: Request,
+    change: Change,
+}
+
+/// The change to the options of the table.
+#[derive(Debug, PartialEq)]
+enum Change {
+    Nothing,
+    Create(Box<TableOptions>),
+    Update(Box<OptionsChange>),
+}
+
+impl TableCall {
+    /// Whether it creates a table with tags.
+    pub(super) fn creates_tags(&self) -> bool {
+        matches!(&self.change, Change::Create(options) if !options.tags.is_empty())
+    }
+
+    /// Parses a request on a single table. Returns `None` if the operation is of another kind.
+    ///
+    /// # Errors
+    /// A parameter is invalid or unsupported. Most such errors are a `ValidationException`.
+    pub(super) fn read(operation: &str, fields: &mut Fields<'_>) -> Result<Option<Self>> {
+        let call = |request, change| Self { request, change };
+        Ok(Some(match operation {
+            "CreateTable" => {
+                let (table, options) = tables::create_table(fields)?;
+                call(table.into(), Change::Create(options.into()))
+            }
+            "UpdateTable" => {
+                let (update, options) = tables::update_table(fields)?;
+                call(update.into(), Change::Update(options.into()))
+            }
+            "DeleteTable" => {
+                let request = DeleteTable { table_name: fields.table_name() };
+                call(request.into(), Change::Nothing)
+            }
+            "DescribeTable"
+            | "DescribeKinesisStreamingDestination"
+            | "DescribeTableReplicaAutoScaling" => {
+                let request = DescribeTable { table_name: fields.table_name() };
+                call(request.into(), Change::Nothing)
+            }
+            _ => return Ok(None),
+        }))
+    }
+
+    /// Executes the request and writes the answer.
+    ///
+    /// # Errors
+    /// The operation fails, for example because the table does not exist or is being changed.
+    pub(super) async fn answer(
+        &self,
+        operation: &str,
+        tables: &TableOperations,
+        region: Region<'_>,
+        cx: &CallContext,
+    ) -> Result<Vec<u8>> {
+        let table_name = self.request.table_name();
+        let TableAnswer { table, record, old_options } = match (&self.request, &self.change) {
+            (Request::CreateTable(table), Change::Create(options)) => {
+                let options = Some(&**options);
+                let request = TableCreation { table, options, copies: None, reports_busy: true };
+                tables.create(request, cx).await?
+            }
+            (Request::UpdateTable(table), Change::Update(options)) => {
+                tables.update(table, options, cx).await?
+            }
+            (Request::DeleteTable(_), _) => {
+                tables.delete(TableDeletion { table_name, needs_settled: true }, cx).await?
+            }
+            _ => tables.describe(table_name, cx).await?,
+        };
+        if let Some(disabled) = operations::disabled(operation, &table) {
+            return Ok(disabled.to_string().into_bytes());
+        }
+        let (options, now_ms) = (TableOptions::of(&record)?, tables.clock.wall_ms());
+        let mut written = self.describe(&table, &options, old_options.as_ref(), now_ms);
+        region.set_in_description(&mut written);
+        if table.status == TableStatus::Creating {
+            restores::add_summary(&record, region, &mut written);
+        }
+        if let Some(Value::Array(indexes)) = written.get_mut("LocalSecondaryIndexes") {
+            for (index, counts) in indexes.iter_mut().zip(tables.count_local_indexes(&table).await)
+            {
+                let Some((items, bytes)) = counts else { continue };
+                (index["ItemCount"], index["IndexSizeBytes"]) = (items.into(), bytes.into());
+            }
+        }
+        let name = if operation == "DescribeTable" { "Table" } else { "TableDescription" };
+        Ok(json!({ name: written }).to_string().into_bytes())
+    }
+
+    /// Builds the table description for this request's answer. `before` holds the previous
+    /// options, if they have changed.
+    pub(super) fn describe(
+        &self,
+        table: &TableDescription,
+        options: &TableOptions,
+        before: Option<&TableOptions>,
+        now_ms: u64,
+    ) -> Value {
+        let mut written = description::describe(table);
+        let created_ms = Some(table.created_ms);
+        match (&self.request, &self.change) {
+            (_, Change::Create(options)) => {
+                options::describe(options, None, &mut written, now_ms);
+                changing::create(&mut written, options);
+            }
+            (Request::UpdateTable(update), Change::Update(change)) => {
+                let before = before.unwrap_or(options);
+                let created_ms = created_ms.filter(|_| before.is_on_demand());
+                let shown = options.while_changing(before, change, now_ms);
+                options::describe(&shown, created_ms, &mut written, now_ms);
+                changing::update(&mut written, update, change);
+            }
+            (request, _) => {
+                options::describe(options, created_ms, &mut written, now_ms);
+                let is_deleted = matches!(request, Request::DeleteTable(_));
+                if is_deleted || table.status == TableStatus::Deleting {
+                    changing::delete(&mut written);
+                }
+            }
+        }
+        written
+    }
+}

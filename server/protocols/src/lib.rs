@@ -1,0 +1,18 @@
+//! A part of a Stator node: listeners, DynamoDB's JSON, the console and the admin port.
+//!
+//! This crate is internal to `stator-server`, whose invariants it follows. Its API can change in
+//! any release.
+//!
+//! # Layers
+//! A module uses only those in the rows below it, and those to its right in its own row.
+//! `server/tests/layers.rs` checks this table.
+//!
+//! | layer | modules |
+//! |---|---|
+//! | protocols | `listener`, `console`, `dynamodb`, `admin` |
+#![allow(missing_docs, rustdoc::private_intra_doc_links, reason = "the crate is internal")]
+
+pub mod admin;
+pub mod console;
+pub mod dynamodb;
+pub mod listener;

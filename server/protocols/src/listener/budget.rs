@@ -1,0 +1,363 @@
+//! Limits how many bytes of requests are being received.
+//!
+//! The node's admission control only sees complete requests. This module counts the bytes of
+//! incomplete ones, for each connection and for the node. A request over a limit is refused at
+//! once, and its bytes are dropped.
+//!
+//! Large requests leave a quarter of the space to small ones, and the small requests of one
+//! connection use at most an eighth of it. So a connection that never completes its requests does
+//! not block the others. If many such connections use all the space, the oldest incomplete requests
+//! are refused, once they are half a second old.
+
+use std::collections::VecDeque;
+use std::pin::Pin;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, Weak};
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::task::AtomicWaker;
+use http_body::Frame;
+use stator_model::sync::Mutex;
+use stator_model::{Error, ErrorKind};
+use stator_proto::metadata::MESSAGE_BYTES_MAX;
+use stator_proto::status::{DETAIL_BYTES_DEFAULT, to_status};
+use stator_server_data::admission::Limit;
+use stator_server_data::metrics::Metrics;
+use tokio::time::{Instant, Sleep};
+use tonic::Status;
+use tonic::body::Body;
+use tonic::codegen::http::Request;
+
+/// How long the bytes of a request may take to arrive.
+const TIME_MAX: Duration = Duration::from_secs(10);
+/// A request younger than this is never refused to make space for others.
+const GRACE_TIME: Duration = Duration::from_millis(500);
+/// Requests up to this size count as small, and may use the last quarter of the budget.
+const SMALL: usize = 64 << 10;
+/// The largest message, with its frame.
+const LARGEST: usize = MESSAGE_BYTES_MAX + 64;
+
+/// Limits the bytes that are being received on all connections together.
+#[derive(Debug)]
+pub struct RequestBudget {
+    held: AtomicUsize,
+    max: usize,
+    /// The requests that did not arrive at once, oldest first. Some may have ended.
+    slow: Mutex<VecDeque<Weak<Call>>>,
+    metrics: Arc<Metrics>,
+}
+
+impl RequestBudget {
+    /// The limit is `max` bytes, but at least what the largest request needs.
+    pub fn new(max: usize, metrics: Arc<Metrics>) -> Arc<Self> {
+        let max = max.max(LARGEST / 3 * 4 + 4);
+        Arc::new(Self { held: AtomicUsize::new(0), max, slow: Mutex::default(), metrics })
+    }
+
+    /// Adds a request that did not arrive at once.
+    fn register_slow(&self, call: &Arc<Call>) {
+        let mut slow = self.slow.lock();
+        // Remove ended requests before the queue has to grow.
+        if slow.len() == slow.capacity() {
+            slow.retain(|call| call.strong_count() > 0);
+        }
+        slow.push_back(Arc::downgrade(call));
+    }
+
+    /// Refuses the oldest incomplete request and frees its space, unless it is younger than
+    /// `GRACE_TIME`. Returns whether a request was refused.
+    fn end_slowest(&self) -> bool {
+        let mut slow = self.slow.lock();
+        while let Some(call) = slow.front() {
+            match call.upgrade() {
+                Some(call) if call.started.elapsed() < GRACE_TIME => return false,
+                Some(call) => {
+                    slow.pop_front();
+                    drop(slow);
+                    call.end();
+                    return true;
+                }
+                None => drop(slow.pop_front()),
+            }
+        }
+        false
+    }
+}
+
+/// A request that is being received.
+#[derive(Debug)]
+struct Call {
+    budget: Arc<ConnectionBudget>,
+    started: Instant,
+    /// The bytes reserved for the request so far.
+    bytes: AtomicUsize,
+    /// Whether the request was refused to make space for others.
+    is_ended: AtomicBool,
+    reader: AtomicWaker,
+}
+
+impl Call {
+    fn begin(budget: Arc<ConnectionBudget>) -> Arc<Self> {
+        Arc::new(Self {
+            budget,
+            started: Instant::now(),
+            bytes: AtomicUsize::new(0),
+            is_ended: AtomicBool::new(false),
+            reader: AtomicWaker::new(),
+        })
+    }
+
+    /// Counts more bytes, unless this would exceed a limit. Only the reader of the request calls
+    /// this.
+    fn take(&self, bytes: usize) -> bool {
+        let taken = self.budget.take(bytes, self.bytes.load(Ordering::Relaxed));
+        if taken {
+            self.bytes.fetch_add(bytes, Ordering::AcqRel);
+        }
+        taken
+    }
+
+    /// Refuses the request and frees its space. Any thread may call this: bytes that the reader
+    /// reserves concurrently are freed on drop.
+    fn end(&self) {
+        self.is_ended.store(true, Ordering::Release);
+        self.release();
+        self.reader.wake();
+    }
+
+    fn release(&self) {
+        self.budget.release(self.bytes.swap(0, Ordering::AcqRel));
+    }
+}
+
+impl Drop for Call {
+    fn drop(&mut self) {
+        self.release();
+    }
+}
+
+/// The bytes that are being received on one connection.
+#[derive(Debug)]
+pub struct ConnectionBudget {
+    held: AtomicUsize,
+    global: Arc<RequestBudget>,
+}
+
+impl ConnectionBudget {
+    /// Creates the budget of a connection, which fits one request of the maximum size or many small
+    /// ones.
+    pub fn of_connection(global: &Arc<RequestBudget>) -> Self {
+        Self { held: AtomicUsize::new(0), global: global.clone() }
+    }
+
+    /// Reserves `bytes` more for a request that already holds `before` bytes. Returns false if this
+    /// would exceed a limit. At the node's limit, it first tries to free space by ending slow
+    /// requests.
+    fn take(&self, bytes: usize, before: usize) -> bool {
+        let (global, order) = (&self.global, Ordering::Relaxed);
+        let (own_max, global_max) = if before.saturating_add(bytes) > SMALL {
+            (LARGEST, global.max - global.max / 4)
+        } else {
+            (global.max / 8, global.max)
+        };
+        let within =
+            |max: usize| move |held: usize| held.checked_add(bytes).filter(|held| *held <= max);
+        if self.held.fetch_update(order, order, within(own_max)).is_err() {
+            return false;
+        }
+        let mut taken = global.held.fetch_update(order, order, within(global_max)).is_ok();
+        while !taken && global.end_slowest() {
+            taken = global.held.fetch_update(order, order, within(global_max)).is_ok();
+        }
+        if taken {
+            global.metrics.reading(bytes);
+        } else {
+            self.held.fetch_sub(bytes, order);
+        }
+        taken
+    }
+
+    fn release(&self, bytes: usize) {
+        self.held.fetch_sub(bytes, Ordering::Relaxed);
+        self.global.held.fetch_sub(bytes, Ordering::Relaxed);
+        self.global.metrics.read(bytes);
+    }
+}
+
+/// The reservation for a partly received call on a lane. It covers the call's full length from the
+/// start.
+#[derive(Debug)]
+pub(super) struct ArrivingCall(Arc<Call>);
+
+impl ArrivingCall {
+    /// Reserves `bytes` for a call. Returns `None` if there is not enough space.
+    pub(super) fn begin(budget: &Arc<ConnectionBudget>, bytes: usize) -> Option<Self> {
+        let call = Call::begin(budget.clone());
+        if !call.take(bytes) {
+            Limit::Receiving.count(&budget.global.metrics);
+            return None;
+        }
+        budget.global.register_slow(&call);
+        Some(Self(call))
+    }
+
+    /// Whether the call was refused to make space for others.
+    pub(super) fn is_ended(&self, cx: &Context<'_>) -> bool {
+        self.0.reader.register(cx.waker());
+        self.0.is_ended.load(Ordering::Acquire)
+    }
+}
+
+/// The reservation for a buffer that grows as a request arrives, and that is given up soon.
+pub(super) struct GrowingBuffer(Arc<Call>);
+
+impl GrowingBuffer {
+    pub(super) fn new(budget: &Arc<ConnectionBudget>) -> Self {
+        Self(Call::begin(budget.clone()))
+    }
+
+    /// Reserves more bytes. Returns false if there is not enough space.
+    pub(super) fn grow(&self, bytes: usize) -> bool {
+        self.0.take(bytes)
+    }
+}
+
+/// Counts the bytes of a request until it is read or dropped.
+pub(super) fn count(call: &mut Request<Body>, budget: Arc<ConnectionBudget>) {
+    let body = std::mem::take(call.body_mut());
+    *call.body_mut() = Body::new(CountedBody { body, call: Call::begin(budget), end: None });
+}
+
+/// Converts an error to a gRPC status whose details are small enough for every client.
+pub(super) fn refusal(error: &Error) -> Status {
+    to_status(error, None, DETAIL_BYTES_DEFAULT)
+}
+
+struct CountedBody {
+    body: Body,
+    call: Arc<Call>,
+    /// The deadline for the rest of the body. It is only set if the body does not arrive at once.
+    end: Option<Pin<Box<Sleep>>>,
+}
+
+impl http_body::Body for CountedBody {
+    type Data = Bytes;
+    type Error = Status;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
+        if self.call.is_ended.load(Ordering::Acquire) {
+            return Poll::Ready(Some(Err(self.over_budget())));
+        }
+        let Poll::Ready(frame) = Pin::new(&mut self.body).poll_frame(cx) else {
+            if self.end.is_none() {
+                self.end = Some(Box::pin(tokio::time::sleep(TIME_MAX)));
+                self.call.budget.global.register_slow(&self.call);
+            }
+            self.call.reader.register(cx.waker());
+            if self.call.is_ended.load(Ordering::Acquire) {
+                return Poll::Ready(Some(Err(self.over_budget())));
+            }
+            let Some(end) = &mut self.end else { return Poll::Pending };
+            return match end.as_mut().poll(cx) {
+                Poll::Ready(()) => {
+                    let what = "The request did not arrive completely in time";
+                    Poll::Ready(Some(Err(refusal(&Error::new(ErrorKind::DeadlineExceeded, what)))))
+                }
+                Poll::Pending => Poll::Pending,
+            };
+        };
+        if let Some(Ok(frame)) = &frame
+            && let Some(data) = frame.data_ref()
+            && !self.call.take(data.len())
+        {
+            return Poll::Ready(Some(Err(self.over_budget())));
+        }
+        Poll::Ready(frame)
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+}
+
+impl CountedBody {
+    fn over_budget(&self) -> Status {
+        refusal(&Limit::Receiving.refuse(&self.call.budget.global.metrics))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn global() -> Arc<RequestBudget> {
+        RequestBudget::new(0, Arc::new(Metrics::new(1, 0)))
+    }
+
+    #[test]
+    fn one_connection_leaves_space_for_others() {
+        let global = global();
+        let [greedy, other] = [(); 2].map(|()| ConnectionBudget::of_connection(&global));
+        assert!(greedy.take(LARGEST, 0), "the largest call always fits");
+        assert!(!greedy.take(1, LARGEST), "but nothing else on its connection");
+        assert!(!greedy.take(usize::MAX, 0));
+        assert!(!other.take(SMALL + 1, 0), "large calls have their share");
+        assert!(other.take(SMALL, 0), "and leave the rest to small ones");
+        assert!(!other.take(1, SMALL), "which may not grow");
+        greedy.release(LARGEST);
+        assert!(other.take(1, SMALL));
+        other.release(SMALL + 1);
+        assert_eq!(global.held.load(Ordering::Relaxed), 0);
+        assert!(global.metrics.encode().contains("stator_reading_bytes 0"));
+    }
+
+    #[test]
+    fn the_slowest_requests_are_refused_first() {
+        let global = global();
+        let begin = |ago: Duration| {
+            let mut call = Call::begin(Arc::new(ConnectionBudget::of_connection(&global)));
+            Arc::get_mut(&mut call).expect("it is new").started -= ago;
+            global.register_slow(&call);
+            assert!(call.take(SMALL));
+            call
+        };
+        let is_ended = |call: &Call| call.is_ended.load(Ordering::Relaxed);
+        let held = |calls: &[Arc<Call>]| calls.iter().filter(|call| !is_ended(call)).count();
+        let count = global.max / SMALL;
+        let mut slow: Vec<_> = (0..2).map(|_| begin(2 * GRACE_TIME)).collect();
+        slow.extend((2..count).map(|_| begin(Duration::ZERO)));
+        let late = Call::begin(Arc::new(ConnectionBudget::of_connection(&global)));
+        assert!(late.take(SMALL), "the first one is refused");
+        assert_eq!((is_ended(&slow[0]), held(&slow)), (true, count - 1));
+        let later = Call::begin(Arc::new(ConnectionBudget::of_connection(&global)));
+        assert!(later.take(SMALL) && is_ended(&slow[1]), "and then the second one");
+        let other = Call::begin(Arc::new(ConnectionBudget::of_connection(&global)));
+        assert!(!other.take(2 * SMALL), "the others are too recent");
+        drop(slow);
+        assert_eq!(global.held.load(Ordering::Relaxed), 2 * SMALL);
+        assert!(other.take(SMALL), "ended requests are skipped");
+        drop((late, later, other));
+        assert_eq!(global.held.load(Ordering::Relaxed), 0);
+        assert!(global.metrics.encode().contains("stator_reading_bytes 0"));
+    }
+
+    #[test]
+    fn small_requests_are_limited_too() {
+        let global = global();
+        let connections: Vec<_> =
+            (0..16).map(|_| ConnectionBudget::of_connection(&global)).collect();
+        let mut taken = Vec::new();
+        for budget in &connections {
+            let calls = (0..10_000).take_while(|_| budget.take(SMALL, 0)).count();
+            taken.push(calls * SMALL);
+        }
+        assert!(taken[0] > global.max / 8 - 2 * SMALL && taken[0] <= global.max / 8);
+        assert!(taken.iter().sum::<usize>() <= global.max);
+        assert!(taken[6] == taken[0] && taken[8] < SMALL * 9, "{taken:?}");
+    }
+}

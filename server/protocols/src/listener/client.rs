@@ -1,0 +1,305 @@
+//! The gRPC service for clients. It decodes requests, passes them to the node, and encodes the
+//! answers.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use stator_model::api::{Operation, OperationKind};
+use stator_model::{Error, Request, Result};
+use stator_proto::capacity::{CapacityRequest as _, CapacityResponse as _};
+use stator_proto::metadata::{
+    FORWARDED_TO, REQUEST_ID, answer_bytes_max, detail_bytes_max, request_id_value,
+};
+use stator_proto::operation::{Effect, WireOperation};
+use stator_proto::status::to_status;
+use stator_proto::v1::StatementResponse;
+use stator_server_control::entry::{Action, Entry, Scope, Subject};
+use stator_server_control::parts::NodeParts;
+use stator_server_control::statements::Statements;
+use stator_server_data::admission::Limit;
+use stator_server_data::context::{CallContext, Caller};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tonic::metadata::MetadataMap;
+use tonic::{Extensions, Response, Status};
+
+use self::pages::PAGE_READS_PER_THREAD;
+use super::answers::{Outgoing, Reservation};
+use super::connections::ConnectionState;
+
+mod methods;
+mod other_requests;
+pub mod pages;
+
+/// Processing ends up to this long before the client's timeout, to leave time for sending an error.
+pub const ERROR_TIME: Duration = Duration::from_millis(10);
+/// The maximum number of streams of pages on all connections. Each can keep its request and two
+/// pages in memory for a slow client.
+const PAGE_STREAMS_MAX: usize = 256;
+/// The maximum number of concurrent `DescribeCluster` calls. Each asks all nodes for all their
+/// replicas, and can list ten thousand partitions.
+pub const DESCRIPTIONS_MAX: usize = 8;
+
+/// The message of an operation that has no typed request.
+pub(super) trait OtherRequest: prost::Message {
+    const KIND: OperationKind;
+    /// How long the operation may take, if that is longer than for other requests.
+    const TIME_MAX: Option<Duration> = None;
+
+    /// The table that the request is about.
+    fn table_name(&self) -> Option<&str> {
+        None
+    }
+
+    /// The region that the request claims to come from.
+    fn sender(&self) -> Option<&str> {
+        None
+    }
+
+    /// What the request changes, for the audit log.
+    fn detail(&self) -> String {
+        String::new()
+    }
+}
+
+pub struct ClientService {
+    pub entry: Arc<Entry>,
+    /// Permits for streams of pages on all connections.
+    page_streams: Arc<Semaphore>,
+    /// Permits to read a page, for all streams.
+    page_reads: Arc<Semaphore>,
+    /// Permits to describe the cluster.
+    descriptions: Arc<Semaphore>,
+}
+
+impl ClientService {
+    pub fn new(entry: Arc<Entry>) -> Self {
+        let page_reads =
+            Arc::new(Semaphore::new(PAGE_READS_PER_THREAD * entry.config().query_threads));
+        let page_streams = Arc::new(Semaphore::new(PAGE_STREAMS_MAX));
+        Self {
+            entry,
+            page_streams,
+            page_reads,
+            descriptions: Arc::new(Semaphore::new(DESCRIPTIONS_MAX)),
+        }
+    }
+
+    /// Processes a typed request.
+    pub async fn answer<O: WireOperation>(
+        &self,
+        request: tonic::Request<O::RequestMessage>,
+    ) -> Result<Response<O::ResponseMessage>, Status> {
+        let (metadata, extensions, message) = request.into_parts();
+        let cx = self.traced(self.context(&extensions, &metadata)?, &metadata);
+        let cx = match message.capacity_level() {
+            Ok(level) => cx.with_capacity(level),
+            Err(error) => return Err(refusal(&error, &cx, &metadata)),
+        };
+        let conn = extensions.get::<Arc<ConnectionState>>();
+        let answer = async {
+            let bytes = O::request_bytes(&message);
+            let request = O::try_from(message)?.into();
+            let mut answer: O::ResponseMessage =
+                call::<O>(&self.entry, &request, bytes, &cx).await?.into();
+            answer.set_consumed_capacity(cx.consumed_capacity());
+            let held =
+                reserve_answer(&self.entry, conn, Effect::of(&request), O::answer_bytes(&answer))?;
+            Ok((answer, held))
+        };
+        match answer.await {
+            Ok((answer, held)) => {
+                let mut response = response(answer, held);
+                add_request_id(response.metadata_mut(), &cx);
+                self.add_route(&cx, response.metadata_mut());
+                Ok(response)
+            }
+            Err(error) => Err(refusal(&error, &cx, &metadata)),
+        }
+    }
+
+    /// Processes a request that has no typed form, such as `DescribeCluster`.
+    pub(super) async fn answer_other<Q: OtherRequest, A: prost::Message>(
+        &self,
+        request: tonic::Request<Q>,
+        work: impl for<'a> FnOnce(&'a NodeParts, Q, &'a CallContext) -> BoxFuture<'a, Result<A>>,
+    ) -> Result<Response<A>, Status> {
+        let (metadata, extensions, message) = request.into_parts();
+        let mut cx = self.context(&extensions, &metadata)?;
+        if let Some(max) = Q::TIME_MAX {
+            let time = time(&metadata).unwrap_or(max).min(max);
+            cx = self.entry.long_context(cx.caller, cx.request_id, time);
+        }
+        let cx = self.traced(cx, &metadata);
+        let [table, sender] =
+            [message.table_name(), message.sender()].map(|it| it.map(str::to_owned));
+        let detail = &message.detail();
+        let subject = Subject { table: table.as_deref(), sender: sender.as_deref() };
+        let action =
+            Action { detail, ..Action::new(Q::KIND, Scope::Other(subject), message.encoded_len()) };
+        let result = async {
+            let answer = self.entry.enter(action, &cx, |node| work(node, message, &cx)).await?;
+            let (effect, bytes) = (Effect::of_access(Q::KIND.access()), answer.encoded_len());
+            Ok((answer, reserve_answer(&self.entry, extensions.get(), effect, bytes)?))
+        };
+        let (answer, held) = result.await.map_err(|error| refusal(&error, &cx, &metadata))?;
+        Ok(response(answer, held))
+    }
+
+    /// Processes statements of PartiQL.
+    pub(super) async fn answer_statements<S: Statements<Answer: Into<StatementResponse>>>(
+        &self,
+        request: tonic::Request<impl prost::Message + TryInto<S, Error = Error>>,
+    ) -> Result<Response<StatementResponse>, Status> {
+        let (metadata, extensions, message) = request.into_parts();
+        let cx = self.traced(self.context(&extensions, &metadata)?, &metadata);
+        let result = async {
+            let bytes = message.encoded_len();
+            let request =
+                self.entry.admit_decoding(bytes).and_then(|_permit| message.try_into())?;
+            let answer: StatementResponse = self.entry.execute(&request, bytes, &cx).await?.into();
+            let effect = if request.is_read() { Effect::Read } else { Effect::Write };
+            let bytes = prost::Message::encoded_len(&answer);
+            Ok(response(answer, reserve_answer(&self.entry, extensions.get(), effect, bytes)?))
+        };
+        result.await.map_err(|error| refusal(&error, &cx, &metadata))
+    }
+
+    fn traced(&self, cx: CallContext, metadata: &MetadataMap) -> CallContext {
+        self.entry.traced(cx, |name| metadata.get(name)?.to_str().ok())
+    }
+
+    /// Returns a function that reserves capacity for a request that asks all nodes for their
+    /// replicas.
+    fn description_permit(
+        &self,
+    ) -> impl FnOnce(&NodeParts) -> Result<OwnedSemaphorePermit> + use<> {
+        let permits = self.descriptions.clone();
+        |node| {
+            permits
+                .try_acquire_owned()
+                .map_err(|_| Limit::ClusterDescriptions.refuse(&node.metrics))
+        }
+    }
+
+    /// Adds the endpoint of the node that served the request, so that the client uses it the next
+    /// time.
+    fn add_route(&self, cx: &CallContext, metadata: &mut MetadataMap) {
+        let endpoint = cx.served_by().and_then(|node| self.entry.endpoint_of(node));
+        if let Some(endpoint) = endpoint.and_then(|endpoint| endpoint.parse().ok()) {
+            metadata.insert(FORWARDED_TO, endpoint);
+        }
+    }
+
+    /// Creates the context of a request from its headers, and from the caller that admission
+    /// control has recognized.
+    pub fn context(
+        &self,
+        extensions: &Extensions,
+        metadata: &MetadataMap,
+    ) -> Result<CallContext, Status> {
+        let caller = extensions.get::<Caller>().cloned();
+        let caller = caller.ok_or_else(|| Status::internal("the request has no caller"))?;
+        let given = metadata.get(REQUEST_ID).and_then(|id| id.to_str().ok());
+        let cx = self.entry.context(
+            caller,
+            self.entry.request_ids().given_or_made(given),
+            time(metadata),
+        );
+        Ok(cx.with_message_bytes_max(answer_bytes_max(metadata)))
+    }
+}
+
+/// Creates a response that holds the answer's reservation until it is sent.
+pub(super) fn response<A>(answer: A, held: Option<Reservation>) -> Response<A> {
+    let mut response = Response::new(answer);
+    if let Some(held) = held {
+        let outgoing = Outgoing::default();
+        outgoing.add(held);
+        response.extensions_mut().insert(Arc::new(outgoing));
+    }
+    response
+}
+
+/// Converts an error to a status that this client can receive, and adds the request id.
+fn refusal(error: &Error, cx: &CallContext, metadata: &MetadataMap) -> Status {
+    let mut status = to_status(error, None, detail_bytes_max(metadata));
+    add_request_id(status.metadata_mut(), cx);
+    status
+}
+
+/// Adds the request id, by which the request is found in logs.
+fn add_request_id(metadata: &mut MetadataMap, cx: &CallContext) {
+    if let Some(id) = request_id_value(&cx.request_id) {
+        metadata.insert(REQUEST_ID, id);
+    }
+}
+
+/// Executes a request on the node. `bytes` is its encoded size, for admission control.
+async fn call<O: Operation>(
+    entry: &Entry,
+    request: &Request,
+    bytes: usize,
+    cx: &CallContext,
+) -> Result<O::Answer> {
+    let answer = entry.answer(request, bytes, cx).await?;
+    O::answer(answer).ok_or_else(|| Error::uncertain("the answer belongs to another operation"))
+}
+
+/// Reserves space for an answer until the client has read it.
+///
+/// # Errors
+/// There is no space for the answer of a request that only reads.
+pub(super) fn reserve_answer(
+    entry: &Entry,
+    conn: Option<&Arc<ConnectionState>>,
+    effect: Effect,
+    bytes: usize,
+) -> Result<Option<Reservation>> {
+    let Some(conn) = conn else { return Ok(None) };
+    if let Some(held) = conn.answers.take(bytes) {
+        return Ok(Some(held));
+    }
+    let refusal = Limit::UnreadAnswers.refuse(entry.metrics());
+    if effect == Effect::Read {
+        return Err(refusal);
+    }
+    let held = conn.answers.take_over_limit(bytes);
+    if conn.answers.is_far_over_share() {
+        conn.cut_off();
+    }
+    Ok(Some(held))
+}
+
+/// Returns the time allowed for processing. It is a little less than the client's timeout, so that
+/// the node can send its own error before gRPC cancels the call.
+fn time(metadata: &MetadataMap) -> Option<Duration> {
+    timeout(metadata).map(processing_time)
+}
+
+/// The part of a caller's timeout that is used for processing the request.
+pub(super) fn processing_time(timeout: Duration) -> Duration {
+    timeout - (timeout / 10).min(ERROR_TIME)
+}
+
+/// Reads the timeout of a call in gRPC's format: digits and a unit.
+fn timeout(metadata: &MetadataMap) -> Option<Duration> {
+    let text = metadata.get("grpc-timeout")?.to_str().ok()?;
+    let (digits, unit) = text.split_at_checked(text.len().checked_sub(1)?)?;
+    if digits.len() > 8 || !digits.bytes().all(|digit| digit.is_ascii_digit()) {
+        return None;
+    }
+    let count: u64 = digits.parse().ok()?;
+    Some(match unit {
+        "H" => Duration::from_secs(count * 3600),
+        "M" => Duration::from_secs(count * 60),
+        "S" => Duration::from_secs(count),
+        "m" => Duration::from_millis(count),
+        "u" => Duration::from_micros(count),
+        "n" => Duration::from_nanos(count),
+        _ => return None,
+    })
+}
+
+#[cfg(test)]
+mod tests;

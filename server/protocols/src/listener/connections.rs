@@ -1,0 +1,309 @@
+//! Limits the number of connections. Clients and nodes have separate limits, so that many clients
+//! cannot disconnect the cluster's nodes.
+//!
+//! Clients and nodes use the same port, and only the first call shows which has connected. Until
+//! then, a connection counts as waiting. So does one in its TLS handshake, and one whose caller is
+//! not recognized (S4). If too many are waiting, the address with the most of them loses its oldest.
+//! So strangers cannot keep out new clients. A client over the limit has its call refused, and its
+//! connection still counts as waiting.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::net::IpAddr;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock, Weak};
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use futures::task::AtomicWaker;
+use stator_model::sync::Mutex;
+use stator_server_control::membership::joining::NODES_MAX;
+use stator_server_data::metrics::Metrics;
+use stator_server_data::security::{Origin, Transport};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::Instant;
+
+use super::answers::{self, ConnectionAnswers};
+use super::budget::ConnectionBudget;
+
+/// The maximum number of connections of other nodes. Each node has one for its stream of messages,
+/// two for lanes, one for calls, and one for each snapshot.
+const PEERS_MAX: usize = 5 * NODES_MAX;
+/// The maximum number of connections that have not had a call admitted yet.
+const WAITING_MAX: usize = 256;
+/// How long a connection may wait for its first call.
+const WAITING_TIME: Duration = Duration::from_secs(10);
+
+/// The maximum number of concurrent streams of pages on one connection. It keeps one client from
+/// taking all of the node's stream permits.
+const PAGE_STREAMS_MAX: usize = 64;
+/// The maximum number of concurrent streams of the standard gRPC services on one connection. A
+/// client watches one or two services, and can start again before its old stream has ended.
+const STANDARD_STREAMS_MAX: usize = 4;
+
+/// The connections of a node.
+pub struct ConnectionLimits {
+    clients: Arc<Semaphore>,
+    peers: Arc<Semaphore>,
+    /// Connections without a call, oldest first. Some may have ended or made their first call.
+    waiting: Mutex<VecDeque<Weak<ConnectionState>>>,
+    answers: Arc<answers::AnswerBudget>,
+    metrics: Arc<Metrics>,
+}
+
+/// The limits and the state of one connection.
+pub struct ConnectionState {
+    limits: Arc<ConnectionLimits>,
+    address: IpAddr,
+    /// Set once the node knows it, if the node has certificates.
+    pub(super) transport: OnceLock<Transport>,
+    started: Instant,
+    kind: Mutex<Option<ConnectionKind>>,
+    cut: AtomicBool,
+    /// Wakes the task that reads from and writes to the connection when it is closed.
+    driver: AtomicWaker,
+    /// The bytes of requests that are being received.
+    pub(super) budget: Arc<ConnectionBudget>,
+    /// The answers that the client has to read.
+    pub(super) answers: Arc<ConnectionAnswers>,
+    /// Permits for streams of pages.
+    pub(super) page_streams: Arc<Semaphore>,
+    /// Permits for streams of reflection and health.
+    pub(super) standard_streams: Arc<Semaphore>,
+}
+
+/// Whether a client or a node has connected, with the connection's permit.
+enum ConnectionKind {
+    Client { _permit: OwnedSemaphorePermit },
+    Peer { _permit: OwnedSemaphorePermit },
+}
+
+impl ConnectionLimits {
+    pub fn new(
+        clients_max: usize,
+        metrics: Arc<Metrics>,
+        answers: Arc<answers::AnswerBudget>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            clients: Arc::new(Semaphore::new(clients_max)),
+            peers: Arc::new(Semaphore::new(PEERS_MAX)),
+            waiting: Mutex::default(),
+            answers,
+            metrics,
+        })
+    }
+
+    /// Adds a connection. If too many are waiting, one is closed.
+    pub fn enter(
+        self: &Arc<Self>,
+        budget: ConnectionBudget,
+        address: IpAddr,
+    ) -> Arc<ConnectionState> {
+        let conn = Arc::new(ConnectionState {
+            limits: self.clone(),
+            address,
+            transport: OnceLock::new(),
+            started: Instant::now(),
+            kind: Mutex::new(None),
+            cut: AtomicBool::new(false),
+            driver: AtomicWaker::new(),
+            budget: Arc::new(budget),
+            answers: ConnectionAnswers::of_connection(&self.answers),
+            page_streams: Arc::new(Semaphore::new(PAGE_STREAMS_MAX)),
+            standard_streams: Arc::new(Semaphore::new(STANDARD_STREAMS_MAX)),
+        });
+        self.answers.enter(&conn);
+        self.metrics.connection_opened();
+        let mut waiting = self.lock();
+        waiting.retain(|conn| conn.upgrade().is_some_and(|conn| conn.waits()));
+        if waiting.len() >= WAITING_MAX {
+            let conns: Vec<_> = waiting.iter().filter_map(Weak::upgrade).collect();
+            let mut counts = BTreeMap::<_, usize>::new();
+            conns.iter().for_each(|conn| *counts.entry(conn.address).or_default() += 1);
+            // Of equal elements, `max_by_key` returns the last.
+            if let Some(oldest) = conns.iter().rev().max_by_key(|conn| counts[&conn.address]) {
+                oldest.cut_off();
+            }
+        }
+        waiting.push_back(Arc::downgrade(&conn));
+        conn
+    }
+
+    /// Closes connections that have waited too long, or whose clients do not read their answers.
+    pub(super) fn sweep(&self) {
+        self.answers.sweep();
+        let mut waiting = self.lock();
+        while let Some(next) = waiting.front() {
+            match next.upgrade().filter(|conn| conn.waits()) {
+                Some(conn) if conn.started.elapsed() < WAITING_TIME => return,
+                Some(conn) => conn.cut_off(),
+                None => {}
+            }
+            waiting.pop_front();
+        }
+    }
+
+    fn lock(&self) -> std::sync::MutexGuard<'_, VecDeque<Weak<ConnectionState>>> {
+        self.waiting.lock()
+    }
+}
+
+impl ConnectionState {
+    pub(super) fn origin(&self) -> Origin<'_> {
+        Origin::new(self.address, self.transport.get().unwrap_or(&Transport::Plain))
+    }
+
+    /// Counts this as a client's connection. Returns false if there are too many.
+    pub(super) fn admit_as_client(&self) -> bool {
+        self.acquire(&self.limits.clients, |permit| ConnectionKind::Client { _permit: permit })
+    }
+
+    /// Counts the connection as another node's, and releases its client permit if it has one.
+    /// Returns false if nodes have too many connections; the connection then counts as waiting.
+    pub(super) fn admit_as_peer(self: &Arc<Self>) -> bool {
+        let mut kind = self.lock();
+        let was_client = matches!(*kind, Some(ConnectionKind::Client { .. }));
+        if was_client {
+            *kind = None;
+        }
+        drop(kind);
+        let has_capacity =
+            self.acquire(&self.limits.peers, |permit| ConnectionKind::Peer { _permit: permit });
+        if was_client && !has_capacity {
+            self.limits.lock().push_back(Arc::downgrade(self));
+        }
+        has_capacity
+    }
+
+    fn acquire(
+        &self,
+        permits: &Arc<Semaphore>,
+        kind: impl FnOnce(OwnedSemaphorePermit) -> ConnectionKind,
+    ) -> bool {
+        let mut own = self.lock();
+        if own.is_none() {
+            *own = permits.clone().try_acquire_owned().ok().map(kind);
+        }
+        own.is_some()
+    }
+
+    /// Whether the connection is open, and has no permit.
+    pub(super) fn waits(&self) -> bool {
+        self.lock().is_none() && !self.cut.load(Ordering::Acquire)
+    }
+
+    pub(super) fn cut_off(&self) {
+        self.cut.store(true, Ordering::Release);
+        self.driver.wake();
+    }
+
+    #[cfg(test)]
+    pub(super) fn is_cut(&self) -> bool {
+        self.cut.load(Ordering::Acquire)
+    }
+
+    /// Ready once the connection is closed.
+    pub(super) fn poll_cut(&self, cx: &mut Context<'_>) -> Poll<()> {
+        if self.cut.load(Ordering::Acquire) {
+            return Poll::Ready(());
+        }
+        self.driver.register(cx.waker());
+        if self.cut.load(Ordering::Acquire) { Poll::Ready(()) } else { Poll::Pending }
+    }
+
+    fn lock(&self) -> std::sync::MutexGuard<'_, Option<ConnectionKind>> {
+        self.kind.lock()
+    }
+}
+
+impl std::fmt::Debug for ConnectionState {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("ConnectionState").field("started", &self.started).finish_non_exhaustive()
+    }
+}
+
+impl Drop for ConnectionState {
+    fn drop(&mut self) {
+        self.limits.metrics.connection_closed();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::budget::RequestBudget;
+    use super::*;
+
+    fn limits(clients_max: usize) -> Arc<ConnectionLimits> {
+        let metrics = Arc::new(Metrics::new(1, 0));
+        let answers = answers::AnswerBudget::new(0, metrics.clone());
+        ConnectionLimits::new(clients_max, metrics, answers)
+    }
+
+    fn enter(limits: &Arc<ConnectionLimits>) -> Arc<ConnectionState> {
+        limits.enter(
+            ConnectionBudget::of_connection(&RequestBudget::new(0, limits.metrics.clone())),
+            [10, 0, 0, 1].into(),
+        )
+    }
+
+    #[test]
+    fn clients_do_not_use_the_connections_of_nodes() {
+        let limits = limits(2);
+        let clients: Vec<_> = (0..3).map(|_| enter(&limits)).collect();
+        assert_eq!([0, 1, 2].map(|n| clients[n].admit_as_client()), [true, true, false]);
+        let node = enter(&limits);
+        assert!(node.admit_as_peer());
+        drop(clients);
+        let late = enter(&limits);
+        assert!(late.admit_as_client(), "permits are released");
+        assert!(late.admit_as_peer(), "a health check came first");
+        assert!(enter(&limits).admit_as_client() && enter(&limits).admit_as_client());
+    }
+
+    #[test]
+    fn a_client_that_is_refused_as_a_node_waits_again() {
+        let limits = limits(1);
+        let peers: Vec<_> = (0..PEERS_MAX).map(|_| enter(&limits)).collect();
+        assert!(peers.iter().all(ConnectionState::admit_as_peer));
+        let conn = enter(&limits);
+        assert!(conn.admit_as_client());
+        // Adding a connection removes the admitted ones from the waiting list.
+        let _next = enter(&limits);
+        assert!(!conn.admit_as_peer());
+        let silent: Vec<_> = (0..WAITING_MAX).map(|_| enter(&limits)).collect();
+        assert!(conn.cut.load(Ordering::Acquire), "it is closed when others arrive");
+        drop(silent);
+    }
+
+    #[test]
+    fn silent_connections_are_closed_when_others_arrive() {
+        let limits = limits(1);
+        let client = enter(&limits);
+        assert!(client.admit_as_client());
+        let silent: Vec<_> = (0..WAITING_MAX).map(|_| enter(&limits)).collect();
+        assert!(silent.iter().all(|conn| conn.waits()));
+        let next = enter(&limits);
+        assert!(!silent[0].waits() && silent[1].waits() && next.waits());
+        assert!(!client.cut.load(Ordering::Acquire), "an active connection stays");
+        let open = || {
+            let text = limits.metrics.encode();
+            let line = text.lines().find_map(|line| line.strip_prefix("stator_connections "));
+            line.and_then(|count| count.parse().ok())
+        };
+        assert_eq!(open(), Some(WAITING_MAX + 2));
+        drop((client, silent, next));
+        assert_eq!(open(), Some(0));
+        limits.sweep();
+        assert!(limits.lock().is_empty());
+    }
+
+    #[tokio::test]
+    async fn a_flood_from_one_address_closes_only_its_own_connections() {
+        let limits = limits(1);
+        let budget =
+            ConnectionBudget::of_connection(&RequestBudget::new(0, limits.metrics.clone()));
+        let other = limits.enter(budget, [10, 0, 0, 2].into());
+        let flood: Vec<_> = (0..3 * WAITING_MAX).map(|_| enter(&limits)).collect();
+        assert!(!other.is_cut());
+        assert_eq!(flood.iter().filter(|conn| !conn.is_cut()).count(), WAITING_MAX - 1);
+    }
+}

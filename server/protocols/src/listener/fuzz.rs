@@ -1,0 +1,46 @@
+//! Access to a node's services for fuzzing. Calls skip the socket and HTTP/2; lanes use a real
+//! socket.
+
+use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::Arc;
+
+use stator_machine::net::TcpListener;
+use stator_server_control::entry::Entry;
+use stator_server_control::parts::NodeParts;
+use tonic::body::Body;
+use tonic::codegen::Service;
+use tonic::codegen::http::Request;
+use tonic::service::Routes;
+
+use super::budget::ConnectionBudget;
+use super::connections::ConnectionState;
+use super::{incoming, routes, shared};
+
+/// A connection to a node, for the calls of clients and of other nodes.
+#[derive(Clone)]
+pub struct FuzzConnection {
+    routes: Routes,
+    conn: Arc<ConnectionState>,
+    pub lanes: SocketAddr,
+}
+
+impl FuzzConnection {
+    pub async fn connect(node: &Arc<NodeParts>, entry: &Arc<Entry>) -> Result<Self, String> {
+        let options = super::HttpOptions::default();
+        let (routes, _) = routes(node, entry, options).await?;
+        let shared = shared(node);
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0).into()).await;
+        let listener = listener.map_err(|error| error.to_string())?;
+        let lanes = listener.local_addr().map_err(|error| error.to_string())?;
+        // This listener serves lanes only.
+        drop(incoming::connections(node.clone(), entry.clone(), listener, shared.clone(), options));
+        let conn = shared.limits.enter(ConnectionBudget::of_connection(&shared.global), lanes.ip());
+        Ok(Self { routes, conn, lanes })
+    }
+
+    /// Passes a call to the services.
+    pub fn call(&mut self, mut call: Request<Body>) -> <Routes as Service<Request<Body>>>::Future {
+        call.extensions_mut().insert(self.conn.clone());
+        self.routes.call(call)
+    }
+}

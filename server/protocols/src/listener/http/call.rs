@@ -1,0 +1,115 @@
+//! Runs a decoded request of DynamoDB's API. Both ways to read HTTP end here.
+
+use std::sync::Arc;
+
+use axum::http::StatusCode;
+use bytes::Bytes;
+use stator_proto::metadata::ANSWER_BYTES_DEFAULT;
+use stator_proto::operation::Effect;
+use stator_server_control::entry::{Entry, Failure as _};
+use stator_server_control::request_head::RequestHead;
+use stator_server_control::signature;
+use stator_server_data::context::Caller;
+use stator_server_data::telemetry::log_invalid_request;
+
+use super::coding::Coding;
+use crate::dynamodb::{Call, ClientInfo, Refusal, Region};
+use crate::listener::answers::Reservation;
+use crate::listener::client::reserve_answer;
+use crate::listener::connections::ConnectionState;
+
+pub(super) const JSON: &str = "application/x-amz-json-1.0";
+/// The content type that some clients use. Their answers get the same type.
+const PLAIN_JSON: &str = "application/json";
+
+/// An answer over HTTP.
+pub struct Answer {
+    pub status: StatusCode,
+    pub(super) content_type: &'static str,
+    pub(super) coding: Option<Coding>,
+    pub body: Bytes,
+    pub(super) held: Option<Reservation>,
+}
+
+impl Answer {
+    pub(super) fn ok(content_type: &'static str, body: impl Into<Bytes>) -> Self {
+        Self { status: StatusCode::OK, content_type, coding: None, body: body.into(), held: None }
+    }
+
+    /// Compresses the body, if the client accepts that and the body is long enough.
+    pub(super) async fn compress_for(&mut self, head: &RequestHead<'_>) {
+        if let Some(coding) = Coding::for_answer(head, self.body.len())
+            && let Some(compressed) = Box::pin(coding.compress(&self.body)).await
+        {
+            (self.coding, self.body) = (Some(coding), compressed);
+        }
+    }
+}
+
+/// A request whose head has arrived.
+pub(super) struct Exchange<'a> {
+    pub(super) entry: &'a Entry,
+    pub(super) conn: Option<&'a Arc<ConnectionState>>,
+    pub(super) head: &'a RequestHead<'a>,
+    pub(super) id: &'a Arc<str>,
+    /// The result of [`json_type`].
+    pub(super) json: Option<&'static str>,
+}
+
+/// A request whose signature is verified and whose body is read.
+pub(super) struct Decoded {
+    call: Call,
+    caller: Caller,
+    body_bytes: usize,
+}
+
+impl Exchange<'_> {
+    /// Reads a body that is not compressed.
+    pub(super) fn decode(&self, caller: Caller, body: &[u8]) -> Result<Decoded, Refusal> {
+        let target = self.head.text("x-amz-target");
+        let call = Call::read(target, body).inspect_err(|refusal| {
+            let operation = target.and_then(|it| it.rsplit('.').next()).unwrap_or_default();
+            log_invalid_request(self.id, &caller, operation, refusal.name());
+        })?;
+        Ok(Decoded { call, caller, body_bytes: body.len() })
+    }
+
+    pub(super) async fn run(&self, decoded: &Decoded) -> Result<Answer, Refusal> {
+        let Decoded { call, caller, body_bytes } = decoded;
+        let mut cx = self.entry.context(caller.clone(), self.id.clone(), None);
+        cx.needs_index_opt_in = true;
+        let cx = self.entry.traced(cx, |name| self.head.text(name));
+        // An answer grows as JSON, and must fit into memory. SDKs ask for the remaining items.
+        let cx = cx.with_message_bytes_max(ANSWER_BYTES_DEFAULT).with_capacity(call.capacity);
+        let signed_for = call.has_arns().then(|| signature::region(self.head)).flatten();
+        let region = Region::new(signed_for.as_deref());
+        let client = ClientInfo { host: self.head.host(), region };
+        let body = call.answer(self.entry, client, *body_bytes, &cx).await?;
+        let held = reserve_answer(self.entry, self.conn, call.effect(), body.len())?;
+        Ok(Answer { held, ..self.json_answer(body) })
+    }
+
+    /// Builds an error response. It can contain an item, so it counts against the answer budget.
+    /// If the budget is exhausted, the client gets a short throttling error instead.
+    pub(super) fn refused(&self, refusal: &Refusal) -> Answer {
+        let answer = |refusal: &Refusal| Answer {
+            status: StatusCode::from_u16(refusal.status()).unwrap_or_default(),
+            ..self.json_answer(refusal.body())
+        };
+        let first = answer(refusal);
+        match reserve_answer(self.entry, self.conn, Effect::Read, first.body.len()) {
+            Ok(held) => Answer { held, ..first },
+            Err(error) => answer(&error.into()),
+        }
+    }
+
+    fn json_answer(&self, body: Vec<u8>) -> Answer {
+        Answer::ok(self.json.unwrap_or(PLAIN_JSON), body)
+    }
+}
+
+/// The request's content type, which the answer uses too. `None` if DynamoDB does not accept it.
+pub(super) fn json_type(head: &RequestHead<'_>) -> Option<&'static str> {
+    let given = head.text("content-type")?.split(';').next().unwrap_or_default().trim();
+    [JSON, PLAIN_JSON].into_iter().find(|known| given.eq_ignore_ascii_case(known))
+}

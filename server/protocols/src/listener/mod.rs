@@ -1,0 +1,172 @@
+//! The listeners of a node. One port serves gRPC, lanes and DynamoDB's API, for clients and other
+//! nodes. Another one serves HTTP for operators.
+
+mod admin;
+mod admission;
+pub mod answers;
+pub mod budget;
+pub mod client;
+pub mod connections;
+mod date;
+mod fuzz;
+mod gauges;
+mod health;
+pub mod http;
+mod incoming;
+mod lane;
+mod may_stop;
+mod messages;
+pub mod peer;
+mod region;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use stator_machine::net::TcpListener;
+use stator_proto::FILE_DESCRIPTOR_SET;
+use stator_proto::metadata::MESSAGE_BYTES_MAX;
+use stator_proto::peer::v1::peer_server::PeerServer;
+use stator_proto::v1::region_server::RegionServer;
+use stator_proto::v1::stator_server::StatorServer;
+use stator_server_control::entry::Entry;
+use stator_server_control::parts::NodeParts;
+use stator_server_control::regions::links::REGION_MESSAGE_BYTES_MAX;
+use stator_server_data::peers::grpc::PEER_MESSAGE_BYTES_MAX;
+use tonic::codec::CompressionEncoding;
+use tonic::service::Routes;
+use tonic::transport::Server;
+use tonic_health::server::HealthReporter;
+
+pub use self::admin::serve_admin;
+use self::admission::{ClientAdmission, PeerAdmission, StreamAdmission, WithAdmission};
+use self::budget::RequestBudget;
+use self::connections::ConnectionLimits;
+pub use self::fuzz::FuzzConnection;
+
+/// The maximum number of concurrent requests on a connection.
+const STREAMS_PER_CONNECTION: u32 = 512;
+/// The HTTP/2 flow-control window of a stream, in bytes. It is large enough for a fast network.
+const STREAM_WINDOW: u32 = 1 << 20;
+/// The HTTP/2 flow-control window of a connection. Each connection can buffer this many bytes,
+/// regardless of admission control.
+const CONNECTION_WINDOW: u32 = 2 << 20;
+/// The maximum number of cancelled calls that may queue up on a connection before HTTP/2 closes it.
+/// The limit is high, because after a pause the node finds all calls that clients have sent and
+/// cancelled meanwhile.
+const PENDING_RESETS_MAX: usize = 32 << 10;
+/// The largest headers of a call, in bytes.
+const HEADERS_MAX: u32 = 16 << 10;
+
+/// How the listeners answer DynamoDB's API.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct HttpOptions {
+    /// Whether a healthy node answers `GET` and `HEAD` with 400, as DynamoDB Local does. Health
+    /// checks that were written for it wait for this status.
+    pub answers_as_dynamodb_local: bool,
+}
+
+/// Serves clients and other nodes until the node stops. The listener `http`, if there is one, only
+/// serves DynamoDB's API.
+pub async fn serve(
+    node: Arc<NodeParts>,
+    entry: Arc<Entry>,
+    listener: TcpListener,
+    http: Option<TcpListener>,
+    options: HttpOptions,
+) {
+    let (routes, reporter) = match routes(&node, &entry, options).await {
+        Ok(routes) => routes,
+        Err(why) => return node.state.fail(&why),
+    };
+    let shared = shared(&node);
+    let stopping = node.clone();
+    let (connections, others_ended) =
+        incoming::connections(node.clone(), entry.clone(), listener, shared.clone(), options);
+    let http_ended =
+        http.map(|http| incoming::serve_http(entry.clone(), http, shared.clone(), options));
+    drop(shared);
+    let served = Server::builder()
+        .max_concurrent_streams(STREAMS_PER_CONNECTION)
+        .initial_stream_window_size(STREAM_WINDOW)
+        .initial_connection_window_size(CONNECTION_WINDOW)
+        .http2_max_header_list_size(HEADERS_MAX)
+        .http2_max_pending_accept_reset_streams(Some(PENDING_RESETS_MAX))
+        .http2_keepalive_interval(Some(Duration::from_secs(20)))
+        .add_routes(routes)
+        .serve_with_incoming_shutdown(connections, async move { stopping.state.stopping().await });
+    tokio::spawn(health::report(node.clone(), reporter));
+    // Open connections must not prevent a stopping node from ending.
+    let all_served = async {
+        let result = served.await;
+        // An error means that the task that accepts connections has ended, so there is nothing to
+        // wait for.
+        let _ = others_ended.await;
+        if let Some(http_ended) = http_ended {
+            let _ = http_ended.await;
+        }
+        result
+    };
+    tokio::select! {
+        biased;
+        result = all_served => {
+            if let Err(error) = result {
+                node.state.fail(&format!("the server for clients and nodes failed: {error}"));
+            }
+        }
+        () = async { node.state.stopping().await; tokio::time::sleep(Duration::from_secs(2)).await } => {}
+    }
+}
+
+/// The limits that all connections share.
+fn shared(node: &NodeParts) -> incoming::Shared {
+    let being_read = node.config.memory_plan().in_flight_requests / 2;
+    let global_max = usize::try_from(being_read).unwrap_or(usize::MAX);
+    let waiting = answers::AnswerBudget::new(global_max, node.metrics.clone());
+    let limits = ConnectionLimits::new(node.config.max_connections, node.metrics.clone(), waiting);
+    incoming::Shared { limits, global: RequestBudget::new(global_max, node.metrics.clone()) }
+}
+
+/// Creates the services with their admission control, and the reporter of the node's health.
+async fn routes(
+    node: &Arc<NodeParts>,
+    entry: &Arc<Entry>,
+    options: HttpOptions,
+) -> Result<(Routes, HealthReporter), String> {
+    let (reporter, health_service) = tonic_health::server::health_reporter();
+    health::set(&reporter, false).await;
+    let reflection = tonic_reflection::server::Builder::configure()
+        .register_encoded_file_descriptor_set(FILE_DESCRIPTOR_SET)
+        .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
+        .build_v1()
+        .map_err(|error| format!("cannot load the API's descriptors: {error}"))?;
+    let service = Arc::new(client::ClientService::new(entry.clone()));
+    // Requests from other regions may be compressed. Limit their decompressed size here; admission
+    // control limits the compressed size.
+    let region = RegionServer::from_arc(service.clone())
+        .accept_compressed(CompressionEncoding::Gzip)
+        .max_decoding_message_size(REGION_MESSAGE_BYTES_MAX);
+    let client = StatorServer::from_arc(service)
+        .max_decoding_message_size(MESSAGE_BYTES_MAX)
+        .max_encoding_message_size(MESSAGE_BYTES_MAX);
+    let peer = PeerServer::new(peer::PeerService::new(node.clone(), entry.clone()))
+        .max_decoding_message_size(PEER_MESSAGE_BYTES_MAX)
+        .max_encoding_message_size(PEER_MESSAGE_BYTES_MAX);
+    let of_peers = RequestBudget::new(0, node.metrics.clone());
+    let clients = ClientAdmission { entry: entry.clone() };
+    let routes = Routes::new(WithAdmission::new(client, clients.clone()))
+        .add_service(WithAdmission::new(region, clients.clone()))
+        .add_service(WithAdmission::new(
+            peer,
+            PeerAdmission { node: node.clone(), global: of_peers },
+        ))
+        .add_service(WithAdmission::new(
+            health_service,
+            StreamAdmission::of_health(clients.clone()),
+        ))
+        .add_service(WithAdmission::new(
+            reflection,
+            StreamAdmission::of_reflection(clients.clone()),
+        ));
+    let routes = http::add_to(routes, clients, options);
+    Ok((routes, reporter))
+}

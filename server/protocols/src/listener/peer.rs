@@ -1,0 +1,464 @@
+//! The gRPC service for other nodes. It validates their messages, because another node may be
+//! faulty.
+
+mod bundles;
+mod forwarded;
+
+use std::pin::Pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use stator_catalog::reconcile::REPLICAS_AT_ONCE;
+use stator_catalog::records::CATALOG_GROUP;
+use stator_consensus::{Configuration, GroupId, ReplicaId};
+use stator_model::limits::TABLE_PARTITIONS_MAX;
+use stator_proto::error::to_detail;
+use stator_proto::metadata::{PEER_FORWARD_LANE, PEER_LANE};
+use stator_proto::operation::Effect;
+use stator_proto::peer::v1 as wire;
+use stator_proto::peer::v1::peer_server::Peer;
+use stator_replicas::lifecycle::{NewReplica, ReplicaName};
+use stator_server_control::entry::Entry;
+use stator_server_control::parts::NodeParts;
+use stator_server_control::recovery::data_loss;
+use stator_server_control::verify::{Comparison, VERIFY_TIME_MAX, sum_to_wire};
+use stator_server_data::audit::{Event, Line};
+use stator_server_data::context::Identity;
+use stator_server_data::dir::runs::RUNS_MAX;
+use stator_server_data::peers::PEER_FORMAT;
+use stator_server_data::peers::grpc::sign;
+use stator_server_data::peers::introduction::{CallerIdentity, Rejection};
+use stator_server_data::security::Transport;
+use stator_server_data::wire::{
+    from_member_change, from_replica_spec, from_suspects, from_table_settings, to_configurations,
+};
+use tokio_stream::Stream;
+use tonic::metadata::AsciiMetadataValue;
+use tonic::{Response, Status, Streaming};
+
+use super::budget::refusal;
+use super::client::{reserve_answer, response};
+use super::connections::ConnectionState;
+use super::messages::MessageReceiver;
+
+/// How long creating or removing some replicas, or adding a node, may take.
+const REPLICA_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long partitions may take to apply settings, or to answer a read.
+const PARTITION_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long the first frame of a stream may take to arrive. It is sent with the call.
+const HELLO_TIMEOUT: Duration = Duration::from_secs(10);
+
+pub struct PeerService {
+    node: Arc<NodeParts>,
+    entry: Arc<Entry>,
+}
+
+impl PeerService {
+    pub const fn new(node: Arc<NodeParts>, entry: Arc<Entry>) -> Self {
+        Self { node, entry }
+    }
+}
+
+#[tonic::async_trait]
+#[deny(clippy::missing_trait_methods)]
+impl Peer for PeerService {
+    type MessagesStream = Pin<Box<dyn Stream<Item = Result<wire::PeerFrame, Status>> + Send>>;
+
+    async fn messages(
+        &self,
+        request: tonic::Request<Streaming<wire::PeerFrame>>,
+    ) -> Result<Response<Self::MessagesStream>, Status> {
+        let conn = request.extensions().get::<Arc<ConnectionState>>();
+        let transport = conn.and_then(|conn| conn.transport.get().cloned());
+        let mut frames = request.into_inner();
+        let Some(peers) = &self.node.peers else {
+            return Err(Status::failed_precondition("this node has no peers"));
+        };
+        let first = tokio::time::timeout(HELLO_TIMEOUT, frames.message()).await;
+        let first = first.map_err(|_| {
+            Status::deadline_exceeded("the node did not introduce itself in time")
+        })??;
+        let first = first.and_then(|frame| frame.frame);
+        let Some(wire::peer_frame::Frame::Hello(hello)) = first else {
+            return Err(Status::invalid_argument("the first frame is not a hello"));
+        };
+        if hello.format_version < PEER_FORMAT {
+            return Err(Rejection::OldFormat(hello.format_version).into());
+        }
+        let from = peers.admit(&CallerIdentity::of_hello(&hello))?;
+        let runs: Vec<_> =
+            hello.runs.iter().rev().take(RUNS_MAX).rev().map(|run| (*run).into()).collect();
+        peers
+            .runs
+            .admit(from, hello.incarnation, &runs)
+            .inspect_err(|why| tracing::warn!("refused a node: {why}"))?;
+        if let Some(security) = &self.node.access.security
+            && let Some(Transport::Tls(Some(Identity::Node(name)))) = &transport
+            && let Some((_, serial)) = name.rsplit_once('#')
+        {
+            security.record_serial(from.0, serial);
+        }
+        let (incarnation, own) = (hello.incarnation, peers.identity());
+        let (end, ended) = tokio::sync::mpsc::channel(1);
+        let ticket = peers.tickets.give(from, incarnation);
+        let lane = format!("{:x}", ticket.name);
+        let (node, peers) = (self.node.clone(), peers.clone());
+        tokio::spawn(async move {
+            let mut receiver = MessageReceiver { node, peers, from, incarnation, pinged_ns: 0 };
+            let node = receiver.node.clone();
+            loop {
+                let frame = tokio::select! {
+                    biased;
+                    () = ticket.stream.over.notified() => break,
+                    () = node.state.stopping() => break,
+                    frame = frames.message() => frame,
+                };
+                let Ok(Some(frame)) = frame else { break };
+                let Some(wire::peer_frame::Frame::Batch(batch)) = frame.frame else { break };
+                if !receiver.receive(batch).await {
+                    break;
+                }
+            }
+            receiver.peers.full.update(from, None);
+            // Dropping the sender ends the response stream, and so the whole call.
+            drop(end);
+        });
+        let nothing = tokio_stream::wrappers::ReceiverStream::new(ended);
+        let mut answer: Response<Self::MessagesStream> = Response::new(Box::pin(nothing));
+        sign(&mut answer, own);
+        if let Ok(lane) = lane.parse::<AsciiMetadataValue>() {
+            answer.metadata_mut().insert(PEER_FORWARD_LANE, lane.clone());
+            answer.metadata_mut().insert(PEER_LANE, lane);
+        }
+        Ok(answer)
+    }
+
+    async fn forward(
+        &self,
+        request: tonic::Request<wire::ForwardRequest>,
+    ) -> Result<Response<wire::ForwardResponse>, Status> {
+        let from = CallerIdentity::of_call(request.metadata().as_ref())?.node;
+        let (_, extensions, message) = request.into_parts();
+        let operation = message.operation();
+        let mut answer = self.answer_forwarded(from, message).await;
+        let mut held = None;
+        if let Some(wire::forward_response::Result::Answer(bytes)) = &answer.result {
+            // A node that does not read its answers is limited like a client.
+            match reserve_answer(
+                &self.entry,
+                extensions.get(),
+                Effect::of_operation(operation),
+                bytes.len(),
+            ) {
+                Ok(counted) => held = counted,
+                Err(error) => {
+                    let error = wire::forward_response::Result::Error(to_detail(&error, None));
+                    answer.result = Some(error);
+                }
+            }
+        }
+        Ok(response(answer, held))
+    }
+
+    async fn ensure_replicas(
+        &self,
+        request: tonic::Request<wire::EnsureReplicasRequest>,
+    ) -> Result<Response<wire::EnsureReplicasResponse>, Status> {
+        let specs = self.new_replicas(request.into_inner().specs)?;
+        let made = self.node.lifecycle.create_replicas(specs, true);
+        let made = tokio::time::timeout(REPLICA_TIMEOUT, made).await;
+        made.map_err(|_| Status::deadline_exceeded("the replicas were not created in time"))?
+            .map_err(Status::failed_precondition)?;
+        Ok(Response::new(wire::EnsureReplicasResponse {}))
+    }
+
+    async fn configure(
+        &self,
+        request: tonic::Request<wire::ConfigureRequest>,
+    ) -> Result<Response<wire::ConfigureResponse>, Status> {
+        let request = request.into_inner();
+        check_replica_count(request.groups.len())?;
+        let settings = request.settings.as_ref().and_then(from_table_settings);
+        let settings = settings.ok_or_else(|| Status::invalid_argument("no settings"))?;
+        if request.groups.contains(&CATALOG_GROUP.0) {
+            return Err(Status::invalid_argument("the catalog has no settings"));
+        }
+        let groups =
+            self.node.service.apply_settings(&request.groups, &settings, PARTITION_TIMEOUT).await;
+        Ok(Response::new(wire::ConfigureResponse { groups }))
+    }
+
+    async fn changed_tables(
+        &self,
+        request: tonic::Request<wire::ChangedTablesRequest>,
+    ) -> Result<Response<wire::ChangedTablesResponse>, Status> {
+        let service = &self.node.service;
+        let cx = service.background_context(PARTITION_TIMEOUT);
+        let changed = service.changed_tables_here(request.get_ref().since_index, &cx).await;
+        Ok(Response::new(changed.unwrap_or_default()))
+    }
+
+    async fn invalidate_table(
+        &self,
+        request: tonic::Request<wire::InvalidateTableRequest>,
+    ) -> Result<Response<wire::InvalidateTableResponse>, Status> {
+        self.node.catalog.tables.invalidate(&request.get_ref().table_name);
+        Ok(Response::new(wire::InvalidateTableResponse {}))
+    }
+
+    async fn await_index(
+        &self,
+        request: tonic::Request<wire::AwaitIndexRequest>,
+    ) -> Result<Response<wire::AwaitIndexResponse>, Status> {
+        let wire::AwaitIndexRequest { groups, index_name, timeout_ms } = request.into_inner();
+        if groups.len() > TABLE_PARTITIONS_MAX as usize {
+            return Err(Status::invalid_argument("no table has so many partitions"));
+        }
+        let limit = Duration::from_millis(timeout_ms.into());
+        let groups = self.node.service.await_index_here(&groups, &index_name, limit).await;
+        Ok(Response::new(wire::AwaitIndexResponse { groups }))
+    }
+
+    async fn remove_replicas(
+        &self,
+        request: tonic::Request<wire::RemoveReplicasRequest>,
+    ) -> Result<Response<wire::RemoveReplicasResponse>, Status> {
+        let named = request.into_inner().replicas;
+        check_replica_count(named.len())?;
+        let names = named.iter().map(|name| ReplicaName {
+            group: GroupId(name.group),
+            added_at: ReplicaId(name.replica_id).added_at(),
+        });
+        let names: Vec<_> = names.collect();
+        // A replica of the catalog is removed only once this node knows itself that it has left the
+        // group.
+        let catalog = self.node.service.catalog_table();
+        let has_left =
+            |name: &ReplicaName| catalog.partitions()[0].has_removed(self.node.id(), name.added_at);
+        if names.iter().any(|name| name.group == CATALOG_GROUP && !has_left(name)) {
+            return Err(Status::invalid_argument("the catalog cannot be removed"));
+        }
+        let is_another = |name: &wire::ReplicaName| {
+            if let Some(node) = ReplicaId(name.replica_id).node() {
+                return node != self.node.id();
+            }
+            let own = self
+                .node
+                .resources
+                .replicas
+                .get(GroupId(name.group))
+                .map(|it| ReplicaId(it.spec.replica));
+            own.is_some_and(|own| own.0 != name.replica_id && own.added_at() == 0)
+        };
+        if named.iter().any(is_another) {
+            return Err(Status::failed_precondition(
+                "this node has another replica of the partition",
+            ));
+        }
+        let removed = self.node.lifecycle.remove_replicas(names);
+        let removed = tokio::time::timeout(REPLICA_TIMEOUT, removed).await;
+        removed
+            .map_err(|_| Status::deadline_exceeded("the replicas were not removed in time"))?
+            .map_err(Status::failed_precondition)?;
+        Ok(Response::new(wire::RemoveReplicasResponse {}))
+    }
+
+    async fn change_members(
+        &self,
+        request: tonic::Request<wire::ChangeMembersRequest>,
+    ) -> Result<Response<wire::ChangeMembersResponse>, Status> {
+        let changes = request.into_inner().changes;
+        check_replica_count(changes.len())?;
+        let changes = changes.iter().map(from_member_change).collect::<Option<_>>();
+        let changes =
+            changes.ok_or_else(|| Status::invalid_argument("a change names too many nodes"))?;
+        let configurations = self.node.lifecycle.change_members(changes).await;
+        Ok(Response::new(to_configurations(&configurations)))
+    }
+
+    async fn restore_quorum(
+        &self,
+        request: tonic::Request<wire::RestoreQuorumRequest>,
+    ) -> Result<Response<wire::ChangeMembersResponse>, Status> {
+        let wire::RestoreQuorumRequest { specs, settings } = request.into_inner();
+        let settings = settings.as_ref().and_then(from_table_settings);
+        let settings = settings.ok_or_else(|| Status::invalid_argument("no settings"))?;
+        let restored = self.node.recovery.restore_here(self.new_replicas(specs)?, settings).await;
+        Ok(Response::new(to_configurations(&restored.map_err(Status::failed_precondition)?)))
+    }
+
+    async fn describe_members(
+        &self,
+        request: tonic::Request<wire::DescribeMembersRequest>,
+    ) -> Result<Response<wire::ClusterMembers>, Status> {
+        let caller = CallerIdentity::of_call(request.metadata().as_ref())?.node;
+        Ok(Response::new(self.node.membership.describe_members(caller, &request.get_ref().address)))
+    }
+
+    async fn describe_logs(
+        &self,
+        request: tonic::Request<wire::DescribeLogsRequest>,
+    ) -> Result<Response<wire::DescribeLogsResponse>, Status> {
+        let caller = CallerIdentity::of_call(request.metadata().as_ref())?.node;
+        if let Some(catalog) = Configuration::decode(&request.get_ref().catalog) {
+            self.node.catalog.update(&Arc::new(catalog));
+        }
+        let logs = data_loss::logs::describe(&self.node.recovery, caller).await;
+        logs.map(Response::new).map_err(Status::unavailable)
+    }
+
+    async fn skip_lost_writes(
+        &self,
+        request: tonic::Request<wire::SkipLostWritesRequest>,
+    ) -> Result<Response<wire::SkipLostWritesResponse>, Status> {
+        let wire::SkipLostWritesRequest { group, index } = request.into_inner();
+        self.node.recovery.raise_format().map_err(Status::failed_precondition)?;
+        // With the index 0, the caller only prepares this node for the skips of other nodes.
+        if index > 0 {
+            let skipped = self.node.lifecycle.skip_lost_writes(GroupId(group), index).await;
+            skipped.map_err(Status::failed_precondition)?;
+        }
+        Ok(Response::new(wire::SkipLostWritesResponse {}))
+    }
+
+    async fn join(
+        &self,
+        request: tonic::Request<wire::JoinRequest>,
+    ) -> Result<Response<wire::JoinResponse>, Status> {
+        let cx = self.node.service.background_context(REPLICA_TIMEOUT);
+        let (_, extensions, message) = request.into_parts();
+        let joined = self.node.membership.add_node(message, &cx).await;
+        if let (Ok(joined), Some(conn)) = (&joined, extensions.get::<Arc<ConnectionState>>()) {
+            let (origin, detail) = (conn.origin(), format!("node {}", joined.node_id));
+            let caller = origin.certified().unwrap_or(&Identity::Anonymous).to_string();
+            self.node
+                .access
+                .record(Event::Change, &Line::new(&caller, origin.address, "Join", &detail, "ok"));
+        }
+        joined.map(Response::new).map_err(|error| refusal(&error))
+    }
+
+    async fn replica_status(
+        &self,
+        request: tonic::Request<wire::ReplicaStatusRequest>,
+    ) -> Result<Response<wire::ReplicaStatusResponse>, Status> {
+        if self.node.state.is_stopping() {
+            return Err(Status::unavailable("this node is stopping"));
+        }
+        let wanted = request.into_inner().groups;
+        let mut report = self.node.status.report_here(&wanted).await;
+        if self.node.catalog.written_format() < stator_server_data::formats::WITH_CHECKED_BACKUPS {
+            report.health = report.health.map(stator_server_control::health::during_upgrade);
+            (report.store_check, report.backup_bytes) = (None, 0);
+        }
+        Ok(Response::new(report))
+    }
+
+    async fn compare_partition(
+        &self,
+        request: tonic::Request<wire::ComparePartitionRequest>,
+    ) -> Result<Response<wire::ComparePartitionResponse>, Status> {
+        let wire::ComparePartitionRequest { group, deadline_ms } = request.into_inner();
+        let time = Duration::from_millis(deadline_ms.into()).min(VERIFY_TIME_MAX);
+        let compared = self
+            .node
+            .verify
+            .verify_here(GroupId(group), &self.node.service.background_context(time))
+            .await;
+        Ok(Response::new(wire::ComparePartitionResponse { compared }))
+    }
+
+    async fn sum_replica(
+        &self,
+        request: tonic::Request<wire::SumReplicaRequest>,
+    ) -> Result<Response<wire::SumReplicaResponse>, Status> {
+        let summed = self.node.verify.checksum_here(&request.into_inner()).await;
+        Ok(Response::new(sum_to_wire(summed)))
+    }
+
+    async fn tell_comparison(
+        &self,
+        request: tonic::Request<wire::TellComparisonRequest>,
+    ) -> Result<Response<wire::TellComparisonResponse>, Status> {
+        let wire::TellComparisonRequest { group, compared_at, differs, suspects, suspect_replicas } =
+            request.into_inner();
+        if let Some(replica) = self.node.resources.replicas.get(GroupId(group)) {
+            let suspects =
+                from_suspects(&suspect_replicas, suspects, replica.configuration().voters());
+            let comparison = Comparison { index: compared_at, differs, suspects };
+            self.node.verify.record_comparison(&replica, &comparison);
+        }
+        Ok(Response::new(wire::TellComparisonResponse {}))
+    }
+
+    async fn refresh_access(
+        &self,
+        request: tonic::Request<wire::RefreshAccessRequest>,
+    ) -> Result<Response<wire::RefreshAccessResponse>, Status> {
+        let NodeParts { access, service, .. } = &*self.node;
+        let adopted = match request.get_ref().begins_tls {
+            true => access.begin_tls().await,
+            false => access.refresh(&service.background_context(PARTITION_TIMEOUT)).await,
+        };
+        adopted.map(|()| Response::new(wire::RefreshAccessResponse {})).map_err(|it| refusal(&it))
+    }
+
+    async fn share_buckets(
+        &self,
+        request: tonic::Request<wire::ShareBucketsRequest>,
+    ) -> Result<Response<wire::ShareBucketsResponse>, Status> {
+        let from = CallerIdentity::of_call(request.metadata().as_ref())?.node;
+        let buckets = self.node.limits.settle(from, &request.get_ref().buckets);
+        Ok(Response::new(wire::ShareBucketsResponse { buckets }))
+    }
+
+    async fn describe_activity(
+        &self,
+        _: tonic::Request<wire::DescribeActivityRequest>,
+    ) -> Result<Response<wire::NodeActivity>, Status> {
+        let mut report = self.node.activity.report_here().await;
+        if self.node.catalog.written_format() < stator_server_data::formats::WITH_CHECKED_BACKUPS {
+            for interval in &mut report.intervals {
+                (interval.others, interval.failed, interval.throttled) = (0, 0, 0);
+            }
+        }
+        Ok(Response::new(report))
+    }
+
+    async fn send_snapshot(
+        &self,
+        request: tonic::Request<Streaming<wire::SnapshotFrame>>,
+    ) -> Result<Response<wire::SnapshotReceipt>, Status> {
+        self.node.snapshots.receive(request.into_inner()).await.map(Response::new)
+    }
+}
+
+impl PeerService {
+    /// Checks and decodes the replicas that this node is asked to create.
+    fn new_replicas(&self, specs: Vec<wire::ReplicaSpec>) -> Result<Vec<NewReplica>, Status> {
+        if self.node.state.has_failed() {
+            return Err(Status::unavailable("this node has failed"));
+        }
+        check_replica_count(specs.len())?;
+        let replicas = specs.into_iter().map(|spec| {
+            let (table, partition) = from_replica_spec(spec).map_err(Status::invalid_argument)?;
+            // Only the founders themselves create the catalog's founding replicas.
+            let founds_catalog = partition.group == CATALOG_GROUP && partition.version == 0;
+            if founds_catalog || partition.group.0 >> 32 != u64::from(table.id) {
+                return Err(Status::invalid_argument("the partition does not belong to the table"));
+            }
+            self.node.lifecycle.new_replica(&table, &partition).map_err(Status::failed_precondition)
+        });
+        replicas.collect()
+    }
+}
+
+/// Checks the number of replicas in a request.
+fn check_replica_count(count: usize) -> Result<(), Status> {
+    if count <= REPLICAS_AT_ONCE {
+        return Ok(());
+    }
+    Err(Status::invalid_argument(format!(
+        "at most {REPLICAS_AT_ONCE} replicas are allowed in a request"
+    )))
+}

@@ -1,7 +1,0 @@
-//! The jobs that place replicas: `replicas` creates and removes them, and `moves` replaces and moves
-//! them. Their plans are in [`stator_catalog`].
-
-mod closing;
-mod comparisons;
-pub(crate) mod moves;
-pub(crate) mod replicas;

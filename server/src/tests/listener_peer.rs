@@ -1,0 +1,65 @@
+//! Tests of `listener::peer` that need a whole node.
+
+use std::time::Duration;
+
+use stator_proto::peer::v1::ReplicaStatusRequest;
+use stator_server_control::parts::NodeParts;
+use stator_server_data::config::NodeConfig;
+use stator_server_data::formats::WITH_CHECKED_BACKUPS;
+use stator_server_data::metrics::Outcome;
+use stator_server_data::runtime::run_blocking;
+
+use crate::testing::{start_cluster_with, wait_until};
+
+const PATIENCE: Duration = Duration::from_secs(60);
+
+/// For each field of format 7, whether `node` sends it to `caller`. `None` asks for another attempt.
+async fn sent_fields(caller: &NodeParts, node: &NodeParts) -> Option<[(&'static str, bool); 6]> {
+    let (peers, disk) = (caller.peers.as_ref().expect("peers"), &node.resources.disk_space);
+    disk.set_backup_bytes(1);
+    let request = ReplicaStatusRequest::default();
+    let status = peers.replica_status(node.id(), request, PATIENCE).await.ok()?;
+    // The node has measured its store in between.
+    if disk.backup_bytes() == 0 {
+        return None;
+    }
+    let health = status.health.expect("`may-stop` needs it in every format");
+    let intervals = peers.describe_activity(node.id(), PATIENCE).await.ok()?.intervals;
+    Some([
+        ("backup_bytes", status.backup_bytes > 0),
+        ("store_check", status.store_check.is_some()),
+        ("health.requests", health.requests.is_some()),
+        ("others", intervals.iter().any(|it| it.others > 0)),
+        ("failed", intervals.iter().any(|it| it.failed > 0)),
+        ("throttled", intervals.iter().any(|it| it.throttled > 0)),
+    ])
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn reports_to_peers_omit_newer_fields_before_format_7() {
+    for format in [WITH_CHECKED_BACKUPS - 1, WITH_CHECKED_BACKUPS] {
+        let directory = tempfile::tempdir().expect("a directory");
+        let config = NodeConfig { newest_format: format, ..NodeConfig::default() };
+        let nodes = start_cluster_with(directory.path(), config).await;
+        let (caller, node) = (&nodes[0].inner, &nodes[1].inner);
+        let history = &node.activity.history;
+        history.count_other();
+        history.count_error(Outcome::Fault, "fault");
+        history.count_error(Outcome::Throttled, "throttled");
+        wait_until("the interval ends", || !history.last_minute().throttled.is_empty()).await;
+        wait_until("the format rises", || node.catalog.written_format() == format).await;
+        let asked = async {
+            loop {
+                match sent_fields(caller, node).await {
+                    Some(fields) => break fields,
+                    None => tokio::time::sleep(Duration::from_millis(20)).await,
+                }
+            }
+        };
+        for (field, is_sent) in tokio::time::timeout(PATIENCE, asked).await.expect("an answer") {
+            assert_eq!(is_sent, format == WITH_CHECKED_BACKUPS, "{field} in format {format}");
+        }
+        // Joining threads would block the runtime.
+        run_blocking(move || drop(nodes)).await.expect("dropped");
+    }
+}

@@ -1,0 +1,39 @@
+//! The unit tests of the inner crates that need a whole node. Each file is named after its module.
+
+mod admission_writes;
+mod console;
+mod controller_moves;
+mod dynamodb_large;
+mod dynamodb_partiql;
+mod dynamodb_reads;
+mod dynamodb_regions;
+mod dynamodb_streams;
+mod dynamodb_tags;
+mod entry;
+mod entry_samples;
+#[cfg(feature = "faults")]
+mod faults;
+mod health;
+mod listener_client;
+mod listener_http_health;
+mod listener_http_plain;
+mod listener_peer;
+mod listener_peer_bundles;
+mod membership_addresses;
+mod membership_founding;
+mod peers_link;
+mod routing;
+mod routing_bundles;
+mod routing_forward;
+mod serve_batch;
+mod serve_coordination;
+mod serve_index_confirmation;
+mod serve_local;
+mod serve_pages;
+mod snapshots_send;
+mod tables;
+mod tables_completion;
+mod tables_copies;
+mod upkeep_balance;
+mod upkeep_compression;
+mod verify_background;
