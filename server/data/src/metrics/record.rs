@@ -52,7 +52,6 @@ impl Metrics {
     }
 
     /// Counts a request of DynamoDB's API that hyper has read.
-    #[cfg_attr(not(feature = "server"), expect(dead_code, reason = "this build has no HTTP"))]
     #[inline]
     #[doc(hidden)]
     pub fn http_fallback(&self) {
@@ -60,14 +59,12 @@ impl Metrics {
     }
 
     /// Counts a signed request whose body is not signed.
-    #[cfg_attr(not(feature = "server"), expect(dead_code, reason = "this build has no HTTP"))]
     #[doc(hidden)]
     pub fn unsigned_body(&self) {
         self.unsigned_bodies.inc();
     }
 
     /// Counts settings that were read again and refused.
-    #[cfg_attr(not(feature = "server"), expect(dead_code, reason = "this build has no keys"))]
     #[doc(hidden)]
     pub fn reload_failed(&self) {
         self.failed_reloads.inc();

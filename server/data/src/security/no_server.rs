@@ -32,7 +32,7 @@ impl Security {
 pub struct NoAccessControl;
 
 impl NoAccessControl {
-    pub(crate) async fn restore_stored_settings(
+    pub async fn restore_stored_settings(
         &self,
         _: &RestoreStoredSettings,
         _: &CallContext,
