@@ -1,9 +1,9 @@
 //! TransactWriteItems and TransactGetItems, on the node that the client has called.
 //!
-//! `plan` checks the items against their tables, `run` sends them to their home, and `tokens`
+//! `check` checks the items against their tables, `run` sends them to their home, and `tokens`
 //! notices tokens that are reused. This file turns the results into an answer.
 
-mod plan;
+mod check;
 mod run;
 mod tokens;
 
@@ -22,7 +22,7 @@ use stator_replicas::transactions::{Results, Work};
 use stator_storage::partition::evaluator::too_much_read;
 use stator_storage::partition::transactions::{Action, Effect, Token};
 
-use self::plan::{Planned, sets_empty_index_key};
+use self::check::{Planned, sets_empty_index_key};
 use self::run::Outcome;
 pub(super) use self::tokens::RecentTokens;
 use super::item::stored_size;

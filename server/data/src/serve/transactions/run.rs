@@ -12,7 +12,7 @@ use stator_replicas::transactions::{
 };
 use stator_storage::partition::transactions::{Action, Part, Place, Token};
 
-use super::plan::Planned;
+use super::check::Planned;
 use crate::context::CallContext;
 use crate::routing::other_answer;
 use crate::serve::Service;
