@@ -130,14 +130,14 @@ impl Lab {
 
     /// Runs a command from [`Self::command`] to its end.
     pub(crate) fn finish(&self, command: Command) -> Value {
-        let told = finish_within(
+        let printed = finish_within(
             RUN_EXTRA + Duration::from_secs(2 * u64::from(self.lengths.seconds)),
             command,
             "",
         );
-        let told = told.ok();
+        let printed = printed.ok();
         let run = read(&self.dir.path().join("run.json"));
-        println!("  {}", line(&run, &told));
+        println!("  {}", line(&run, &printed));
         run
     }
 
@@ -153,8 +153,8 @@ fn read(file: &Path) -> Value {
 }
 
 /// Formats the result of a run as one line.
-fn line(run: &Value, told: &str) -> String {
-    let of = |name: &str| run[name].as_f64().map_or_else(|| told.to_owned(), figure);
+fn line(run: &Value, printed: &str) -> String {
+    let of = |name: &str| run[name].as_f64().map_or_else(|| printed.to_owned(), figure);
     format!(
         "{} {}: {}/s, p50 {} ms, p99 {} ms, errors {}",
         run["target"].as_str().unwrap_or_default(),

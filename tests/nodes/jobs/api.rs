@@ -117,7 +117,7 @@ impl Api {
     }
 }
 
-/// The text at a JSON pointer. It is empty if there is none.
+/// Returns the string at a JSON pointer, or "" if it is missing.
 pub(super) fn text_at(json: &Value, pointer: &str) -> String {
     json.pointer(pointer).and_then(Value::as_str).unwrap_or_default().to_owned()
 }
