@@ -19,6 +19,8 @@ use tracing_subscriber::fmt::writer::MakeWriterExt as _;
 use crate::config::{ConfigError, LogFormat};
 use crate::metrics::{Outcome, RequestKind};
 
+#[cfg(feature = "cli")]
+mod filter;
 #[doc(hidden)]
 pub mod space;
 #[cfg(test)]
@@ -32,7 +34,7 @@ mod tests;
 pub fn install(format: LogFormat, filter: &str) -> Result<(), ConfigError> {
     let refused = |why: &dyn std::fmt::Display| ConfigError::new("log_filter", filter, why);
     // Hide the engine's compaction logs, unless the user's filter names these crates.
-    let whole = format!("fjall=warn,lsm_tree=warn,{filter}");
+    let whole = format!("fjall=warn,lsm_tree=warn,{}", filter::with_internal_crates(filter));
     let filter = tracing_subscriber::EnvFilter::try_new(whole).map_err(|error| {
         let allowed = "expected error, warn, info, debug or trace, also by module, \
                        as in info,stator_consensus=debug";
