@@ -178,7 +178,7 @@ pub struct NodeConfig {
     pub max_in_flight_requests: usize,
     /// The number of partitions of a new table.
     pub table_partitions: u32,
-    /// The threads for queries, scans and large batches.
+    /// The threads for large queries, scans and batches. Feeds have as many of their own.
     pub query_threads: usize,
     /// The timing and limits of Raft groups. Only tests change them: they are not settings of a
     /// node (R2).

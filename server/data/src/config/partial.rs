@@ -296,7 +296,8 @@ pub struct PartialConfig {
     #[cfg_attr(feature = "cli", arg(long, value_name = "COUNT", value_parser = parse::<u32>))]
     pub table_partitions: Option<u32>,
 
-    /// Use this many threads for large queries, scans and batches [default: 4]
+    /// Use this many threads for large queries, scans and batches, and as many again to read
+    /// changes for global indexes and other regions [default: 4]
     #[cfg_attr(feature = "cli", arg(long, value_name = "COUNT", value_parser = parse::<usize>))]
     pub query_threads: Option<usize>,
 }
