@@ -1,5 +1,4 @@
-//! Calls to other nodes: forwarding requests, creating and removing replicas, reading their states
-//! and checksums.
+//! Sends calls to other nodes, on one shared connection to each. `methods` lists most calls.
 //!
 //! An error says whether the node may have processed the request. If the request was certainly not
 //! sent, it can be sent to another node. Otherwise a write may have been applied.
@@ -9,6 +8,7 @@ use futures::FutureExt as _;
 use futures::future::{BoxFuture, Shared};
 use stator_catalog::records::CATALOG_GROUP;
 use stator_consensus::NodeId;
+use stator_machine::socket::Dialer;
 use stator_model::Error;
 use stator_proto::peer::v1 as wire;
 use tokio::time::Instant;
@@ -205,45 +205,6 @@ impl Peers {
         Box::pin(self.call(node, left, |client| client.forward(request.clone()))).await
     }
 
-    /// Makes a node create replicas.
-    ///
-    /// # Errors
-    /// The call failed. The error says whether the request was sent.
-    pub async fn ensure_replicas(
-        &self,
-        node: NodeId,
-        request: wire::EnsureReplicasRequest,
-        timeout: Duration,
-    ) -> Result<wire::EnsureReplicasResponse, CallFailure> {
-        self.call(node, timeout, |client| client.ensure_replicas(request)).await
-    }
-
-    /// Makes the partitions that a node leads apply their table's settings.
-    ///
-    /// # Errors
-    /// The call failed. The error says whether the request was sent.
-    pub async fn configure(
-        &self,
-        node: NodeId,
-        request: wire::ConfigureRequest,
-        timeout: Duration,
-    ) -> Result<wire::ConfigureResponse, CallFailure> {
-        self.call(node, timeout, |client| client.configure(request)).await
-    }
-
-    /// Asks the catalog's leader which tables have changed.
-    ///
-    /// # Errors
-    /// The call failed, or the node runs an older version.
-    pub(crate) async fn changed_tables(
-        &self,
-        node: NodeId,
-        request: wire::ChangedTablesRequest,
-        timeout: Duration,
-    ) -> Result<wire::ChangedTablesResponse, CallFailure> {
-        self.call(node, timeout, |client| client.changed_tables(request)).await
-    }
-
     /// Asks a node for its recent requests and its resources.
     ///
     /// # Errors
@@ -257,123 +218,6 @@ impl Peers {
         self.call(node, timeout, Client::describe_activity).await
     }
 
-    /// Makes a node drop its cached records of a table.
-    ///
-    /// # Errors
-    /// The call failed, or the node runs an older version.
-    pub async fn invalidate_table(
-        &self,
-        node: NodeId,
-        request: wire::InvalidateTableRequest,
-        timeout: Duration,
-    ) -> Result<wire::InvalidateTableResponse, CallFailure> {
-        self.call(node, timeout, |client| client.invalidate_table(request)).await
-    }
-
-    /// Waits until the partitions that a node leads have sent their writes to a global index.
-    ///
-    /// # Errors
-    /// The call failed, or the node runs an older version.
-    pub(crate) async fn await_index(
-        &self,
-        node: NodeId,
-        request: wire::AwaitIndexRequest,
-        timeout: Duration,
-    ) -> Result<wire::AwaitIndexResponse, CallFailure> {
-        self.call(node, timeout, |client| client.await_index(request)).await
-    }
-
-    /// Asks the leaders on a node to change the members of their groups.
-    ///
-    /// # Errors
-    /// The call failed. The error says whether the request was sent.
-    pub async fn change_members(
-        &self,
-        node: NodeId,
-        request: wire::ChangeMembersRequest,
-        timeout: Duration,
-    ) -> Result<wire::ChangeMembersResponse, CallFailure> {
-        self.call(node, timeout, |client| client.change_members(request)).await
-    }
-
-    /// Makes replicas on a node the only members of their groups.
-    ///
-    /// # Errors
-    /// The call failed. The error says whether the request was sent.
-    pub async fn restore_quorum(
-        &self,
-        node: NodeId,
-        request: wire::RestoreQuorumRequest,
-        timeout: Duration,
-    ) -> Result<wire::ChangeMembersResponse, CallFailure> {
-        self.call(node, timeout, |client| client.restore_quorum(request)).await
-    }
-
-    /// Asks a node for the members of the cluster.
-    ///
-    /// # Errors
-    /// The call failed. The error says whether the request was sent.
-    pub async fn describe_members(
-        &self,
-        node: NodeId,
-        request: wire::DescribeMembersRequest,
-        timeout: Duration,
-    ) -> Result<wire::ClusterMembers, CallFailure> {
-        self.call(node, timeout, |client| client.describe_members(request)).await
-    }
-
-    /// Asks a node how far its groups have committed.
-    ///
-    /// # Errors
-    /// The call failed. The error says whether the request was sent.
-    pub async fn describe_logs(
-        &self,
-        node: NodeId,
-        request: wire::DescribeLogsRequest,
-        timeout: Duration,
-    ) -> Result<wire::DescribeLogsResponse, CallFailure> {
-        self.call(node, timeout, |client| client.describe_logs(request)).await
-    }
-
-    /// Makes a replica on a node continue at a higher index.
-    ///
-    /// # Errors
-    /// The call failed. The error says whether the request was sent.
-    pub async fn skip_lost_writes(
-        &self,
-        node: NodeId,
-        request: wire::SkipLostWritesRequest,
-        timeout: Duration,
-    ) -> Result<wire::SkipLostWritesResponse, CallFailure> {
-        self.call(node, timeout, |client| client.skip_lost_writes(request)).await
-    }
-
-    /// Makes a node remove replicas.
-    ///
-    /// # Errors
-    /// The call failed. The error says whether the request was sent.
-    pub async fn remove_replicas(
-        &self,
-        node: NodeId,
-        request: wire::RemoveReplicasRequest,
-        timeout: Duration,
-    ) -> Result<wire::RemoveReplicasResponse, CallFailure> {
-        self.call(node, timeout, |client| client.remove_replicas(request)).await
-    }
-
-    /// Reads the states of a node's replicas.
-    ///
-    /// # Errors
-    /// The call failed. The error says whether the request was sent.
-    pub async fn replica_status(
-        &self,
-        node: NodeId,
-        request: wire::ReplicaStatusRequest,
-        timeout: Duration,
-    ) -> Result<wire::ReplicaStatusResponse, CallFailure> {
-        self.call(node, timeout, |client| client.replica_status(request)).await
-    }
-
     /// Reads the wall clock of a node that does not send it with its messages.
     pub async fn read_clock(&self, node: NodeId, timeout: Duration) {
         let request = wire::ReplicaStatusRequest { groups: vec![CATALOG_GROUP.0] };
@@ -382,42 +226,15 @@ impl Peers {
         }
     }
 
-    /// Makes a node compare the replicas of a partition that it leads.
-    ///
-    /// # Errors
-    /// The call failed. The error says whether the request was sent.
-    pub async fn compare_partition(
+    /// Asks a node for its state, on a new connection from `dialer`.
+    pub async fn report_through(
         &self,
         node: NodeId,
-        request: wire::ComparePartitionRequest,
-        timeout: Duration,
-    ) -> Result<wire::ComparePartitionResponse, CallFailure> {
-        self.call(node, timeout, |client| client.compare_partition(request)).await
-    }
-
-    /// Gets the checksum of a node's replica at a given log index.
-    ///
-    /// # Errors
-    /// The call failed. The error says whether the request was sent.
-    pub async fn sum_replica(
-        &self,
-        node: NodeId,
-        request: wire::SumReplicaRequest,
-        timeout: Duration,
-    ) -> Result<wire::SumReplicaResponse, CallFailure> {
-        self.call(node, timeout, |client| client.sum_replica(request)).await
-    }
-
-    /// Sends the result of comparing a partition's replicas to a node.
-    ///
-    /// # Errors
-    /// The call failed. The error says whether the request was sent.
-    pub async fn tell_comparison(
-        &self,
-        node: NodeId,
-        request: wire::TellComparisonRequest,
-        timeout: Duration,
-    ) -> Result<wire::TellComparisonResponse, CallFailure> {
-        self.call(node, timeout, |client| client.tell_comparison(request)).await
+        dialer: &Dialer,
+    ) -> Result<wire::ReplicaStatusResponse, String> {
+        let address = self.connect_address(node).ok_or("its address is unknown")?;
+        let client = self.client_on(node, connect(&address, dialer).await?);
+        let request = wire::ReplicaStatusRequest { groups: vec![CATALOG_GROUP.0] };
+        client.replica_status(request).await.map_err(|failed| failed.message)
     }
 }

@@ -1,4 +1,4 @@
-//! Sends messages and calls to other nodes. All gRPC code of `peers` is here.
+//! Sends messages and calls to other nodes. All gRPC code of `peers` is here and in `methods`.
 
 use std::error::Error;
 use std::time::Duration;
@@ -73,7 +73,7 @@ pub async fn describe_cluster(channel: Channel) -> Result<v1::DescribeClusterRes
 }
 
 /// A client for the calls between nodes. Each call names its sender and the node that it is for.
-pub(crate) struct Client(PeerClient<InterceptedService<Channel, Credentials>>);
+pub(crate) struct Client(pub(super) PeerClient<InterceptedService<Channel, Credentials>>);
 
 impl Client {
     pub(super) fn new(channel: Channel, credentials: Credentials) -> Self {
@@ -89,106 +89,8 @@ impl Client {
         into_result(self.0.forward(request).await)
     }
 
-    pub(super) async fn ensure_replicas(
-        mut self,
-        request: wire::EnsureReplicasRequest,
-    ) -> Result<wire::EnsureReplicasResponse, Failed> {
-        into_result(self.0.ensure_replicas(request).await)
-    }
-
-    pub(super) async fn configure(
-        mut self,
-        request: wire::ConfigureRequest,
-    ) -> Result<wire::ConfigureResponse, Failed> {
-        into_result(self.0.configure(request).await)
-    }
-
-    pub(super) async fn changed_tables(
-        mut self,
-        request: wire::ChangedTablesRequest,
-    ) -> Result<wire::ChangedTablesResponse, Failed> {
-        into_result(self.0.changed_tables(request).await)
-    }
-
-    pub(super) async fn invalidate_table(
-        mut self,
-        request: wire::InvalidateTableRequest,
-    ) -> Result<wire::InvalidateTableResponse, Failed> {
-        into_result(self.0.invalidate_table(request).await)
-    }
-
-    pub(super) async fn refresh_access(
-        mut self,
-        request: wire::RefreshAccessRequest,
-    ) -> Result<wire::RefreshAccessResponse, Failed> {
-        into_result(self.0.refresh_access(request).await)
-    }
-
-    pub(super) async fn share_buckets(
-        mut self,
-        request: wire::ShareBucketsRequest,
-    ) -> Result<wire::ShareBucketsResponse, Failed> {
-        into_result(self.0.share_buckets(request).await)
-    }
-
     pub(super) async fn describe_activity(mut self) -> Result<wire::NodeActivity, Failed> {
         into_result(self.0.describe_activity(wire::DescribeActivityRequest {}).await)
-    }
-
-    pub(super) async fn await_index(
-        mut self,
-        request: wire::AwaitIndexRequest,
-    ) -> Result<wire::AwaitIndexResponse, Failed> {
-        into_result(self.0.await_index(request).await)
-    }
-
-    pub(super) async fn change_members(
-        mut self,
-        request: wire::ChangeMembersRequest,
-    ) -> Result<wire::ChangeMembersResponse, Failed> {
-        into_result(self.0.change_members(request).await)
-    }
-
-    pub(super) async fn restore_quorum(
-        mut self,
-        request: wire::RestoreQuorumRequest,
-    ) -> Result<wire::ChangeMembersResponse, Failed> {
-        into_result(self.0.restore_quorum(request).await)
-    }
-
-    pub(super) async fn describe_members(
-        mut self,
-        request: wire::DescribeMembersRequest,
-    ) -> Result<wire::ClusterMembers, Failed> {
-        into_result(self.0.describe_members(request).await)
-    }
-
-    pub(super) async fn describe_logs(
-        mut self,
-        request: wire::DescribeLogsRequest,
-    ) -> Result<wire::DescribeLogsResponse, Failed> {
-        into_result(self.0.describe_logs(request).await)
-    }
-
-    pub(super) async fn skip_lost_writes(
-        mut self,
-        request: wire::SkipLostWritesRequest,
-    ) -> Result<wire::SkipLostWritesResponse, Failed> {
-        into_result(self.0.skip_lost_writes(request).await)
-    }
-
-    pub(super) async fn remove_replicas(
-        mut self,
-        request: wire::RemoveReplicasRequest,
-    ) -> Result<wire::RemoveReplicasResponse, Failed> {
-        into_result(self.0.remove_replicas(request).await)
-    }
-
-    pub(super) async fn replica_status(
-        mut self,
-        request: wire::ReplicaStatusRequest,
-    ) -> Result<wire::ReplicaStatusResponse, Failed> {
-        into_result(self.0.replica_status(request).await)
     }
 
     /// Reads the node's wall clock, in milliseconds since the Unix epoch; 0 if the answer has no
@@ -198,27 +100,6 @@ impl Client {
         request: wire::ReplicaStatusRequest,
     ) -> Result<u64, Failed> {
         Ok(date_ms(self.0.replica_status(request).await?.metadata().as_ref()))
-    }
-
-    pub(super) async fn compare_partition(
-        mut self,
-        request: wire::ComparePartitionRequest,
-    ) -> Result<wire::ComparePartitionResponse, Failed> {
-        into_result(self.0.compare_partition(request).await)
-    }
-
-    pub(super) async fn sum_replica(
-        mut self,
-        request: wire::SumReplicaRequest,
-    ) -> Result<wire::SumReplicaResponse, Failed> {
-        into_result(self.0.sum_replica(request).await)
-    }
-
-    pub(super) async fn tell_comparison(
-        mut self,
-        request: wire::TellComparisonRequest,
-    ) -> Result<wire::TellComparisonResponse, Failed> {
-        into_result(self.0.tell_comparison(request).await)
     }
 
     /// Streams the frames of a snapshot, or of a part of it, and returns the receiver's receipt.
@@ -305,7 +186,7 @@ fn date_ms(headers: &HeaderMap) -> u64 {
     date.and_then(|date| u64::try_from(date.as_millisecond()).ok()).unwrap_or(0)
 }
 
-fn into_result<T>(answer: Result<Response<T>, Status>) -> Result<T, Failed> {
+pub(super) fn into_result<T>(answer: Result<Response<T>, Status>) -> Result<T, Failed> {
     answer.map(Response::into_inner).map_err(Failed::from)
 }
 

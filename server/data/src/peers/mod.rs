@@ -5,8 +5,6 @@
 //! (`forward_lane`). All other traffic uses gRPC calls ([`calls`]), which name their sender and
 //! receiver ([`introduction`]).
 
-#[cfg(feature = "server")]
-mod access;
 mod calls;
 #[cfg(feature = "server")]
 mod forward_lane;
@@ -20,6 +18,7 @@ mod identities;
 pub mod introduction;
 mod lane;
 mod link;
+mod methods;
 mod peer;
 pub mod probe;
 mod queue;

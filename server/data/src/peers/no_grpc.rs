@@ -40,7 +40,7 @@ impl Credentials {
     }
 }
 
-pub(crate) struct Client(Channel);
+pub(crate) struct Client(pub(super) Channel);
 
 impl Client {
     pub(super) fn new(channel: Channel, _: Credentials) -> Self {
@@ -54,112 +54,7 @@ impl Client {
         match self.0 {}
     }
 
-    pub(super) async fn ensure_replicas(
-        self,
-        _: wire::EnsureReplicasRequest,
-    ) -> Result<wire::EnsureReplicasResponse, Failed> {
-        match self.0 {}
-    }
-
-    pub(super) async fn configure(
-        self,
-        _: wire::ConfigureRequest,
-    ) -> Result<wire::ConfigureResponse, Failed> {
-        match self.0 {}
-    }
-
-    pub(super) async fn changed_tables(
-        self,
-        _: wire::ChangedTablesRequest,
-    ) -> Result<wire::ChangedTablesResponse, Failed> {
-        match self.0 {}
-    }
-
-    pub(super) async fn invalidate_table(
-        self,
-        _: wire::InvalidateTableRequest,
-    ) -> Result<wire::InvalidateTableResponse, Failed> {
-        match self.0 {}
-    }
-
-    pub(super) async fn await_index(
-        self,
-        _: wire::AwaitIndexRequest,
-    ) -> Result<wire::AwaitIndexResponse, Failed> {
-        match self.0 {}
-    }
-
-    pub(super) async fn change_members(
-        self,
-        _: wire::ChangeMembersRequest,
-    ) -> Result<wire::ChangeMembersResponse, Failed> {
-        match self.0 {}
-    }
-
-    pub(super) async fn restore_quorum(
-        self,
-        _: wire::RestoreQuorumRequest,
-    ) -> Result<wire::ChangeMembersResponse, Failed> {
-        match self.0 {}
-    }
-
-    pub(super) async fn describe_members(
-        self,
-        _: wire::DescribeMembersRequest,
-    ) -> Result<wire::ClusterMembers, Failed> {
-        match self.0 {}
-    }
-
-    pub(super) async fn describe_logs(
-        self,
-        _: wire::DescribeLogsRequest,
-    ) -> Result<wire::DescribeLogsResponse, Failed> {
-        match self.0 {}
-    }
-
-    pub(super) async fn skip_lost_writes(
-        self,
-        _: wire::SkipLostWritesRequest,
-    ) -> Result<wire::SkipLostWritesResponse, Failed> {
-        match self.0 {}
-    }
-
-    pub(super) async fn remove_replicas(
-        self,
-        _: wire::RemoveReplicasRequest,
-    ) -> Result<wire::RemoveReplicasResponse, Failed> {
-        match self.0 {}
-    }
-
-    pub(super) async fn replica_status(
-        self,
-        _: wire::ReplicaStatusRequest,
-    ) -> Result<wire::ReplicaStatusResponse, Failed> {
-        match self.0 {}
-    }
-
     pub(super) async fn wall_ms(self, _: wire::ReplicaStatusRequest) -> Result<u64, Failed> {
-        match self.0 {}
-    }
-
-    pub(super) async fn compare_partition(
-        self,
-        _: wire::ComparePartitionRequest,
-    ) -> Result<wire::ComparePartitionResponse, Failed> {
-        match self.0 {}
-    }
-
-    pub(super) async fn sum_replica(
-        self,
-        _: wire::SumReplicaRequest,
-    ) -> Result<wire::SumReplicaResponse, Failed> {
-        match self.0 {}
-    }
-
-    pub(super) async fn tell_comparison(
-        self,
-        _: wire::TellComparisonRequest,
-    ) -> Result<wire::TellComparisonResponse, Failed> {
         match self.0 {}
     }
 
