@@ -244,50 +244,37 @@ impl From<Rejection> for Status {
 
 /// Adds the identity of the sender, and of the node that is called, to each call.
 #[derive(Clone, Debug)]
-pub(crate) struct Credentials {
-    cluster_id: Option<MetadataValue<Ascii>>,
-    node: MetadataValue<Ascii>,
-    incarnation: Option<MetadataValue<Ascii>>,
-    founders: Option<MetadataValue<Ascii>>,
-    to: Option<MetadataValue<Ascii>>,
-    to_incarnation: Option<MetadataValue<Ascii>>,
-}
+pub(crate) struct Credentials(Vec<(&'static str, MetadataValue<Ascii>)>);
 
 impl Credentials {
     pub(crate) fn new(own: &OwnIdentity, cluster_id: Option<&str>) -> Self {
-        Self {
-            cluster_id: cluster_id.and_then(|id| id.parse().ok()),
-            node: own.node.0.into(),
-            incarnation: format!("{:x}", own.incarnation).parse().ok(),
-            founders: own.founders_text().parse().ok(),
-            to: None,
-            to_incarnation: None,
-        }
+        Self(vec![(PEER_NODE, own.node.0.into())])
+            .with(PEER_CLUSTER, cluster_id)
+            .with(PEER_INCARNATION, Some(&format!("{:x}", own.incarnation)))
+            .with(PEER_FOUNDERS, Some(own.founders_text()))
     }
 
     /// Sets the node that the calls are for, and the incarnation of its data directory if it is
     /// known.
     pub(super) fn to(self, node: NodeId, incarnation: Option<u64>) -> Self {
-        let to_incarnation = incarnation.and_then(|known| format!("{known:x}").parse().ok());
-        Self { to: Some(node.0.into()), to_incarnation, ..self }
+        let incarnation = incarnation.map(|known| format!("{known:x}"));
+        self.with(PEER_TO, Some(&node.0.to_string()))
+            .with(PEER_TO_INCARNATION, incarnation.as_deref())
+    }
+
+    /// Adds a header, unless its value is missing or invalid.
+    fn with(mut self, name: &'static str, value: Option<&str>) -> Self {
+        if let Some(Ok(value)) = value.map(str::parse) {
+            self.0.push((name, value));
+        }
+        self
     }
 }
 
 impl Interceptor for Credentials {
     fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
-        let metadata = request.metadata_mut();
-        metadata.insert(PEER_NODE, self.node.clone());
-        let others = [
-            (PEER_CLUSTER, &self.cluster_id),
-            (PEER_INCARNATION, &self.incarnation),
-            (PEER_FOUNDERS, &self.founders),
-            (PEER_TO, &self.to),
-            (PEER_TO_INCARNATION, &self.to_incarnation),
-        ];
-        for (name, value) in others {
-            if let Some(value) = value {
-                metadata.insert(name, value.clone());
-            }
+        for (name, value) in &self.0 {
+            request.metadata_mut().insert(*name, value.clone());
         }
         Ok(request)
     }

@@ -121,10 +121,7 @@ impl Link {
             None => None,
         };
         self.peer.set_lane(lane.clone());
-        let sink = match lane {
-            Some(lane) => BatchSink::Lane { lane, _stream: frames },
-            None => BatchSink::Stream(frames),
-        };
+        let sink = BatchSink { lane, frames };
         let queue = &self.peer.queue;
         queue.open();
         // A batch announces this node's run (R34).
@@ -169,30 +166,25 @@ impl Link {
 }
 
 /// Where batches are sent.
-enum BatchSink {
-    Stream(mpsc::Sender<wire::PeerFrame>),
-    /// The lane, and the stream that must stay open beside it.
-    Lane {
-        lane: Arc<Lane>,
-        _stream: mpsc::Sender<wire::PeerFrame>,
-    },
+struct BatchSink {
+    lane: Option<Arc<Lane>>,
+    /// The stream, which must stay open beside a lane.
+    frames: mpsc::Sender<wire::PeerFrame>,
 }
 
 impl BatchSink {
     /// Sends all pending batches. Returns false if the connection has failed.
     async fn send(&self, mut next: impl FnMut() -> Option<wire::MessageBatch>) -> bool {
-        match self {
-            Self::Stream(frames) => {
-                while let Some(batch) = next() {
-                    let frame = wire::peer_frame::Frame::Batch(batch);
-                    if frames.send(wire::PeerFrame { frame: Some(frame) }).await.is_err() {
-                        return false;
-                    }
-                }
-                true
-            }
-            Self::Lane { lane, .. } => lane.write_all(next).await.is_ok(),
+        if let Some(lane) = &self.lane {
+            return lane.write_all(next).await.is_ok();
         }
+        while let Some(batch) = next() {
+            let frame = wire::peer_frame::Frame::Batch(batch);
+            if self.frames.send(wire::PeerFrame { frame: Some(frame) }).await.is_err() {
+                return false;
+            }
+        }
+        true
     }
 }
 

@@ -135,24 +135,11 @@ pub struct PeerContext {
 
 impl Peers {
     pub fn new(own: OwnIdentity, cluster_id: Option<String>, context: PeerContext) -> Arc<Self> {
-        let PeerContext {
-            dialer,
-            unreachable,
-            runs,
-            snapshots,
-            disk_space,
-            clock,
-            address_overrides,
-            queue_bytes_max,
-            metrics,
-            runtime,
-            fatal,
-        } = context;
         Arc::new(Self {
-            queues: Pool::new(queue_bytes_max),
+            queues: Pool::new(context.queue_bytes_max),
             credentials: RwLock::new(Credentials::new(&own, cluster_id.as_deref())),
             own,
-            dialer,
+            dialer: context.dialer,
             cluster_id: RwLock::new(cluster_id),
             connected: Mutex::default(),
             identity_errors: Mutex::default(),
@@ -160,20 +147,20 @@ impl Peers {
             removed: RwLock::default(),
             unknown_callers: Notify::new(),
             nodes: RwLock::default(),
-            address_overrides,
+            address_overrides: context.address_overrides,
             expected: RwLock::default(),
             founders_seen: Mutex::default(),
             founders_fixed: AtomicBool::new(false),
-            unreachable,
-            runs,
+            unreachable: context.unreachable,
+            runs: context.runs,
             tickets: Tickets::default(),
-            snapshots,
-            disk_space,
+            snapshots: context.snapshots,
+            disk_space: context.disk_space,
             full: FullNodes::default(),
-            clock,
-            metrics,
-            runtime,
-            fatal,
+            clock: context.clock,
+            metrics: context.metrics,
+            runtime: context.runtime,
+            fatal: context.fatal,
         })
     }
 
