@@ -63,12 +63,9 @@ impl NodeState {
     /// Resolves with the reason when the node fails.
     pub async fn failed(&self) -> String {
         let mut failure = self.failure.subscribe();
-        let why =
-            failure.wait_for(Option::is_some).await.map(|why| why.clone().unwrap_or_default());
-        match why {
-            Ok(why) => why,
-            Err(_) => std::future::pending().await,
-        }
+        // Waiting cannot fail, because `self` owns the sender.
+        let _ = failure.wait_for(Option::is_some).await;
+        self.failure().unwrap_or_default()
     }
 
     /// Records that the node has connected to the catalog. Returns whether this is the first time.

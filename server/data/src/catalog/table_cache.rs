@@ -5,8 +5,8 @@
 //! again.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, RwLockReadGuard, RwLockWriteGuard};
 
 use stator_model::schema::TableStatus;
 use stator_model::sync::RwLock;
@@ -55,18 +55,10 @@ pub struct TableCache {
 }
 
 impl TableCache {
-    fn read(&self) -> RwLockReadGuard<'_, Entries> {
-        self.entries.read()
-    }
-
-    fn write(&self) -> RwLockWriteGuard<'_, Entries> {
-        self.entries.write()
-    }
-
     /// Looks up a table. Only one caller at a time gets a record as [`CachedTable::Stale`], so that
     /// the catalog is read at a steady rate, however many requests there are.
     pub fn get(&self, name: &str, now_ns: u64) -> CachedTable {
-        let entries = self.read();
+        let entries = self.entries.read();
         let Some(Entry { table, refreshed_ns }) = entries.tables.get(name) else {
             return CachedTable::Missing;
         };
@@ -79,12 +71,12 @@ impl TableCache {
 
     /// Returns a cached record, however old it is.
     pub fn last_known(&self, name: &str) -> Option<Arc<Table>> {
-        self.read().tables.get(name).map(|entry| entry.table.clone())
+        self.entries.read().tables.get(name).map(|entry| entry.table.clone())
     }
 
     /// Call this before a record is fetched for [`TableCache::insert`].
     pub(crate) fn begin_fetch(&self) -> FetchTicket {
-        self.read().ticket
+        self.entries.read().ticket
     }
 
     /// Replaces a record by one that was just fetched. The new one is not cached if it will change
@@ -92,7 +84,7 @@ impl TableCache {
     pub fn insert(&self, table: Arc<Table>, ticket: FetchTicket, now_ns: u64) {
         let record = &table.record;
         let is_ready = record.status == TableStatus::Active && record.is_open();
-        let mut entries = self.write();
+        let mut entries = self.entries.write();
         if !is_ready || record.partitions.is_empty() || ticket != entries.ticket {
             entries.tables.remove(&record.name);
             return;
@@ -106,13 +98,13 @@ impl TableCache {
 
     /// Removes a record that is known to be outdated.
     pub fn remove(&self, name: &str) {
-        self.write().tables.remove(name);
+        self.entries.write().tables.remove(name);
     }
 
     /// Removes the records of a table that has changed and of its indexes, including those that are
     /// being fetched.
     pub fn invalidate(&self, name: &str) {
-        let mut entries = self.write();
+        let mut entries = self.entries.write();
         entries.ticket.0 += 1;
         self.invalidated.notify_one();
         let of_indexes = entries.tables.range(format!("{name}:")..format!("{name};"));

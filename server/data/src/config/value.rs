@@ -28,21 +28,6 @@ pub(super) trait Value: Sized {
     }
 }
 
-/// Makes [`Value::parse`] available outside of this module.
-macro_rules! from_str {
-    ($($type:ty),+) => {$(
-        impl std::str::FromStr for $type {
-            type Err = String;
-
-            fn from_str(text: &str) -> Result<Self, String> {
-                Value::parse(text)
-            }
-        }
-    )+};
-}
-
-from_str!(ByteSize);
-
 /// [`Value::parse`] as a function, for the parser of flags.
 #[cfg(feature = "cli")]
 pub(super) fn parse<T: Value>(text: &str) -> Result<T, String> {
@@ -91,6 +76,14 @@ impl fmt::Display for ByteSize {
             Some((name, unit)) => write!(f, "{}{name}", self.0 / unit),
             None => write!(f, "{}B", self.0),
         }
+    }
+}
+
+impl std::str::FromStr for ByteSize {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        Value::parse(text)
     }
 }
 

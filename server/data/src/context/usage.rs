@@ -37,19 +37,12 @@ impl Meter {
         Arc::new(Self { level, tables: Mutex::new(Some(BTreeMap::new())) })
     }
 
-    fn with<T>(&self, act: impl FnOnce(&mut Tables) -> T) -> T {
-        act(&mut self.tables.lock())
-    }
-
     fn add(&self, table_name: &str, usage: Usage) {
-        if usage == Usage::default() {
-            return;
+        if usage != Usage::default()
+            && let Some(tables) = &mut *self.tables.lock()
+        {
+            tables.entry(table_name.to_owned()).or_default().add(usage);
         }
-        self.with(|tables| {
-            if let Some(tables) = tables {
-                tables.entry(table_name.to_owned()).or_default().add(usage);
-            }
-        });
     }
 }
 
@@ -73,10 +66,7 @@ impl CallContext {
 
     /// What the request has consumed so far, by table. Empty if that is unknown.
     pub fn usage(&self) -> BTreeMap<String, Usage> {
-        self.meter
-            .as_ref()
-            .and_then(|meter| meter.with(|tables| tables.clone()))
-            .unwrap_or_default()
+        self.meter.as_ref().and_then(|meter| meter.tables.lock().clone()).unwrap_or_default()
     }
 
     /// How much the caller wants to know about the consumed capacity.
@@ -105,18 +95,19 @@ impl CallContext {
     /// Adds the usage of a part that is in the answer.
     pub fn include(&self, part: &Self) {
         let (Some(meter), Some(part)) = (&self.meter, &part.meter) else { return };
-        match part.with(Option::take) {
+        let tables = part.tables.lock().take();
+        match tables {
             Some(tables) => {
                 tables.into_iter().for_each(|(name, usage)| meter.add(&name, usage));
             }
-            None => meter.with(|tables| *tables = None),
+            None => *meter.tables.lock() = None,
         }
     }
 
     /// Discards the usage measured so far. Call this before retrying a request from the start.
     pub(crate) fn restart_usage(&self) {
         if let Some(meter) = &self.meter {
-            meter.with(|tables| *tables = Some(BTreeMap::new()));
+            *meter.tables.lock() = Some(BTreeMap::new());
         }
     }
 
@@ -148,12 +139,10 @@ impl CallContext {
             Some(index) if read_from == table_name => PageSource::LocalIndex(index),
             Some(index) => PageSource::GlobalIndex(index),
         };
-        meter.with(|tables| {
-            if let Some(tables) = tables {
-                let usage = tables.entry(table_name.to_owned()).or_default();
-                usage.complete_page(source, freshness == Freshness::Strong);
-            }
-        });
+        if let Some(tables) = &mut *meter.tables.lock() {
+            let usage = tables.entry(table_name.to_owned()).or_default();
+            usage.complete_page(source, freshness == Freshness::Strong);
+        }
     }
 
     /// Wraps a write so that the partition's leader reports its consumed capacity, if this context
@@ -183,14 +172,14 @@ impl CallContext {
         let Some(meter) = &self.meter else { return };
         match usage {
             Some(usage) => meter.add(table_name, usage_from_wire(usage)),
-            None => meter.with(|tables| *tables = None),
+            None => *meter.tables.lock() = None,
         }
     }
 
     /// What the request has consumed here, for the node that forwarded it. Such a request concerns
     /// one table.
     pub fn usage_to_wire(&self) -> Option<wire::Usage> {
-        let tables = self.meter.as_ref()?.with(Option::take)?;
+        let tables = self.meter.as_ref()?.tables.lock().take()?;
         let mut total = Usage::default();
         tables.into_values().for_each(|usage| total.add(usage));
         Some(usage_to_wire(total))

@@ -56,7 +56,9 @@ pub(crate) trait Forwarded: Send {
     fn effect(&self) -> Effect;
 
     /// The table whose capacity the other node reports.
-    fn metered_table(&self) -> Option<&str>;
+    fn metered_table(&self) -> Option<&str> {
+        None
+    }
 
     fn encode(self) -> Result<(wire::Operation, Bytes), Error>;
 

@@ -240,30 +240,11 @@ impl Router {
     /// # Errors
     /// The errors of `locate` and of the request. `Unavailable` if no node has served it before the
     /// deadline.
-    pub fn route<P, T, L, S>(
-        &self,
-        cx: &CallContext,
-        locate: impl Fn() -> L,
-        call: PartitionCall<
-            impl Fn(Arc<Replica>, P) -> S,
-            impl Fn() -> Request,
-            impl Fn(Answer) -> Result<T>,
-            impl Fn() -> Option<T>,
-        >,
-    ) -> impl Future<Output = Result<T>>
-    where
-        L: Future<Output = Result<Located<P>>>,
-        S: Future<Output = Attempt<T>>,
-    {
-        self.route_any(cx, locate, call)
-    }
-
-    /// Like [`Router::route`], for anything that nodes forward.
     #[expect(
         clippy::manual_async_fn,
         reason = "the future of an `async fn` has its arguments twice"
     )]
-    pub(crate) fn route_any<Q: Forwarded, P, T, L, S>(
+    pub(crate) fn route<Q: Forwarded, P, T, L, S>(
         &self,
         cx: &CallContext,
         locate: impl Fn() -> L,

@@ -74,7 +74,7 @@ impl Service {
                 answer: Ok,
                 if_outdated: || None,
             };
-            self.router.route_any(cx, locate, call).await
+            self.router.route(cx, locate, call).await
         };
         let clocks = futures::stream::iter(indexes).map(close).buffer_unordered(PARTITIONS_AT_ONCE);
         clocks.try_fold(0, |latest, clock_ms: u64| ready(Ok(clock_ms.max(latest)))).await
@@ -142,10 +142,6 @@ impl Forwarded for CloseTimeRequest {
 
     fn effect(&self) -> Effect {
         Effect::Read
-    }
-
-    fn metered_table(&self) -> Option<&str> {
-        None
     }
 
     fn encode(self) -> Result<(Operation, Bytes)> {

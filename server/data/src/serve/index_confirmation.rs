@@ -101,7 +101,7 @@ impl Service {
                 answer: |hashes: ConfirmIndexResponse| Ok(Some(hashes)),
                 if_outdated: || Some(None),
             };
-            let hashes = self.router.route_any(cx, locate, call).await?;
+            let hashes = self.router.route(cx, locate, call).await?;
             hashes.ok_or_else(|| unavailable("the table has changed"))
         })
     }
@@ -185,10 +185,6 @@ impl Forwarded for ConfirmIndexRequest {
 
     fn effect(&self) -> Effect {
         Effect::Read
-    }
-
-    fn metered_table(&self) -> Option<&str> {
-        None
     }
 
     fn encode(self) -> Result<(Operation, Bytes)> {

@@ -5,7 +5,6 @@
 //! because waiting would cost each of them a round of replication.
 
 use std::collections::BTreeMap;
-use std::sync::MutexGuard;
 
 use stator_consensus::GroupId;
 use stator_model::sync::Mutex;
@@ -88,10 +87,6 @@ impl TableWrites {
 }
 
 impl RecentWrites {
-    fn tables(&self) -> MutexGuard<'_, BTreeMap<u32, TableWrites>> {
-        self.0.lock()
-    }
-
     /// Records a write to the partition at `index`. `None` if the table has no global index.
     pub(super) fn begin<'a>(
         &'a self,
@@ -103,7 +98,7 @@ impl RecentWrites {
             return None;
         }
         let (table_id, group) = (table.record.id, table.partitions().get(index)?.group);
-        let mut tables = self.tables();
+        let mut tables = self.0.lock();
         if tables.len() >= PRUNE_AT && !tables.contains_key(&table_id) {
             let now_ns = clock.monotonic_ns();
             tables.retain(|_, table| table.in_flight > 0 || table.is_recent(now_ns));
@@ -115,7 +110,7 @@ impl RecentWrites {
 
     /// Returns the names of the tables that have recent writes.
     pub(super) fn table_names(&self, now_ns: u64) -> Vec<String> {
-        let tables = self.tables();
+        let tables = self.0.lock();
         tables.values().filter(|it| it.is_recent(now_ns)).map(|it| it.name.clone()).collect()
     }
 
@@ -127,7 +122,7 @@ impl RecentWrites {
         index: &str,
         now_ns: u64,
     ) -> Option<Unconfirmed> {
-        let mut tables = self.tables();
+        let mut tables = self.0.lock();
         let table = tables.get_mut(&table_id)?;
         if !table.is_recent(now_ns) || table.count_read(now_ns) {
             return None;
@@ -148,7 +143,7 @@ impl RecentWrites {
         last: u64,
         failed_ns: Option<u64>,
     ) {
-        if let Some(table) = self.tables().get_mut(&table_id) {
+        if let Some(table) = self.0.lock().get_mut(&table_id) {
             let wait = table.waits.entry(index.to_owned()).or_default();
             wait.last = last.max(wait.last);
             wait.paused_until_ns = failed_ns.map_or(0, |at| at.saturating_add(WINDOW_NS));
@@ -159,7 +154,7 @@ impl RecentWrites {
 impl Drop for PendingWrite<'_> {
     fn drop(&mut self) {
         let now_ns = self.clock.monotonic_ns();
-        if let Some(table) = self.writes.tables().get_mut(&self.table_id) {
+        if let Some(table) = self.writes.0.lock().get_mut(&self.table_id) {
             table.in_flight -= 1;
             table.last += 1;
             table.last_ns = now_ns;

@@ -252,9 +252,7 @@ impl Service {
         let begun = begun_ms(&stream.label).ok_or_else(|| no_stream(&stream.to_string()))?;
         let locate = || async move {
             let find = |table: &Table| {
-                let partitions = table.partitions().iter();
-                let mut indexes = partitions.enumerate().filter(|(_, it)| it.group.0 == shard.0);
-                indexes.next().map(|(index, _)| index).ok_or_else(no_shard)
+                table.partitions().iter().position(|it| it.group.0 == shard.0).ok_or_else(no_shard)
             };
             let found = self.prepare_for_any_table(&stream.table_name, cx, find).await;
             let (table, index) = found.map_err(|error| match error.code() {

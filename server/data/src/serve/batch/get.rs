@@ -16,7 +16,7 @@ use stator_model::limits::{BATCH_BYTES_MAX, BATCH_GET_PARTITION_BYTES_MAX};
 use stator_model::read::PreparedGets;
 use stator_model::schema::KeySchema;
 use stator_model::size::item_size;
-use stator_model::{EncodedItem, Item, Result};
+use stator_model::{EncodedItem, Item, Request, Result};
 use stator_replicas::Replica;
 use stator_storage::partition::get;
 use stator_storage::partition::read::ReadError;
@@ -177,7 +177,7 @@ impl Service {
             request: || {
                 let keys = share.pick(&wanted.keys, 0);
                 let request_items = [(name.clone(), with_keys(wanted, keys))].into();
-                BatchGetItem { request_items }.into()
+                Request::from(BatchGetItem { request_items })
             },
             answer: |answer| {
                 let mut answer = answer_of::<BatchGetItem>(answer)?;

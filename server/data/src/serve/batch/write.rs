@@ -14,7 +14,7 @@ use stator_model::error::Applied;
 use stator_model::limits::{PARTITION_KEY_BYTES_MAX, SORT_KEY_BYTES_MAX};
 use stator_model::schema::{IndexStatus, KeySchema};
 use stator_model::write::{Action, PreparedWrite, prepare_batch};
-use stator_model::{Error, ErrorKind, Result};
+use stator_model::{Error, ErrorKind, Request, Result};
 use stator_replicas::Replica;
 use stator_storage::partition::{PartitionOutcome, PartitionRequest, WriteError, WriteOutcome};
 
@@ -191,11 +191,10 @@ impl Service {
             prefers_leader: false,
             serve,
             request: || {
-                let request = BatchWriteItem {
+                Request::from(BatchWriteItem {
                     request_items: [(name.clone(), share.pick(all, 0))].into(),
                     return_item_collection_metrics: with_collections,
-                };
-                request.into()
+                })
             },
             answer: |answer| {
                 let mut answer = answer_of::<BatchWriteItem>(answer)?;

@@ -101,7 +101,7 @@ impl Service {
             answer: |reply| self.admit_reply(reply),
             if_outdated: || None,
         };
-        self.router.route_any(cx, locate, call).await
+        self.router.route(cx, locate, call).await
     }
 
     /// The table of a place, even while it is being deleted. `None` once it is gone.
@@ -260,10 +260,6 @@ impl Forwarded for &Call {
 
     fn effect(&self) -> Effect {
         Effect::Write
-    }
-
-    fn metered_table(&self) -> Option<&str> {
-        None
     }
 
     fn encode(self) -> Result<(Operation, Bytes)> {
