@@ -12,8 +12,8 @@ use stator_catalog::nodes::NodeState;
 use stator_catalog::records::NodeRecord;
 use stator_consensus::Configuration;
 
-use super::identity::{from_hex, one_line, read_small, to_hex};
-use super::{DirError, write_whole};
+use super::identity::{from_hex, to_hex};
+use super::{DirError, read_toml, write_toml};
 
 const FILE: &str = "members.toml";
 
@@ -52,20 +52,12 @@ pub struct StoredMembers {
 impl StoredMembers {
     /// Reads the file of a data directory. The result is empty if it does not exist.
     pub fn read(dir: &Path) -> Result<Self, DirError> {
-        let file = dir.join(FILE);
-        let text = read_small(&file)?.unwrap_or_default();
-        toml::from_str(&text)
-            .map_err(|error| DirError::Damaged { file, reason: one_line(error.message()) })
+        read_toml(dir, FILE).map(Option::unwrap_or_default)
     }
 
     /// Replaces the file of a data directory.
     pub fn write(&self, dir: &Path) -> Result<(), DirError> {
-        let text = toml::to_string(self);
-        let text = text.map_err(|error| DirError::Damaged {
-            file: dir.join(FILE),
-            reason: error.to_string(),
-        })?;
-        write_whole(dir, FILE, &format!("# The members of the cluster. Written by Stator.\n{text}"))
+        write_toml(dir, FILE, "The members of the cluster", self)
     }
 }
 

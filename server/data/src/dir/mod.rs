@@ -32,6 +32,8 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 use stator_model::sync::Mutex;
 
 pub use stator_replicas::disk_space::free_bytes;
@@ -40,6 +42,7 @@ pub use self::error::DirError;
 #[doc(hidden)]
 pub use self::identity::{COMPRESSION_FORMAT, MEMBER_CHANGES_FORMAT, TLS_AND_TRANSACTIONS_FORMAT};
 pub use self::identity::{CatalogMember, FORMAT, Identity, Lengths, Mode, TlsMode};
+use self::identity::{one_line, read_small};
 use self::lock::DirLock;
 #[doc(hidden)]
 pub use self::rebuild::ASIDE;
@@ -293,6 +296,23 @@ fn check_engine_and_mode(
 /// Replaces the identity atomically and durably.
 fn store(dir: &Path, identity: &Identity) -> Result<(), DirError> {
     write_whole(dir, IDENTITY, &identity.to_toml()?)
+}
+
+fn read_toml<T: DeserializeOwned>(dir: &Path, name: &str) -> Result<Option<T>, DirError> {
+    let file = dir.join(name);
+    let content = read_small(&file)?.map(|text| toml::from_str(&text)).transpose();
+    content.map_err(|error| DirError::Damaged { file, reason: one_line(error.message()) })
+}
+
+fn write_toml(
+    dir: &Path,
+    name: &str,
+    title: &str,
+    content: &impl Serialize,
+) -> Result<(), DirError> {
+    let text = toml::to_string(content)
+        .map_err(|error| DirError::Damaged { file: dir.join(name), reason: error.to_string() })?;
+    write_whole(dir, name, &format!("# {title}. Written by Stator.\n{text}"))
 }
 
 /// Replaces a small file atomically and durably.

@@ -11,11 +11,10 @@
 use std::fs;
 use std::path::Path;
 
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::identity::{from_hex, one_line, read_small, to_hex};
-use super::{DirError, sync_directory, write_whole};
+use super::identity::{from_hex, to_hex};
+use super::{DirError, read_toml, sync_directory, write_toml};
 
 const RUNS: &str = "runs.toml";
 const PEER_RUNS: &str = "peer-runs.toml";
@@ -68,11 +67,11 @@ pub struct History {
 impl History {
     /// Reads the file of a data directory. The result is empty if it does not exist.
     pub fn read(dir: &Path) -> Result<Self, DirError> {
-        read(dir, RUNS).map(Option::unwrap_or_default)
+        read_toml(dir, RUNS).map(Option::unwrap_or_default)
     }
 
     pub fn write(&self, dir: &Path) -> Result<(), DirError> {
-        write(dir, RUNS, "The last runs of this node", self)
+        write_toml(dir, RUNS, "The last runs of this node", self)
     }
 
     /// Records where the last run left the log, and returns whether that is new. Only the first
@@ -112,11 +111,11 @@ pub struct PeerRuns {
 impl PeerRuns {
     /// Reads the file of a data directory. The result is empty if it does not exist.
     pub fn read(dir: &Path) -> Result<Self, DirError> {
-        read(dir, PEER_RUNS).map(Option::unwrap_or_default)
+        read_toml(dir, PEER_RUNS).map(Option::unwrap_or_default)
     }
 
     pub fn write(&self, dir: &Path) -> Result<(), DirError> {
-        write(dir, PEER_RUNS, "The last known runs of the other nodes", self)
+        write_toml(dir, PEER_RUNS, "The last known runs of the other nodes", self)
     }
 }
 
@@ -134,11 +133,11 @@ pub struct StaleMarker {
 
 impl StaleMarker {
     pub fn read(dir: &Path) -> Result<Option<Self>, DirError> {
-        read(dir, STALE)
+        read_toml(dir, STALE)
     }
 
     pub fn write(&self, dir: &Path) -> Result<(), DirError> {
-        write(dir, STALE, "This directory was refused as an old copy", self)
+        write_toml(dir, STALE, "This directory was refused as an old copy", self)
     }
 
     pub fn delete(dir: &Path) -> Result<(), DirError> {
@@ -146,18 +145,6 @@ impl StaleMarker {
         fs::remove_file(&file).map_err(DirError::io("delete", &file))?;
         sync_directory(dir)
     }
-}
-
-fn read<T: DeserializeOwned>(dir: &Path, name: &str) -> Result<Option<T>, DirError> {
-    let file = dir.join(name);
-    let content = read_small(&file)?.map(|text| toml::from_str(&text)).transpose();
-    content.map_err(|error| DirError::Damaged { file, reason: one_line(error.message()) })
-}
-
-fn write(dir: &Path, name: &str, title: &str, content: &impl Serialize) -> Result<(), DirError> {
-    let text = toml::to_string(content)
-        .map_err(|error| DirError::Damaged { file: dir.join(name), reason: error.to_string() })?;
-    write_whole(dir, name, &format!("# {title}. Written by Stator.\n{text}"))
 }
 
 #[cfg(test)]

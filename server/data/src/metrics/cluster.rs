@@ -15,16 +15,12 @@ pub struct ClusterMetrics {
 
 impl ClusterMetrics {
     pub(super) fn register(t: &mut Registration<'_>) -> Self {
-        let mut family = |name, help| {
-            let family = Levels::default();
-            t.0.register(name, help, family.clone());
-            family
-        };
         Self {
-            nodes: family("nodes", "Reachable and unreachable nodes, including this one"),
-            table_items: family("table_items", "Items in a table, as last counted with the copies"),
-            table_bytes: family("table_size_bytes", "Size of the items in a table"),
-            regions: family(
+            nodes: t.plain("nodes", "Reachable and unreachable nodes, including this one"),
+            table_items: t
+                .plain("table_items", "Items in a table, as last counted with the copies"),
+            table_bytes: t.plain("table_size_bytes", "Size of the items in a table"),
+            regions: t.plain(
                 "region_reachable",
                 "Whether this node reaches a region that it sends writes to",
             ),

@@ -279,7 +279,7 @@ impl Metrics {
                 "engine_tables_written",
                 "Bytes of the engine's sorted files, written by flushes and compaction",
             ),
-            engine_merge_paused_seconds: t.seconds_counter("engine_merge_paused", "Time that merges of the engine's files have paused, to keep writes fast"),
+            engine_merge_paused_seconds: t.in_seconds("engine_merge_paused", "Time that merges of the engine's files have paused, to keep writes fast"),
             engine_flush_seconds: t.seconds("engine_flush", "Time to make the engine durable"),
             engine_failures: t.counter("engine_failures", "Failures of the engine, each followed by reopening it"),
             disk_free_bytes: t.bytes("disk_free", "Free disk space in the data directory"),
@@ -309,7 +309,7 @@ impl Metrics {
                 "expiry_lag_seconds",
                 "Delay between the expiry time of an item and its deletion, for the last items deleted here",
             ),
-            clock_ahead_seconds: t.difference(
+            clock_ahead_seconds: t.in_seconds(
                 "clock_ahead",
                 "How far this node's wall clock is ahead of the time that a majority of the nodes agrees on",
             ),
@@ -317,7 +317,7 @@ impl Metrics {
                 "clocks_agree",
                 "Whether a majority of the nodes' clocks agrees: otherwise nothing expires",
             ),
-            regions: regions::Regions::new(t.0),
+            regions: regions::Regions::register(t),
             copies: copies::CopyGauges::new(t.0),
 
             process: process::Process::register(&mut registry, started_ms),

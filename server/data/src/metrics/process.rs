@@ -27,7 +27,7 @@ impl Process {
         let started = ConstGauge::new(started_ms as f64 / 1e3);
         let help = "When the node started, since 1970";
         process.0.register_with_unit("start_time", help, Unit::Seconds, started);
-        let cpu_seconds = process.seconds_counter("cpu", "User and system CPU time");
+        let cpu_seconds = process.in_seconds("cpu", "User and system CPU time");
         Self {
             resident_bytes: process.bytes("resident_memory", "Memory in use"),
             cpu_seconds,

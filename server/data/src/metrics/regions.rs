@@ -7,8 +7,9 @@ use std::sync::atomic::AtomicU64;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
-use prometheus_client::registry::{Registry, Unit};
 use stator_replicas::feeds::Receiver;
+
+use super::Registration;
 
 /// The labels of a series: the table, and the region or global index.
 type Labels = [(&'static str, String); 2];
@@ -31,37 +32,25 @@ fn seconds(ms: u64) -> f64 {
 }
 
 impl Regions {
-    pub(super) fn new(registry: &mut Registry) -> Self {
-        let regions = Self {
-            lag: Family::default(),
-            index_lag: Family::default(),
-            conflicts: Family::default(),
-            clock_ahead: Family::default(),
-        };
-        registry.register_with_unit(
-            "region_lag",
-            "Age of this node's oldest write that another region has not received",
-            Unit::Seconds,
-            regions.lag.clone(),
-        );
-        registry.register_with_unit(
-            "index_lag",
-            "Age of this node's oldest write that a global index has not received",
-            Unit::Seconds,
-            regions.index_lag.clone(),
-        );
-        registry.register(
-            "region_conflicts",
-            "Conflicting writes in two regions of which the earlier one was lost; both regions may count it",
-            regions.conflicts.clone(),
-        );
-        registry.register_with_unit(
-            "region_clock_ahead",
-            "How far the clock of another region was ahead of this node's at its last delivery",
-            Unit::Seconds,
-            regions.clock_ahead.clone(),
-        );
-        regions
+    pub(super) fn register(t: &mut Registration<'_>) -> Self {
+        Self {
+            lag: t.in_seconds(
+                "region_lag",
+                "Age of this node's oldest write that another region has not received",
+            ),
+            index_lag: t.in_seconds(
+                "index_lag",
+                "Age of this node's oldest write that a global index has not received",
+            ),
+            conflicts: t.plain(
+                "region_conflicts",
+                "Conflicting writes in two regions of which the earlier one was lost; both regions may count it",
+            ),
+            clock_ahead: t.in_seconds(
+                "region_clock_ahead",
+                "How far the clock of another region was ahead of this node's at its last delivery",
+            ),
+        }
     }
 }
 

@@ -1,12 +1,9 @@
 //! Registers metrics with their names and help texts.
 
-use std::sync::atomic::AtomicU64;
-
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
-use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
-use prometheus_client::registry::{Registry, Unit};
+use prometheus_client::registry::{Metric, Registry, Unit};
 
 use super::{Label, Level};
 
@@ -14,10 +11,20 @@ use super::{Label, Level};
 pub(super) struct Registration<'a>(pub(super) &'a mut Registry);
 
 impl Registration<'_> {
+    pub(super) fn plain<M: Metric + Clone + Default>(&mut self, name: &str, help: &str) -> M {
+        let metric = M::default();
+        self.0.register(name, help, metric.clone());
+        metric
+    }
+
+    pub(super) fn in_seconds<M: Metric + Clone + Default>(&mut self, name: &str, help: &str) -> M {
+        let metric = M::default();
+        self.0.register_with_unit(name, help, Unit::Seconds, metric.clone());
+        metric
+    }
+
     pub(super) fn counter(&mut self, name: &str, help: &str) -> Counter {
-        let counter = Counter::default();
-        self.0.register(name, help, counter.clone());
-        counter
+        self.plain(name, help)
     }
 
     pub(super) fn byte_counter(&mut self, name: &str, help: &str) -> Counter {
@@ -26,28 +33,13 @@ impl Registration<'_> {
         counter
     }
 
-    pub(super) fn seconds_counter(&mut self, name: &str, help: &str) -> Counter<f64, AtomicU64> {
-        let counter = Counter::default();
-        self.0.register_with_unit(name, help, Unit::Seconds, Counter::clone(&counter));
-        counter
-    }
-
     pub(super) fn level(&mut self, name: &str, help: &str) -> Level {
-        let level = Level::default();
-        self.0.register(name, help, level.clone());
-        level
+        self.plain(name, help)
     }
 
     pub(super) fn bytes(&mut self, name: &str, help: &str) -> Level {
         let level = Level::default();
         self.0.register_with_unit(name, help, Unit::Bytes, level.clone());
-        level
-    }
-
-    /// Registers a gauge in seconds whose value may be negative.
-    pub(super) fn difference(&mut self, name: &str, help: &str) -> Gauge<f64, AtomicU64> {
-        let level = Gauge::default();
-        self.0.register_with_unit(name, help, Unit::Seconds, Gauge::clone(&level));
         level
     }
 
@@ -65,8 +57,7 @@ impl Registration<'_> {
         label: &'static str,
         values: [&'static str; N],
     ) -> [Counter; N] {
-        let family = Family::<Label, Counter>::default();
-        self.0.register(name, help, family.clone());
+        let family: Family<Label, Counter> = self.plain(name, help);
         values.map(|value| family.get_or_create_owned(&[(label, value)]))
     }
 
@@ -77,8 +68,7 @@ impl Registration<'_> {
         label: &'static str,
         count: usize,
     ) -> Vec<Level> {
-        let family = Family::<[(&'static str, u64); 1], Level>::default();
-        self.0.register(name, help, family.clone());
+        let family: Family<[(&'static str, u64); 1], Level> = self.plain(name, help);
         (0..count as u64).map(|number| family.get_or_create_owned(&[(label, number)])).collect()
     }
 }
