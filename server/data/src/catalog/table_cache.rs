@@ -23,7 +23,7 @@ const TABLES_MAX: usize = 4096;
 
 /// The result of a lookup.
 #[derive(Debug)]
-pub enum CachedTable {
+pub(crate) enum CachedTable {
     Fresh(Arc<Table>),
     /// The caller should fetch the record again. Other callers use it meanwhile.
     Stale(Arc<Table>),
@@ -32,7 +32,7 @@ pub enum CachedTable {
 
 /// The number of invalidations before a fetch began.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct FetchTicket(u64);
+pub(crate) struct FetchTicket(u64);
 
 struct Entry {
     table: Arc<Table>,
@@ -57,7 +57,7 @@ pub struct TableCache {
 impl TableCache {
     /// Looks up a table. Only one caller at a time gets a record as [`CachedTable::Stale`], so that
     /// the catalog is read at a steady rate, however many requests there are.
-    pub fn get(&self, name: &str, now_ns: u64) -> CachedTable {
+    pub(crate) fn get(&self, name: &str, now_ns: u64) -> CachedTable {
         let entries = self.entries.read();
         let Some(Entry { table, refreshed_ns }) = entries.tables.get(name) else {
             return CachedTable::Missing;
@@ -81,7 +81,7 @@ impl TableCache {
 
     /// Replaces a record by one that was just fetched. The new one is not cached if it will change
     /// soon, or if an invalidation may have overtaken the fetch.
-    pub fn insert(&self, table: Arc<Table>, ticket: FetchTicket, now_ns: u64) {
+    pub(crate) fn insert(&self, table: Arc<Table>, ticket: FetchTicket, now_ns: u64) {
         let record = &table.record;
         let is_ready = record.status == TableStatus::Active && record.is_open();
         let mut entries = self.entries.write();

@@ -186,7 +186,7 @@ impl Peers {
     ///
     /// # Errors
     /// The call failed. The error says whether the request was sent.
-    pub async fn forward(
+    pub(crate) async fn forward(
         &self,
         node: NodeId,
         request: &wire::ForwardRequest,

@@ -28,7 +28,7 @@ impl Pool {
 
 /// The result of adding a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Pushed {
+pub(crate) enum Pushed {
     /// The message waits to be sent.
     Queued,
     /// There is no connection.
@@ -69,7 +69,7 @@ impl Queue {
 
     /// Queues a message if the connection is open and there is space. This does not start sending:
     /// see [`Queue::take_needs_send`].
-    pub fn push(&self, message: PeerMessage) -> Pushed {
+    pub(crate) fn push(&self, message: PeerMessage) -> Pushed {
         let mut waiting = self.waiting.lock();
         if !waiting.open {
             return Pushed::Closed;
@@ -96,7 +96,7 @@ impl Queue {
         std::mem::take(&mut waiting.needs_send)
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         let waiting = self.waiting.lock();
         waiting.control.is_empty() && waiting.entries.is_empty()
     }
@@ -107,7 +107,7 @@ impl Queue {
     }
 
     /// Waits for [`Queue::wake`].
-    pub async fn wait(&self) {
+    pub(crate) async fn wait(&self) {
         self.wakeup.notified().await;
     }
 
@@ -118,12 +118,12 @@ impl Queue {
     }
 
     /// The connection is open: accept messages.
-    pub fn open(&self) {
+    pub(crate) fn open(&self) {
         self.waiting.lock().open = true;
     }
 
     /// The connection has failed: drop all messages. Returns whether there were any.
-    pub fn close(&self) -> bool {
+    pub(crate) fn close(&self) -> bool {
         let mut waiting = self.waiting.lock();
         let dropped = std::mem::take(&mut *waiting);
         self.pool.held.fetch_sub(dropped.entry_bytes, Ordering::Relaxed);
@@ -132,7 +132,7 @@ impl Queue {
 
     /// Takes the next batch: first heartbeats and votes, then one frame of entries, so that later
     /// heartbeats do not wait long. An empty batch is a ping.
-    pub fn take(&self) -> Option<Vec<PeerMessage>> {
+    pub(crate) fn take(&self) -> Option<Vec<PeerMessage>> {
         let mut waiting = self.waiting.lock();
         let mut messages = std::mem::take(&mut waiting.control);
         let mut bytes = 0;

@@ -87,12 +87,12 @@ pub enum Miss {
 }
 
 /// The partition for a request, and the request as prepared for its table.
-pub struct Located<P> {
-    pub table: Arc<Table>,
+pub(crate) struct Located<P> {
+    pub(crate) table: Arc<Table>,
     /// The index of the partition in the table.
-    pub index: usize,
+    pub(crate) index: usize,
     /// The hash of the partition key whose writes a read must show. `None` stands for all keys.
-    pub hash: Option<u64>,
+    pub(crate) hash: Option<u64>,
     pub(crate) prepared: P,
 }
 
@@ -109,16 +109,16 @@ impl<P> Located<P> {
 }
 
 /// How a request for one partition is served.
-pub struct PartitionCall<S, R, A, O> {
+pub(crate) struct PartitionCall<S, R, A, O> {
     pub(crate) freshness: Freshness,
     /// Whether an eventually consistent read tries the leader briefly, before any other replica.
     pub(crate) prefers_leader: bool,
     /// Serves the request from a replica on this node.
     pub(crate) serve: S,
     /// Creates the request for another node.
-    pub request: R,
+    pub(crate) request: R,
     /// Converts the answer of another node.
-    pub answer: A,
+    pub(crate) answer: A,
     /// The result if the table has changed since the partition was located. If this returns `None`,
     /// the partition is located again.
     pub(crate) if_outdated: O,
@@ -336,7 +336,7 @@ impl Router {
     ///
     /// # Errors
     /// The errors of the operation. `Unavailable` if the deadline has passed.
-    pub async fn repeat<T, F: Future<Output = Result<Option<T>>>>(
+    pub(crate) async fn repeat<T, F: Future<Output = Result<Option<T>>>>(
         &self,
         cx: &CallContext,
         operation: impl Fn() -> F,

@@ -66,16 +66,16 @@ pub struct Service {
     /// For work that outlives its request.
     this: Weak<Self>,
     own: NodeId,
-    pub config: Arc<NodeConfig>,
-    pub clock: Arc<dyn Clock>,
+    pub(crate) config: Arc<NodeConfig>,
+    pub(crate) clock: Arc<dyn Clock>,
     time: Arc<ClusterClock>,
-    pub engine: Arc<dyn Engine>,
+    pub(crate) engine: Arc<dyn Engine>,
     log: Arc<stator_storage::log::Log>,
     executor: Arc<dyn Executor>,
     /// Whether the engine and the log are in memory, so that no thread waits for a disk.
     is_in_memory: bool,
     pub replicas: Arc<Replicas>,
-    pub disk_space: Arc<DiskSpace>,
+    pub(crate) disk_space: Arc<DiskSpace>,
     pub catalog: Arc<Catalog>,
     mirror: Mirror,
     remote_clocks: RemoteClocks,
@@ -86,8 +86,8 @@ pub struct Service {
     recent_tokens: RecentTokens,
     disk_reads: Arc<DiskReads>,
     router: Arc<Router>,
-    pub admission: Arc<Admission>,
-    pub metrics: Arc<Metrics>,
+    pub(crate) admission: Arc<Admission>,
+    pub(crate) metrics: Arc<Metrics>,
     events: Arc<Events>,
     faults: Faults,
     /// Notified when a read finds damaged data.
@@ -96,7 +96,7 @@ pub struct Service {
     background_requests: AtomicU64,
     /// Must be the last field, so that it is dropped after the engine: it keeps the data directory
     /// locked.
-    pub lifecycle: Arc<Lifecycle>,
+    pub(crate) lifecycle: Arc<Lifecycle>,
 }
 
 /// The parts of the node that a [`Service`] uses, besides its [`Resources`].

@@ -55,7 +55,7 @@ pub struct ReceivedSnapshots {
     /// Stores received snapshots on disk. `None` for an in-memory database.
     files: Option<Arc<SnapshotFiles>>,
     permits: Semaphore,
-    pub replicas: Arc<Replicas>,
+    pub(crate) replicas: Arc<Replicas>,
 }
 
 impl ReceivedSnapshots {
