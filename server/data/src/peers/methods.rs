@@ -37,7 +37,7 @@ macro_rules! methods {
 
             #[cfg(not(feature = "server"))]
             pub(super) async fn $name(self, _: wire::$request) -> Result<wire::$answer, Failed> {
-                match self.0 {}
+                self.never()
             }
         }
     )*};

@@ -40,11 +40,16 @@ impl Credentials {
     }
 }
 
-pub(crate) struct Client(pub(super) Channel);
+pub(crate) struct Client(Channel);
 
 impl Client {
     pub(super) fn new(channel: Channel, _: Credentials) -> Self {
         Self(channel)
+    }
+
+    /// Stands in for a call. With a visible field, callers would get warnings of unreachable code.
+    pub(super) fn never<T>(self) -> T {
+        match self.0 {}
     }
 
     pub(super) async fn forward(

@@ -11,7 +11,6 @@ const ALIASES: &[(&str, &str)] = &[
     ("controller", "control::jobs"),
     ("controller::backups", "control::backups::run"),
     ("controller::backups", "control::restores::run"),
-    ("controller::indexes", "control::indexes::run"),
     ("controller::regions", "control::regions::run"),
     ("limits", "control::throttling"),
     ("security", "data::identity"),

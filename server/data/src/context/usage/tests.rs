@@ -48,9 +48,9 @@ fn another_node_reports_what_it_has_measured() {
         usage
     });
     let here = asked(ReturnConsumedCapacity::Indexes);
-    let expected = there.meter.as_ref().expect("a meter").with(|tables| tables.clone());
+    let expected = there.meter.as_ref().expect("a meter").tables.lock().clone();
     here.add_usage_of_node("a", there.usage_to_wire());
-    assert_eq!(here.meter.as_ref().expect("a meter").with(|tables| tables.clone()), expected);
+    assert_eq!(here.meter.as_ref().expect("a meter").tables.lock().clone(), expected);
 }
 
 #[test]
