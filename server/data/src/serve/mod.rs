@@ -96,7 +96,7 @@ pub struct Service {
     background_requests: AtomicU64,
     /// Must be the last field, so that it is dropped after the engine: it keeps the data directory
     /// locked.
-    pub(crate) lifecycle: Arc<Lifecycle>,
+    pub lifecycle: Arc<Lifecycle>,
 }
 
 /// The parts of the node that a [`Service`] uses, besides its [`Resources`].
