@@ -24,7 +24,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use crate::api::{ConsumedCapacity, ReturnConsumedCapacity};
-use crate::codec::EncodedItem;
+use crate::codec::{EncodedItem, corrupt_item_error};
 use crate::error::{ErrorKind, Result};
 use crate::key::{Key, LocalIndexKey};
 use crate::schema::{GlobalIndex, KeySchema, LocalIndex};
@@ -140,7 +140,8 @@ impl Usage {
         new: Option<&EncodedItem>,
     ) -> Result<Self> {
         let size = |item: Option<&EncodedItem>| {
-            item.map(|it| stored_size(&it.clone().into_stored()?)).transpose()
+            let size = item.map(|it| it.clone().canonicalize().map(|(_, size)| size as u64));
+            size.transpose().map_err(corrupt_item_error)
         };
         let mut usage = Self::of_sizes(size(old)?, size(new)?);
         if old == new {

@@ -227,7 +227,7 @@ impl EncodedItem {
 }
 
 #[expect(clippy::needless_pass_by_value, reason = "map_err passes it by value")]
-fn corrupt_item_error(error: Error) -> Error {
+pub(crate) fn corrupt_item_error(error: Error) -> Error {
     Error::internal(format!("A stored item cannot be read: {}", error.message()))
 }
 
