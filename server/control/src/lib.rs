@@ -13,7 +13,7 @@
 //! | background tasks | `recovery`, `controller`, `upkeep`, `feeds` |
 //! | PartiQL | `statements` |
 //! | access | `access`, `limits` |
-//! | tables and the cluster | `activity`, `cleanup`, `imports`, `exports`, `bulk`, `restores`, `backups`, `indexes`, `insights`, `tags`, `tables`, `regions`, `jobs`, `membership`, `verify`, `status` |
+//! | tables and the cluster | `activity`, `cleanup`, `imports`, `exports`, `bulk`, `restores`, `backups`, `indexes`, `insights`, `tags`, `tables`, `regions`, `membership`, `verify`, `jobs`, `status` |
 #![allow(missing_docs, rustdoc::private_intra_doc_links, reason = "the crate is internal")]
 #![cfg_attr(
     not(feature = "server"),

@@ -23,11 +23,9 @@ use tokio::sync::Notify;
 
 use crate::backups::Backups;
 use crate::membership::Membership;
-use crate::recovery::NodeRecovery;
 use crate::regions::Regions;
 use crate::status::StatusReader;
 use crate::tables::TableOperations;
-use crate::upkeep::balance::Balancer;
 use crate::verify::Verify;
 
 /// The parts of a node, for its listeners and its start. Each part owns its state, and holds the
@@ -65,7 +63,6 @@ pub struct NodeParts {
     pub verify: Arc<Verify>,
     pub snapshots: ReceivedSnapshots,
     pub loops: LoopHandles,
-    pub recovery: Arc<NodeRecovery>,
     pub regions: Arc<Regions>,
     pub lifecycle: Arc<Lifecycle>,
     pub resources: Arc<Resources>,
@@ -77,14 +74,5 @@ impl NodeParts {
     #[inline]
     pub fn id(&self) -> NodeId {
         self.resources.own
-    }
-
-    /// Creates the task that balances the leaders.
-    pub fn balancer(&self) -> Balancer {
-        Balancer {
-            disk_pace: self.status.disk_pace.clone(),
-            status: self.status.clone(),
-            resources: self.resources.clone(),
-        }
     }
 }

@@ -18,16 +18,17 @@ use stator_replicas::runtime::Runtime;
 use stator_replicas::snapshots::outgoing::Order;
 use stator_replicas::wiring::{BatchSizes, LoopHandles, LoopOptions, connect};
 use stator_replicas::{Replicas, Resources};
-use stator_server_control::backups::Backups;
+use stator_server_control::backups::{Backups, archives};
 use stator_server_control::entry::Entry;
 use stator_server_control::membership::Membership;
 use stator_server_control::membership::identity::NodeIdentity;
 use stator_server_control::parts::NodeParts;
-use stator_server_control::recovery::NodeRecovery;
 use stator_server_control::regions::Regions;
 use stator_server_control::status::StatusReader;
 use stator_server_control::tables::TableOperations;
-use stator_server_control::verify::{Verify, VerifyContext};
+use stator_server_control::verify::Verify;
+#[cfg(feature = "server")]
+use stator_server_control::{access, activity, limits, regions::links::Links, signature};
 use stator_server_data::admission::{Admission, AdmissionContext};
 use stator_server_data::catalog::state::Catalog;
 use stator_server_data::clock::Clock;
@@ -164,180 +165,54 @@ pub(super) fn start_replication(
 /// Creates the parts that serve requests, and combines all parts into a node. Its replicas,
 /// listeners and tasks do not run yet.
 pub(super) fn assemble_node(
-    storage: OpenStorage,
+    mut storage: OpenStorage,
     replication: Replication,
     identity: &NodeIdentity,
     address: String,
     listens: bool,
 ) -> Node {
-    let catalog = Arc::new(Catalog::new(&catalog_nodes(identity)));
-    let clock: Arc<dyn Clock> = storage.time.clone();
-    let liveness = Arc::new(NodeLiveness::new(clock.monotonic_ns()));
-    let feeds = Arc::<FeedProgress>::default();
-    let context = service_context(&storage, &replication, &catalog, &liveness, &feeds);
-    let (router, admission) = (context.router.clone(), context.admission.clone());
-    let (lifecycle, damage_found) = (context.lifecycle.clone(), context.damage_found.clone());
-    let (archives, events) = (context.archives.clone(), context.events.clone());
-    let service = Service::new(&replication.resources, context);
-    let OpenStorage { config, time, incarnation, metrics, stores, stored_logs, dir, .. } = storage;
-    let Replication { state, security, peers, resources, handles, threads, flusher, .. } =
-        replication;
-    let own = identity.own;
-    let record = NodeRecord {
-        id: own,
-        address,
-        zone: config.zone.clone().unwrap_or_default(),
-        version: env!("CARGO_PKG_VERSION").to_owned(),
-        incarnation,
-        state: Default::default(),
-    };
-    let disk_pace = Arc::new(DiskPace::new(stores.syncs));
-    let status = Arc::new(StatusReader {
-        security: security.clone(),
-        peers: peers.clone(),
-        metrics: metrics.clone(),
-        liveness,
-        events,
-        tracer: storage.tracer,
-        admission: admission.clone(),
-        feeds,
-        archives,
-        store_check: Default::default(),
-        disk_pace,
-        lifecycle: lifecycle.clone(),
-        resources: resources.clone(),
-        followers: Default::default(),
-        health: Default::default(),
-        newest_format: config.newest_format,
-    });
-    let membership = Arc::new(Membership {
-        record,
-        state: state.clone(),
-        peers: peers.clone(),
-        catalog: catalog.clone(),
-        status: status.clone(),
-        service: service.clone(),
-        dir: dir.clone(),
-        config: config.clone(),
-        time: time.clone(),
-        router: router.clone(),
-        lifecycle: lifecycle.clone(),
-        resources: resources.clone(),
-        roster: Default::default(),
-    });
-    #[cfg(feature = "server")]
-    let regions = Arc::new(Regions {
-        config: config.clone(),
-        clock: clock.clone(),
-        catalog: catalog.clone(),
-        peers: peers.clone(),
-        links: stator_server_control::regions::links::Links::new(
-            security.clone(),
-            status.events.clone(),
-        ),
-        service: service.clone(),
-    });
-    #[cfg(not(feature = "server"))]
-    let regions = Arc::new(Regions);
-    let tables = Arc::new(TableOperations {
-        config: config.clone(),
-        clock: clock.clone(),
-        metrics: metrics.clone(),
-        regions: regions.clone(),
-        catalog: catalog.clone(),
-        status: status.clone(),
-        service: service.clone(),
-        // Only a server for tests listens without a data directory.
-        answered: (listens && dir.is_none()).then(Default::default),
-    });
-    #[cfg(feature = "server")]
-    if let Some((audit, file)) = storage.audit.as_ref().zip(config.audit_log.as_ref()) {
-        audit.space.watch(file.metadata(), &config.data_dir, &resources.disk_space);
-    }
+    let context = service_context(&storage, &replication, identity);
+    let damage_found = context.damage_found.clone();
+    let membership = membership(&mut storage, &replication, context, address);
+    let Membership { catalog, router, status, service, .. } = &*membership;
+    let OpenStorage { config, time, incarnation, metrics, stores, dir, .. } = storage;
+    let Replication { state, peers, resources, handles, threads, flusher, .. } = replication;
+    let tables = table_operations(&membership, listens);
     let backups =
         Backups::new(storage.backup_store, storage.source_stores, time.clone(), tables.clone());
-    let context = VerifyContext {
-        catalog: catalog.clone(),
-        metrics: metrics.clone(),
-        state: state.clone(),
-        status: status.clone(),
-        service: service.clone(),
-        dir: dir.clone(),
-    };
-    let verify = Arc::new(Verify::new(&config, &handles, context));
-    let recovery = Arc::new(NodeRecovery {
-        config: config.clone(),
-        state: state.clone(),
-        peers: peers.clone(),
-        catalog: catalog.clone(),
-        stored_logs,
-        status: status.clone(),
-        membership: membership.clone(),
-        service: service.clone(),
-        lifecycle: lifecycle.clone(),
-        resources: resources.clone(),
-        dir: dir.clone(),
-    });
     let inner = Arc::new(NodeParts {
         #[cfg(not(feature = "server"))]
         access: stator_server_data::security::NoAccessControl,
         #[cfg(feature = "server")]
-        verifier: Arc::new(stator_server_control::signature::Verifier::new(
-            &config,
-            metrics.clone(),
-        )),
+        access: access::AccessControl::new(&membership, backups.clone(), storage.audit),
         #[cfg(feature = "server")]
-        access: Arc::new(stator_server_control::access::AccessControl {
-            security,
-            audit: storage.audit,
-            keyring: Default::default(),
-            backups: backups.clone(),
-            clock: clock.clone(),
-            metrics: metrics.clone(),
-            catalog: catalog.clone(),
-            peers: peers.clone(),
-            service: service.clone(),
-            dir: dir.clone(),
-        }),
+        verifier: Arc::new(signature::Verifier::new(&config, metrics.clone())),
         #[cfg(feature = "server")]
-        limits: Arc::new(stator_server_control::limits::Limits {
-            config: config.clone(),
-            clock: clock.clone(),
-            metrics: metrics.clone(),
-            catalog: catalog.clone(),
-            router: router.clone(),
-            peers: peers.clone(),
-            service: service.clone(),
-            state: Default::default(),
-        }),
+        limits: limits::Limits::new(router.clone(), service.clone()),
         #[cfg(feature = "server")]
-        activity: Arc::new(stator_server_control::activity::Activity::new(
-            catalog.clone(),
-            status.clone(),
-        )),
+        activity: activity::Activity::new(catalog.clone(), status.clone()),
+        verify: Verify::new(&handles, state.clone(), status.clone(), service.clone(), dir.clone()),
         request_ids: RequestIds::new(incarnation, random()),
-        slow_log: SlowLog::new(own.0, config.slow_request),
-        admission,
+        slow_log: SlowLog::new(identity.own.0, config.slow_request),
         snapshots: ReceivedSnapshots::new(resources.snapshots.clone(), resources.replicas.clone()),
+        admission: status.admission.clone(),
+        lifecycle: status.lifecycle.clone(),
+        regions: tables.regions.clone(),
+        clock: time.clone(),
+        catalog: catalog.clone(),
+        router: router.clone(),
+        service: service.clone(),
+        status: status.clone(),
         loops: handles,
-        clock,
         time,
-        catalog,
-        router,
         damage_found,
-        recovery,
-        regions,
-        lifecycle,
         config,
         state,
         metrics,
         peers,
-        service,
         tables,
         backups,
-        status,
         membership,
-        verify,
         resources,
         dir,
     });
@@ -356,19 +231,97 @@ pub(super) fn assemble_node(
     }
 }
 
+/// Creates the membership, with the service and the status that all features use.
+fn membership(
+    storage: &mut OpenStorage,
+    replication: &Replication,
+    context: ServiceContext,
+    address: String,
+) -> Arc<Membership> {
+    let Replication { state, security, peers, resources, .. } = replication;
+    let status = Arc::new(StatusReader {
+        security: security.clone(),
+        peers: peers.clone(),
+        metrics: context.metrics.clone(),
+        liveness: context.router.liveness.clone(),
+        events: context.events.clone(),
+        tracer: storage.tracer.take(),
+        admission: context.admission.clone(),
+        feeds: context.feeds.clone(),
+        archives: context.archives.clone(),
+        store_check: Default::default(),
+        disk_pace: Arc::new(DiskPace::new(storage.stores.syncs.clone())),
+        lifecycle: context.lifecycle.clone(),
+        resources: resources.clone(),
+        stored_logs: std::mem::take(&mut storage.stored_logs),
+        followers: Default::default(),
+        health: Default::default(),
+        newest_format: storage.config.newest_format,
+    });
+    Arc::new(Membership {
+        record: NodeRecord {
+            id: resources.own,
+            address,
+            zone: storage.config.zone.clone().unwrap_or_default(),
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            incarnation: storage.incarnation,
+            state: Default::default(),
+        },
+        state: state.clone(),
+        peers: peers.clone(),
+        catalog: context.catalog.clone(),
+        status,
+        dir: storage.dir.clone(),
+        config: storage.config.clone(),
+        time: storage.time.clone(),
+        router: context.router.clone(),
+        lifecycle: context.lifecycle.clone(),
+        resources: resources.clone(),
+        service: Service::new(resources, context),
+        roster: Default::default(),
+    })
+}
+
+/// Creates the operations on tables, and the regions that they are shared with.
+fn table_operations(node: &Membership, listens: bool) -> Arc<TableOperations> {
+    let Membership { config, time, catalog, status, service, dir, .. } = node;
+    #[cfg(feature = "server")]
+    let regions = Regions {
+        config: config.clone(),
+        clock: time.clone(),
+        catalog: catalog.clone(),
+        peers: node.peers.clone(),
+        links: Links::new(status.security.clone(), status.events.clone()),
+        service: service.clone(),
+    };
+    #[cfg(not(feature = "server"))]
+    let regions = Regions;
+    Arc::new(TableOperations {
+        config: config.clone(),
+        clock: time.clone(),
+        metrics: status.metrics.clone(),
+        regions: Arc::new(regions),
+        catalog: catalog.clone(),
+        status: status.clone(),
+        service: service.clone(),
+        // Only a server for tests listens without a data directory.
+        answered: (listens && dir.is_none()).then(Default::default),
+    })
+}
+
 /// Creates the parts below the service: the lifecycle of replicas, the router and admission
 /// control.
 fn service_context(
     storage: &OpenStorage,
     replication: &Replication,
-    catalog: &Arc<Catalog>,
-    liveness: &Arc<NodeLiveness>,
-    feeds: &Arc<FeedProgress>,
+    identity: &NodeIdentity,
 ) -> ServiceContext {
     let OpenStorage { config, time, metrics, dir, .. } = storage;
     let Replication { state, peers, resources, handles, .. } = replication;
     let Resources { replicas, disk_space, runtime: Runtime { clock, .. }, .. } = resources.as_ref();
     let own = resources.own;
+    let catalog = Arc::new(Catalog::new(&catalog_nodes(identity)));
+    let feeds = Arc::<FeedProgress>::default();
     let known_bytes = usize::try_from(config.memory_plan().known_items).unwrap_or(usize::MAX);
     let known_items = KnownItems::new(known_bytes, [random(), random()]);
     let tables = catalog.tables.clone();
@@ -381,7 +334,7 @@ fn service_context(
         replicas: replicas.clone(),
         catalog: catalog.clone(),
         peers: peers.clone(),
-        liveness: liveness.clone(),
+        liveness: Arc::new(NodeLiveness::new(clock.monotonic_ns())),
         clock: clock.clone(),
         metrics: metrics.clone(),
         state: RoutingState::default(),
@@ -403,13 +356,9 @@ fn service_context(
         time: time.clone(),
         faults: storage.faults.clone(),
         is_in_memory: dir.is_none(),
-        catalog: catalog.clone(),
-        feeds: feeds.clone(),
-        archives: Arc::new(stator_server_control::backups::archives(
-            storage.backup_store.clone(),
-            &storage.source_stores,
-            config,
-        )),
+        catalog,
+        feeds,
+        archives: Arc::new(archives(storage.backup_store.clone(), &storage.source_stores, config)),
         router,
         admission,
         metrics: metrics.clone(),

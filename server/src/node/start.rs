@@ -88,7 +88,7 @@ impl Node {
             let recovery = std::mem::take(&mut storage.stores.recovery);
             let mut node =
                 assemble_node(storage, replication, &identity, address, sockets.is_some());
-            stale::begin_run(&node.inner.recovery, accepted_loss.is_some()).await;
+            stale::begin_run(&node.inner.membership, accepted_loss.is_some()).await;
             add_founders(&node.inner, &identity);
             if let Some(marker) = &accepted_loss {
                 load_stored_nodes(&node.inner, &identity, &inventory).map_err(refused)?;
@@ -96,7 +96,7 @@ impl Node {
                 // answers for that.
                 node.listen(sockets.take())?;
                 let repaired =
-                    data_loss::accept(&node.inner.recovery, marker, recovery, &inventory).await;
+                    data_loss::accept(&node.inner.membership, marker, recovery, &inventory).await;
                 inventory = repaired.map_err(|why| StartError::new(why, node.was_removed()))?;
             }
             resume(&node.inner, &identity, inventory, is_rebuilt).await.map_err(refused)?;
@@ -107,11 +107,11 @@ impl Node {
                 return Err(error);
             }
             node.listen(sockets)?;
-            if let Err(error) = stale::ask_peers(&node.inner.recovery).await {
+            if let Err(error) = stale::ask_peers(&node.inner.membership).await {
                 node.shutdown_with_cluster().await;
                 return Err(error);
             }
-            node.until_stopped("the check of runs", stale::watch(node.inner.recovery.clone()));
+            node.until_stopped("the check of runs", stale::watch(node.inner.membership.clone()));
             // The engine is damaged, but the other nodes could not supply a rebuild yet. Wake the
             // task that keeps asking them.
             if !is_rebuilt && is_engine_damaged {

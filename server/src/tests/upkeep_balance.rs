@@ -94,7 +94,7 @@ async fn asked(node: &Node, leaves: bool, then: impl Fn() + Send + Sync) -> Vec<
         async move { (at.0 != 2).then(|| vec![own]) }.boxed()
     };
     let pass =
-        Pass { balancer: &node.inner.balancer(), get_status: &get_status, silent: BTreeSet::new() };
+        Pass { status: &node.inner.status, get_status: &get_status, silent: BTreeSet::new() };
     if leaves {
         pass.hand_over_all().await;
     } else {

@@ -86,7 +86,7 @@ impl AccessControl {
             (node, report.map_err(|why| format!("cannot be reached with TLS ({why})")))
         };
         let mut reports = join_all(others.into_iter().map(ask)).await;
-        reports.push((own, Ok(security.report(&self.metrics))));
+        reports.push((own, Ok(security.report(&self.service.metrics))));
         Ok(reports)
     }
 

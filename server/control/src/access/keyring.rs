@@ -44,7 +44,7 @@ impl Key {
 
 /// The keys by their ids.
 #[derive(Default)]
-pub struct Keyring {
+pub(super) struct Keyring {
     /// `None` until the catalog was read.
     keys: RwLock<Option<HashMap<String, Arc<Key>>>>,
     /// The version of the keys. Locked while they are read, so that older keys never replace newer

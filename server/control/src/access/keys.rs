@@ -39,7 +39,7 @@ impl AccessControl {
             is_enabled: true,
             policy,
             rate,
-            issued_ms: self.clock.wall_ms(),
+            issued_ms: self.service.clock.wall_ms(),
             previous: None,
             revision: 1,
         };
@@ -75,7 +75,7 @@ impl AccessControl {
                 return Err(Error::validation("The old secret can stay valid for 90 days at most"));
             }
             Change::RotateWithinMs(ms) => {
-                (new.access_key_id, new.issued_ms) = (new_id()?, self.clock.wall_ms());
+                (new.access_key_id, new.issued_ms) = (new_id()?, self.service.clock.wall_ms());
                 new.previous = (ms > 0).then(|| (old.access_key_id.clone(), new.issued_ms + ms));
             }
             Change::Delete(_) => {
@@ -96,7 +96,7 @@ impl AccessControl {
     /// Checks that every node can evaluate a policy.
     fn check_policy(&self, text: &str) -> Result<()> {
         if policy::parse(text)?.names_later_actions()
-            && self.catalog.written_format() < WITH_CHECKED_BACKUPS
+            && self.service.catalog.written_format() < WITH_CHECKED_BACKUPS
         {
             return Err(Error::validation(
                 "An action of this policy needs all nodes to run version 0.1.3 or later: `stator \
@@ -130,7 +130,7 @@ impl AccessControl {
     }
 
     fn describe(&self, key: KeyRecord) -> v1::KeyDescription {
-        let previous = key.previous.filter(|(_, ends_ms)| self.clock.wall_ms() < *ends_ms);
+        let previous = key.previous.filter(|(_, ends_ms)| self.service.clock.wall_ms() < *ends_ms);
         let (previous_access_key_id, previous_ends_ms) = previous.unwrap_or_default();
         let KeyRecord { name, access_key_id, is_enabled, policy, rate, issued_ms, .. } = key;
         v1::KeyDescription {

@@ -19,23 +19,24 @@ mod revocation;
 
 use std::sync::Arc;
 
+use futures::FutureExt as _;
 use stator_model::api::OperationKind;
 use stator_model::policy::{Action, Decision, Need, Resource};
 use stator_model::{Error, ErrorKind, Result};
 use stator_proto::access::Token;
 use stator_server_data::audit::{AuditLog, Event, Line};
-use stator_server_data::catalog::state::Catalog;
-use stator_server_data::clock::Clock;
 use stator_server_data::context::Identity;
 use stator_server_data::dir::DataDir;
 use stator_server_data::errors::unavailable;
-use stator_server_data::metrics::Metrics;
 use stator_server_data::peers::Peers;
 use stator_server_data::security::{Origin, Security, Transport};
 use stator_server_data::serve::Service;
 
 pub use self::keyring::Key;
 use self::keyring::Keyring;
+use crate::backups::Backups;
+use crate::jobs::Task;
+use crate::membership::Membership;
 
 /// The names in the audit log for requests to the admin port.
 const READ_METRICS: &str = "ReadMetrics";
@@ -44,15 +45,12 @@ pub const SIGN_IN: &str = "SignIn";
 /// The keys and certificates that a node accepts, and its audit log.
 pub struct AccessControl {
     pub security: Option<Arc<Security>>,
-    pub audit: Option<AuditLog>,
-    pub keyring: Keyring,
-    pub backups: Arc<crate::backups::Backups>,
-    pub clock: Arc<dyn Clock>,
-    pub metrics: Arc<Metrics>,
-    pub catalog: Arc<Catalog>,
-    pub peers: Option<Arc<Peers>>,
-    pub service: Arc<Service>,
-    pub dir: Option<Arc<DataDir>>,
+    pub(crate) audit: Option<AuditLog>,
+    keyring: Keyring,
+    backups: Arc<Backups>,
+    peers: Option<Arc<Peers>>,
+    service: Arc<Service>,
+    dir: Option<Arc<DataDir>>,
 }
 
 /// The operation in a stranger's `X-Amz-Target` or path of gRPC. Empty unless it exists.
@@ -100,6 +98,31 @@ pub(crate) fn denied(identity: &Identity, need: &Need<'_>, decision: &Decision<'
 }
 
 impl AccessControl {
+    pub fn new(node: &Membership, backups: Arc<Backups>, audit: Option<AuditLog>) -> Arc<Self> {
+        if let Some((audit, file)) = audit.as_ref().zip(node.config.audit_log.as_ref()) {
+            audit.space.watch(file.metadata(), &node.config.data_dir, &node.resources.disk_space);
+        }
+        Arc::new(Self {
+            security: node.status.security.clone(),
+            audit,
+            keyring: Keyring::default(),
+            backups,
+            peers: node.peers.clone(),
+            service: node.service.clone(),
+            dir: node.dir.clone(),
+        })
+    }
+
+    /// The tasks that keep the certificates and keys up to date.
+    pub fn tasks(self: Arc<Self>) -> Vec<Task> {
+        let Some(security) = self.security.clone() else { return Vec::new() };
+        let files = security.clone().watch_files(self.service.metrics.clone());
+        vec![
+            ("the reloading of certificates", files.boxed()),
+            ("the keys", self.follow(security).boxed()),
+        ]
+    }
+
     /// Whether the node refuses connections without TLS, and anonymous callers.
     pub fn is_required(&self) -> bool {
         self.security.as_ref().is_some_and(|security| security.is_required())
@@ -139,7 +162,7 @@ impl AccessControl {
     /// without one.
     pub fn count_if_plain(&self, origin: Origin<'_>) {
         if self.security.is_some() && *origin.transport == Transport::Plain {
-            self.metrics.access.insecure.inc();
+            self.service.metrics.access.insecure.inc();
         }
     }
 
@@ -180,7 +203,7 @@ impl AccessControl {
     /// The key is disabled, or this id of it has ended.
     pub fn key(&self, id: &str, origin: Origin<'_>) -> Result<Option<Arc<Key>>> {
         match self.keyring.get(id) {
-            Some(key) if !key.is_valid(self.clock.as_ref()) => {
+            Some(key) if !key.is_valid(self.service.clock.as_ref()) => {
                 Err(self.refuse(origin, Some(&key), invalid_key()))
             }
             found => Ok(found),
@@ -189,7 +212,7 @@ impl AccessControl {
 
     /// The key with this id, if it is valid now.
     pub fn valid_key(&self, id: &str) -> Option<Arc<Key>> {
-        self.keyring.get(id).filter(|key| key.is_valid(self.clock.as_ref()))
+        self.keyring.get(id).filter(|key| key.is_valid(self.service.clock.as_ref()))
     }
 
     /// Checks that a caller may read the metrics, which name tables.
@@ -203,7 +226,7 @@ impl AccessControl {
             Identity::Key(name) => self.valid_key(&name.id).ok_or_else(invalid_key)?.policy.clone(),
             Identity::Region(_) => Arc::default(),
             Identity::Anonymous if self.security.is_some() => {
-                self.metrics.access.insecure.inc();
+                self.service.metrics.access.insecure.inc();
                 return Ok(());
             }
             _ => return Ok(()),
@@ -212,7 +235,7 @@ impl AccessControl {
             Decision::Allowed => return Ok(()),
             refused => denied(&identity, &need, &refused),
         };
-        self.metrics.access.denied.inc();
+        self.service.metrics.access.denied.inc();
         let caller = identity.to_string();
         let line = Line::new(&caller, origin.address, READ_METRICS, error.message(), "denied");
         self.record(Event::Refusal, &line);
@@ -222,7 +245,7 @@ impl AccessControl {
     /// Writes a line to the audit log, if the node has one.
     pub fn record(&self, event: Event, line: &Line<'_>) {
         if let Some(audit) = &self.audit {
-            audit.write(event, line, self.clock.wall_ms());
+            audit.write(event, line, self.service.clock.wall_ms());
         }
     }
 
@@ -245,7 +268,7 @@ impl AccessControl {
     /// Counts a caller that was not recognized. An unknown id is not logged: it may be a secret in
     /// the wrong place.
     pub fn record_refusal(&self, origin: Origin<'_>, claimed: Option<&Key>, why: &str) {
-        self.metrics.access.unrecognized.inc();
+        self.service.metrics.access.unrecognized.inc();
         let caller = claimed.map_or_else(|| "unknown".to_owned(), |key| key.identity().to_string());
         let line =
             Line::new(&caller, origin.address, operation_in(origin.target), why, "unrecognized");

@@ -29,7 +29,7 @@ const OUTDATED_AFTER: Duration = Duration::from_secs(10);
 
 impl AccessControl {
     /// Polls the catalog until the node stops.
-    pub async fn follow(self: Arc<Self>, security: Arc<Security>) {
+    pub(super) async fn follow(self: Arc<Self>, security: Arc<Security>) {
         let (mut polled, mut read_all) = (Instant::now(), Instant::now());
         loop {
             let is_due = read_all.elapsed() >= READ_ALL_EVERY;
@@ -72,7 +72,7 @@ impl AccessControl {
         let records = self.service.records(cx);
         let AccessSettings { version, requires_tls, enforces_throughput } =
             records.access_settings().await?;
-        self.catalog.set_enforces_throughput(enforces_throughput);
+        self.service.catalog.set_enforces_throughput(enforces_throughput);
         let Some(security) = &self.security else { return Ok(()) };
         let (keys, revoked) = (records.keys().await?, records.revoked().await?);
         if known.is_some_and(|known| version < known) {

@@ -51,9 +51,9 @@ pub struct Activity {
 }
 
 impl Activity {
-    pub fn new(catalog: Arc<Catalog>, status: Arc<StatusReader>) -> Self {
+    pub fn new(catalog: Arc<Catalog>, status: Arc<StatusReader>) -> Arc<Self> {
         let (history, keys, watched_until_ns) = Default::default();
-        Self { history, keys, watched_until_ns, catalog, status }
+        Arc::new(Self { history, keys, watched_until_ns, catalog, status })
     }
 
     /// Ends one interval after another, until it is cancelled.

@@ -20,11 +20,6 @@ use std::time::Duration;
 use stator_model::error::{ErrorCode, Retry};
 use stator_model::sync::Mutex;
 use stator_model::{Error, ErrorKind, Result};
-use stator_server_data::catalog::state::Catalog;
-use stator_server_data::clock::Clock;
-use stator_server_data::config::NodeConfig;
-use stator_server_data::metrics::Metrics;
-use stator_server_data::peers::Peers;
 use stator_server_data::routing::Router;
 use stator_server_data::serve::Service;
 use tokio::sync::Notify;
@@ -33,34 +28,33 @@ pub(crate) use self::batches::{get_allowed, write_allowed};
 use self::buckets::{Pools, Shares, Size};
 use self::throughput::ProvisionedCache;
 pub(crate) use self::throughput::throughput_exceeded;
+use crate::jobs::Task;
 
 /// The rate limits of a node.
 pub struct Limits {
-    pub config: Arc<NodeConfig>,
-    pub clock: Arc<dyn Clock>,
-    pub metrics: Arc<Metrics>,
-    pub catalog: Arc<Catalog>,
-    pub router: Arc<Router>,
-    pub peers: Option<Arc<Peers>>,
-    pub service: Arc<Service>,
-    pub state: LimitState,
-}
-
-/// What the limits remember.
-#[derive(Default)]
-pub struct LimitState {
     shares: Mutex<Shares>,
     /// The buckets of the whole cluster, while this node leads the catalog.
     pools: Mutex<Pools>,
     provisioned: ProvisionedCache,
     /// Notified when a bucket is used.
     used: Notify,
+    router: Arc<Router>,
+    service: Arc<Service>,
 }
 
 impl Limits {
+    pub fn new(router: Arc<Router>, service: Arc<Service>) -> Arc<Self> {
+        let (shares, pools, provisioned, used) = Default::default();
+        Arc::new(Self { shares, pools, provisioned, used, router, service })
+    }
+
+    pub fn task(self: Arc<Self>) -> Task {
+        ("the sharing of limits", Box::pin(self.share()))
+    }
+
     /// Whether tables are limited to their provisioned throughput.
     pub(crate) fn enforces_throughput(&self) -> bool {
-        self.config.enforces_throughput || self.catalog.enforces_throughput()
+        self.service.config.enforces_throughput || self.service.catalog.enforces_throughput()
     }
 
     /// Counts a request of a key that may send `rate` a second. It can save one second of them.
@@ -69,17 +63,17 @@ impl Limits {
     /// `ThrottlingException` if the key is over its rate.
     pub(crate) fn admit_request(&self, key_name: &str, rate: u32) -> Result<()> {
         let size = Size { rate: rate.into(), capacity: rate.into() };
-        let now_ns = self.clock.monotonic_ns();
-        let mut shares = self.state.shares.lock();
+        let now_ns = self.service.clock.monotonic_ns();
+        let mut shares = self.shares.lock();
         let share = shares.open(format!("key/{key_name}"), size, size.capacity, now_ns);
         let is_admitted = share.level() > 0.0;
         share.take(if is_admitted { 1.0 } else { 0.0 });
         drop(shares);
-        self.state.used.notify_one();
+        self.used.notify_one();
         if is_admitted {
             return Ok(());
         }
-        self.metrics.access.over_rate.inc();
+        self.service.metrics.access.over_rate.inc();
         let what = format!("Rate of requests exceeds the allowed {rate} per second");
         let error = Error::new(ErrorKind::Throttling, what).with_code(ErrorCode::RateExceeded);
         Err(error.with_retry(Retry::After(RETRY_AFTER)))

@@ -15,12 +15,12 @@ const TIMEOUT: Duration = Duration::from_millis(500);
 
 impl Limits {
     /// Reports the buckets that are in use, until the node stops.
-    pub async fn share(self: Arc<Self>) {
-        let Some(peers) = &self.peers else { return self.prune().await };
+    pub(super) async fn share(self: Arc<Self>) {
+        let Some(peers) = &self.router.peers else { return self.prune().await };
         let own = peers.identity().node;
         loop {
-            self.state.used.notified().await;
-            let report = self.state.shares.lock().report(self.clock.monotonic_ns());
+            self.used.notified().await;
+            let report = self.shares.lock().report(self.service.clock.monotonic_ns());
             let states = match self.router.leader_of(CATALOG_GROUP) {
                 Some(leader) if leader == own => self.settle(own, &report),
                 Some(leader) => {
@@ -29,7 +29,7 @@ impl Limits {
                 }
                 None => Vec::new(),
             };
-            self.state.shares.lock().adopt(&report, &states, self.clock.monotonic_ns());
+            self.shares.lock().adopt(&report, &states, self.service.clock.monotonic_ns());
             tokio::time::sleep(REPORT_EVERY).await;
         }
     }
@@ -37,19 +37,19 @@ impl Limits {
     /// A node that is alone has whole buckets. Its reports only drop the unused ones.
     async fn prune(&self) {
         loop {
-            self.state.used.notified().await;
-            self.state.shares.lock().report(self.clock.monotonic_ns());
+            self.used.notified().await;
+            self.shares.lock().report(self.service.clock.monotonic_ns());
             tokio::time::sleep(REPORT_EVERY).await;
         }
     }
 
     /// Answers a node's report. The answer is empty unless this node leads the catalog.
     pub fn settle(&self, from: NodeId, report: &[BucketUse]) -> Vec<BucketState> {
-        let mut pools = self.state.pools.lock();
+        let mut pools = self.pools.lock();
         if !self.service.leads_catalog() {
             *pools = Pools::default();
             return Vec::new();
         }
-        pools.settle(from, report, self.clock.monotonic_ns())
+        pools.settle(from, report, self.service.clock.monotonic_ns())
     }
 }

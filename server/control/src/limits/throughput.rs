@@ -85,7 +85,7 @@ impl Limits {
             }
         }
         let Some(of_index) = refusal.filter(|_| !(is_batch && has_room)) else { return Ok(()) };
-        self.metrics.access.over_throughput.inc();
+        self.service.metrics.access.over_throughput.inc();
         Err(throughput_exceeded(of_index))
     }
 
@@ -97,7 +97,7 @@ impl Limits {
         index: Option<&str>,
         writes: bool,
     ) -> Option<(f64, bool)> {
-        let units = self.state.provisioned.of(table);
+        let units = self.provisioned.of(table);
         // A local index uses the throughput of its table.
         let read = index.filter(|index| units.indexes.contains_key(*index));
         let written = units.indexes.keys().filter(|_| writes).map(|index| Some(index.as_str()));
@@ -110,8 +110,8 @@ impl Limits {
     /// Takes the capacity that a request has consumed out of the buckets.
     pub(crate) fn charge(&self, writes: bool, cx: &CallContext) {
         for (name, usage) in cx.usage() {
-            let Some(table) = self.catalog.tables.last_known(&name) else { continue };
-            let units = self.state.provisioned.of(&table.record);
+            let Some(table) = self.service.catalog.tables.last_known(&name) else { continue };
+            let units = self.provisioned.of(&table.record);
             let in_table = usage.table + usage.local_indexes.values().sum::<u64>();
             let in_indexes = usage.global_indexes.iter().map(|(name, used)| (Some(&**name), *used));
             for (index, half_units) in in_indexes.chain([(None, in_table)]) {
@@ -133,13 +133,13 @@ impl Limits {
         let of = index.map_or(Some(&units.table), |index| units.indexes.get(index))?;
         let rate = of.provisioned?[usize::from(writes)] as f64;
         let size = Size { rate, capacity: BURST_SECONDS * rate };
-        let age = self.clock.wall_ms().saturating_sub(table.created_ms) as f64 / 1000.0;
+        let age = self.service.clock.wall_ms().saturating_sub(table.created_ms) as f64 / 1000.0;
         let kind = if writes { "write" } else { "read" };
         let name = format!("{kind}/{}/{}", table.id, index.unwrap_or_default());
         let first_level = rate * age.clamp(1.0, BURST_SECONDS);
-        let now_ns = self.clock.monotonic_ns();
-        let result = act(self.state.shares.lock().open(name, size, first_level, now_ns));
-        self.state.used.notify_one();
+        let now_ns = self.service.clock.monotonic_ns();
+        let result = act(self.shares.lock().open(name, size, first_level, now_ns));
+        self.used.notify_one();
         Some(result)
     }
 }

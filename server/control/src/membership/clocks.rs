@@ -9,13 +9,10 @@ use futures::future::join_all;
 use stator_consensus::NodeId;
 use stator_server_data::clock::Clock;
 use stator_server_data::clock::cluster::ClockReport;
-use stator_server_data::clock::cluster::ClusterClock;
 use stator_server_data::clock::steady::Steady;
-use stator_server_data::dir::DataDir;
-use stator_server_data::liveness::NodeLiveness;
-use stator_server_data::metrics::Metrics;
-use stator_server_data::peers::Peers;
 use stator_server_data::runtime::run_blocking;
+
+use super::Membership;
 
 /// How often to compare the clocks.
 const COMPARE_EVERY: Duration = Duration::from_secs(1);
@@ -25,28 +22,18 @@ const READ_TIMEOUT: Duration = Duration::from_secs(1);
 /// briefly sends old times.
 const WRONG_FOR: u32 = 3;
 
-/// Compares the clocks of the nodes.
-pub struct ClockWatch {
-    pub own: NodeId,
-    pub time: Arc<ClusterClock>,
-    pub peers: Option<Arc<Peers>>,
-    pub liveness: Arc<NodeLiveness>,
-    pub metrics: Arc<Metrics>,
-    pub dir: Option<Arc<DataDir>>,
-}
-
-impl ClockWatch {
+impl Membership {
     /// Periodically compares the clocks, logs warnings and stores the agreed time, until it is
     /// cancelled.
-    pub async fn run(self) {
+    pub(super) async fn watch_clocks(self: Arc<Self>) {
         let mut watched = Watched::default();
         let mut stored = Steady::default();
         loop {
             tokio::time::sleep(COMPARE_EVERY).await;
-            self.read_outdated().await;
+            self.read_outdated_clocks().await;
             let report = self.time.compare();
-            let own_ms = report.ahead_ms.get(&self.own).copied().unwrap_or_default();
-            self.metrics.clock(own_ms, report.is_agreed);
+            let own_ms = report.ahead_ms.get(&self.record.id).copied().unwrap_or_default();
+            self.status.metrics.clock(own_ms, report.is_agreed);
             for warning in watched.warnings(&report) {
                 tracing::warn!("{warning}");
             }
@@ -64,11 +51,11 @@ impl ClockWatch {
     }
 
     /// Reads the clocks of connected nodes that do not send them with their messages.
-    async fn read_outdated(&self) {
+    async fn read_outdated_clocks(&self) {
         let Some(peers) = &self.peers else { return };
         let outdated = peers.nodes().into_iter();
         let now_ns = self.time.monotonic_ns();
-        let is_unreachable = |it| self.liveness.is_unreachable(it, now_ns);
+        let is_unreachable = |it| self.status.liveness.is_unreachable(it, now_ns);
         let outdated = outdated.filter(|it| self.time.is_outdated(*it) && !is_unreachable(*it));
         join_all(outdated.map(|it| peers.read_clock(it, READ_TIMEOUT))).await;
     }

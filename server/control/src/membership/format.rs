@@ -46,7 +46,7 @@ const POLL_TIMEOUT: Duration = Duration::from_secs(2);
 impl Membership {
     /// Periodically reads the cluster's format version, and raises it when possible, until the node
     /// stops.
-    pub async fn follow_format(self: Arc<Self>) {
+    pub(super) async fn follow_format(self: Arc<Self>) {
         let mut has_stepped = false;
         loop {
             let is_raised =

@@ -10,7 +10,7 @@
 //! ```
 
 mod addresses;
-pub mod clocks;
+mod clocks;
 pub mod description;
 mod format;
 pub mod founding;
@@ -23,6 +23,7 @@ pub(crate) mod rounds;
 
 use std::sync::Arc;
 
+use futures::FutureExt as _;
 use stator_catalog::records::NodeRecord;
 use stator_consensus::NodeId;
 use stator_replicas::Resources;
@@ -36,6 +37,7 @@ use stator_server_data::routing::Router;
 use stator_server_data::serve::Service;
 use stator_server_data::state::NodeState;
 
+use crate::jobs::Task;
 use crate::status::StatusReader;
 
 /// The advice for a node that cannot continue with its data directory, and whose data other nodes
@@ -43,7 +45,7 @@ use crate::status::StatusReader;
 pub(crate) const JOIN_AGAIN: &str =
     "start the node with an empty --data-dir and with --join ADDRESS instead of --initial-nodes";
 
-/// This node's membership in its cluster.
+/// This node's membership in its cluster. `recovery` and `upkeep` also work on its parts.
 pub struct Membership {
     /// This node's record for the catalog.
     pub record: NodeRecord,
@@ -62,6 +64,15 @@ pub struct Membership {
 }
 
 impl Membership {
+    pub fn tasks(self: &Arc<Self>) -> [Task; 4] {
+        [
+            ("the membership", self.clone().run().boxed()),
+            ("the exchange of rosters", self.clone().exchange_rosters().boxed()),
+            ("the comparison of clocks", self.clone().watch_clocks().boxed()),
+            ("the format", self.clone().follow_format().boxed()),
+        ]
+    }
+
     /// The URL of a node, if it is known.
     pub fn endpoint_of(&self, id: NodeId) -> Option<String> {
         self.address_of(id).map(|address| format!("http://{address}"))

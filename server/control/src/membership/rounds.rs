@@ -32,7 +32,7 @@ const LOG_INTERVAL: Duration = Duration::from_secs(5);
 impl Membership {
     /// Creates the catalog if this node is a founder, then syncs this node with the catalog in
     /// rounds until it is cancelled.
-    pub async fn run(self: Arc<Self>) {
+    pub(super) async fn run(self: Arc<Self>) {
         if let Err(why) = self.create_catalog_with_founders().await {
             self.state.fail(&why);
             return;

@@ -7,19 +7,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use stator_machine::socket::Dialer;
-use stator_replicas::Resources;
-use stator_replicas::damage::Inspector;
-use stator_replicas::damage::{DamagedFile, with_remedy};
-use stator_server_data::config::NodeConfig;
+use stator_replicas::damage::{DamagedFile, Inspector, with_remedy};
 use stator_server_data::dir::DataDir;
 use stator_server_data::errors::{StartError, refused};
 use stator_server_data::runtime::run_on_storage;
-use stator_server_data::state::NodeState;
 use tokio::sync::Notify;
 
-use super::rebuild;
-use super::rebuild::AGREE_TIMEOUT;
+use super::rebuild::{self, AGREE_TIMEOUT};
+use crate::membership::Membership;
 
 /// How often to ask the other nodes whether they have the data for a rebuild.
 const ASK_INTERVAL: Duration = Duration::from_secs(10);
@@ -31,67 +26,52 @@ const TURNS: u64 = 5;
 /// that the node stops within its own time slot.
 const ASK_IN_TURN: Duration = Duration::from_millis(TURN_MS - 1_000);
 
-/// Stops the node for a rebuild when its engine is damaged.
-pub struct DamageWatch {
-    pub dialer: Dialer,
-    pub config: Arc<NodeConfig>,
-    pub state: Arc<NodeState>,
-    pub damage_found: Arc<Notify>,
-    pub inspector: Arc<Inspector>,
-    pub resources: Arc<Resources>,
-    pub dir: Option<Arc<DataDir>>,
-}
-
-impl DamageWatch {
-    /// Waits for reports of damage, and stops the node for a rebuild once the other nodes have its
-    /// data.
-    pub async fn run(self) {
-        loop {
-            self.damage_found.notified().await;
-            let Some(dir) = &self.dir else { return };
-            while let Some(DamagedFile { what, file }) = self.find().await {
-                tracing::error!(what, "the engine is damaged");
-                // A node with the only copy of a partition keeps the data that it can still read.
-                if !self.resources.replicas.have_others_data() {
+/// Waits for reports of damage, and stops the node for a rebuild once the other nodes have its
+/// data.
+pub(super) async fn run(
+    node: Arc<Membership>,
+    damage_found: Arc<Notify>,
+    inspector: Arc<Inspector>,
+) {
+    loop {
+        damage_found.notified().await;
+        let Some(dir) = &node.dir else { return };
+        while let Some(DamagedFile { what, file }) = find(&node, inspector.clone()).await {
+            tracing::error!(what, "the engine is damaged");
+            // A node with the only copy of a partition keeps the data that it can still read.
+            if !node.resources.replicas.have_others_data() {
+                break;
+            }
+            loop {
+                let Err(why) = others_agree(&node, dir).await else {
+                    return node.state.fail(&with_remedy(&what));
+                };
+                tracing::warn!(%why, "cannot rebuild the damaged engine yet: will retry");
+                tokio::time::sleep(ASK_INTERVAL).await;
+                // The damaged data may have been deleted with its table.
+                if !file.exists() {
                     break;
-                }
-                loop {
-                    let Err(why) = self.others_agree(dir).await else {
-                        return self.state.fail(&with_remedy(&what));
-                    };
-                    tracing::warn!(%why, "cannot rebuild the damaged engine yet: will retry");
-                    tokio::time::sleep(ASK_INTERVAL).await;
-                    // The damaged data may have been deleted with its table.
-                    if !file.exists() {
-                        break;
-                    }
                 }
             }
         }
     }
+}
 
-    async fn find(&self) -> Option<DamagedFile> {
-        let inspector = self.inspector.clone();
-        run_on_storage(&self.resources, move |_| inspector.find()).await.ok().flatten()
-    }
+async fn find(node: &Membership, inspector: Arc<Inspector>) -> Option<DamagedFile> {
+    run_on_storage(&node.resources, move |_| inspector.find()).await.ok().flatten()
+}
 
-    /// Checks that the other nodes have this node's data, waits for this node's time slot, and
-    /// checks again.
-    async fn others_agree(&self, dir: &DataDir) -> Result<(), StartError> {
-        rebuild::others_agree(&self.config, dir, &self.dialer, AGREE_TIMEOUT).await?;
-        tokio::time::sleep(until_turn(
-            self.resources.own.0,
-            self.resources.runtime.clock.wall_ms(),
-        ))
-        .await;
-        // Give up before this node's time slot ends. Otherwise several nodes could stop at the same
-        // time.
-        let agreed = rebuild::others_agree(&self.config, dir, &self.dialer, AGREE_TIMEOUT);
-        let agreed = tokio::time::timeout(ASK_IN_TURN, agreed).await;
-        agreed.unwrap_or_else(|_| {
-            Err(refused("the other nodes did not agree within this node's turn"))
-        })
-    }
+/// Checks that the other nodes have this node's data, waits for this node's time slot, and
+/// checks again.
+async fn others_agree(node: &Membership, dir: &DataDir) -> Result<(), StartError> {
+    let dialer = node.peers.as_ref().map(|peers| peers.dialer.clone()).unwrap_or_default();
+    rebuild::others_agree(&node.config, dir, &dialer, AGREE_TIMEOUT).await?;
+    tokio::time::sleep(until_turn(node.record.id.0, node.resources.runtime.clock.wall_ms())).await;
+    // Give up before this node's time slot ends. Otherwise several nodes could stop at the same
+    // time.
+    let agreed = rebuild::others_agree(&node.config, dir, &dialer, AGREE_TIMEOUT);
+    let agreed = tokio::time::timeout(ASK_IN_TURN, agreed).await;
+    agreed.unwrap_or_else(|_| Err(refused("the other nodes did not agree within this node's turn")))
 }
 
 /// How long it is until a node's next turn begins.

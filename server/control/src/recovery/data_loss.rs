@@ -36,8 +36,7 @@ use tokio::time::Instant;
 
 use self::logs::ClusterLogs;
 use self::skips::Skip;
-use super::NodeRecovery;
-use crate::membership::JOIN_AGAIN;
+use crate::membership::{JOIN_AGAIN, Membership};
 
 /// How long another node may take to apply the rest of a replica's log.
 const SKIP_TIMEOUT: Duration = Duration::from_secs(20);
@@ -60,7 +59,7 @@ type LogsByGroup = BTreeMap<GroupId, Vec<wire::GroupLog>>;
 /// This node was removed, its log conflicts with that of another node, a group does not decide on
 /// its last entries, or the disk failed.
 pub async fn accept(
-    node: &NodeRecovery,
+    node: &Membership,
     marker: &StaleMarker,
     mut recovery: Recovery,
     inventory: &Inventory,
@@ -72,7 +71,7 @@ pub async fn accept(
     if skips::old_version(&answers).is_none() {
         node.raise_format()?;
     }
-    answers.remove(&node.id());
+    answers.remove(&node.record.id);
     let last_run = answers.values().map(|answer| answer.caller_run_number).max().unwrap_or(0);
     let mut logs = LogsByGroup::new();
     for log in answers.into_values().flat_map(|answer| answer.groups) {
@@ -99,7 +98,7 @@ pub async fn accept(
 /// Waits until all groups that may have lost writes have skipped their indexes. Returns the logs of
 /// all nodes after that.
 async fn skip_lost_writes(
-    node: &NodeRecovery,
+    node: &Membership,
     peers: &Peers,
     witness: NodeId,
 ) -> Result<ClusterLogs, String> {
@@ -110,13 +109,13 @@ async fn skip_lost_writes(
         let answers = logs::ask_all(node, peers).await;
         // A node that was away needs time for its elections.
         undecided_since.take_if(|_| answers.is_err());
-        if node.state.has_failed() || peers.is_removed(node.id()) {
-            return Err(node.state.failure().unwrap_or_else(|| node.membership.was_removed()));
+        if node.state.has_failed() || peers.is_removed(node.record.id) {
+            return Err(node.state.failure().unwrap_or_else(|| node.was_removed()));
         }
         let step = match answers {
             Ok(answers) => {
                 check_history(node, peers, witness, &answers)?;
-                let plan = skips::plan(node.id(), &answers);
+                let plan = skips::plan(node.record.id, &answers);
                 let newest = first_newest.get_or_insert_with(|| skips::newest_entries(&answers));
                 // The nodes answer at different moments. Only a second round shows that none of
                 // them has started its replicas in between.
@@ -160,7 +159,7 @@ fn describe_undecided(group: u64, timeout: Duration) -> String {
 /// Checks that this node's data directory is an earlier state of the cluster that the other nodes
 /// describe.
 fn check_history(
-    node: &NodeRecovery,
+    node: &Membership,
     peers: &Peers,
     witness: NodeId,
     answers: &ClusterLogs,
@@ -169,11 +168,11 @@ fn check_history(
     if !answers.contains_key(&witness) && !peers.is_removed(witness) {
         return refuse(format!("the data directory was copied before node {witness} joined"));
     }
-    let others = answers.iter().filter(|(id, _)| **id != node.id());
+    let others = answers.iter().filter(|(id, _)| **id != node.record.id);
     let conflict = others.flat_map(|(_, answer)| &answer.groups).find(|other| {
         let group = GroupId(other.group);
         let own_term = |index| node.resources.log.term(group, index);
-        node.stored_logs.get(group).is_some_and(|own| conflicts(own.commit, own_term, other))
+        node.status.stored_logs.get(group).is_some_and(|own| conflicts(own.commit, own_term, other))
     });
     conflict.map_or(Ok(()), |other| {
         refuse(format!(
@@ -186,7 +185,7 @@ fn check_history(
 /// Carries out the skips in their order, except those that are `done` and those of other recovering
 /// nodes.
 async fn carry_out(
-    node: &NodeRecovery,
+    node: &Membership,
     peers: &Peers,
     plan: &[Skip],
     answers: &ClusterLogs,
@@ -198,8 +197,8 @@ async fn carry_out(
     for &Skip { group, node: at, index } in plan {
         let skipped = if done.contains(&group) {
             continue;
-        } else if at == node.id() {
-            let spec = node.stored_logs.get(group).and_then(|own| own.spec.clone());
+        } else if at == node.record.id {
+            let spec = node.status.stored_logs.get(group).and_then(|own| own.spec.clone());
             let spec = spec.ok_or("the replica is damaged")?;
             node.raise_format()?;
             on_storage(node, move |it| skip_stored(it, &spec, index).map(drop)).await
@@ -244,13 +243,13 @@ struct Repairs {
 }
 
 /// Decides the repairs from the logs of the other nodes, and applies them to `recovery`.
-fn plan(node: &NodeRecovery, recovery: &mut Recovery, logs: LogsByGroup) -> Repairs {
+fn plan(node: &Membership, recovery: &mut Recovery, logs: LogsByGroup) -> Repairs {
     let mut repairs = Repairs::default();
     for (group, others) in logs {
         let Some(newest) = newest_log(&others) else { continue };
         let mark = Mark { index: newest.commit_index, term: newest.commit_term };
         let is_in_use = recovery.groups.get(&group).is_some_and(|it| !it.tombstone);
-        let own = node.stored_logs.get(group).filter(|_| is_in_use);
+        let own = node.status.stored_logs.get(group).filter(|_| is_in_use);
         let own_term = |index| node.resources.log.term(group, index);
         let has_entry = match own {
             Some(own) => own.commit >= mark.index || own_term(mark.index) == Some(mark.term),
@@ -298,7 +297,7 @@ async fn append(log: &Log, records: &[Record]) -> Result<(), String> {
 }
 
 async fn on_storage<T: Send + 'static, E: ToString + Send + 'static>(
-    node: &NodeRecovery,
+    node: &Membership,
     work: impl FnOnce(&Resources) -> Result<T, E> + Send + 'static,
 ) -> Result<T, String> {
     let done = run_on_storage(&node.resources, work).await;

@@ -29,7 +29,7 @@ use stator_storage::partition::TableSettings;
 use tokio::time::Instant;
 
 use self::plan::{CatalogQuorum, Restoration, plan};
-use super::NodeRecovery;
+use crate::membership::Membership;
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a node may take to apply the rest of a replica's log.
@@ -57,7 +57,7 @@ impl LostPartition {
     }
 }
 
-impl NodeRecovery {
+impl Membership {
     /// Removes nodes without which partitions have no quorum, or only lists these partitions.
     pub async fn remove_lost_nodes(
         &self,
@@ -90,7 +90,7 @@ impl NodeRecovery {
         nodes: &[NodeId],
         accepted: Option<AcceptedLosses>,
     ) -> Result<Vec<LostPartition>> {
-        let known = self.membership.roster().nodes;
+        let known = self.roster().nodes;
         let is_known = |node: &NodeId| known.iter().any(|it| it.node_id == node.0);
         if let Some(unknown) = nodes.iter().find(|node| !is_known(node)) {
             return Err(Error::validation(format!(
@@ -122,9 +122,8 @@ impl NodeRecovery {
                     more.table_name
                 )));
             }
-            lost.into_iter()
-                .for_each(|node| self.membership.record_node(KnownNode { removed: true, ..node }));
-            self.membership.store_roster().await;
+            lost.into_iter().for_each(|node| self.record_node(KnownNode { removed: true, ..node }));
+            self.store_roster().await;
             let deadline = Instant::now() + PATIENCE;
             while let Err(error) = removal.restore_all(&affected).await {
                 if Instant::now() >= deadline {
@@ -156,7 +155,7 @@ impl NodeRecovery {
 
 /// The removal of lost nodes.
 struct LostNodes<'a> {
-    node: &'a NodeRecovery,
+    node: &'a Membership,
     /// The lost nodes, and those that were removed earlier.
     lost: BTreeSet<NodeId>,
     others: BTreeSet<NodeId>,
@@ -289,12 +288,12 @@ impl LostNodes<'_> {
 
     async fn restore(&self, restoration: &Restoration<'_>) -> Result<(), String> {
         let Restoration { table, partition, node, is_empty } = restoration;
-        let NodeRecovery { catalog, peers, lifecycle, .. } = self.node;
+        let Membership { catalog, peers, lifecycle, .. } = self.node;
         let group = partition.group;
         let settings = table.settings.for_partitions();
         // A replica without data must make way for the empty one.
         let earlier = is_empty.then(|| ReplicaName { group, added_at: partition.version - 1 });
-        let restored = match peers.as_ref().filter(|_| *node != self.node.id()) {
+        let restored = match peers.as_ref().filter(|_| *node != self.node.record.id) {
             None => {
                 lifecycle.remove_replicas(earlier.into_iter().collect()).await?;
                 self.node

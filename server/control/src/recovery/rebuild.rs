@@ -13,7 +13,6 @@ use std::time::Duration;
 use stator_consensus::NodeId;
 use stator_machine::socket::Dialer;
 use stator_proto::v1;
-use stator_replicas::lifecycle::Lifecycle;
 use stator_replicas::lifecycle::rebuild::sources::{
     MissingSource, Voter, VoterState, check_sources,
 };
@@ -24,6 +23,8 @@ use stator_server_data::errors::{StartError, refused};
 use stator_server_data::peers::grpc;
 use stator_storage::engine::noted_damage;
 use tokio::time::Instant;
+
+use crate::membership::Membership;
 
 /// The error message when a single node is ordered to rebuild its engine.
 pub const NO_OTHER_NODE: &str =
@@ -202,13 +203,9 @@ fn to_objection(partition: &v1::PartitionDescription, missing: MissingSource) ->
 }
 
 /// Waits until every replica has its data, and then deletes the marker of the rebuild.
-pub async fn run(
-    lifecycle: Arc<Lifecycle>,
-    dir: Option<Arc<DataDir>>,
-    old_engine: Option<PathBuf>,
-) {
-    let delete_marker = || dir.iter().try_for_each(|dir| dir.end_rebuild());
-    if lifecycle.finish_rebuild(delete_marker).await {
+pub(super) async fn run(node: Arc<Membership>, old_engine: Option<PathBuf>) {
+    let delete_marker = || node.dir.iter().try_for_each(|dir| dir.end_rebuild());
+    if node.lifecycle.finish_rebuild(delete_marker).await {
         tracing::info!(
             former = ?old_engine,
             "the engine is rebuilt: every replica has its data, and the old engine can be deleted"

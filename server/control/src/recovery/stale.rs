@@ -17,8 +17,7 @@ use stator_server_data::errors::{StartError, refused};
 use stator_server_data::peers::runs::{Phase, Refusal};
 use stator_server_data::runtime::run_on_storage;
 
-use super::NodeRecovery;
-use crate::membership::JOIN_AGAIN;
+use crate::membership::{JOIN_AGAIN, Membership};
 
 /// How long a starting node waits for a node that accepts the connection and does not answer.
 const ASK_TIMEOUT: Duration = Duration::from_secs(2);
@@ -62,7 +61,7 @@ fn describe(dir: &Path, marker: &StaleMarker) -> String {
 
 /// Stores the new run, before the node connects to others. A node that accepts a loss of data does
 /// this later.
-pub async fn begin_run(node: &NodeRecovery, accepts_loss: bool) {
+pub async fn begin_run(node: &Membership, accepts_loss: bool) {
     let Some(peers) = node.peers.clone() else { return };
     if accepts_loss {
         return peers.runs.enter(Phase::Recovering);
@@ -78,10 +77,10 @@ pub async fn begin_run(node: &NodeRecovery, accepts_loss: bool) {
 ///
 /// # Errors
 /// The data directory is an old copy.
-pub async fn ask_peers(node: &NodeRecovery) -> Result<(), StartError> {
+pub async fn ask_peers(node: &Membership) -> Result<(), StartError> {
     let Some(peers) = &node.peers else { return Ok(()) };
     // A new founder has nothing to forget, and waits for all other founders anyway.
-    if !node.membership.must_meet() {
+    if !node.must_meet() {
         let others = peers.nodes();
         let asked = peers.runs.wait_for(|phase| match phase {
             Phase::Asking(asked) => others.iter().all(|other| asked.contains(other)).then_some(()),
@@ -97,7 +96,7 @@ pub async fn ask_peers(node: &NodeRecovery) -> Result<(), StartError> {
 }
 
 /// Stores the runs regularly, and stops the node when it is refused.
-pub async fn watch(node: Arc<NodeRecovery>) {
+pub async fn watch(node: Arc<Membership>) {
     let Some(peers) = &node.peers else { return };
     loop {
         let refusal = peers.runs.wait_for(|phase| match phase {
@@ -113,10 +112,10 @@ pub async fn watch(node: Arc<NodeRecovery>) {
 
 /// Stores this node's run and those of the other nodes. A failure is no reason to stop: the node
 /// must run on a full disk.
-pub async fn store_runs(node: &NodeRecovery) {
+pub async fn store_runs(node: &Membership) {
     let Some((peers, dir)) = node.peers.clone().zip(node.dir.as_ref()) else { return };
     if node.state.has_joined() {
-        node.membership.store_serving().await;
+        node.store_serving().await;
     }
     if peers.runs.is_stored() || !peers.runs.is_serving() {
         return;
@@ -130,7 +129,7 @@ pub async fn store_runs(node: &NodeRecovery) {
 
 /// Marks the data directory as refused, because the refusing node may be down at the next start.
 /// Returns the error message.
-async fn store_refusal(node: &NodeRecovery, refusal: Refusal) -> String {
+async fn store_refusal(node: &Membership, refusal: Refusal) -> String {
     let code = format!("{:08x}", random() >> 32);
     let has_served = node.state.has_joined()
         || node.peers.as_ref().is_some_and(|peers| peers.runs.has_served_after(refusal));

@@ -12,6 +12,7 @@ pub(crate) mod lag;
 pub(crate) mod moves;
 pub(crate) mod partitions;
 pub mod state;
+pub mod stored_logs;
 #[cfg(test)]
 pub(crate) mod testing;
 
@@ -70,6 +71,7 @@ pub struct StatusReader {
     pub lifecycle: Arc<Lifecycle>,
     pub metrics: Arc<Metrics>,
     pub resources: Arc<Resources>,
+    pub stored_logs: stored_logs::StoredLogs,
     pub followers: lag::FollowerLags,
     pub health: OnceLock<HealthSource>,
     /// The newest format that this node supports.

@@ -25,8 +25,7 @@ use futures::FutureExt;
 use futures::future::{BoxFuture, join_all};
 use stator_consensus::{Event, NodeId, ReplicaId, Role};
 use stator_proto::peer::v1::{GroupStatus, ReplicaRole};
-use stator_replicas::{Replica, Resources};
-use stator_server_data::disk_pace::DiskPace;
+use stator_replicas::Replica;
 
 use crate::status::StatusReader;
 
@@ -43,100 +42,88 @@ const PAUSE: Duration = Duration::from_millis(50);
 /// during the leadership transfer.
 pub const LAG_MAX: u64 = 64;
 
-/// Hands over leaderships to the nodes that should have them.
-pub struct Balancer {
-    pub disk_pace: Arc<DiskPace>,
-    pub status: Arc<StatusReader>,
-    pub resources: Arc<Resources>,
+/// Moves leaderships periodically, and at once when the disk becomes slow or ranks change,
+/// until it is cancelled.
+pub(super) async fn run(status: Arc<StatusReader>) {
+    let (mut configurations, mut was_full) = (0, false);
+    loop {
+        tokio::select! {
+            biased;
+            () = tokio::time::sleep(CHECK_INTERVAL) => {}
+            () = status.disk_pace.slowed() => {}
+            () = configurations_changed(&status, &mut configurations) => {}
+            () = disk_filled(&status, &mut was_full) => {}
+        }
+        let get_status = |at: NodeId, group: u64| {
+            let status = status.clone();
+            async move { status.replica_statuses(at, &[group], ANSWER_TIMEOUT).await.ok() }.boxed()
+        };
+        let pass = Pass { status: &status, get_status: &get_status, silent: BTreeSet::new() };
+        if reason(&status).is_some() {
+            pass.hand_over_all().await;
+        } else {
+            pass.restore_leaders().await;
+        }
+    }
 }
 
-impl Balancer {
-    /// Moves leaderships periodically, and at once when the disk becomes slow or ranks change,
-    /// until it is cancelled.
-    pub async fn run(self) {
-        let (mut configurations, mut was_full) = (0, false);
-        loop {
-            tokio::select! {
-                biased;
-                () = tokio::time::sleep(CHECK_INTERVAL) => {}
-                () = self.disk_pace.slowed() => {}
-                () = self.configurations_changed(&mut configurations) => {}
-                () = self.disk_filled(&mut was_full) => {}
-            }
-            let get_status = |at: NodeId, group: u64| {
-                let status = self.status.clone();
-                async move { status.replica_statuses(at, &[group], ANSWER_TIMEOUT).await.ok() }
-                    .boxed()
-            };
-            let pass = Pass { balancer: &self, get_status: &get_status, silent: BTreeSet::new() };
-            if self.reason().is_some() {
-                pass.hand_over_all().await;
-            } else {
-                pass.restore_leaders().await;
-            }
+/// Resolves when a partition of this node has a new configuration. `known` is the sum of their
+/// indexes.
+async fn configurations_changed(status: &StatusReader, known: &mut u64) {
+    loop {
+        tokio::time::sleep(RANKS_INTERVAL).await;
+        let replicas = status.resources.replicas.all().into_iter();
+        let sum = replicas.map(|replica| replica.configuration().index).fold(0, u64::wrapping_add);
+        if std::mem::replace(known, sum) != sum {
+            return;
         }
     }
+}
 
-    /// Resolves when a partition of this node has a new configuration. `known` is the sum of their
-    /// indexes.
-    async fn configurations_changed(&self, known: &mut u64) {
-        loop {
-            tokio::time::sleep(RANKS_INTERVAL).await;
-            let replicas = self.resources.replicas.all().into_iter();
-            let sum =
-                replicas.map(|replica| replica.configuration().index).fold(0, u64::wrapping_add);
-            if std::mem::replace(known, sum) != sum {
-                return;
-            }
+/// Resolves when this node begins to refuse writes because of its disk.
+async fn disk_filled(status: &StatusReader, was_full: &mut bool) {
+    loop {
+        let is_full = status.resources.disk_space.refusal().is_some();
+        if !std::mem::replace(was_full, is_full) && is_full {
+            return;
         }
+        tokio::time::sleep(RANKS_INTERVAL).await;
     }
+}
 
-    /// Resolves when this node begins to refuse writes because of its disk.
-    async fn disk_filled(&self, was_full: &mut bool) {
-        loop {
-            let is_full = self.resources.disk_space.refusal().is_some();
-            if !std::mem::replace(was_full, is_full) && is_full {
-                return;
-            }
-            tokio::time::sleep(RANKS_INTERVAL).await;
-        }
-    }
+/// Whether another node refuses writes because of its disk.
+fn has_full_disk(status: &StatusReader, node: NodeId) -> bool {
+    status.peers.as_ref().is_some_and(|peers| peers.full.has_full_disk(node))
+}
 
-    /// Whether another node refuses writes because of its disk.
-    fn has_full_disk(&self, node: NodeId) -> bool {
-        self.status.peers.as_ref().is_some_and(|peers| peers.full.has_full_disk(node))
+/// Why this node has to hand over everything that it leads, if it has to.
+fn reason(status: &StatusReader) -> Option<Reason> {
+    if status.resources.disk_space.reads_refusal().is_some() {
+        Some(Reason::Full)
+    } else if status.resources.disk_space.refusal().is_some() {
+        Some(Reason::NearlyFull)
+    } else {
+        status.disk_pace.is_slow().then_some(Reason::Slow)
     }
+}
 
-    /// Why this node has to hand over everything that it leads, if it has to.
-    fn reason(&self) -> Option<Reason> {
-        if self.resources.disk_space.reads_refusal().is_some() {
-            Some(Reason::Full)
-        } else if self.resources.disk_space.refusal().is_some() {
-            Some(Reason::NearlyFull)
-        } else {
-            self.disk_pace.is_slow().then_some(Reason::Slow)
-        }
+/// The nodes that receive a copy of one of this node's partitions.
+fn nodes_with_learners(status: &StatusReader) -> BTreeSet<NodeId> {
+    let mut nodes = BTreeSet::new();
+    for replica in status.resources.replicas.all() {
+        let configuration = replica.configuration();
+        nodes.extend(configuration.with_role(|role| role == Role::Learner).map(|it| it.node));
     }
+    nodes
+}
 
-    /// The nodes that receive a copy of one of this node's partitions.
-    fn nodes_with_learners(&self) -> BTreeSet<NodeId> {
-        let mut nodes = BTreeSet::new();
-        for replica in self.resources.replicas.all() {
-            let configuration = replica.configuration();
-            nodes.extend(configuration.with_role(|role| role == Role::Learner).map(|it| it.node));
-        }
-        nodes
-    }
-
-    /// Returns the first-ranked replica of a partition that this node leads, if it is on another
-    /// node.
-    fn first_ranked(&self, replica: &Replica) -> Option<(NodeId, ReplicaId)> {
-        let configuration = replica.view.serves().then(|| replica.configuration())?;
-        let first = configuration.voters().next().filter(|it| it.node != self.resources.own)?;
-        let may_lead =
-            !configuration.is_joint() && !replica.compared.last().suspects(first.replica);
-        may_lead.then_some((first.node, first.replica))
-    }
+/// Returns the first-ranked replica of a partition that this node leads, if it is on another
+/// node.
+fn first_ranked(status: &StatusReader, replica: &Replica) -> Option<(NodeId, ReplicaId)> {
+    let configuration = replica.view.serves().then(|| replica.configuration())?;
+    let first = configuration.voters().next().filter(|it| it.node != status.resources.own)?;
+    let may_lead = !configuration.is_joint() && !replica.compared.last().suspects(first.replica);
+    may_lead.then_some((first.node, first.replica))
 }
 
 /// Why a node hands over everything that it leads.
@@ -166,7 +153,7 @@ pub type GetStatus<'a> =
 
 /// One check of the partitions that this node leads.
 pub struct Pass<'a> {
-    pub balancer: &'a Balancer,
+    pub status: &'a StatusReader,
     pub get_status: GetStatus<'a>,
     /// The nodes that have not answered.
     pub silent: BTreeSet<NodeId>,
@@ -175,14 +162,14 @@ pub struct Pass<'a> {
 impl Pass<'_> {
     /// Moves leaders to the first-ranked replicas, unless this node has to hand over everything.
     pub async fn restore_leaders(mut self) {
-        let receivers = self.balancer.nodes_with_learners();
-        for replica in self.balancer.resources.replicas.all() {
-            if self.balancer.reason().is_some() {
+        let receivers = nodes_with_learners(self.status);
+        for replica in self.status.resources.replicas.all() {
+            if reason(self.status).is_some() {
                 return;
             }
-            let first = self.balancer.first_ranked(&replica);
-            let Some((at, target)) = first
-                .filter(|(at, _)| !receivers.contains(at) && !self.balancer.has_full_disk(*at))
+            let first = first_ranked(self.status, &replica);
+            let Some((at, target)) =
+                first.filter(|(at, _)| !receivers.contains(at) && !has_full_disk(self.status, *at))
             else {
                 continue;
             };
@@ -199,8 +186,8 @@ impl Pass<'_> {
     /// Hands over all partitions that this node leads. Stops early if its disk is neither full nor
     /// slow any more.
     pub async fn hand_over_all(mut self) {
-        for replica in self.balancer.resources.replicas.all() {
-            let Some(why) = self.balancer.reason() else { return };
+        for replica in self.status.resources.replicas.all() {
+            let Some(why) = reason(self.status) else { return };
             if !replica.view.serves() {
                 continue;
             }
@@ -209,16 +196,16 @@ impl Pass<'_> {
             let configuration = replica.configuration();
             let voters = configuration.with_role(Role::is_new_voter);
             let healthy = voters.filter(|it| !compared.suspects(it.replica)).map(|it| it.node);
-            let own = self.balancer.resources.own;
+            let own = self.status.resources.own;
             // A node that refuses writes is better only than one that cannot serve strong reads.
             let may_lead = |node: &NodeId| {
-                *node != own && (why == Reason::Full || !self.balancer.has_full_disk(*node))
+                *node != own && (why == Reason::Full || !has_full_disk(self.status, *node))
             };
             let candidates = healthy.filter(may_lead).collect();
             // Read the commit index before polling the followers. Otherwise writes committed in
             // between would always make them seem to lag.
             let committed =
-                self.balancer.resources.replicas.state(group).map_or(0, |state| state.committed);
+                self.status.resources.replicas.state(group).map_or(0, |state| state.committed);
             let needed = committed.max(replica.view.applied());
             let reports = self.statuses(candidates, group.0).await;
             if let Some(to) = best_successor(&reports, group.0, replica.spec.replica, needed, why) {

@@ -29,7 +29,7 @@ const PAUSE_FACTOR: u32 = 4;
 const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Runs until it is cancelled.
-pub async fn run(membership: Arc<Membership>) {
+pub(super) async fn run(membership: Arc<Membership>) {
     let is_new = membership.resources.replicas.matching(Replica::is_voter).is_empty();
     // By then the node knows the removed nodes, and has created the replicas that it had missed.
     while !membership.state.has_joined() {

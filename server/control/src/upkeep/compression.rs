@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::FutureExt as _;
 use stator_replicas::Resources;
 use stator_replicas::applier::{ApplyEvent, ApplyMailbox};
 use stator_server_data::dir::DataDir;
@@ -10,11 +11,21 @@ use stator_server_data::runtime::run_on_storage;
 use stator_storage::engine::CompressionState;
 use tokio::time::sleep;
 
+use crate::jobs::Task;
+use crate::membership::Membership;
+
 pub const INTERVAL: Duration = Duration::from_millis(250);
 const INTERVAL_AFTER_FAILURE: Duration = Duration::from_secs(30);
 
+/// `None` unless the engine has files that it does not compress yet.
+pub fn task(node: &Membership, applier: ApplyMailbox) -> Option<Task> {
+    let is_off = node.resources.engine.compression() == CompressionState::Off;
+    let dir = node.dir.clone().filter(|_| is_off)?;
+    Some(("the switch to compression", run(dir, node.resources.clone(), applier).boxed()))
+}
+
 /// Runs until the engine compresses, or needs a restart for that.
-pub async fn run(dir: Arc<DataDir>, resources: Arc<Resources>, applier: ApplyMailbox) {
+async fn run(dir: Arc<DataDir>, resources: Arc<Resources>, applier: ApplyMailbox) {
     loop {
         sleep(INTERVAL).await;
         if !dir.allows_compression() || resources.disk_space.is_short() {

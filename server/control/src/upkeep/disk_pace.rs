@@ -23,8 +23,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use stator_replicas::Resources;
-use stator_server_data::disk_pace::DiskPace;
 
 use crate::status::StatusReader;
 
@@ -129,56 +127,47 @@ fn median(mut all: Vec<Duration>) -> Duration {
     all.get(all.len() / 2).copied().unwrap_or_default()
 }
 
-/// Compares this node's disk to those of other nodes.
-pub struct DiskWatch {
-    pub disk_pace: Arc<DiskPace>,
-    pub status: Arc<StatusReader>,
-    pub resources: Arc<Resources>,
+/// Periodically checks the sync times and marks the disk as slow or recovered, until it is
+/// cancelled.
+pub(super) async fn run(status: Arc<StatusReader>) {
+    let mut judge = Judge::new();
+    loop {
+        tokio::time::sleep(CHECK_INTERVAL).await;
+        let Some(took) = status.disk_pace.take_sync_time() else { continue };
+        let own = judge.note(took);
+        status.disk_pace.set_recent(own);
+        let others =
+            if judge.is_relative(own) { times_on_others(&status).await } else { Vec::new() };
+        let Some(is_slow) = judge.judge(own, &others) else { continue };
+        if is_slow {
+            tracing::warn!(
+                sync_ms = own.as_millis(),
+                others_ms = ?others.iter().map(Duration::as_millis).collect::<Vec<_>>(),
+                "this node's log syncs much more slowly than the other nodes' logs: handing its leaderships to them until it recovers"
+            );
+        } else {
+            tracing::info!(
+                sync_ms = own.as_millis(),
+                "this node's log syncs at normal speed again: it can lead again"
+            );
+        }
+        status.disk_pace.note(is_slow);
+    }
 }
 
-impl DiskWatch {
-    /// Periodically checks the sync times and marks the disk as slow or recovered, until it is
-    /// cancelled.
-    pub async fn run(self) {
-        let mut judge = Judge::new();
-        loop {
-            tokio::time::sleep(CHECK_INTERVAL).await;
-            let Some(took) = self.disk_pace.take_sync_time() else { continue };
-            let own = judge.note(took);
-            self.disk_pace.set_recent(own);
-            let others =
-                if judge.is_relative(own) { self.times_on_others().await } else { Vec::new() };
-            let Some(is_slow) = judge.judge(own, &others) else { continue };
-            if is_slow {
-                tracing::warn!(
-                    sync_ms = own.as_millis(),
-                    others_ms = ?others.iter().map(Duration::as_millis).collect::<Vec<_>>(),
-                    "this node's log syncs much more slowly than the other nodes' logs: handing its leaderships to them until it recovers"
-                );
-            } else {
-                tracing::info!(
-                    sync_ms = own.as_millis(),
-                    "this node's log syncs at normal speed again: it can lead again"
-                );
-            }
-            self.disk_pace.note(is_slow);
-        }
+/// Asks the nodes that share partitions with this one how long their syncs take.
+async fn times_on_others(status: &StatusReader) -> Vec<Duration> {
+    let mut in_common = BTreeMap::new();
+    for replica in status.resources.replicas.all() {
+        let group = replica.spec.group.0;
+        in_common.extend(replica.configuration().all().map(|member| (member.node, group)));
     }
-
-    /// Asks the nodes that share partitions with this one how long their syncs take.
-    async fn times_on_others(&self) -> Vec<Duration> {
-        let mut in_common = BTreeMap::new();
-        for replica in self.resources.replicas.all() {
-            let group = replica.spec.group.0;
-            in_common.extend(replica.configuration().all().map(|member| (member.node, group)));
-        }
-        in_common.remove(&self.resources.own);
-        let asked = in_common.into_iter().take(NODES_MAX).map(|(at, group)| async move {
-            let statuses = self.status.replica_statuses(at, &[group], ANSWER_TIMEOUT).await.ok()?;
-            statuses.iter().map(|status| status.log_sync_us).max().filter(|took| *took > 0)
-        });
-        join_all(asked).await.into_iter().flatten().map(Duration::from_micros).collect()
-    }
+    in_common.remove(&status.resources.own);
+    let asked = in_common.into_iter().take(NODES_MAX).map(|(at, group)| async move {
+        let statuses = status.replica_statuses(at, &[group], ANSWER_TIMEOUT).await.ok()?;
+        statuses.iter().map(|status| status.log_sync_us).max().filter(|took| *took > 0)
+    });
+    join_all(asked).await.into_iter().flatten().map(Duration::from_micros).collect()
 }
 
 #[cfg(test)]

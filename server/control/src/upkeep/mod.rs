@@ -4,13 +4,30 @@
 //! ```text
 //! balance     moves leaders to where they belong       reclaim     frees the disk space of deleted data
 //! disk_pace   detects a slow disk                      catch_up    finds out whether the node has caught up
-//! compression makes the engine compress its files
+//! compression makes the engine compress its files      events      logs lost nodes and changed tables
 //! ```
-//! Each file has a task that holds its own dependencies and runs until the node stops.
+//! Each file has a task that runs until the node stops.
 
 pub mod balance;
-pub mod catch_up;
+mod catch_up;
 pub mod compression;
-pub mod disk_pace;
-pub mod events;
+mod disk_pace;
+mod events;
 pub mod reclaim;
+
+use std::sync::Arc;
+
+use futures::FutureExt as _;
+
+use crate::jobs::Task;
+use crate::membership::Membership;
+
+/// The tasks of a node that can have peers.
+pub fn cluster_tasks(node: &Arc<Membership>) -> [Task; 4] {
+    [
+        ("the log of events", events::run(node.clone()).boxed()),
+        ("the check of lag", catch_up::run(node.clone()).boxed()),
+        ("the balance of leaders", balance::run(node.status.clone()).boxed()),
+        ("the pace of the disk", disk_pace::run(node.status.clone()).boxed()),
+    ]
+}

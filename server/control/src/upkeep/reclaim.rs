@@ -8,14 +8,14 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use stator_replicas::Resources;
-use stator_replicas::lifecycle::Lifecycle;
-use stator_server_data::config::NodeConfig;
 use stator_server_data::dir::ASIDE;
 use stator_server_data::runtime::run_on_storage;
-use stator_storage::{Error, Result};
+use stator_storage::Error;
 use tokio::sync::Notify;
 use tokio::time::Instant;
+
+use crate::jobs::Task;
+use crate::membership::Membership;
 
 /// The pause after a step that left the engine with no more space to free.
 const INTERVAL: Duration = Duration::from_secs(5);
@@ -26,54 +26,54 @@ const INTERVAL_TIGHT: Duration = Duration::from_millis(100);
 /// holds.
 const REST_MIN: Duration = Duration::from_millis(20);
 
-/// Makes the engine free disk space.
-pub struct Reclaimer {
-    pub config: Arc<NodeConfig>,
-    pub damage_found: Arc<Notify>,
-    pub lifecycle: Arc<Lifecycle>,
-    pub resources: Arc<Resources>,
+pub fn task(node: Arc<Membership>, damage_found: Arc<Notify>) -> Task {
+    ("the freeing of disk space", Box::pin(run(node, damage_found)))
 }
 
-impl Reclaimer {
-    /// Makes the engine free disk space step by step, until it is cancelled.
-    pub async fn run(self) {
-        let (mut is_failing, mut checked) = (false, None::<Instant>);
-        loop {
-            let is_short = self.resources.disk_space.is_short();
-            let (begun, paused) = (Instant::now(), self.resources.engine.merge_pauses());
-            // Look for old engines to delete at most once per `INTERVAL`, although steps may be
-            // only milliseconds apart.
-            let is_due = checked.is_none_or(|checked| begun - checked >= INTERVAL);
-            // During a rebuild, delete old engines sooner, to make space for the incoming data. The
-            // other nodes have confirmed that they have all of it.
-            let is_needed = match self.lifecycle.is_rebuilding() {
-                true => !self.resources.disk_space.is_ample(),
-                false => is_short,
-            };
-            let old_engines = (is_needed && is_due).then(|| {
-                checked = Some(begun);
-                self.config.data_dir.clone()
-            });
-            let step = run_on_storage(&self.resources, move |resources| {
-                if let Some(dir) = old_engines {
-                    delete_old_engines(&dir);
-                }
-                resources.engine.reclaim(is_short)
-            });
-            let Ok(step) = step.await else { return };
-            if matches!(step, Err(Error::Corruption { .. })) {
-                self.damage_found.notify_one();
+/// Makes the engine free disk space step by step, until it is cancelled.
+async fn run(node: Arc<Membership>, damage_found: Arc<Notify>) {
+    let Membership { config, lifecycle, resources, .. } = &*node;
+    let (mut is_failing, mut checked) = (false, None::<Instant>);
+    loop {
+        let is_short = resources.disk_space.is_short();
+        let (begun, paused) = (Instant::now(), resources.engine.merge_pauses());
+        // Look for old engines to delete at most once per `INTERVAL`, although steps may be
+        // only milliseconds apart.
+        let is_due = checked.is_none_or(|checked| begun - checked >= INTERVAL);
+        // During a rebuild, delete old engines sooner, to make space for the incoming data. The
+        // other nodes have confirmed that they have all of it.
+        let is_needed = match lifecycle.is_rebuilding() {
+            true => !resources.disk_space.is_ample(),
+            false => is_short,
+        };
+        let old_engines = (is_needed && is_due).then(|| {
+            checked = Some(begun);
+            config.data_dir.clone()
+        });
+        let step = run_on_storage(resources, move |resources| {
+            if let Some(dir) = old_engines {
+                delete_old_engines(&dir);
             }
-            // Pauses are subtracted twice: they were no work, and they were rest already.
-            let paused = self.resources.engine.merge_pauses().saturating_sub(paused);
-            let rest = match log_first_failure(step, &mut is_failing) {
-                true if is_short => REST_MIN,
-                true => REST_MIN.max(begun.elapsed().saturating_sub(2 * paused)),
-                false if self.resources.disk_space.is_tight() => INTERVAL_TIGHT,
-                false => INTERVAL,
-            };
-            tokio::time::sleep(rest).await;
+            resources.engine.reclaim(is_short)
+        });
+        let Ok(step) = step.await else { return };
+        if matches!(step, Err(Error::Corruption { .. })) {
+            damage_found.notify_one();
         }
+        // Only the first of several failures is logged.
+        if let (false, Err(error)) = (std::mem::replace(&mut is_failing, step.is_err()), &step) {
+            tracing::warn!(%error, "cannot free the disk space of deleted data");
+        }
+        let has_more = step.unwrap_or(false);
+        // Pauses are subtracted twice: they were no work, and they were rest already.
+        let paused = resources.engine.merge_pauses().saturating_sub(paused);
+        let rest = match has_more {
+            true if is_short => REST_MIN,
+            true => REST_MIN.max(begun.elapsed().saturating_sub(2 * paused)),
+            false if resources.disk_space.is_tight() => INTERVAL_TIGHT,
+            false => INTERVAL,
+        };
+        tokio::time::sleep(rest).await;
     }
 }
 
@@ -85,22 +85,6 @@ fn delete_old_engines(dir: &Path) {
         }
         let (path, is_deleted) = (entry.path(), fs::remove_dir_all(entry.path()));
         tracing::warn!(path = %path.display(), ?is_deleted, "the disk is nearly full: deleting an engine that was set aside for a rebuild");
-    }
-}
-
-/// Returns whether there is more to do. Only the first of several failures is logged.
-fn log_first_failure(step: Result<bool>, is_failing: &mut bool) -> bool {
-    match step {
-        Ok(is_more) => {
-            *is_failing = false;
-            is_more
-        }
-        Err(error) => {
-            if !std::mem::replace(is_failing, true) {
-                tracing::warn!(%error, "cannot free the disk space of deleted data");
-            }
-            false
-        }
     }
 }
 

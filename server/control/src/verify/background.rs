@@ -45,7 +45,7 @@ const LOG_STEP: u64 = 256 << 10;
 
 impl Verify {
     /// Verifies until the node stops.
-    pub async fn run(self: Arc<Self>) {
+    pub(super) async fn run(self: Arc<Self>) {
         // Skip verification for an in-memory database: it has no disk that can fail, and each view
         // would copy its data.
         let has_disk = self.dir.is_some();
@@ -91,7 +91,8 @@ impl Verify {
     async fn compare_all(&self, pace: Option<&Pace>) {
         let Some(pace) = pace else { return };
         let mut schedule = Schedule::default();
-        let mut writes = FastWrites::new(self.buffer_bytes, || self.resources.engine.write_rate());
+        let buffer_bytes = self.service.config.memory_plan().engine_buffers;
+        let mut writes = FastWrites::new(buffer_bytes, || self.resources.engine.write_rate());
         tokio::time::sleep(START_DELAY).await;
         loop {
             tokio::time::sleep(PAUSE).await;
@@ -206,7 +207,7 @@ impl Verify {
             at = reached;
             match read {
                 Ok(Some(bytes)) => {
-                    self.metrics.scrubbed_log(bytes);
+                    self.status.metrics.scrubbed_log(bytes);
                     pace.take(usize::try_from(bytes).unwrap_or(usize::MAX)).await;
                 }
                 Ok(None) => return Ok(()),

@@ -86,7 +86,7 @@ impl Verify {
 
     /// Writes an entry that requests checksums, and returns its index once it is applied here.
     async fn write_checksum_request(&self, replica: &Replica, cx: &CallContext) -> Attempt<u64> {
-        if self.catalog.written_format() < FORMAT_WITH_SUMS {
+        if self.service.catalog.written_format() < FORMAT_WITH_SUMS {
             let why = "the cluster is still starting: try again in a few seconds";
             return Attempt::Done(Err(unavailable(why)));
         }
@@ -113,7 +113,7 @@ impl Verify {
                 ChecksumResult::Unknown("its data was not read in time".into())
             });
         }
-        let Some(peers) = &self.peers else {
+        let Some(peers) = &self.status.peers else {
             return ChecksumResult::Unknown("this node has no connection to it".into());
         };
         tokio::select! {
@@ -210,7 +210,7 @@ impl Verify {
     ) -> Result<v1::VerifyPartitionResponse> {
         let now = || self.resources.runtime.clock.monotonic_ns();
         let Ok(_permit) = self.requests.try_acquire() else {
-            return Err(Limit::Comparisons.refuse(&self.metrics));
+            return Err(Limit::Comparisons.refuse(&self.status.metrics));
         };
         let leader_search = cx.for_at_most(LEADER_TIMEOUT, now());
         loop {
@@ -218,7 +218,7 @@ impl Verify {
                 return Ok(compared);
             }
             let leader = self.leader_of(group).await?;
-            if let (Some(leader), Some(peers)) = (leader, &self.peers) {
+            if let (Some(leader), Some(peers)) = (leader, &self.status.peers) {
                 let left = cx.left(now());
                 let deadline_ms = u32::try_from(left.as_millis() * 9 / 10).unwrap_or(u32::MAX);
                 let request = wire::ComparePartitionRequest { group: group.0, deadline_ms };
@@ -239,7 +239,7 @@ impl Verify {
     /// # Errors
     /// All nodes have answered, and none has a replica of the group.
     async fn leader_of(&self, group: GroupId) -> Result<Option<NodeId>> {
-        let others = self.peers.as_ref().map(|peers| peers.nodes()).unwrap_or_default();
+        let others = self.status.peers.as_ref().map(|peers| peers.nodes()).unwrap_or_default();
         let count = others.len();
         let reported = self.status.statuses_on(others.into_iter(), &[group.0]).await;
         let is_known = self.resources.replicas.get(group).is_some()
@@ -266,7 +266,7 @@ impl Verify {
         let suspects =
             masked(verdict.suspects_after(members.len(), before), members.iter().copied());
         let comparison = Comparison { index: *index, differs: verdict.differs, suspects };
-        self.metrics.compared(comparison.differs, self.resources.runtime.clock.wall_ms());
+        self.status.metrics.compared(comparison.differs, self.resources.runtime.clock.wall_ms());
         self.record_comparison(replica, &comparison);
         // Send the result even if all replicas are equal: another node may still record a
         // difference that this node has forgotten.
@@ -275,7 +275,7 @@ impl Verify {
 
     /// Sends the last result that is known here to the nodes of the other replicas.
     pub(super) async fn send_comparison(&self, replica: &Replica) {
-        let Some(peers) = &self.peers else { return };
+        let Some(peers) = &self.status.peers else { return };
         let (last, configuration) = (replica.compared.last(), replica.configuration());
         let reported = wire::TellComparisonRequest {
             group: replica.spec.group.0,

@@ -51,18 +51,14 @@ use stator_replicas::applier::ApplyMailbox;
 pub use stator_replicas::comparison::Comparison;
 use stator_replicas::views::Views;
 use stator_replicas::wiring::LoopHandles;
-use stator_server_data::catalog::state::Catalog;
-use stator_server_data::config::NodeConfig;
 use stator_server_data::dir::DataDir;
-use stator_server_data::metrics::Metrics;
-use stator_server_data::peers::Peers;
 use stator_server_data::serve::Service;
 use stator_server_data::snapshots::pace::Pace;
 use stator_server_data::state::NodeState;
 use tokio::sync::Semaphore;
 
-#[cfg(feature = "server")]
 pub use self::sum::to_wire as sum_to_wire;
+use crate::jobs::Task;
 use crate::status::StatusReader;
 
 /// Maximum concurrent checksum computations for comparisons that users request. Further ones wait.
@@ -78,51 +74,41 @@ pub struct Verify {
     views: Arc<Views>,
     /// Limits the read rate of background verification. `None` if it is off.
     pace: Option<Pace>,
-    /// The size of the engine's write buffers.
-    buffer_bytes: u64,
     sums: Semaphore,
     requests: Semaphore,
     applier: ApplyMailbox,
-    catalog: Arc<Catalog>,
-    metrics: Arc<Metrics>,
     state: Arc<NodeState>,
-    peers: Option<Arc<Peers>>,
     status: Arc<StatusReader>,
     service: Arc<Service>,
-    pub resources: Arc<Resources>,
+    pub(crate) resources: Arc<Resources>,
     dir: Option<Arc<DataDir>>,
 }
 
-/// The parts of the node that a [`Verify`] uses.
-pub struct VerifyContext {
-    pub catalog: Arc<Catalog>,
-    pub metrics: Arc<Metrics>,
-    pub state: Arc<NodeState>,
-    pub status: Arc<StatusReader>,
-    pub service: Arc<Service>,
-    pub dir: Option<Arc<DataDir>>,
-}
-
 impl Verify {
-    pub fn new(config: &NodeConfig, loops: &LoopHandles, context: VerifyContext) -> Self {
-        let VerifyContext { catalog, metrics, state, status, service, dir } = context;
-        let rate = config.scrub_rate.bytes();
-        Self {
+    pub fn new(
+        loops: &LoopHandles,
+        state: Arc<NodeState>,
+        status: Arc<StatusReader>,
+        service: Arc<Service>,
+        dir: Option<Arc<DataDir>>,
+    ) -> Arc<Self> {
+        let rate = service.config.scrub_rate.bytes();
+        Arc::new(Self {
             views: loops.views.clone(),
             pace: (rate > 0).then(|| Pace::new(rate)),
-            buffer_bytes: config.memory_plan().engine_buffers,
             sums: Semaphore::new(SUMS_MAX),
             requests: Semaphore::new(REQUESTS_MAX),
             applier: loops.applier.clone(),
-            peers: status.peers.clone(),
             resources: status.resources.clone(),
-            catalog,
-            metrics,
             state,
             status,
             service,
             dir,
-        }
+        })
+    }
+
+    pub fn task(self: Arc<Self>) -> Task {
+        ("the verification", Box::pin(self.run()))
     }
 }
 

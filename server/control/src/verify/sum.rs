@@ -94,7 +94,7 @@ impl Verify {
             let (back, read) = blocking(&self.resources, summing, step).await?;
             match read {
                 Ok(Some(bytes)) => {
-                    self.metrics.scrubbed_items(bytes as u64);
+                    self.status.metrics.scrubbed_items(bytes as u64);
                     if let Some(pace) = pace {
                         pace.take(bytes).await;
                     }

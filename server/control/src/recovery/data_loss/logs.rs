@@ -9,63 +9,26 @@ use stator_catalog::records::CATALOG_GROUP;
 use stator_consensus::{Configuration, GroupId, NodeId};
 use stator_proto::peer::v1 as wire;
 use stator_replicas::Resources;
-use stator_replicas::inventory::Inventory;
 use stator_server_data::peers::Peers;
 use stator_server_data::peers::runs::Phase;
-use stator_storage::log::Recovery;
-use stator_storage::partition::{AppliedRecord, PartitionSpec, ReplicaState};
+use stator_storage::partition::{AppliedRecord, ReplicaState};
 
 use super::on_storage;
-use crate::membership::roster;
-use crate::recovery::NodeRecovery;
+use crate::membership::{Membership, roster};
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The logs of all nodes, including this one.
 pub(super) type ClusterLogs = BTreeMap<NodeId, wire::DescribeLogsResponse>;
 
-/// The state of a node's replicas at its start. A node reports this for replicas that do not run
-/// yet.
-#[derive(Default)]
-pub struct StoredLogs(BTreeMap<GroupId, StoredLog>);
-
-pub(super) struct StoredLog {
-    pub(super) term: u64,
-    pub(super) commit: u64,
-    /// `None` if the engine lacks the replica.
-    pub(super) spec: Option<Arc<PartitionSpec>>,
-}
-
-impl StoredLogs {
-    pub fn of(recovery: &Recovery, inventory: &Inventory) -> Self {
-        let in_use = recovery.groups.iter().filter(|(_, log)| !log.tombstone);
-        let logs = in_use.map(|(group, log)| {
-            let commit = log.hard_state.commit.min(log.last_index()).max(log.mark.index);
-            let term = log.terms.last().copied().unwrap_or(log.mark.term).max(log.hard_state.term);
-            (*group, StoredLog { term, commit, spec: None })
-        });
-        let mut logs: BTreeMap<_, _> = logs.collect();
-        for found in &inventory.start {
-            let Some(log) = logs.get_mut(&found.spec.group) else { continue };
-            log.commit = log.commit.max(found.recovered.applied.0);
-            log.spec = Some(Arc::new(found.spec.clone()));
-        }
-        Self(logs)
-    }
-
-    pub(super) fn get(&self, group: GroupId) -> Option<&StoredLog> {
-        self.0.get(&group)
-    }
-}
-
 /// Reads the logs of all nodes, including those that joined after the copy was made.
 ///
 /// It also spreads the catalog's newest configuration, from which every node learns that table ids
 /// were lost (`serve::records::table_ids`).
-pub(super) async fn ask_all(node: &NodeRecovery, peers: &Peers) -> Result<ClusterLogs, String> {
+pub(super) async fn ask_all(node: &Membership, peers: &Peers) -> Result<ClusterLogs, String> {
     let ask = async |other| {
         let members = peers.describe_members(other, Default::default(), CALL_TIMEOUT).await?;
-        node.membership.merge_roster(roster::from_wire(members));
+        node.merge_roster(roster::from_wire(members));
         let catalog = node.service.catalog_configuration().encode();
         peers.describe_logs(other, wire::DescribeLogsRequest { catalog }, CALL_TIMEOUT).await
     };
@@ -79,7 +42,7 @@ pub(super) async fn ask_all(node: &NodeRecovery, peers: &Peers) -> Result<Cluste
         return Err("the nodes of the cluster have changed".to_owned());
     }
     let mut answers: ClusterLogs = others.into_iter().zip(answers).collect();
-    answers.insert(node.id(), describe(node, node.id()).await?);
+    answers.insert(node.record.id, describe(node, node.record.id).await?);
     let logs = answers.values().flat_map(|answer| &answer.groups);
     for log in logs.filter(|log| log.group == CATALOG_GROUP.0 && log.last_index > 0) {
         if let Some(configuration) = Configuration::decode(&log.configuration) {
@@ -94,19 +57,19 @@ pub(super) async fn ask_all(node: &NodeRecovery, peers: &Peers) -> Result<Cluste
 /// # Errors
 /// This node may still be refused as an old copy, or its engine failed.
 pub async fn describe(
-    node: &NodeRecovery,
+    node: &Membership,
     caller: NodeId,
 ) -> Result<wire::DescribeLogsResponse, String> {
     let runs = &node.peers.as_ref().ok_or("this node has no peers")?.runs;
     let is_recovering = match runs.phase() {
         Phase::Asking(_) | Phase::Refused(_) => {
-            return Err(format!("node {} is starting", node.id()));
+            return Err(format!("node {} is starting", node.record.id));
         }
         phase => phase == Phase::Recovering,
     };
     let statuses = node.status.statuses_here(&[]).await;
     let mut groups: BTreeMap<_, _> =
-        node.stored_logs.0.keys().map(|group| (*group, None)).collect();
+        node.status.stored_logs.0.keys().map(|group| (*group, None)).collect();
     groups.extend(statuses.iter().map(|status| (GroupId(status.group), Some(status))));
     let wanted = groups.keys().copied().collect();
     let records = on_storage(node, move |resources| read_records(resources, wanted)).await?;
@@ -148,13 +111,13 @@ fn read_records(
 }
 
 fn describe_group(
-    node: &NodeRecovery,
+    node: &Membership,
     caller: NodeId,
     group: GroupId,
     status: Option<&wire::GroupStatus>,
     record: Option<&AppliedRecord>,
 ) -> Option<wire::GroupLog> {
-    let (log, start) = (&node.resources.log, node.stored_logs.get(group));
+    let (log, start) = (&node.resources.log, node.status.stored_logs.get(group));
     let with_term = |index| Some((index, log.term(group, index)?));
     let mark = log.mark(group)?.index;
     let applied = record.map(|it| (it.mark.index, it.mark.term));

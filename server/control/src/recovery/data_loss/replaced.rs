@@ -14,12 +14,11 @@ use stator_storage::log::{GroupRecovery, Record, Recovery};
 use stator_storage::partition::discard;
 
 use super::{LogsByGroup, RECORDS_AT_ONCE, append, newest_log, on_storage};
-use crate::membership::JOIN_AGAIN;
-use crate::recovery::NodeRecovery;
+use crate::membership::{JOIN_AGAIN, Membership};
 
 /// Removes the replaced replicas from the log, from `recovery` and from the engine.
 pub(super) async fn delete(
-    node: &NodeRecovery,
+    node: &Membership,
     recovery: &mut Recovery,
     inventory: &Inventory,
     logs: &LogsByGroup,
