@@ -283,7 +283,7 @@ impl Peer for PeerService {
         let wire::RestoreQuorumRequest { specs, settings } = request.into_inner();
         let settings = settings.as_ref().and_then(from_table_settings);
         let settings = settings.ok_or_else(|| Status::invalid_argument("no settings"))?;
-        let restored = self.node.recovery.restore_here(self.new_replicas(specs)?, settings).await;
+        let restored = self.node.membership.restore_here(self.new_replicas(specs)?, settings).await;
         Ok(Response::new(to_configurations(&restored.map_err(Status::failed_precondition)?)))
     }
 
@@ -303,7 +303,7 @@ impl Peer for PeerService {
         if let Some(catalog) = Configuration::decode(&request.get_ref().catalog) {
             self.node.catalog.update(&Arc::new(catalog));
         }
-        let logs = data_loss::logs::describe(&self.node.recovery, caller).await;
+        let logs = data_loss::logs::describe(&self.node.membership, caller).await;
         logs.map(Response::new).map_err(Status::unavailable)
     }
 
@@ -312,7 +312,7 @@ impl Peer for PeerService {
         request: tonic::Request<wire::SkipLostWritesRequest>,
     ) -> Result<Response<wire::SkipLostWritesResponse>, Status> {
         let wire::SkipLostWritesRequest { group, index } = request.into_inner();
-        self.node.recovery.raise_format().map_err(Status::failed_precondition)?;
+        self.node.membership.raise_format().map_err(Status::failed_precondition)?;
         // With the index 0, the caller only prepares this node for the skips of other nodes.
         if index > 0 {
             let skipped = self.node.lifecycle.skip_lost_writes(GroupId(group), index).await;

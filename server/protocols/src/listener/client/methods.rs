@@ -153,7 +153,7 @@ macro_rules! methods {
                 self.answer_other(request, |node, message, _| {
                     Box::pin(async move {
                         let _permit = permit(node)?;
-                        node.recovery.remove_lost_nodes(message).await
+                        node.membership.remove_lost_nodes(message).await
                     })
                 })
                 .await
