@@ -6,7 +6,6 @@
 //!
 //! A node that only refuses writes stays ready, so that clients can still read and free space.
 
-#[cfg(feature = "server")]
 use stator_proto::v1::NodeHealth;
 use stator_replicas::Replica;
 use stator_server_data::advice::counted;
@@ -142,7 +141,6 @@ impl NodeParts {
 
 /// The part of a node's health that others get before format 7: `may-stop` needs it during the
 /// upgrade. Older nodes skip the unknown field, and nothing stores it.
-#[cfg(feature = "server")]
 pub fn during_upgrade(health: NodeHealth) -> NodeHealth {
     let NodeHealth { not_ready, has_damaged_engine, .. } = health;
     NodeHealth { not_ready, has_damaged_engine, ..NodeHealth::default() }

@@ -14,27 +14,17 @@ use tokio::time::Instant;
 
 /// Wraps the log's disk, and records the bytes and duration of each sync, including the writes
 /// since the previous sync.
+#[derive(Clone)]
 pub(super) struct MeteredDisk {
-    disk: Arc<dyn Disk>,
-    metrics: Arc<Metrics>,
-    syncs: Arc<Syncs>,
-    faults: Faults,
+    pub(super) disk: Arc<dyn Disk>,
+    pub(super) metrics: Arc<Metrics>,
+    pub(super) syncs: Arc<Syncs>,
+    pub(super) faults: Faults,
 }
 
 impl MeteredDisk {
-    pub(super) const fn new(
-        disk: Arc<dyn Disk>,
-        metrics: Arc<Metrics>,
-        syncs: Arc<Syncs>,
-        faults: Faults,
-    ) -> Self {
-        Self { disk, metrics, syncs, faults }
-    }
-
     fn metered(&self, file: Arc<dyn DiskFile>) -> Arc<dyn DiskFile> {
-        let (metrics, syncs) = (self.metrics.clone(), self.syncs.clone());
-        let (faults, unsynced) = (self.faults.clone(), Mutex::default());
-        Arc::new(MeteredFile { file, metrics, syncs, faults, unsynced })
+        Arc::new(MeteredFile { file, disk: self.clone(), unsynced: Mutex::default() })
     }
 }
 
@@ -67,9 +57,7 @@ impl Disk for MeteredDisk {
 
 struct MeteredFile {
     file: Arc<dyn DiskFile>,
-    metrics: Arc<Metrics>,
-    syncs: Arc<Syncs>,
-    faults: Faults,
+    disk: MeteredDisk,
     /// The bytes written since the last sync, and how long that took.
     unsynced: Mutex<(u64, Duration)>,
 }
@@ -90,14 +78,14 @@ impl DiskFile for MeteredFile {
 
     fn sync_data(&self) -> io::Result<()> {
         let begun = Instant::now();
-        self.syncs.begin();
-        self.faults.before_sync();
+        self.disk.syncs.begin();
+        self.disk.faults.before_sync();
         self.file.sync_data()?;
         let mut unsynced = self.unsynced.lock();
         let (bytes, writing) = std::mem::take(&mut *unsynced);
         let took = writing + begun.elapsed();
-        self.metrics.log_sync(bytes, took);
-        self.syncs.end(took);
+        self.disk.metrics.log_sync(bytes, took);
+        self.disk.syncs.end(took);
         Ok(())
     }
 

@@ -16,6 +16,8 @@ mod checksums;
 #[cfg(feature = "server")]
 pub(crate) mod fuzz;
 mod jobs;
+#[cfg(feature = "server")]
+mod listeners;
 mod loops;
 mod metered_disk;
 mod open;
@@ -61,19 +63,6 @@ pub struct Node {
     listening: Option<std::net::SocketAddr>,
     admin: Option<std::net::SocketAddr>,
     http: Option<std::net::SocketAddr>,
-}
-
-/// Resolves when a node without other nodes can serve every request. Its clients wait in the
-/// socket's queue meanwhile. Other nodes must listen at once, because they start together.
-async fn started_if_alone(node: Arc<NodeParts>) {
-    let state = &node.state;
-    let is_alone = node.peers.as_ref().is_none_or(|peers| peers.nodes().is_empty());
-    let started = async {
-        while is_alone && !(state.has_joined() || state.has_failed() || state.is_stopping()) {
-            tokio::time::sleep(READY_POLL_INTERVAL).await;
-        }
-    };
-    let _ = tokio::time::timeout(node.config.request_timeout, started).await;
 }
 
 impl Node {
@@ -151,42 +140,12 @@ impl Node {
         self.http
     }
 
-    /// Takes over the access keys of settings that were read again. Other settings do not change.
-    ///
-    /// # Errors
-    /// The settings could not be read, or would turn access keys on or off. The node keeps its
-    /// keys, and counts the failure.
-    #[cfg(feature = "server")]
-    pub fn reload(
-        &self,
-        config: std::result::Result<
-            stator_server_data::config::NodeConfig,
-            stator_server_data::config::ConfigError,
-        >,
-    ) -> std::result::Result<(), stator_server_data::config::ConfigError> {
-        let reloaded = config.and_then(|it| self.inner.verifier.replace_keys(it.access_keys));
-        reloaded.inspect_err(|_| self.inner.metrics.reload_failed())
-    }
-
-    /// Loads the certificates again if their files have changed. The node also does so by itself.
-    /// `None` if it has no certificates.
-    ///
-    /// # Errors
-    /// The files are invalid. The node keeps its certificates, and logs the failure.
-    #[cfg(feature = "server")]
-    pub fn reload_certificates(&self) -> Option<std::result::Result<(), String>> {
-        Some(self.inner.access.security.as_ref()?.reload(&self.inner.metrics))
-    }
-
     /// Makes the log of the process drop lines while it shares a nearly full disk with this node.
     #[cfg(feature = "cli")]
     #[doc(hidden)]
     pub fn limit_log(&self) {
-        let NodeParts { config, resources, .. } = &*self.inner;
-        stator_server_data::telemetry::space::stderr::watch(
-            &config.data_dir,
-            &resources.disk_space,
-        );
+        let (dir, disk) = (&self.inner.config.data_dir, &self.inner.resources.disk_space);
+        stator_server_data::telemetry::space::stderr::watch(dir, disk);
     }
 
     /// The path of the old engine, if the engine is being rebuilt from other nodes.

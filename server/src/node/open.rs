@@ -83,7 +83,8 @@ pub(super) fn open(
         None => Arc::new(MemoryDisk::default()),
     };
     let syncs = Arc::new(Syncs::default());
-    let disk = MeteredDisk::new(disk, cx.metrics.clone(), syncs.clone(), cx.faults.clone());
+    let (metrics, faults) = (cx.metrics.clone(), cx.faults.clone());
+    let disk = MeteredDisk { disk, metrics, syncs: syncs.clone(), faults };
     let (log, recovery) =
         open_log(Arc::new(disk), &options).map_err(|error| with_path(error, &log_dir, config))?;
     // Store this before anything else can fail, because the next start finds a later end.

@@ -30,7 +30,6 @@ async fn listen(address: SocketAddr) -> std::io::Result<TcpListener> {
 /// The sockets of a node. They are bound before anything else.
 pub struct Sockets {
     pub(super) listener: TcpListener,
-    #[cfg_attr(not(feature = "server"), expect(dead_code, reason = "it is refused"))]
     pub(super) admin: Option<tokio::net::TcpListener>,
     pub(super) http: Option<TcpListener>,
 }

@@ -1,14 +1,8 @@
 //! Starts a node. The settings and the data directory are checked before anything is changed.
 
-#[cfg(feature = "server")]
-use std::net::SocketAddr;
 use std::sync::Arc;
 
-#[cfg(feature = "server")]
-use futures::FutureExt as _;
 use futures::future::BoxFuture;
-#[cfg(feature = "server")]
-use stator_machine::net::TcpListener;
 use stator_server_control::membership::identity::{self, NodeIdentity};
 use stator_server_control::membership::join_check;
 use stator_server_control::recovery::{data_loss, rebuild, stale};
@@ -100,9 +94,7 @@ impl Node {
                 inventory = repaired.map_err(|why| StartError::new(why, node.was_removed()))?;
             }
             resume(&node.inner, &identity, inventory, is_rebuilt).await.map_err(refused)?;
-            if let Err(error) =
-                join_check::refuse_single_node(&node.inner.config, &node.inner.membership).await
-            {
+            if let Err(error) = join_check::refuse_single_node(&node.inner.membership).await {
                 node.shutdown_with_cluster().await;
                 return Err(error);
             }
@@ -125,69 +117,6 @@ impl Node {
     #[cfg(not(feature = "server"))]
     fn listen(&mut self, _: Option<Sockets>) -> Result<(), StartError> {
         Ok(())
-    }
-
-    /// Opens the listeners, if the node has sockets.
-    #[cfg(feature = "server")]
-    fn listen(&mut self, sockets: Option<Sockets>) -> Result<(), StartError> {
-        let Some(sockets) = sockets else { return Ok(()) };
-        let listening = sockets.address()?;
-        self.listening = Some(listening);
-        let http = sockets.http;
-        self.http = http.as_ref().map(TcpListener::local_addr).transpose().map_err(refused)?;
-        let data = self.inner.dir.as_ref().map(|dir| dir.path().display().to_string());
-        self.inner.status.events.info(format!(
-            "node {} starts: version {}, at {listening}, with its data in {}",
-            self.id(),
-            env!("CARGO_PKG_VERSION"),
-            data.as_deref().unwrap_or("memory")
-        ));
-        self.until_stopped("the history of requests", self.inner.activity.clone().run());
-        log_protection(&self.inner, listening);
-        // Only a server for tests listens without being able to have peers.
-        let answers_as_dynamodb_local = self.inner.peers.is_none();
-        let options = stator_server_protocols::listener::HttpOptions { answers_as_dynamodb_local };
-        let listener = stator_server_protocols::listener::serve(
-            self.inner.clone(),
-            self.entry.clone(),
-            sockets.listener,
-            http,
-            options,
-        );
-        let started = super::started_if_alone(self.inner.clone());
-        self.while_serving("the server for clients and nodes", started.then(|()| listener));
-        if let Some(admin) = sockets.admin {
-            self.admin = Some(admin.local_addr().map_err(refused)?);
-            let listener = stator_server_protocols::listener::serve_admin(
-                self.inner.clone(),
-                self.entry.clone(),
-                admin,
-            );
-            self.while_serving("the server for operators", listener);
-        }
-        Ok(())
-    }
-}
-
-/// Logs who can use the API of DynamoDB, and what access keys do not protect.
-#[cfg(feature = "server")]
-fn log_protection(node: &stator_server_control::parts::NodeParts, listening: SocketAddr) {
-    let config = &node.config;
-    config.access_keys.warn_of_unusual_values();
-    if node.access.is_required() {
-        tracing::info!("the node requires TLS, and a key or a certificate of each caller");
-    } else if node.access.security.is_some() {
-        tracing::warn!(
-            "the node serves callers without TLS and without a key until `stator cert require-tls`"
-        );
-    } else if config.access_keys.is_empty() {
-        tracing::info!(
-            "DynamoDB's API accepts all credentials, because no access keys are set (--access-keys)"
-        );
-    } else {
-        tracing::warn!(
-            "the access keys protect DynamoDB's API only: programs that can reach {listening} can use all data over gRPC without a key"
-        );
     }
 }
 

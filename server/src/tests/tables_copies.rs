@@ -29,7 +29,6 @@ async fn an_embedded_database_ignores_a_valid_number_of_copies() {
     node.shutdown().await;
 }
 
-#[cfg(feature = "server")]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_setting_is_stored_while_the_upgrade_waits_for_a_node() {
     let directory = tempfile::tempdir().expect("a directory");

@@ -8,13 +8,14 @@ use stator_catalog::nodes::NodeState;
 use stator_catalog::regions::RegionRecord;
 use stator_catalog::security::AccessChange;
 use stator_consensus::NodeId;
-use stator_model::{Error, ErrorKind, Result};
+use stator_model::{Error, Result};
 use stator_proto::peer::v1::RefreshAccessRequest;
 use stator_proto::v1::{self, AdoptionResponse, NodeSecurity};
 use stator_server_data::context::CallContext;
 use stator_server_data::errors::unavailable;
 
 use super::AccessControl;
+use crate::membership::operations::in_use;
 
 /// How long another node may take to adopt a change, or to report its state.
 const NODE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -145,8 +146,4 @@ fn obstacle(report: &NodeSecurity, fingerprint: &str, regions: &[RegionRecord]) 
     let is_lacking = |it: &&RegionRecord| !it.is_own && !report.trusted_regions.contains(&it.name);
     let region = regions.iter().find(is_lacking)?;
     Some(format!("lacks the authority of a region, regions/{}.crt", region.name))
-}
-
-fn in_use(what: String) -> Error {
-    Error::new(ErrorKind::ResourceInUse, what)
 }

@@ -14,9 +14,9 @@ use stator_tls::ClusterSecret;
 /// One id of an access key. A rotated key has two for a while.
 pub struct Key {
     pub name: Arc<KeyName>,
-    pub policy: Arc<Policy>,
+    pub(crate) policy: Arc<Policy>,
     /// The most requests per second, or 0.
-    pub rate: u32,
+    pub(crate) rate: u32,
     /// The id with its secret, for the check of signatures.
     pub signing: AccessKeys,
     /// The revision since which this node knows that the key was never disabled.

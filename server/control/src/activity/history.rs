@@ -108,13 +108,8 @@ impl History {
         let mut sum = RecentRequests { overloads, ..RecentRequests::default() };
         for EndedInterval { requests, errors, .. } in ended.iter().take(INTERVALS_PER_MINUTE) {
             sum.count += request_count(requests);
-            sum.slow += requests
-                .latencies
-                .iter()
-                .skip(FIRST_SLOW_BUCKET)
-                .copied()
-                .map(u64::from)
-                .sum::<u64>();
+            let slow = requests.latencies.iter().skip(FIRST_SLOW_BUCKET);
+            sum.slow += slow.copied().map(u64::from).sum::<u64>();
             for (sum, counts) in
                 [(&mut sum.failed, &errors.failed), (&mut sum.throttled, &errors.throttled)]
             {

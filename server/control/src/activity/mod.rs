@@ -68,7 +68,7 @@ impl Activity {
     }
 
     /// Counts a request. If it belongs to the sample, returns how many requests it stands for.
-    pub fn count(&self, took: Duration) -> Option<u32> {
+    pub(crate) fn count(&self, took: Duration) -> Option<u32> {
         self.keys.selects(self.history.count(took))
     }
 
@@ -92,7 +92,7 @@ impl Activity {
         if used.schema().partition_keys().count() > 1 {
             return None;
         }
-        let is_watched = self.now_ns() < self.watched_until_ns.load(Relaxed);
+        let is_watched = self.status.now_ns() < self.watched_until_ns.load(Relaxed);
         let switches = insights::switches(&table.record);
         // A table that hides its keys also hides those of its indexes, unless they have a switch.
         let switch = switches.get(index).or(switches.get("").filter(|switch| !switch.is_enabled));
@@ -112,10 +112,6 @@ impl Activity {
         values.iter().take(REQUEST_KEYS_MAX).map(sampled).collect()
     }
 
-    fn now_ns(&self) -> u64 {
-        self.status.resources.runtime.clock.monotonic_ns()
-    }
-
     /// The lag of the global indexes behind the partitions that this node leads.
     pub(crate) fn index_lags(&self) -> Vec<wire::IndexLag> {
         let resources = &self.status.resources;
@@ -129,7 +125,7 @@ impl Activity {
 
     /// Reports this node's activity to a console.
     pub async fn report_here(&self) -> wire::NodeActivity {
-        self.watched_until_ns.store(self.now_ns() + WATCHED_NS, Relaxed);
+        self.watched_until_ns.store(self.status.now_ns() + WATCHED_NS, Relaxed);
         let resources = &self.status.resources;
         let sizes = run_on_storage(resources, |resources| {
             let data_bytes = resources.engine.size().disk_bytes + resources.log.stats().file_bytes;

@@ -4,7 +4,6 @@
 //! the last interval, and doubles whenever the current one has had enough samples.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::MutexGuard;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 
 use stator_model::sync::Mutex;
@@ -58,7 +57,7 @@ impl KeySample {
 
     /// Records the keys of a selected request.
     pub(super) fn add(&self, keys: Vec<SampledKey>) {
-        let mut samples = self.lock();
+        let mut samples = self.samples.lock();
         samples.selected += keys.len().max(1);
         samples.current.extend(keys);
         if samples.selected >= PER_INTERVAL {
@@ -69,7 +68,7 @@ impl KeySample {
 
     /// Begins the next interval, after one with this many requests.
     pub(super) fn end_interval(&self, requests: u64) {
-        let mut samples = self.lock();
+        let mut samples = self.samples.lock();
         let ended = std::mem::take(&mut samples.current);
         samples.ended.truncate(INTERVALS - 1);
         samples.ended.push_front(ended);
@@ -84,7 +83,7 @@ impl KeySample {
 
     /// The requests per second for each partition, and for the most requested keys.
     pub(super) fn rates(&self) -> (BTreeMap<u64, f64>, Vec<HotKey>) {
-        let samples = self.lock();
+        let samples = self.samples.lock();
         let seconds = INTERVAL.as_secs_f64() * samples.ended.len() as f64;
         let mut partitions = BTreeMap::new();
         let keys = samples.ended.iter().flatten().map(|sampled| {
@@ -99,10 +98,6 @@ impl KeySample {
         let mut keys = hottest_first(keys);
         keys.truncate(KEYS_MAX);
         (partitions, keys)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Samples> {
-        self.samples.lock()
     }
 }
 

@@ -16,29 +16,21 @@ const TIMEOUT: Duration = Duration::from_millis(500);
 impl Limits {
     /// Reports the buckets that are in use, until the node stops.
     pub(super) async fn share(self: Arc<Self>) {
-        let Some(peers) = &self.router.peers else { return self.prune().await };
-        let own = peers.identity().node;
         loop {
             self.used.notified().await;
             let report = self.shares.lock().report(self.service.clock.monotonic_ns());
-            let states = match self.router.leader_of(CATALOG_GROUP) {
-                Some(leader) if leader == own => self.settle(own, &report),
-                Some(leader) => {
+            // A node that is alone has whole buckets. Its reports only drop the unused ones.
+            if let Some(peers) = &self.router.peers
+                && let Some(leader) = self.router.leader_of(CATALOG_GROUP)
+            {
+                let states = if leader == self.router.own {
+                    self.settle(leader, &report)
+                } else {
                     let request = ShareBucketsRequest { buckets: report.clone() };
                     peers.share_buckets(leader, request, TIMEOUT).await.unwrap_or_default().buckets
-                }
-                None => Vec::new(),
-            };
-            self.shares.lock().adopt(&report, &states, self.service.clock.monotonic_ns());
-            tokio::time::sleep(REPORT_EVERY).await;
-        }
-    }
-
-    /// A node that is alone has whole buckets. Its reports only drop the unused ones.
-    async fn prune(&self) {
-        loop {
-            self.used.notified().await;
-            self.shares.lock().report(self.service.clock.monotonic_ns());
+                };
+                self.shares.lock().adopt(&report, &states, self.service.clock.monotonic_ns());
+            }
             tokio::time::sleep(REPORT_EVERY).await;
         }
     }

@@ -65,12 +65,7 @@ pub async fn describe_routes(
         table_id: table.record.id,
         key_schema: Some(table.schema().clone().into()),
         hash_name: stator_model::key::HASH_NAME.to_owned(),
-        generation: table
-            .partitions()
-            .iter()
-            .map(|partition| partition.generation)
-            .max()
-            .unwrap_or(0),
+        generation: table.partitions().iter().map(|it| it.generation).max().unwrap_or(0),
         nodes: nodes.collect(),
         partitions,
     })
@@ -123,19 +118,13 @@ pub async fn describe_state(
     let cluster_id = membership.peers.as_ref().and_then(|peers| peers.cluster_id());
     let (partitions, partition_count) = describe_partitions(cluster);
     let written = membership.catalog.written_format();
-    let mut failures = match cluster.records {
-        Ok(_) => membership.service.records(cx).failures(FAILURES_MAX).await.unwrap_or_default(),
-        Err(_) => Vec::new(),
-    };
-    let settings_backup_problem = match cluster.records {
-        Ok(_) => settings_backup_problem(membership, cx).await,
-        Err(_) => None,
-    };
-    let now_ms = membership.resources.runtime.clock.wall_ms();
-    let backup_risks = match cluster.records {
-        Ok(_) => read_risks(&membership.service, &mut failures, now_ms, cx).await,
-        Err(_) => Vec::new(),
-    };
+    let (mut failures, mut settings_problem, mut backup_risks) = (Vec::new(), None, Vec::new());
+    if cluster.records.is_ok() {
+        failures = membership.service.records(cx).failures(FAILURES_MAX).await.unwrap_or_default();
+        settings_problem = settings_backup_problem(membership, cx).await;
+        let now_ms = membership.resources.runtime.clock.wall_ms();
+        backup_risks = read_risks(&membership.service, &mut failures, now_ms, cx).await;
+    }
     let is_upgrading = (FIRST..NEWEST).contains(&written);
     v1::DescribeClusterResponse {
         cluster_id: cluster_id.unwrap_or_default(),
@@ -156,7 +145,7 @@ pub async fn describe_state(
         backup_store_warnings: cluster.store_warnings(),
         ignored_clock_jump,
         backup_failures: failures.into_iter().map(|failure| failure.text).collect(),
-        settings_backup_problem,
+        settings_backup_problem: settings_problem,
         upgrade: is_upgrading.then(|| pending_upgrade(cluster, written + 1)),
     }
 }
@@ -174,8 +163,9 @@ fn describe_node(
     cluster: &ClusterState,
     record: &NodeRecord,
 ) -> v1::NodeDescription {
-    let report = cluster.reports.get(&record.id);
-    let replicas = report.map_or(&[][..], |report| &report.groups);
+    let no_answer = wire::ReplicaStatusResponse::default();
+    let report = cluster.reports.get(&record.id).unwrap_or(&no_answer);
+    let replicas = &report.groups;
     let leaders = replicas.iter().filter(|status| status.role() == wire::ReplicaRole::Leader);
     let (liveness, silent_ms) = membership.status.liveness.of(record.id, cluster.asked_ns);
     let (state, liveness) = match record.state {
@@ -184,7 +174,7 @@ fn describe_node(
         NodeState::Active => (v1::NodeState::Active, liveness),
         NodeState::Draining => (v1::NodeState::Draining, liveness),
     };
-    let unheard = report.iter().flat_map(|report| &report.silent_ms).filter(|(node, ms)| {
+    let unheard = report.silent_ms.iter().filter(|(node, ms)| {
         cluster.answers(NodeId(**node)) && u128::from(**ms) >= UNREACHABLE_AFTER.as_millis()
     });
     v1::NodeDescription {
@@ -197,19 +187,19 @@ fn describe_node(
         silent_ms,
         partitions_led: u32::try_from(leaders.count()).unwrap_or(u32::MAX),
         replicas: u32::try_from(replicas.len()).unwrap_or(u32::MAX),
-        health: report.and_then(|report| report.health.clone()),
+        health: report.health.clone(),
         unheard_node_ids: unheard.map(|(node, _)| *node).collect(),
-        free_bytes: report.and_then(|report| report.free_bytes),
+        free_bytes: report.free_bytes,
         slow_disk: replicas.iter().any(|status| status.slow_disk),
         disk_full: cluster.has_full_disk(record.id),
-        backup_bytes: report.map_or(0, |it| it.backup_bytes),
-        is_rebuilding: report.is_some_and(|report| report.is_rebuilding),
-        transactions: report.and_then(|report| report.transactions),
-        security: report.and_then(|report| report.security.clone()),
-        lost_audit_lines: report.map_or(0, |it| it.lost_audit_lines),
-        unreachable_regions: report.map(|it| it.unreachable_regions.clone()).unwrap_or_default(),
-        compression_pending: report.is_some_and(|report| report.compression_pending),
-        trace_problem: report.and_then(|report| report.trace_problem.clone()),
+        backup_bytes: report.backup_bytes,
+        is_rebuilding: report.is_rebuilding,
+        transactions: report.transactions,
+        security: report.security.clone(),
+        lost_audit_lines: report.lost_audit_lines,
+        unreachable_regions: report.unreachable_regions.clone(),
+        compression_pending: report.compression_pending,
+        trace_problem: report.trace_problem.clone(),
         log_sync_us: replicas.iter().map(|status| status.log_sync_us).max().unwrap_or(0),
         ..v1::NodeDescription::default()
     }

@@ -73,11 +73,8 @@ pub async fn refuse_other_cluster(
 ///
 /// Only the catalog records whether nodes have joined a single founder. So this runs after the
 /// replicas have resumed, and before the node serves.
-pub async fn refuse_single_node(
-    config: &NodeConfig,
-    membership: &Membership,
-) -> Result<(), StartError> {
-    let Membership { record, peers, service, .. } = membership;
+pub async fn refuse_single_node(membership: &Membership) -> Result<(), StartError> {
+    let Membership { config, record, peers, service, .. } = membership;
     let knows_others = peers.as_ref().is_none_or(|peers| !peers.nodes().is_empty());
     if config.join.is_empty() || config.join.contains(&record.address) || knows_others {
         return Ok(());

@@ -66,26 +66,24 @@ pub(crate) async fn ask_to_join(
         let mut why = "no address of the cluster was given (join)".to_owned();
         for member in members {
             let call = async {
-                Ok::<_, String>(
-                    grpc::join(grpc::connect(member, dialer).await?, request.clone()).await,
-                )
+                let channel = grpc::connect(member, dialer).await?;
+                Ok::<_, String>(grpc::join(channel, request.clone()).await)
             };
             let answer = tokio::time::timeout(timeout.min(JOIN_TIMEOUT), call).await;
             match answer.unwrap_or_else(|_| Err(format!("{member}: no answer in time"))) {
                 Ok(Ok(response)) => return Ok(response),
-                Ok(Err(failed))
-                    if failed.is_invalid
-                        || failed.error.kind() == ErrorKind::UnrecognizedClient =>
-                {
+                Ok(Err(failed)) => {
+                    let is_unrecognized = failed.error.kind() == ErrorKind::UnrecognizedClient;
                     // Without TLS, a member has only one reason not to recognize a node.
-                    let why =
-                        match !uses_tls && failed.error.kind() == ErrorKind::UnrecognizedClient {
-                            true => "it requires TLS: give --certs-dir, and leave out --insecure",
-                            false => &failed.message,
-                        };
-                    return Err(format!("{member} refuses this node: {why}"));
+                    let reason = match is_unrecognized && !uses_tls {
+                        true => "it requires TLS: give --certs-dir, and leave out --insecure",
+                        false => &failed.message,
+                    };
+                    if is_unrecognized || failed.is_invalid {
+                        return Err(format!("{member} refuses this node: {reason}"));
+                    }
+                    why = format!("{member}: {reason}");
                 }
-                Ok(Err(failed)) => why = format!("{member}: {}", failed.message),
                 Err(error) => why = error,
             }
         }
@@ -122,11 +120,11 @@ impl Membership {
             cluster_id.ok_or_else(|| unavailable("this node has not joined a cluster yet"))?;
         // Validate the request before allocating a node id, because ids are never reused.
         if let Some(why) = check_request(&request, Some(Lengths::of(&self.config.consensus()))) {
-            return Err(Error::new(ErrorKind::Validation, why));
+            return Err(Error::validation(why));
         }
         let all = self.service.records(cx).all_nodes().await?;
         let members = || all.iter().filter(|node| node.state != NodeState::Removed);
-        let refusal = |what: String| Err(Error::new(ErrorKind::Validation, what));
+        let refusal = |what: String| Err(Error::validation(what));
         match all.iter().find(|node| node.incarnation == request.incarnation) {
             Some(known) if known.state == NodeState::Removed => {
                 return refusal(format!(
@@ -186,7 +184,7 @@ impl Membership {
             let what = format!(
                 "the address {address} belongs to node {id}, which still runs: join with another address (advertise)"
             );
-            return Err(Error::new(ErrorKind::Validation, what));
+            return Err(Error::validation(what));
         }
         if let Some(partition) = cluster.partitions().find(|partition| partition.needs(*id)) {
             let what = format!(
@@ -199,10 +197,8 @@ impl Membership {
             let is_final = cluster
                 .partitions()
                 .any(|it| it.needs(*id) && !it.members.has_quorum(|voter| may_return(voter.node)));
-            return Err(Error::new(
-                if is_final { ErrorKind::Validation } else { ErrorKind::Unavailable },
-                what,
-            ));
+            let kind = if is_final { ErrorKind::Validation } else { ErrorKind::Unavailable };
+            return Err(Error::new(kind, what));
         }
         tracing::warn!(
             node = id.0,

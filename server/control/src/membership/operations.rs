@@ -12,8 +12,7 @@ use stator_server_data::advice::counted;
 use stator_server_data::context::CallContext;
 use stator_server_data::dir::members::StoredMembers;
 
-use super::JOIN_AGAIN;
-use super::Membership;
+use super::{JOIN_AGAIN, Membership};
 use crate::status::state::ClusterState;
 
 #[cfg(test)]
@@ -114,7 +113,7 @@ fn check_removal(cluster: &ClusterState, node: NodeId) -> Result<()> {
     )))
 }
 
-fn in_use(what: String) -> Error {
+pub(crate) fn in_use(what: String) -> Error {
     Error::new(ErrorKind::ResourceInUse, what)
 }
 

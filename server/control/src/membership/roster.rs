@@ -6,7 +6,7 @@
 //! are only added or removed for good, and the newer configuration of the catalog wins.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::{join, join_all};
@@ -39,12 +39,6 @@ pub struct Roster {
     pub(super) misses: Misses,
 }
 
-impl Roster {
-    fn nodes(&self) -> MutexGuard<'_, BTreeMap<NodeId, KnownNode>> {
-        self.nodes.lock()
-    }
-}
-
 impl Membership {
     /// Exchanges rosters with the other nodes in turn, until it is cancelled. Also keeps the
     /// cluster's clock informed of the catalog's nodes.
@@ -73,7 +67,7 @@ impl Membership {
     /// they may be newer.
     pub fn merge_roster(&self, members: StoredMembers) {
         for node in members.nodes {
-            let is_known = self.roster.nodes().contains_key(&NodeId(node.node_id));
+            let is_known = self.roster.nodes.lock().contains_key(&NodeId(node.node_id));
             if node.removed || !is_known {
                 self.record_node(node);
             }
@@ -87,7 +81,7 @@ impl Membership {
     /// removed itself.
     pub fn record_node(&self, node: KnownNode) {
         let id = NodeId(node.node_id);
-        let mut nodes = self.roster.nodes();
+        let mut nodes = self.roster.nodes.lock();
         let is_refused =
             nodes.get(&id).map_or(nodes.len() >= KNOWN_NODES_MAX, |known| known.removed);
         let Some(peers) = self.peers.as_ref().filter(|_| !is_refused) else { return };
@@ -105,7 +99,7 @@ impl Membership {
     }
 
     /// The error message for a node that has been removed from its cluster.
-    pub fn was_removed(&self) -> String {
+    pub(crate) fn was_removed(&self) -> String {
         format!(
             "node {} was removed from its cluster. To add this host again, {JOIN_AGAIN}",
             self.record.id
@@ -117,7 +111,7 @@ impl Membership {
         let catalog = self.service.catalog_configuration();
         StoredMembers {
             catalog: (catalog.index > 0).then(|| (*catalog).clone()),
-            nodes: self.roster.nodes().values().cloned().collect(),
+            nodes: self.roster.nodes.lock().values().cloned().collect(),
         }
     }
 

@@ -17,7 +17,7 @@ use stator_catalog::records::{CATALOG_GROUP, TableRecord};
 use stator_consensus::{Configuration, GroupId, NodeId, ReplicaId};
 use stator_model::{Error, Result};
 use stator_proto::peer::v1 as wire;
-use stator_proto::v1;
+use stator_proto::v1::{self, LostPartition};
 use stator_replicas::lifecycle::{NewReplica, ReplicaName};
 use stator_server_data::dir::MEMBER_CHANGES_FORMAT;
 use stator_server_data::dir::members::KnownNode;
@@ -38,27 +38,20 @@ const RESTORE_TIMEOUT: Duration = Duration::from_secs(20);
 const PATIENCE: Duration = Duration::from_secs(45);
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
-/// A partition that has lost its quorum.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct LostPartition {
-    pub(crate) table_name: String,
-    pub(crate) group: u64,
-    /// The node whose replica remains, and may lack the latest writes. `None` if all items are
-    /// lost.
-    pub(crate) survivor: Option<NodeId>,
-}
-
 /// The losses that the operator has confirmed: the surviving node of each group.
-pub(crate) type AcceptedLosses = BTreeMap<u64, Option<NodeId>>;
+type AcceptedLosses = BTreeMap<u64, Option<u64>>;
 
-impl LostPartition {
-    fn is_accepted(&self, accepted: &AcceptedLosses) -> bool {
-        accepted.get(&self.group).is_some_and(|shown| shown.is_none() || *shown == self.survivor)
-    }
+fn is_accepted(loss: &LostPartition, accepted: &AcceptedLosses) -> bool {
+    accepted.get(&loss.group).is_some_and(|it| it.is_none() || *it == loss.survivor_node_id)
 }
 
 impl Membership {
-    /// Removes nodes without which partitions have no quorum, or only lists these partitions.
+    /// Returns the partitions that have no quorum without the named nodes. If the request confirms
+    /// the losses, removes these nodes and restores the partitions.
+    ///
+    /// # Errors
+    /// One of the nodes is unknown or answers, another node does not answer, no replica of the
+    /// catalog is left, or more would be lost than is accepted.
     pub async fn remove_lost_nodes(
         &self,
         request: v1::RemoveLostNodesRequest,
@@ -67,29 +60,6 @@ impl Membership {
         if nodes.is_empty() {
             return Err(Error::validation("no node is given: name the nodes that are lost"));
         }
-        let accepted =
-            request.accepted_losses.iter().map(|it| (it.group, it.survivor_node_id.map(NodeId)));
-        let accepted = request.is_confirmed.then(|| accepted.collect());
-        let lost = self.remove_lost(&Vec::from_iter(nodes), accepted).await?;
-        let partitions = lost.into_iter().map(|partition| v1::LostPartition {
-            table_name: partition.table_name,
-            group: partition.group,
-            survivor_node_id: partition.survivor.map(|node| node.0),
-        });
-        Ok(v1::RemoveLostNodesResponse { partitions: partitions.collect() })
-    }
-
-    /// Returns the partitions that have no quorum without `nodes`. With `accepted` losses, removes
-    /// these nodes and restores the partitions.
-    ///
-    /// # Errors
-    /// One of `nodes` is unknown or answers, another node does not answer, no replica of the
-    /// catalog is left, or more would be lost than is accepted.
-    async fn remove_lost(
-        &self,
-        nodes: &[NodeId],
-        accepted: Option<AcceptedLosses>,
-    ) -> Result<Vec<LostPartition>> {
         let known = self.roster().nodes;
         let is_known = |node: &NodeId| known.iter().any(|it| it.node_id == node.0);
         if let Some(unknown) = nodes.iter().find(|node| !is_known(node)) {
@@ -108,15 +78,13 @@ impl Membership {
         let ids = |nodes: &[KnownNode]| {
             nodes.iter().map(|node| NodeId(node.node_id)).collect::<BTreeSet<_>>()
         };
-        let removal = LostNodes {
-            node: self,
-            others: ids(&others),
-            lost: ids(&lost),
-            named: nodes.iter().copied().collect(),
-        };
+        let removal =
+            LostNodes { node: self, others: ids(&others), lost: ids(&lost), named: nodes };
         let affected = removal.affected_partitions().await?;
-        if let Some(accepted) = accepted {
-            if let Some(more) = affected.iter().find(|it| !it.is_accepted(&accepted)) {
+        if request.is_confirmed {
+            let accepted: AcceptedLosses =
+                request.accepted_losses.iter().map(|it| (it.group, it.survivor_node_id)).collect();
+            if let Some(more) = affected.iter().find(|it| !is_accepted(it, &accepted)) {
                 return Err(Error::validation(format!(
                     "table {} would lose more than was confirmed, so nothing was changed",
                     more.table_name
@@ -132,7 +100,7 @@ impl Membership {
                 tokio::time::sleep(RETRY_PAUSE).await;
             }
         }
-        Ok(affected)
+        Ok(v1::RemoveLostNodesResponse { partitions: affected })
     }
 
     /// Makes replicas on this node the only members of their groups.
@@ -216,11 +184,9 @@ impl LostNodes<'_> {
         }
         let nodes_in_use = self.lost.union(&self.others).map(|node| node.0);
         let founders = self.node.catalog.founders.len() as u64;
-        for (kind, in_use) in [
-            ("table", Some(last_table)),
-            ("node", nodes_in_use.max().map(|id| id.saturating_sub(founders))),
-        ] {
-            while records.last_id(kind).await? < in_use.unwrap_or(0) {
+        let last_joined = nodes_in_use.max().unwrap_or(0).saturating_sub(founders);
+        for (kind, in_use) in [("table", last_table), ("node", last_joined)] {
+            while records.last_id(kind).await? < in_use {
                 records.next_id(kind).await?;
             }
         }
@@ -276,11 +242,8 @@ impl LostNodes<'_> {
         let service = &self.node.service;
         let mut pending = table.clone();
         pending.settings.taken_up = table.settings.taken_up.min(table.settings.version - 1);
-        match service
-            .records(&service.background_context(CALL_TIMEOUT))
-            .change(table, &pending)
-            .await?
-        {
+        let cx = service.background_context(CALL_TIMEOUT);
+        match service.records(&cx).change(table, &pending).await? {
             true => Ok(()),
             false => Err(unavailable("the table is being changed")),
         }
@@ -330,12 +293,16 @@ mod tests {
 
     #[test]
     fn a_confirmation_covers_only_the_losses_that_were_shown() {
-        let lost = |group, survivor| LostPartition { table_name: String::new(), group, survivor };
-        let accepted = AcceptedLosses::from([(1, Some(NodeId(3))), (2, None)]);
-        assert!(lost(1, Some(NodeId(3))).is_accepted(&accepted));
-        assert!(lost(2, Some(NodeId(3))).is_accepted(&accepted), "less is lost");
-        for more in [lost(1, None), lost(1, Some(NodeId(4))), lost(3, Some(NodeId(3)))] {
-            assert!(!more.is_accepted(&accepted), "{more:?}");
+        let lost = |group, survivor_node_id| LostPartition {
+            table_name: String::new(),
+            group,
+            survivor_node_id,
+        };
+        let accepted = AcceptedLosses::from([(1, Some(3)), (2, None)]);
+        assert!(is_accepted(&lost(1, Some(3)), &accepted));
+        assert!(is_accepted(&lost(2, Some(3)), &accepted), "less is lost");
+        for more in [lost(1, None), lost(1, Some(4)), lost(3, Some(3))] {
+            assert!(!is_accepted(&more, &accepted), "{more:?}");
         }
     }
 }

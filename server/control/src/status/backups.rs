@@ -166,10 +166,8 @@ impl StatusReader {
         let late = 2 * self.archives.options.interval + LATE_AFTER;
         let describe = |table: &TableRecord| {
             let statuses = table.partitions.iter().flat_map(|partition| {
-                cluster.reports.values().filter_map(|report| {
-                    let at = report.groups.binary_search_by_key(&partition.group.0, |it| it.group);
-                    report.groups.get(at.ok()?)
-                })
+                let nodes = cluster.reports.keys();
+                nodes.filter_map(|node| cluster.status_of(partition.group.0, *node))
             });
             let (progress, archive) = (Progress::new(table, statuses), &table.settings.archive);
             let recovery = archive.as_ref().and_then(|archive| archive.recovery);

@@ -24,7 +24,7 @@ pub(crate) const fn needs_snapshot(last_index: u64, leaders_first_index: u64) ->
 
 /// One comparison of a follower with its leader.
 #[derive(Clone, Copy)]
-pub struct Positions {
+pub(crate) struct Positions {
     pub(crate) applied: u64,
     pub(crate) leader_applied: u64,
     pub(crate) needs_snapshot: bool,
@@ -104,7 +104,7 @@ impl FollowerLags {
         *round = Some(Round { followers, begun_ns: now_ns, resuming_until_ns });
     }
 
-    pub fn record(&self, group: GroupId, positions: Positions, now_ns: u64) {
+    pub(crate) fn record(&self, group: GroupId, positions: Positions, now_ns: u64) {
         if let Some(follower) = self.0.lock().as_mut().and_then(|it| it.followers.get_mut(&group)) {
             follower.update(positions, now_ns);
         }
@@ -117,7 +117,7 @@ impl FollowerLags {
         }
     }
 
-    pub fn lags(&self, group: GroupId, now_ns: u64) -> bool {
+    pub(crate) fn lags(&self, group: GroupId, now_ns: u64) -> bool {
         self.0.lock().as_ref().is_none_or(|round| round.follower(group, now_ns).lags)
     }
 }

@@ -34,14 +34,12 @@ use stator_server_data::disk_pace::DiskPace;
 use stator_server_data::events::Events;
 use stator_server_data::liveness::NodeLiveness;
 use stator_server_data::metrics::Metrics;
-use stator_server_data::peers::CallFailure;
-use stator_server_data::peers::Peers;
+use stator_server_data::peers::{CallFailure, Peers};
 use stator_server_data::runtime::run_on_storage;
 use stator_server_data::security::Security;
 use stator_server_data::traces::Tracer;
 use stator_storage::engine::CompressionState;
-use stator_storage::partition::Settings;
-use stator_storage::partition::{AppliedRecord, Counters, PartitionSpec};
+use stator_storage::partition::{AppliedRecord, Counters, PartitionSpec, Settings};
 use tokio::sync::OwnedSemaphorePermit;
 
 /// How long another node may take to report its state.
@@ -79,6 +77,11 @@ pub struct StatusReader {
 }
 
 impl StatusReader {
+    /// The time by this node's monotonic clock.
+    pub(crate) fn now_ns(&self) -> u64 {
+        self.resources.runtime.clock.monotonic_ns()
+    }
+
     /// Returns the states of the replicas on this node: of these groups, or of all if the list is
     /// empty.
     pub async fn statuses_here(&self, wanted: &[u64]) -> Vec<wire::GroupStatus> {
@@ -95,19 +98,17 @@ impl StatusReader {
         let states = replicas.iter().zip(counters);
         let mut statuses: Vec<_> =
             states.map(|(replica, stored)| self.status_of(replica, stored)).collect();
-        let failed =
-            self.resources.replicas.failures().into_iter().map(|(group, _)| wire::GroupStatus {
-                group: group.0,
-                role: wire::ReplicaRole::Stopped.into(),
-                ..wire::GroupStatus::default()
-            });
+        let absent = |group: GroupId, role: wire::ReplicaRole| wire::GroupStatus {
+            group: group.0,
+            role: role.into(),
+            ..wire::GroupStatus::default()
+        };
+        let failed = running.failures().into_iter();
+        let failed = failed.map(|(group, _)| absent(group, wire::ReplicaRole::Stopped));
         // Also report replicas that are in the log but missing from the engine. They cannot be
         // recreated until the node has read the catalog.
-        let lost = self.lifecycle.lost_replicas().into_iter().map(|group| wire::GroupStatus {
-            group: group.0,
-            role: wire::ReplicaRole::Lacking.into(),
-            ..wire::GroupStatus::default()
-        });
+        let lost = self.lifecycle.lost_replicas().into_iter();
+        let lost = lost.map(|group| absent(group, wire::ReplicaRole::Lacking));
         statuses.extend(failed.chain(lost).filter(|status| is_wanted(status.group)));
         statuses
     }
@@ -116,7 +117,7 @@ impl StatusReader {
     /// controller needs to know about this node.
     pub async fn report_here(&self, wanted: &[u64]) -> wire::ReplicaStatusResponse {
         let groups = self.statuses_here(wanted).await;
-        let now_ns = self.resources.runtime.clock.monotonic_ns();
+        let now_ns = self.now_ns();
         let others = self.peers.iter().flat_map(|peers| peers.nodes());
         wire::ReplicaStatusResponse {
             node_id: self.resources.own.0,
@@ -231,7 +232,7 @@ impl StatusReader {
     pub(crate) fn is_catching_up(&self, replica: &Replica) -> bool {
         replica.view.leader().is_some_and(|leader| leader != self.resources.own)
             && replica.is_voter()
-            && self.followers.lags(replica.spec.group, self.resources.runtime.clock.monotonic_ns())
+            && self.followers.lags(replica.spec.group, self.now_ns())
     }
 
     /// Whether this node hears a quorum of a group's voters.
@@ -299,9 +300,7 @@ impl StatusReader {
         let calls = nodes.map(|at| async move {
             let report = self.report_of(at, groups, ANSWER_TIMEOUT).await;
             match &report {
-                Ok(_) => {
-                    self.liveness.record_contact(at, self.resources.runtime.clock.monotonic_ns());
-                }
+                Ok(_) => self.liveness.record_contact(at, self.now_ns()),
                 Err(_) => self.liveness.record_missed_call(at),
             }
             report.ok().map(|report| (at, report))
@@ -321,8 +320,7 @@ impl StatusReader {
 
     /// Whether a node is another one that has been silent for so long that a call would only wait.
     pub fn is_silent(&self, node: NodeId) -> bool {
-        let now_ns = self.resources.runtime.clock.monotonic_ns();
-        node != self.resources.own && self.liveness.is_unreachable(node, now_ns)
+        node != self.resources.own && self.liveness.is_unreachable(node, self.now_ns())
     }
 
     /// Returns the states of a table's voters, without those on nodes that do not answer.
@@ -345,18 +343,7 @@ impl StatusReader {
     /// Returns the number of items in a table and their size, without partitions whose nodes do not
     /// answer.
     pub(crate) async fn count_items(&self, table: &TableRecord) -> (u64, u64) {
-        let statuses = self.statuses_of(table).await;
-        let mut best: BTreeMap<u64, &wire::GroupStatus> = BTreeMap::new();
-        for status in statuses.values().flatten() {
-            if u32::try_from(status.group >> 32) == Ok(table.id) {
-                let known = best.entry(status.group).or_insert(status);
-                if status.applied_index > known.applied_index {
-                    *known = status;
-                }
-            }
-        }
-        let items = best.values().map(|status| status.item_count).sum();
-        (items, best.values().map(|status| status.size_bytes).sum())
+        self.progress_of(table).await.counts()
     }
 
     /// Whether every partition of `table` has a replica whose status satisfies the predicate `is`.

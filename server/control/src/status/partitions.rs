@@ -63,7 +63,7 @@ impl ClusterState {
         })
     }
 
-    fn status_of(&self, group: u64, node: NodeId) -> Option<&wire::GroupStatus> {
+    pub(super) fn status_of(&self, group: u64, node: NodeId) -> Option<&wire::GroupStatus> {
         let groups = &self.reports.get(&node)?.groups;
         groups.get(groups.binary_search_by_key(&group, |status| status.group).ok()?)
     }
@@ -129,7 +129,7 @@ impl PartitionState<'_> {
     }
 
     /// Whether the partition has a voter on `node`, and no quorum without it.
-    pub fn needs(&self, node: NodeId) -> bool {
+    pub(crate) fn needs(&self, node: NodeId) -> bool {
         self.members.voters().any(|voter| voter.node == node) && !self.has_quorum(Some(node))
     }
 

@@ -31,7 +31,7 @@ pub struct ClusterState {
     /// All nodes, including removed ones, ordered by id.
     pub nodes: Vec<NodeRecord>,
     /// The catalog's own table.
-    pub catalog: TableRecord,
+    pub(crate) catalog: TableRecord,
     /// The rest of the catalog's content, or the reason why it could not be read.
     pub records: Result<CatalogRecords>,
     /// The reports of the nodes that answered. Their groups are sorted.
@@ -65,7 +65,7 @@ impl ClusterState {
         };
         // Read the clock before calling the nodes, so that waiting for a slow node does not make
         // the others seem silent.
-        let asked_ns = status.resources.runtime.clock.monotonic_ns();
+        let asked_ns = status.now_ns();
         let members = nodes.iter().filter(|node| node.state != NodeState::Removed);
         let members: Vec<NodeId> = members.map(|node| node.id).collect();
         let mut reports = status.reports_on(members.into_iter(), &[]).await;
@@ -90,7 +90,7 @@ impl ClusterState {
     }
 
     /// The nodes that can get replicas.
-    pub fn active_nodes(&self) -> impl Iterator<Item = NodeId> {
+    pub(crate) fn active_nodes(&self) -> impl Iterator<Item = NodeId> {
         self.nodes.iter().filter(|node| node.state == NodeState::Active).map(|node| node.id)
     }
 
@@ -126,7 +126,7 @@ async fn read_catalog(
     status: &StatusReader,
     cx: &CallContext,
 ) -> Result<(Vec<NodeRecord>, CatalogRecords)> {
-    let now_ns = status.resources.runtime.clock.monotonic_ns();
+    let now_ns = status.now_ns();
     let timeout = catalog_timeout(cx.left(now_ns));
     let client = service.records(&cx.for_at_most(timeout, now_ns));
     let read =

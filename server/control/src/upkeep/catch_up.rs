@@ -53,7 +53,7 @@ async fn await_replacements(membership: &Membership, is_new: bool) {
 
 async fn watch_followers(status: &StatusReader) {
     let (replicas, own) = (&status.resources.replicas, status.resources.own);
-    let now_ns = || status.resources.runtime.clock.monotonic_ns();
+    let now_ns = || status.now_ns();
     let mut pause = PAUSE_MIN;
     loop {
         let followers = replicas.matching(|it| it.is_voter() && !it.is_led_by(own));
@@ -97,6 +97,6 @@ async fn compare(status: &StatusReader, leader: NodeId, groups: &[u64]) {
             leader_applied: theirs.applied_index,
             needs_snapshot: needs_snapshot(last_index, theirs.first_index),
         };
-        status.followers.record(group, positions, resources.runtime.clock.monotonic_ns());
+        status.followers.record(group, positions, status.now_ns());
     }
 }

@@ -62,7 +62,7 @@ impl Verify {
     async fn check_views_and_suspects(&self) {
         for round in 1u32.. {
             tokio::time::sleep(POLL_INTERVAL).await;
-            self.views.sweep(self.resources.runtime.clock.monotonic_ns());
+            self.views.sweep(self.status.now_ns());
             for replica in self.resources.replicas.all() {
                 let last = replica.compared.last();
                 if !last.differs {
@@ -103,7 +103,7 @@ impl Verify {
             let led = all.iter().filter(|replica| replica.view.serves());
             let led: Vec<_> =
                 led.map(|replica| (replica.spec.group, replica.view.applied())).collect();
-            let next = schedule.next(&led, self.resources.runtime.clock.monotonic_ns());
+            let next = schedule.next(&led, self.status.now_ns());
             let Some(replica) = next.and_then(|group| self.resources.replicas.get(group)) else {
                 continue;
             };
@@ -111,8 +111,7 @@ impl Verify {
             writes.await_slow().await;
             let is_equal =
                 self.compare_in_pieces(&replica, pace.bytes_per_second(), &mut writes).await;
-            let (at_ns, applied) =
-                (self.resources.runtime.clock.monotonic_ns(), replica.view.applied());
+            let (at_ns, applied) = (self.status.now_ns(), replica.view.applied());
             schedule.record(replica.spec.group, LastComparison { at_ns, applied, is_equal });
         }
     }
@@ -141,9 +140,7 @@ impl Verify {
         let count = record.counters.size_bytes / piece_bytes + 1;
         let all = pieces(replica.spec.hash_start..=replica.spec.hash_end, count);
         let count = all.clone().count();
-        let first = usize::try_from(self.resources.runtime.clock.monotonic_ns())
-            .unwrap_or_default()
-            % count.max(1);
+        let first = usize::try_from(self.status.now_ns()).unwrap_or_default() % count.max(1);
         let (mut last, mut is_equal) = (None, true);
         for piece in all.cycle().skip(first).take(count) {
             writes.await_slow().await;

@@ -72,7 +72,7 @@ impl Verify {
                 Attempt::NoAnswer(node) => return Attempt::NoAnswer(node),
                 Attempt::StaleRoute => return Attempt::StaleRoute,
             };
-            let left = cx.left(self.resources.runtime.clock.monotonic_ns());
+            let left = cx.left(self.status.now_ns());
             let nodes = members.iter().map(|member| member.node);
             join_all(nodes.map(|at| self.checksum_on(at, &request, left))).await
         };
@@ -91,7 +91,7 @@ impl Verify {
             return Attempt::Done(Err(unavailable(why)));
         }
         // A partition that cannot commit must not keep other comparisons waiting.
-        let cx = &cx.for_at_most(LEADER_TIMEOUT, self.resources.runtime.clock.monotonic_ns());
+        let cx = &cx.for_at_most(LEADER_TIMEOUT, self.status.now_ns());
         self.service.write_here(replica, PartitionRequest::Sums, cx).await.then(|outcome| {
             match outcome {
                 PartitionOutcome::Sums { index } => Ok(index),
@@ -129,10 +129,9 @@ impl Verify {
     /// Resolves when a node has been silent for too long. A checksum may take minutes, so its
     /// timeout cannot detect that.
     async fn until_unreachable(&self, node: NodeId) {
-        let clock = &self.resources.runtime.clock;
         loop {
             tokio::time::sleep(SILENCE_CHECK_INTERVAL).await;
-            if self.status.liveness.is_unreachable(node, clock.monotonic_ns()) {
+            if self.status.is_silent(node) {
                 return;
             }
         }
@@ -208,7 +207,7 @@ impl Verify {
         group: GroupId,
         cx: &CallContext,
     ) -> Result<v1::VerifyPartitionResponse> {
-        let now = || self.resources.runtime.clock.monotonic_ns();
+        let now = || self.status.now_ns();
         let Ok(_permit) = self.requests.try_acquire() else {
             return Err(Limit::Comparisons.refuse(&self.status.metrics));
         };

@@ -1,16 +1,13 @@
 //! Computes the checksum of a replica at an entry.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use stator_consensus::GroupId;
 use stator_proto::peer::v1 as wire;
 use stator_replicas::views::VIEW_LIFETIME;
-use stator_replicas::{Replica, Resources, bulk};
+use stator_replicas::{Replica, bulk};
 use stator_server_data::runtime::run_on_storage;
-use stator_storage::partition::{
-    Counters, PartitionApplier, PartitionChecksum, PartitionView, Summing,
-};
+use stator_storage::partition::{Counters, PartitionApplier, PartitionChecksum, PartitionView};
 use tokio::time::Instant;
 
 use super::Verify;
@@ -88,10 +85,13 @@ impl Verify {
         };
         let step_bytes = if request.slowly { SLOW_STEP } else { STEP };
         let bytes = view.size_bytes().min(step_bytes as u64);
-        let step = move |summing: &mut Summing| bulk::run(bytes, || summing.step(step_bytes));
         let mut summing = view.sum(&(request.first_hash..=request.last_hash));
         loop {
-            let (back, read) = blocking(&self.resources, summing, step).await?;
+            let step = run_on_storage(&self.resources, move |_| {
+                let read = bulk::run(bytes, || summing.step(step_bytes));
+                (summing, read)
+            });
+            let (back, read) = step.await.map_err(|_| "the reader panicked")?;
             match read {
                 Ok(Some(bytes)) => {
                     self.status.metrics.scrubbed_items(bytes as u64);
@@ -124,19 +124,6 @@ impl Verify {
             }
         }
     }
-}
-
-/// Reads on a thread that may block.
-async fn blocking<T: Send + 'static>(
-    resources: &Arc<Resources>,
-    mut summing: Summing,
-    read: impl FnOnce(&mut Summing) -> T + Send + 'static,
-) -> Result<(Summing, T), String> {
-    let read = run_on_storage(resources, move |_| {
-        let read = read(&mut summing);
-        (summing, read)
-    });
-    read.await.map_err(|_| "the reader panicked".to_owned())
 }
 
 /// Converts a checksum, or the reason that there is none, for another node.

@@ -8,10 +8,9 @@ use stator_model::schema::TableStatus;
 use stator_model::{Error, Result};
 use stator_proto::peer::v1 as wire;
 use stator_proto::peer::v1::ReplicaRole;
+use stator_proto::v1::LostPartition;
 use stator_replicas::lifecycle::lost_quorum::index_after_loss;
 use stator_server_data::errors::unavailable;
-
-use super::LostPartition;
 
 /// Where a partition without a quorum continues.
 #[derive(Debug)]
@@ -30,7 +29,7 @@ impl Restoration<'_> {
         LostPartition {
             table_name: self.table.name.clone(),
             group: self.partition.group.0,
-            survivor: (!self.is_empty).then_some(self.node),
+            survivor_node_id: (!self.is_empty).then_some(self.node.0),
         }
     }
 }

@@ -39,7 +39,7 @@ fn survivors(
 ) -> Result<Vec<Option<u64>>> {
     let planned =
         plan(table, &lost.iter().copied().map(NodeId).collect(), reports, CatalogQuorum::Present)?;
-    Ok(planned.iter().map(|it| it.loss().survivor.map(|node| node.0)).collect())
+    Ok(planned.iter().map(|it| it.loss().survivor_node_id).collect())
 }
 
 #[test]

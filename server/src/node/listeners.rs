@@ -1,0 +1,99 @@
+//! Opens the listeners of a node, and reloads the keys and certificates that protect them.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use futures::FutureExt as _;
+use stator_machine::net::TcpListener;
+use stator_server_control::parts::NodeParts;
+use stator_server_data::config::{ConfigError, NodeConfig};
+use stator_server_data::errors::{StartError, refused};
+use stator_server_protocols::listener::{HttpOptions, serve, serve_admin};
+
+use super::{Node, READY_POLL_INTERVAL, Sockets};
+
+impl Node {
+    /// Takes over the access keys of settings that were read again. Other settings do not change.
+    ///
+    /// # Errors
+    /// The settings could not be read, or would turn access keys on or off. The node keeps its
+    /// keys, and counts the failure.
+    pub fn reload(&self, config: Result<NodeConfig, ConfigError>) -> Result<(), ConfigError> {
+        let reloaded = config.and_then(|it| self.inner.verifier.replace_keys(it.access_keys));
+        reloaded.inspect_err(|_| self.inner.metrics.reload_failed())
+    }
+
+    /// Loads the certificates again if their files have changed. The node also does so by itself.
+    /// `None` if it has no certificates.
+    ///
+    /// # Errors
+    /// The files are invalid. The node keeps its certificates, and logs the failure.
+    pub fn reload_certificates(&self) -> Option<Result<(), String>> {
+        Some(self.inner.access.security.as_ref()?.reload(&self.inner.metrics))
+    }
+
+    /// Opens the listeners, if the node has sockets.
+    pub(super) fn listen(&mut self, sockets: Option<Sockets>) -> Result<(), StartError> {
+        let Some(sockets) = sockets else { return Ok(()) };
+        let listening = sockets.address()?;
+        self.listening = Some(listening);
+        let http = sockets.http;
+        self.http = http.as_ref().map(TcpListener::local_addr).transpose().map_err(refused)?;
+        let data = self.inner.dir.as_ref().map(|dir| dir.path().display().to_string());
+        self.inner.status.events.info(format!(
+            "node {} starts: version {}, at {listening}, with its data in {}",
+            self.id(),
+            env!("CARGO_PKG_VERSION"),
+            data.as_deref().unwrap_or("memory")
+        ));
+        self.until_stopped("the history of requests", self.inner.activity.clone().run());
+        log_protection(&self.inner, listening);
+        // Only a server for tests listens without being able to have peers.
+        let answers_as_dynamodb_local = self.inner.peers.is_none();
+        let options = HttpOptions { answers_as_dynamodb_local };
+        let listener =
+            serve(self.inner.clone(), self.entry.clone(), sockets.listener, http, options);
+        let started = started_if_alone(self.inner.clone());
+        self.while_serving("the server for clients and nodes", started.then(|()| listener));
+        if let Some(admin) = sockets.admin {
+            self.admin = Some(admin.local_addr().map_err(refused)?);
+            let listener = serve_admin(self.inner.clone(), self.entry.clone(), admin);
+            self.while_serving("the server for operators", listener);
+        }
+        Ok(())
+    }
+}
+
+/// Logs who can use the API of DynamoDB, and what access keys do not protect.
+fn log_protection(node: &NodeParts, listening: SocketAddr) {
+    let config = &node.config;
+    config.access_keys.warn_of_unusual_values();
+    if node.access.is_required() {
+        tracing::info!("the node requires TLS, and a key or a certificate of each caller");
+    } else if node.access.security.is_some() {
+        tracing::warn!(
+            "the node serves callers without TLS and without a key until `stator cert require-tls`"
+        );
+    } else if config.access_keys.is_empty() {
+        tracing::info!(
+            "DynamoDB's API accepts all credentials, because no access keys are set (--access-keys)"
+        );
+    } else {
+        tracing::warn!(
+            "the access keys protect DynamoDB's API only: programs that can reach {listening} can use all data over gRPC without a key"
+        );
+    }
+}
+
+/// Resolves when a node without other nodes can serve every request. Its clients wait in the
+/// socket's queue meanwhile. Other nodes must listen at once, because they start together.
+async fn started_if_alone(node: Arc<NodeParts>) {
+    let state = &node.state;
+    let is_alone = node.peers.as_ref().is_none_or(|peers| peers.nodes().is_empty());
+    let started = async {
+        while is_alone && !(state.has_joined() || state.has_failed() || state.is_stopping()) {
+            tokio::time::sleep(READY_POLL_INTERVAL).await;
+        }
+    };
+    let _ = tokio::time::timeout(node.config.request_timeout, started).await;
+}
