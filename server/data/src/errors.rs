@@ -12,6 +12,7 @@ pub struct StartError {
 }
 
 impl StartError {
+    #[doc(hidden)]
     pub const fn new(why: String, was_removed: bool) -> Self {
         Self { why, was_removed }
     }
