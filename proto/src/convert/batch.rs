@@ -6,9 +6,19 @@ use stator_model::EncodedItem;
 use stator_model::api::{self, ItemCollectionMetrics, KeysAndAttributes, WriteRequest};
 use stator_model::error::{Error, Result};
 
-use super::broken_answer;
+use super::{broken_answer, items_to_wire, list_from_wire, list_to_wire};
 use crate::v1;
 use crate::v1::write_request::Write;
+
+convert_same_fields! {
+    api::BatchGetItem <-> BatchGetItemRequest {
+        request_items: keys_to_wire / keys_from_wire
+    } + return_consumed_capacity;
+    api::BatchWriteItem <-> BatchWriteItemRequest {
+        request_items: writes_to_wire / writes_from_wire,
+        return_item_collection_metrics
+    } + return_consumed_capacity;
+}
 
 impl From<KeysAndAttributes> for v1::KeysAndAttributes {
     fn from(wanted: KeysAndAttributes) -> Self {
@@ -67,17 +77,12 @@ type WritesByTable = BTreeMap<String, Vec<WriteRequest>>;
 type KeysByTable = BTreeMap<String, KeysAndAttributes>;
 
 fn writes_to_wire(writes: WritesByTable) -> BTreeMap<String, v1::WriteRequests> {
-    let table = |requests: Vec<WriteRequest>| v1::WriteRequests {
-        requests: requests.into_iter().map(Into::into).collect(),
-    };
+    let table = |requests| v1::WriteRequests { requests: list_to_wire(requests) };
     writes.into_iter().map(|(name, requests)| (name, table(requests))).collect()
 }
 
 fn writes_from_wire(writes: BTreeMap<String, v1::WriteRequests>) -> Result<WritesByTable> {
-    let table = |writes: v1::WriteRequests| {
-        writes.requests.into_iter().map(TryInto::try_into).collect::<Result<Vec<_>>>()
-    };
-    writes.into_iter().map(|(name, requests)| Ok((name, table(requests)?))).collect()
+    writes.into_iter().map(|(name, it)| Ok((name, list_from_wire(it.requests)?))).collect()
 }
 
 fn keys_to_wire(keys: KeysByTable) -> BTreeMap<String, v1::KeysAndAttributes> {
@@ -88,25 +93,9 @@ fn keys_from_wire(keys: BTreeMap<String, v1::KeysAndAttributes>) -> Result<KeysB
     keys.into_iter().map(|(name, wanted)| Ok((name, wanted.try_into()?))).collect()
 }
 
-impl From<api::BatchGetItem> for v1::BatchGetItemRequest {
-    fn from(request: api::BatchGetItem) -> Self {
-        Self { request_items: keys_to_wire(request.request_items), return_consumed_capacity: 0 }
-    }
-}
-
-impl TryFrom<v1::BatchGetItemRequest> for api::BatchGetItem {
-    type Error = Error;
-
-    fn try_from(request: v1::BatchGetItemRequest) -> Result<Self> {
-        Ok(Self { request_items: keys_from_wire(request.request_items)? })
-    }
-}
-
 impl From<api::BatchGetItemAnswer> for v1::BatchGetItemResponse {
     fn from(answer: api::BatchGetItemAnswer) -> Self {
-        let table = |items: Vec<EncodedItem>| v1::Items {
-            items: items.into_iter().map(EncodedItem::into_bytes).collect(),
-        };
+        let table = |items: Vec<EncodedItem>| v1::Items { items: items_to_wire(items) };
         Self {
             responses: answer
                 .responses
@@ -138,27 +127,6 @@ impl TryFrom<v1::BatchGetItemResponse> for api::BatchGetItemAnswer {
     }
 }
 
-impl From<api::BatchWriteItem> for v1::BatchWriteItemRequest {
-    fn from(request: api::BatchWriteItem) -> Self {
-        Self {
-            request_items: writes_to_wire(request.request_items),
-            return_item_collection_metrics: request.return_item_collection_metrics,
-            return_consumed_capacity: 0,
-        }
-    }
-}
-
-impl TryFrom<v1::BatchWriteItemRequest> for api::BatchWriteItem {
-    type Error = Error;
-
-    fn try_from(request: v1::BatchWriteItemRequest) -> Result<Self> {
-        Ok(Self {
-            request_items: writes_from_wire(request.request_items)?,
-            return_item_collection_metrics: request.return_item_collection_metrics,
-        })
-    }
-}
-
 impl From<api::BatchWriteItemAnswer> for v1::BatchWriteItemResponse {
     fn from(answer: api::BatchWriteItemAnswer) -> Self {
         Self {
@@ -184,18 +152,12 @@ impl TryFrom<v1::BatchWriteItemResponse> for api::BatchWriteItemAnswer {
 type CollectionsByTable = BTreeMap<String, Vec<ItemCollectionMetrics>>;
 
 pub(super) fn collections_to_wire(tables: CollectionsByTable) -> BTreeMap<String, v1::Collections> {
-    let table = |metrics: Vec<ItemCollectionMetrics>| v1::Collections {
-        collections: metrics.into_iter().map(Into::into).collect(),
-    };
+    let table = |metrics| v1::Collections { collections: list_to_wire(metrics) };
     tables.into_iter().map(|(name, metrics)| (name, table(metrics))).collect()
 }
 
 pub(super) fn collections_from_wire(
     tables: BTreeMap<String, v1::Collections>,
 ) -> Result<CollectionsByTable> {
-    let table = |(name, metrics): (String, v1::Collections)| {
-        let metrics = metrics.collections.into_iter().map(TryInto::try_into);
-        Ok((name, metrics.collect::<Result<_>>()?))
-    };
-    tables.into_iter().map(table).collect()
+    tables.into_iter().map(|(name, it)| Ok((name, list_from_wire(it.collections)?))).collect()
 }

@@ -2,12 +2,14 @@
 //! opposite of the model's `consistent_read`, so that reads are strongly consistent if a client
 //! does not set it.
 
-use stator_model::EncodedItem;
+use bytes::Bytes;
+use stator_model::Item;
 use stator_model::api::{self, Segment, Select};
 use stator_model::error::{Error, Result};
 
 use super::{
-    answered_key, decoded, encoded, item_from_wire, item_to_wire, required_key, unknown_value,
+    answered_key, decoded, encoded, item_from_wire, item_to_wire, items_from_wire, items_to_wire,
+    optional_key, present_key, required_key, unknown_value,
 };
 use crate::v1;
 
@@ -40,7 +42,7 @@ impl From<api::GetItem> for v1::GetItemRequest {
     fn from(request: api::GetItem) -> Self {
         Self {
             table_name: request.table_name,
-            key: Some(EncodedItem::encode(&request.key).into_bytes()),
+            key: present_key(request.key),
             projection_expression: request.projection_expression,
             expression_attribute_names: request.expression_attribute_names,
             eventually_consistent: !request.consistent_read,
@@ -63,20 +65,6 @@ impl TryFrom<v1::GetItemRequest> for api::GetItem {
     }
 }
 
-impl From<api::GetItemAnswer> for v1::GetItemResponse {
-    fn from(answer: api::GetItemAnswer) -> Self {
-        Self { item: item_to_wire(answer.item), consumed_capacity: None }
-    }
-}
-
-impl TryFrom<v1::GetItemResponse> for api::GetItemAnswer {
-    type Error = Error;
-
-    fn try_from(answer: v1::GetItemResponse) -> Result<Self> {
-        Ok(Self { item: item_from_wire(answer.item) })
-    }
-}
-
 impl From<api::Query> for v1::QueryRequest {
     fn from(request: api::Query) -> Self {
         Self {
@@ -86,14 +74,12 @@ impl From<api::Query> for v1::QueryRequest {
             filter_expression: request.filter_expression,
             projection_expression: request.projection_expression,
             expression_attribute_names: request.expression_attribute_names,
-            expression_attribute_values: encoded(&request.expression_attribute_values),
+            expression_attribute_values: encoded(request.expression_attribute_values),
             select: select_to_wire(request.select),
             limit: request.limit,
             // An empty key is kept, because the server must refuse it and not start at the first
             // item.
-            exclusive_start_key: request
-                .exclusive_start_key
-                .map(|key| EncodedItem::encode(&key).into_bytes()),
+            exclusive_start_key: request.exclusive_start_key.and_then(present_key),
             scan_index_forward: (!request.scan_index_forward).then_some(false),
             eventually_consistent: request.consistent_read.map(|it| !it),
             return_consumed_capacity: 0,
@@ -115,10 +101,7 @@ impl TryFrom<v1::QueryRequest> for api::Query {
             expression_attribute_values: decoded(request.expression_attribute_values)?,
             select: select_from_wire(request.select)?,
             limit: request.limit,
-            exclusive_start_key: request
-                .exclusive_start_key
-                .map(|key| EncodedItem::from_bytes(key).decode())
-                .transpose()?,
+            exclusive_start_key: optional_key(request.exclusive_start_key)?,
             scan_index_forward: request.scan_index_forward.unwrap_or(true),
             consistent_read: request.eventually_consistent.map(|it| !it),
         })
@@ -134,12 +117,10 @@ impl From<api::Scan> for v1::ScanRequest {
             filter_expression: request.filter_expression,
             projection_expression: request.projection_expression,
             expression_attribute_names: request.expression_attribute_names,
-            expression_attribute_values: encoded(&request.expression_attribute_values),
+            expression_attribute_values: encoded(request.expression_attribute_values),
             select: select_to_wire(request.select),
             limit: request.limit,
-            exclusive_start_key: request
-                .exclusive_start_key
-                .map(|key| EncodedItem::encode(&key).into_bytes()),
+            exclusive_start_key: request.exclusive_start_key.and_then(present_key),
             segment: segment.segment,
             total_segments: segment.total_segments,
             eventually_consistent: request.consistent_read.map(|it| !it),
@@ -162,44 +143,29 @@ impl TryFrom<v1::ScanRequest> for api::Scan {
             expression_attribute_values: decoded(request.expression_attribute_values)?,
             select: select_from_wire(request.select)?,
             limit: request.limit,
-            exclusive_start_key: request
-                .exclusive_start_key
-                .map(|key| EncodedItem::from_bytes(key).decode())
-                .transpose()?,
+            exclusive_start_key: optional_key(request.exclusive_start_key)?,
             segment: (segment != Segment::default()).then_some(segment),
             consistent_read: request.eventually_consistent.map(|it| !it),
         })
     }
 }
 
-/// Implements the conversions for the answers of Query and Scan.
-macro_rules! page_answers {
-    ($($answer:ident <-> $response:ident),*) => { $(
-        impl From<api::$answer> for v1::$response {
-            fn from(answer: api::$answer) -> Self {
-                Self {
-                    items: answer.items.into_iter().map(EncodedItem::into_bytes).collect(),
-                    count: answer.count,
-                    scanned_count: answer.scanned_count,
-                    last_evaluated_key: answer.last_evaluated_key.as_ref().and_then(encoded),
-                    consumed_capacity: None,
-                }
-            }
-        }
-
-        impl TryFrom<v1::$response> for api::$answer {
-            type Error = Error;
-
-            fn try_from(answer: v1::$response) -> Result<Self> {
-                Ok(Self {
-                    items: answer.items.into_iter().map(EncodedItem::from_bytes).collect(),
-                    count: answer.count,
-                    scanned_count: answer.scanned_count,
-                    last_evaluated_key: answered_key(answer.last_evaluated_key)?,
-                })
-            }
-        }
-    )* };
+fn last_key_to_wire(key: Option<Item>) -> Option<Bytes> {
+    key.and_then(encoded)
 }
 
-page_answers! { QueryAnswer <-> QueryResponse, ScanAnswer <-> ScanResponse }
+convert_same_fields! {
+    api::GetItemAnswer <-> GetItemResponse {
+        item: item_to_wire / item_from_wire
+    } + consumed_capacity;
+    api::QueryAnswer <-> QueryResponse {
+        count, scanned_count,
+        items: items_to_wire / items_from_wire,
+        last_evaluated_key: last_key_to_wire / answered_key
+    } + consumed_capacity;
+    api::ScanAnswer <-> ScanResponse {
+        count, scanned_count,
+        items: items_to_wire / items_from_wire,
+        last_evaluated_key: last_key_to_wire / answered_key
+    } + consumed_capacity;
+}

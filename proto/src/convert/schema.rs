@@ -3,26 +3,32 @@
 use stator_model::api::GlobalIndexUpdate;
 use stator_model::error::{Error, Result};
 use stator_model::schema::{
-    GlobalIndex, GlobalIndexDescription, IndexProjection, IndexStatus, KeyAttribute, KeySchema,
-    KeyType, LocalIndex, MoreKeys,
+    GlobalIndex, IndexProjection, IndexStatus, KeyAttribute, KeySchema, KeyType, LocalIndex,
+    MoreKeys,
 };
 
-use super::{broken_answer, missing, unknown_value};
+use super::{
+    WireEnum as _, answered_enum, answered_schema, enum_to_wire, list_from_wire, list_to_wire,
+    missing, option_from_wire, present, required, unknown_value,
+};
 use crate::v1;
 
-impl From<KeyType> for v1::KeyType {
-    fn from(kind: KeyType) -> Self {
-        match kind {
-            KeyType::S => Self::S,
-            KeyType::N => Self::N,
-            KeyType::B => Self::B,
-        }
-    }
+convert_same_variants! {
+    KeyType { S, N, B }
+    IndexStatus { Creating, Active, Deleting }
+}
+
+convert_same_fields! {
+    schema::GlobalIndexDescription <-> GlobalIndexDescription {
+        item_count, size_bytes,
+        status: enum_to_wire / answered_enum("unknown index status"),
+        index: present / answered_schema("an index has no definition")
+    };
 }
 
 impl From<KeyAttribute> for v1::KeyAttribute {
     fn from(attribute: KeyAttribute) -> Self {
-        Self { name: attribute.name, r#type: v1::KeyType::from(attribute.key_type).into() }
+        Self { name: attribute.name, r#type: enum_to_wire(attribute.key_type) }
     }
 }
 
@@ -30,15 +36,9 @@ impl TryFrom<v1::KeyAttribute> for KeyAttribute {
     type Error = Error;
 
     fn try_from(attribute: v1::KeyAttribute) -> Result<Self> {
-        let key_type = match v1::KeyType::try_from(attribute.r#type) {
-            Ok(v1::KeyType::S) => KeyType::S,
-            Ok(v1::KeyType::N) => KeyType::N,
-            Ok(v1::KeyType::B) => KeyType::B,
-            Ok(v1::KeyType::Unspecified) | Err(_) => {
-                let name = "attributeDefinitions.member.attributeType";
-                return Err(unknown_value(attribute.r#type, name, "B, N, S"));
-            }
-        };
+        let key_type = KeyType::from_number(attribute.r#type).ok_or_else(|| {
+            unknown_value(attribute.r#type, "attributeDefinitions.member.attributeType", "B, N, S")
+        })?;
         Ok(Self { name: attribute.name, key_type })
     }
 }
@@ -48,10 +48,10 @@ impl From<KeySchema> for v1::KeySchema {
         Self {
             partition: Some(schema.partition.into()),
             sort: schema.sort.map(Into::into),
-            local_indexes: schema.local_indexes.into_iter().map(Into::into).collect(),
-            behind: schema.behind.into_iter().map(Into::into).collect(),
-            more_partition: schema.more.partition.into_iter().map(Into::into).collect(),
-            more_sort: schema.more.sort.into_iter().map(Into::into).collect(),
+            local_indexes: list_to_wire(schema.local_indexes),
+            behind: list_to_wire(schema.behind),
+            more_partition: list_to_wire(schema.more.partition),
+            more_sort: list_to_wire(schema.more.sort),
         }
     }
 }
@@ -61,14 +61,10 @@ impl TryFrom<v1::KeySchema> for KeySchema {
 
     fn try_from(schema: v1::KeySchema) -> Result<Self> {
         Ok(Self {
-            partition: schema.partition.ok_or_else(|| missing("keySchema"))?.try_into()?,
-            sort: schema.sort.map(TryInto::try_into).transpose()?,
-            local_indexes: schema
-                .local_indexes
-                .into_iter()
-                .map(TryInto::try_into)
-                .collect::<Result<_>>()?,
-            behind: schema.behind.into_iter().map(TryInto::try_into).collect::<Result<_>>()?,
+            partition: required(schema.partition, "keySchema")?,
+            sort: option_from_wire(schema.sort)?,
+            local_indexes: list_from_wire(schema.local_indexes)?,
+            behind: list_from_wire(schema.behind)?,
             more: more_keys(schema.more_partition, schema.more_sort)?,
         })
     }
@@ -77,10 +73,7 @@ impl TryFrom<v1::KeySchema> for KeySchema {
 /// Converts the additional attributes of a global index whose partition key or sort key has several
 /// attributes.
 fn more_keys(partition: Vec<v1::KeyAttribute>, sort: Vec<v1::KeyAttribute>) -> Result<MoreKeys> {
-    let keys = |attributes: Vec<v1::KeyAttribute>| {
-        attributes.into_iter().map(TryInto::try_into).collect::<Result<_>>()
-    };
-    Ok(MoreKeys { partition: keys(partition)?, sort: keys(sort)? })
+    Ok(MoreKeys { partition: list_from_wire(partition)?, sort: list_from_wire(sort)? })
 }
 
 /// Converts an index projection for a message.
@@ -125,8 +118,8 @@ impl From<GlobalIndex> for v1::GlobalIndex {
             sort: index.sort.map(Into::into),
             projection,
             included_attributes,
-            more_partition: index.more.partition.into_iter().map(Into::into).collect(),
-            more_sort: index.more.sort.into_iter().map(Into::into).collect(),
+            more_partition: list_to_wire(index.more.partition),
+            more_sort: list_to_wire(index.more.sort),
         }
     }
 }
@@ -136,52 +129,12 @@ impl TryFrom<v1::GlobalIndex> for GlobalIndex {
 
     fn try_from(index: v1::GlobalIndex) -> Result<Self> {
         let kind = "globalSecondaryIndexes";
-        let missing = || missing("globalSecondaryIndexes.keySchema");
         Ok(Self {
             name: index.name,
-            partition: index.partition.ok_or_else(missing)?.try_into()?,
-            sort: index.sort.map(TryInto::try_into).transpose()?,
+            partition: required(index.partition, "globalSecondaryIndexes.keySchema")?,
+            sort: option_from_wire(index.sort)?,
             more: more_keys(index.more_partition, index.more_sort)?,
             projection: projection_from_wire(index.projection, index.included_attributes, kind)?,
-        })
-    }
-}
-
-impl From<GlobalIndexDescription> for v1::GlobalIndexDescription {
-    fn from(description: GlobalIndexDescription) -> Self {
-        let status = match description.status {
-            IndexStatus::Creating => v1::IndexStatus::Creating,
-            IndexStatus::Active => v1::IndexStatus::Active,
-            IndexStatus::Deleting => v1::IndexStatus::Deleting,
-        };
-        Self {
-            index: Some(description.index.into()),
-            status: status.into(),
-            item_count: description.item_count,
-            size_bytes: description.size_bytes,
-        }
-    }
-}
-
-impl TryFrom<v1::GlobalIndexDescription> for GlobalIndexDescription {
-    type Error = Error;
-
-    fn try_from(description: v1::GlobalIndexDescription) -> Result<Self> {
-        let status = match v1::IndexStatus::try_from(description.status) {
-            Ok(v1::IndexStatus::Creating) => IndexStatus::Creating,
-            Ok(v1::IndexStatus::Active) => IndexStatus::Active,
-            Ok(v1::IndexStatus::Deleting) => IndexStatus::Deleting,
-            Ok(v1::IndexStatus::Unspecified) | Err(_) => {
-                return Err(broken_answer("unknown index status"));
-            }
-        };
-        let index = description.index.ok_or_else(|| broken_answer("an index has no definition"))?;
-        let index = index.try_into().map_err(|error: Error| broken_answer(error.message()))?;
-        Ok(Self {
-            index,
-            status,
-            item_count: description.item_count,
-            size_bytes: description.size_bytes,
         })
     }
 }
@@ -227,10 +180,9 @@ impl TryFrom<v1::LocalIndex> for LocalIndex {
 
     fn try_from(index: v1::LocalIndex) -> Result<Self> {
         let kind = "localSecondaryIndexes";
-        let sort = index.sort.ok_or_else(|| missing("localSecondaryIndexes.keySchema"))?;
         Ok(Self {
             name: index.name,
-            sort: sort.try_into()?,
+            sort: required(index.sort, "localSecondaryIndexes.keySchema")?,
             projection: projection_from_wire(index.projection, index.included_attributes, kind)?,
         })
     }

@@ -5,7 +5,9 @@ use stator_model::api::{self, ConditionCheck, TransactAction};
 use stator_model::error::{Error, Result};
 
 use super::batch::{collections_from_wire, collections_to_wire};
-use super::{decoded, encoded, item_from_wire, item_to_wire, required_key};
+use super::{
+    decoded, encoded, item_to_wire, list_from_wire, list_to_wire, present_key, required_key,
+};
 use crate::v1;
 use crate::v1::transact_action::Action;
 
@@ -13,10 +15,10 @@ impl From<ConditionCheck> for v1::ConditionCheck {
     fn from(check: ConditionCheck) -> Self {
         Self {
             table_name: check.table_name,
-            key: Some(EncodedItem::encode(&check.key).into_bytes()),
+            key: present_key(check.key),
             condition_expression: check.condition_expression,
             expression_attribute_names: check.expression_attribute_names,
-            expression_attribute_values: encoded(&check.expression_attribute_values),
+            expression_attribute_values: encoded(check.expression_attribute_values),
             return_old_on_condition_failure: check.return_old_on_condition_failure,
         }
     }
@@ -65,7 +67,7 @@ impl TryFrom<v1::TransactAction> for TransactAction {
 impl From<api::TransactWriteItems> for v1::TransactWriteItemsRequest {
     fn from(request: api::TransactWriteItems) -> Self {
         Self {
-            actions: request.actions.into_iter().map(Into::into).collect(),
+            actions: list_to_wire(request.actions),
             client_request_token: request.client_request_token,
             return_item_collection_metrics: request.return_item_collection_metrics,
             return_consumed_capacity: 0,
@@ -77,8 +79,7 @@ impl TryFrom<v1::TransactWriteItemsRequest> for api::TransactWriteItems {
     type Error = Error;
 
     fn try_from(message: v1::TransactWriteItemsRequest) -> Result<Self> {
-        let actions = message.actions.into_iter().map(TryInto::try_into);
-        let mut request = Self::new(actions.collect::<Result<_>>()?);
+        let mut request = Self::new(list_from_wire(message.actions)?);
         request.client_request_token = message.client_request_token;
         request.return_item_collection_metrics = message.return_item_collection_metrics;
         Ok(request)
@@ -108,7 +109,7 @@ impl TryFrom<v1::TransactWriteItemsResponse> for api::TransactWriteItemsAnswer {
 
 impl From<api::TransactGetItems> for v1::TransactGetItemsRequest {
     fn from(request: api::TransactGetItems) -> Self {
-        let gets = request.gets.into_iter().map(Into::into).collect();
+        let gets = list_to_wire(request.gets);
         Self { gets, return_consumed_capacity: 0 }
     }
 }
@@ -117,7 +118,7 @@ impl TryFrom<v1::TransactGetItemsRequest> for api::TransactGetItems {
     type Error = Error;
 
     fn try_from(message: v1::TransactGetItemsRequest) -> Result<Self> {
-        message.gets.into_iter().map(TryInto::try_into).collect::<Result<_>>().map(Self::new)
+        list_from_wire(message.gets).map(Self::new)
     }
 }
 
@@ -133,6 +134,7 @@ impl TryFrom<v1::TransactGetItemsResponse> for api::TransactGetItemsAnswer {
     type Error = Error;
 
     fn try_from(answer: v1::TransactGetItemsResponse) -> Result<Self> {
-        Ok(Self::new(answer.responses.into_iter().map(|it| item_from_wire(it.item)).collect()))
+        let items = answer.responses.into_iter().map(|it| it.item.map(EncodedItem::from_bytes));
+        Ok(Self::new(items.collect()))
     }
 }
