@@ -82,7 +82,7 @@ macro_rules! operations {
     (
         typed { $(
             $(#[$doc:meta])* $name:ident -> $answer:ident $facts:tt {
-                handler: $part:ident.$handler:ident,
+                handler: $part:ident.$handler:ident $(($extra:expr))?,
                 messages: $request:ident -> $response:ident,
                 rpc: $rpc:tt, peer_id: [$($id:ident)?],
             }

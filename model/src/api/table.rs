@@ -14,6 +14,10 @@
 //! | `rpc` | the method of the gRPC service for clients, if it has one |
 //! | `peer_id` | the id in lanes and between nodes, if it has one. Forwarding needs an id |
 //!
+//! All protocols call the handler. If DynamoDB's request has more parameters than the typed one, the
+//! handler takes them as a further argument, and the row gives its value for a typed request. The
+//! handler returns the answer, or a richer type that converts into it.
+//!
 //! The rows under `others` have only `access` and `permission`. Their requests are protobuf
 //! messages or types of the server, so [`Request`](super::Request) has no variant for them.
 
@@ -30,7 +34,7 @@ macro_rules! with_operations {
                     permission: CreateTable on Table,
                     tables: { |it| [&it.table_name] },
                 } {
-                    handler: tables.create_table,
+                    handler: tables.create_table(Default::default()),
                     messages: CreateTableRequest -> CreateTableResponse,
                     rpc: [create_table], peer_id: [CreateTable],
                 }
@@ -60,7 +64,7 @@ macro_rules! with_operations {
                     permission: UpdateTable on Table,
                     tables: { |it| [&it.table_name] },
                 } {
-                    handler: tables.update_table,
+                    handler: tables.update_table(None),
                     messages: UpdateTableRequest -> UpdateTableResponse,
                     rpc: [update_table], peer_id: [UpdateTable],
                 }
@@ -70,7 +74,7 @@ macro_rules! with_operations {
                     permission: DeleteTable on Table,
                     tables: { |it| [&it.table_name] },
                 } {
-                    handler: tables.delete_table,
+                    handler: tables.delete_table(false),
                     messages: DeleteTableRequest -> DeleteTableResponse,
                     rpc: [delete_table], peer_id: [DeleteTable],
                 }
@@ -347,7 +351,7 @@ macro_rules! with_operations {
                     permission: RestoreTableFromBackup on Backup,
                     tables: { |it| [table_of_backup(&it.backup_arn), &it.target_table_name] },
                 } {
-                    handler: backups.restore_table_from_backup,
+                    handler: backups.restore_table_from_backup(None),
                     messages: RestoreTableFromBackupRequest -> RestoreDescription,
                     rpc: [restore_table_from_backup], peer_id: [],
                 }
@@ -357,7 +361,7 @@ macro_rules! with_operations {
                     permission: RestoreTableToPointInTime on Table,
                     tables: { |it| [&it.source_table_name, &it.target_table_name] },
                 } {
-                    handler: backups.restore_table_to_point_in_time,
+                    handler: backups.restore_table_to_point_in_time(None),
                     messages: RestoreTableToPointInTimeRequest -> RestoreDescription,
                     rpc: [restore_table_to_point_in_time], peer_id: [],
                 }
@@ -478,7 +482,7 @@ macro_rules! with_operations {
                     permission: ExportTableToPointInTime on Table,
                     tables: { |it| [&it.table_name] },
                 } {
-                    handler: backups.export_table,
+                    handler: backups.export_table(None),
                     messages: ExportTableToPointInTimeRequest -> BulkJobDescription,
                     rpc: [export_table_to_point_in_time], peer_id: [],
                 }
@@ -508,7 +512,7 @@ macro_rules! with_operations {
                     permission: ImportTable on Table,
                     tables: { |it| [&it.table.table_name] },
                 } {
-                    handler: backups.import_table,
+                    handler: backups.import_table(None),
                     messages: ImportTableRequest -> BulkJobDescription,
                     rpc: [import_table], peer_id: [],
                 }

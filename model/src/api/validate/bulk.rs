@@ -9,6 +9,8 @@ use crate::error::{Error, Result, invalid_parameter, invalid_request};
 use crate::shape::{Document, check};
 
 const PREFIX_CHARS_MAX: usize = 1024;
+/// The most names in a header, as in DynamoDB's `HeaderList`.
+const COLUMNS_MAX: usize = 255;
 
 validate! {
     ExportTableToPointInTime |it| {
@@ -63,7 +65,11 @@ fn check_import(request: &ImportTable) -> Result<()> {
             "An import cannot create local indexes, a stream or deletion protection",
         ));
     }
-    table.validate()
+    table.validate()?;
+    if request.csv_header.len() > COLUMNS_MAX {
+        return Err(Error::validation(format!("The header has over {COLUMNS_MAX} names")));
+    }
+    Ok(())
 }
 
 fn check_arn(arn: &str, title: &str) -> Result<()> {

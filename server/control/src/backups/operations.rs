@@ -35,22 +35,42 @@ fn key_in(arn: &str) -> String {
     BackupRecord::key_of(table_name, id)
 }
 
-impl Backups {
-    pub(crate) async fn create_backup(
-        &self,
-        request: &CreateBackup,
-        cx: &CallContext,
-    ) -> Result<BackupDescription> {
-        let backup = self.start_backup(request, cx).await?;
-        Ok(self.await_small_backup(backup, cx).await.describe(self.shares_disk().await))
-    }
+/// A backup after an operation.
+pub struct BackupAnswer {
+    pub record: BackupRecord,
+    /// Unlike the record, it can show that a new backup is complete.
+    description: BackupDescription,
+}
 
+impl From<BackupAnswer> for BackupDescription {
+    fn from(answer: BackupAnswer) -> Self {
+        answer.description
+    }
+}
+
+pub struct BackupPage {
+    pub records: Vec<BackupRecord>,
+    /// The ARN of the last backup, if more follow.
+    pub last_arn: Option<String>,
+    shares_disk: bool,
+}
+
+impl From<BackupPage> for ListBackupsAnswer {
+    fn from(page: BackupPage) -> Self {
+        let mut answer = Self::default();
+        answer.backups = page.records.iter().map(|it| it.describe(page.shares_disk)).collect();
+        answer.last_evaluated_backup_arn = page.last_arn;
+        answer
+    }
+}
+
+impl Backups {
     /// Fixes the moment of a new backup, and stores its record.
-    pub async fn start_backup(
+    pub async fn create_backup(
         &self,
         request: &CreateBackup,
         cx: &CallContext,
-    ) -> Result<BackupRecord> {
+    ) -> Result<BackupAnswer> {
         let (name, created_ms) = (&request.table_name, self.clock.wall_ms());
         let id = format!("{created_ms:014}-{:08x}", (random() as u32).max(1));
         let too_many = |text: String| Error::new(ErrorKind::LimitExceeded, text);
@@ -85,7 +105,8 @@ impl Backups {
             ..self.new_backup(&table.record, id, moment_ms).await
         };
         self.write(&Stored(backup.clone(), 0), cx).await?;
-        Ok(backup)
+        let latest = self.await_small_backup(backup.clone(), cx).await;
+        Ok(BackupAnswer { description: latest.describe(self.shares_disk().await), record: backup })
     }
 
     /// The record of a backup that is about to be created, without its name.
@@ -116,7 +137,7 @@ impl Backups {
     }
 
     /// Waits briefly, so that the next request finds the backup of a small table complete.
-    pub async fn await_small_backup(&self, backup: BackupRecord, cx: &CallContext) -> BackupRecord {
+    async fn await_small_backup(&self, backup: BackupRecord, cx: &CallContext) -> BackupRecord {
         if backup.item_count > SMALL_ITEMS_MAX {
             return backup;
         }
@@ -136,11 +157,15 @@ impl Backups {
         })
     }
 
-    /// A backup whose manifest was just looked for.
-    pub async fn checked_backup(&self, arn: &str, cx: &CallContext) -> Result<BackupRecord> {
-        let Stored(mut backup, _) = self.backup(arn, cx).await?;
-        self.check_manifests(std::slice::from_mut(&mut backup), cx).await;
-        Ok(backup)
+    /// Looks for the backup's manifest first, so that the answer shows its loss.
+    pub async fn describe_backup(
+        &self,
+        request: &DescribeBackup,
+        cx: &CallContext,
+    ) -> Result<BackupAnswer> {
+        let Stored(mut record, _) = self.backup(&request.backup_arn, cx).await?;
+        self.check_manifests(std::slice::from_mut(&mut record), cx).await;
+        Ok(BackupAnswer { description: record.describe(self.shares_disk().await), record })
     }
 
     /// A backup that can be read. A damaged one may have been repaired, or have intact partitions.
@@ -160,32 +185,11 @@ impl Backups {
         }
     }
 
-    pub(crate) async fn describe_backup(
-        &self,
-        request: &DescribeBackup,
-        cx: &CallContext,
-    ) -> Result<BackupDescription> {
-        Ok(self.checked_backup(&request.backup_arn, cx).await?.describe(self.shares_disk().await))
-    }
-
-    pub(crate) async fn list_backups(
+    pub async fn list_backups(
         &self,
         request: &ListBackups,
         cx: &CallContext,
-    ) -> Result<ListBackupsAnswer> {
-        let (backups, last) = self.page_of_backups(request, cx).await?;
-        let (mut answer, shares_disk) = (ListBackupsAnswer::default(), self.shares_disk().await);
-        answer.backups = backups.iter().map(|backup| backup.describe(shares_disk)).collect();
-        answer.last_evaluated_backup_arn = last;
-        Ok(answer)
-    }
-
-    /// Returns the backups of a page, and the ARN of the last one if more follow.
-    pub async fn page_of_backups(
-        &self,
-        request: &ListBackups,
-        cx: &CallContext,
-    ) -> Result<(Vec<BackupRecord>, Option<String>)> {
+    ) -> Result<BackupPage> {
         let limit = request.limit.unwrap_or(PAGE_MAX) as usize;
         let times = request.from_ms.unwrap_or(0)..request.until_ms.unwrap_or(u64::MAX);
         let is_wanted = |backup: &BackupRecord| {
@@ -198,23 +202,20 @@ impl Backups {
         };
         let after = request.exclusive_start_backup_arn.as_deref().map(key_in);
         let found = self.find((after, limit + 1), is_wanted, cx).await?;
-        let last = found.get(limit).map(|_| found[limit - 1].0.arn());
-        let mut page: Vec<_> =
+        let last_arn = found.get(limit).map(|_| found[limit - 1].0.arn());
+        let mut records: Vec<_> =
             found.into_iter().take(limit).map(|Stored(backup, _)| backup).collect();
-        self.check_manifests(&mut page, cx).await;
-        Ok((page, last))
-    }
-
-    pub(crate) async fn delete_backup(
-        &self,
-        request: &DeleteBackup,
-        cx: &CallContext,
-    ) -> Result<BackupDescription> {
-        Ok(self.remove_backup(&request.backup_arn, cx).await?.describe(self.shares_disk().await))
+        self.check_manifests(&mut records, cx).await;
+        Ok(BackupPage { records, last_arn, shares_disk: self.shares_disk().await })
     }
 
     /// Marks a backup as deleted, and returns its last record.
-    pub async fn remove_backup(&self, arn: &str, cx: &CallContext) -> Result<BackupRecord> {
+    pub async fn delete_backup(
+        &self,
+        request: &DeleteBackup,
+        cx: &CallContext,
+    ) -> Result<BackupAnswer> {
+        let arn = &request.backup_arn;
         loop {
             let Stored(backup, revision) = self.backup(arn, cx).await?;
             let is_damaged = matches!(backup.state, BackupState::Damaged(_));
@@ -238,7 +239,8 @@ impl Backups {
                     self.request_survey(&deleted.0.archive, |_| {}, cx).await?;
                     self.await_checks(&deleted.0.archive, cx).await;
                 }
-                return Ok(deleted.0);
+                let description = deleted.0.describe(self.shares_disk().await);
+                return Ok(BackupAnswer { record: deleted.0, description });
             }
         }
     }

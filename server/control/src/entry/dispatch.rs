@@ -44,7 +44,7 @@ macro_rules! dispatch {
     (
         typed { $(
             $(#[$doc:meta])* $name:ident -> $answer:ident $facts:tt {
-                handler: $part:ident.$handler:ident,
+                handler: $part:ident.$handler:ident $(($extra:expr))?,
                 messages: $request:ident -> $response:ident,
                 rpc: $rpc:tt, peer_id: $id:tt,
             }
@@ -60,9 +60,10 @@ macro_rules! dispatch {
             cx: &'a CallContext,
         ) -> BoxFuture<'a, Result<Answer>> {
             match request {
-                $(Request::$name(it) => {
-                    apart(|| Box::pin(node.$part.$handler(it, cx).map_ok(Answer::$name)))
-                })*
+                $(Request::$name(it) => apart(|| {
+                    let served = node.$part.$handler(it, $($extra,)? cx);
+                    Box::pin(served.map_ok(|answer| Answer::$name(answer.into())))
+                }),)*
                 // The table has every variant, but `Request` is `non_exhaustive`.
                 other => {
                     let what = format!("The operation {} is not supported here", other.operation());

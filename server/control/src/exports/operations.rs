@@ -2,55 +2,42 @@
 
 use serde_json::{Value, json};
 use stator_model::Result;
-use stator_model::api::{
-    BulkJobDescription, DescribeExport, ExportTableToPointInTime, ListBulkJobsAnswer, ListExports,
-};
+use stator_model::api::{DescribeExport, ExportTableToPointInTime, ListExports};
 use stator_server_data::catalog::table::Table;
 use stator_server_data::context::CallContext;
 
 use super::plan::{Window, invalid_time};
 use crate::backups::record::partition_count;
 use crate::backups::{Backups, pitr_not_enabled, show_time};
-use crate::bulk::{
-    BulkRecord, Export, JobKind, JobOrigin, JobQuery, Location, State, Work, describe_job,
-};
+use crate::bulk::{BulkRecord, Export, JobKind, JobOrigin, JobPage, JobQuery, Location, Work};
 
 impl Backups {
-    pub(crate) async fn export_table(
-        &self,
-        request: &ExportTableToPointInTime,
-        cx: &CallContext,
-    ) -> Result<BulkJobDescription> {
-        let origin = JobOrigin::typed(&request.table_name, parameters(request))?;
-        Ok(describe(&self.start_export(request, origin, cx).await?))
-    }
-
-    pub(crate) async fn describe_export(
+    pub async fn describe_export(
         &self,
         request: &DescribeExport,
         cx: &CallContext,
-    ) -> Result<BulkJobDescription> {
-        let stored = self.find_bulk_job(JobKind::EXPORT, &request.arn, cx).await?;
-        Ok(describe(&stored.0))
+    ) -> Result<BulkRecord> {
+        Ok(self.find_bulk_job(JobKind::EXPORT, &request.arn, cx).await?.0)
     }
 
-    pub(crate) async fn list_exports(
-        &self,
-        request: &ListExports,
-        cx: &CallContext,
-    ) -> Result<ListBulkJobsAnswer> {
+    pub async fn list_exports(&self, request: &ListExports, cx: &CallContext) -> Result<JobPage> {
         let (table_name, next_token) =
             (request.table_name.as_deref(), request.next_token.as_deref());
         let query = JobQuery { table_name, limit: request.limit, next_token };
-        Ok(self.list_bulk_jobs(JobKind::EXPORT, query, cx).await?.answer(describe))
+        self.list_bulk_jobs(JobKind::EXPORT, query, cx).await
     }
 
-    pub async fn start_export(
+    /// A request of DynamoDB's API has its own `origin`.
+    pub async fn export_table(
         &self,
         request: &ExportTableToPointInTime,
-        origin: JobOrigin,
+        origin: Option<JobOrigin>,
         cx: &CallContext,
     ) -> Result<BulkRecord> {
+        let origin = match origin {
+            Some(origin) => origin,
+            None => JobOrigin::typed(&request.table_name, parameters(request))?,
+        };
         if let Some(earlier) = self.earlier_bulk_job(JobKind::EXPORT, &origin, cx).await? {
             return Ok(earlier);
         }
@@ -105,16 +92,4 @@ fn parameters(request: &ExportTableToPointInTime) -> Value {
         // Only the comparison with a repeated request reads this.
         "Window": [request.changes_from_ms, request.moment_ms, request.omits_old_items],
     })
-}
-
-fn describe(record: &BulkRecord) -> BulkJobDescription {
-    let mut job = describe_job(record);
-    if let Work::Export(export) = &record.work {
-        job.data_prefix = export.data_prefix(&record.id);
-        job.moment_ms = Some(export.moment_ms);
-        job.changes_from_ms = export.after_ms.map(|ms| ms + 1);
-        job.manifest = (record.state == State::Completed)
-            .then(|| export.key_of(&record.id, "manifest-summary.json"));
-    }
-    job
 }

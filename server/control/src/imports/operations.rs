@@ -4,23 +4,17 @@ use serde_json::{Value, json};
 use stator_catalog::archives::Filling;
 use stator_catalog::records::TableRecord;
 use stator_catalog::settings::SettingsRecord;
+use stator_model::Result;
 use stator_model::api::validate::csv_separator;
 use stator_model::api::{
-    BulkJobDescription, CreateTable, DescribeImport, ImportCompression, ImportFormat, ImportTable,
-    ListBulkJobsAnswer, ListImports,
+    CreateTable, DescribeImport, ImportCompression, ImportFormat, ImportTable, ListImports,
 };
 use stator_model::schema::{IndexProjection, KeyAttribute};
-use stator_model::{Error, Result};
 use stator_server_data::context::CallContext;
 
 use crate::backups::Backups;
 use crate::backups::record::invalid_json;
-use crate::bulk::{
-    BulkRecord, Csv, Input, JobKind, JobOrigin, JobQuery, Location, Work, describe_job,
-};
-
-/// The most names in a header, as in DynamoDB's `HeaderList`.
-const COLUMNS_MAX: usize = 255;
+use crate::bulk::{BulkRecord, Csv, Input, JobKind, JobOrigin, JobPage, JobQuery, Location, Work};
 
 /// Puts the items of files into a table that is in use.
 #[derive(Debug)]
@@ -30,46 +24,33 @@ pub struct StartBulkPutItems {
 }
 
 impl Backups {
-    pub(crate) async fn import_table(
-        &self,
-        request: &ImportTable,
-        cx: &CallContext,
-    ) -> Result<BulkJobDescription> {
-        if request.csv_header.len() > COLUMNS_MAX {
-            return Err(Error::validation(format!("The header has over {COLUMNS_MAX} names")));
-        }
-        let origin = JobOrigin::typed(&request.table.table_name, parameters(request))?;
-        Ok(describe_job(&self.start_import(request, None, origin, cx).await?))
-    }
-
-    pub(crate) async fn describe_import(
+    pub async fn describe_import(
         &self,
         request: &DescribeImport,
         cx: &CallContext,
-    ) -> Result<BulkJobDescription> {
-        let stored = self.find_bulk_job(JobKind::IMPORT, &request.arn, cx).await?;
-        Ok(describe_job(&stored.0))
+    ) -> Result<BulkRecord> {
+        Ok(self.find_bulk_job(JobKind::IMPORT, &request.arn, cx).await?.0)
     }
 
-    pub(crate) async fn list_imports(
-        &self,
-        request: &ListImports,
-        cx: &CallContext,
-    ) -> Result<ListBulkJobsAnswer> {
+    pub async fn list_imports(&self, request: &ListImports, cx: &CallContext) -> Result<JobPage> {
         let (table_name, next_token) =
             (request.table_name.as_deref(), request.next_token.as_deref());
         let query = JobQuery { table_name, limit: request.limit, next_token };
-        Ok(self.list_bulk_jobs(JobKind::IMPORT, query, cx).await?.answer(describe_job))
+        self.list_bulk_jobs(JobKind::IMPORT, query, cx).await
     }
 
-    /// Creates a table with these options. Clients cannot use it until the import has ended.
-    pub async fn start_import(
+    /// Creates a table, which clients cannot use until the import has ended. A request of
+    /// DynamoDB's API has its own origin, and the stored form of the table's options.
+    pub async fn import_table(
         &self,
         request: &ImportTable,
-        options: Option<String>,
-        origin: JobOrigin,
+        given: Option<(JobOrigin, String)>,
         cx: &CallContext,
     ) -> Result<BulkRecord> {
+        let (origin, options) = match given {
+            Some((origin, options)) => (origin, Some(options)),
+            None => (JobOrigin::typed(&request.table.table_name, parameters(request))?, None),
+        };
         if let Some(earlier) = self.earlier_bulk_job(JobKind::IMPORT, &origin, cx).await? {
             return Ok(earlier);
         }

@@ -3,6 +3,7 @@
 use stator_backup::{Locator, StoreId, names};
 use stator_catalog::archives::Filling;
 use stator_catalog::options::TableOptions;
+use stator_catalog::options::restore::Overrides;
 use stator_catalog::records::TableRecord;
 use stator_catalog::settings::SettingsRecord;
 use stator_model::api::{
@@ -24,13 +25,28 @@ use crate::jobs::records::restore::RestoreRecord;
 use crate::status::backups::Window;
 
 /// What a restore reads, and the table that it creates.
-pub struct Source {
+pub(crate) struct Source {
     /// The keys, indexes and settings of the new table.
-    pub table: TableRecord,
-    pub job: RestoreRecord,
+    pub(super) table: TableRecord,
+    pub(super) job: RestoreRecord,
     partitions: u32,
     /// The text of a [`Locator`]. Without one, the controller chooses the objects.
     manifest: Option<String>,
+}
+
+/// A restore that has begun.
+pub struct RestoreAnswer {
+    /// The new table.
+    pub table: TableRecord,
+    warning: Option<String>,
+}
+
+impl From<RestoreAnswer> for RestoreDescription {
+    fn from(answer: RestoreAnswer) -> Self {
+        let mut description = describe(&answer.table);
+        description.warning = answer.warning;
+        description
+    }
 }
 
 /// The id under which the catalog has the failure of a restore.
@@ -92,51 +108,38 @@ impl Source {
 }
 
 impl Backups {
-    pub(crate) async fn restore_table_from_backup(
+    pub async fn restore_table_from_backup(
         &self,
         request: &RestoreTableFromBackup,
+        overrides: Option<&Overrides>,
         cx: &CallContext,
-    ) -> Result<RestoreDescription> {
-        let source = self.source_of_backup(&request.backup_arn, cx).await?;
-        self.restore(source, &request.target_table_name, request.allows_partial, cx).await
-    }
-
-    pub(crate) async fn restore_table_to_point_in_time(
-        &self,
-        request: &RestoreTableToPointInTime,
-        cx: &CallContext,
-    ) -> Result<RestoreDescription> {
-        let source =
-            self.source_of_moment(&request.source_table_name, request.moment_ms, cx).await?;
-        self.restore(source, &request.target_table_name, request.allows_partial, cx).await
-    }
-
-    pub(super) async fn restore(
-        &self,
-        mut source: Source,
-        target: &str,
-        allows_partial: bool,
-        cx: &CallContext,
-    ) -> Result<RestoreDescription> {
-        if allows_partial {
-            self.await_sources(cx).await?;
-            source.job.allows_partial = true;
-        }
-        let warning = self.shift_of(&source.job, source.manifest.as_deref(), cx).await?;
-        let mut description = describe(&self.start_restore(source, target, cx).await?);
-        description.warning = warning;
-        Ok(description)
-    }
-
-    pub async fn source_of_backup(&self, arn: &str, cx: &CallContext) -> Result<Source> {
-        let backup = self.available_backup(arn, cx).await?;
+    ) -> Result<RestoreAnswer> {
+        let backup = self.available_backup(&request.backup_arn, cx).await?;
         let manifest =
             names::backup(&self.cluster_folder(cx).await?, &backup.table.name, &backup.id);
-        Ok(Source::of_backup(&backup, manifest)?.without_settings())
+        let mut source = Source::of_backup(&backup, manifest)?.without_settings();
+        if let Some(overrides) = overrides {
+            overrides.apply(&mut source.table)?;
+        }
+        self.restore(source, &request.target_table_name, request.allows_partial, cx).await
+    }
+
+    pub async fn restore_table_to_point_in_time(
+        &self,
+        request: &RestoreTableToPointInTime,
+        overrides: Option<&Overrides>,
+        cx: &CallContext,
+    ) -> Result<RestoreAnswer> {
+        let mut source =
+            self.source_of_moment(&request.source_table_name, request.moment_ms, cx).await?;
+        if let Some(overrides) = overrides {
+            overrides.apply(&mut source.table)?;
+        }
+        self.restore(source, &request.target_table_name, request.allows_partial, cx).await
     }
 
     /// Finds the table that had this name at a moment. By default that is its last one.
-    pub async fn source_of_moment(
+    async fn source_of_moment(
         &self,
         name: &str,
         moment_ms: Option<u64>,
@@ -181,13 +184,18 @@ impl Backups {
     }
 
     /// Creates the record of the new table.
-    pub async fn start_restore(
+    pub(super) async fn restore(
         &self,
         source: Source,
         target: &str,
+        allows_partial: bool,
         cx: &CallContext,
-    ) -> Result<TableRecord> {
-        let Source { table, job, partitions, manifest } = source;
+    ) -> Result<RestoreAnswer> {
+        let Source { table, mut job, partitions, manifest } = source;
+        if allows_partial {
+            self.await_sources(cx).await?;
+            job.allows_partial = true;
+        }
         if manifest.as_deref().is_none_or(|it| Locator::parse(it).store.is_none()) {
             self.store()?;
         }
@@ -202,8 +210,9 @@ impl Backups {
             global_indexes: table.settings.indexes.into_iter().map(|it| it.index).collect(),
         };
         create.validate()?;
-        if let Some(why) = self.shift_of(&job, manifest.as_deref(), cx).await? {
-            self.report_shift(&format!("the restored table {target}"), &why, cx).await?;
+        let warning = self.shift_of(&job, manifest.as_deref(), cx).await?;
+        if let Some(why) = &warning {
+            self.report_shift(&format!("the restored table {target}"), why, cx).await?;
         }
         let filling = Filling { job: serde_json::to_string(&job).map_err(invalid_json)?, manifest };
         let SettingsRecord { expires_by, hides_expired, .. } = table.settings;
@@ -218,7 +227,7 @@ impl Backups {
         if job.item_count <= SMALL_ITEMS_MAX {
             self.tables.complete(&created, cx).await;
         }
-        Ok(created)
+        Ok(RestoreAnswer { table: created, warning })
     }
 
     async fn check_restore(

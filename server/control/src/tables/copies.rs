@@ -35,9 +35,8 @@ impl TableOperations {
             Some(_) => Some(self.storable_copies(request.copies, cx).await?),
             None => None,
         };
-        let table = &request.table;
-        let request = TableCreation { table, options: None, copies, reports_busy: false };
-        Ok(CreateTableAnswer { table: self.create(request, cx).await?.table })
+        let creation = TableCreation { copies, ..TableCreation::default() };
+        self.create_table(&request.table, creation, cx).await.map(Into::into)
     }
 
     pub async fn set_cluster_copies(

@@ -1,7 +1,7 @@
 //! CreateTable, DescribeTable, ListTables, UpdateTable and DeleteTable.
 //!
-//! DynamoDB's API has options that the typed API lacks, and is stricter. Both use `create`,
-//! `describe`, `update` and `delete`, which take these differences as parameters.
+//! DynamoDB's API has options that the typed API lacks, and is stricter. The handlers take these
+//! differences as an argument.
 
 use stator_catalog::indexes::IndexRecord;
 use stator_catalog::options::{OptionsChange, TableOptions};
@@ -18,8 +18,9 @@ use stator_server_data::context::CallContext;
 
 use super::{TableOperations, busy};
 
+/// The parameters of a new table that [`CreateTable`] lacks.
+#[derive(Default)]
 pub struct TableCreation<'a> {
-    pub table: &'a CreateTable,
     pub options: Option<&'a TableOptions>,
     /// The table's own setting for the number of copies.
     pub copies: Option<u8>,
@@ -28,14 +29,8 @@ pub struct TableCreation<'a> {
     pub reports_busy: bool,
 }
 
-pub struct TableDeletion<'a> {
-    pub table_name: &'a str,
-    /// Whether to refuse a table that is being changed, as DynamoDB does. Otherwise a broken table
-    /// can be deleted.
-    pub needs_settled: bool,
-}
-
 /// A table after an operation.
+#[derive(Debug)]
 pub struct TableAnswer {
     pub table: TableDescription,
     pub record: TableRecord,
@@ -43,22 +38,37 @@ pub struct TableAnswer {
     pub old_options: Option<TableOptions>,
 }
 
+impl From<TableAnswer> for CreateTableAnswer {
+    fn from(answer: TableAnswer) -> Self {
+        Self { table: answer.table }
+    }
+}
+
+impl From<TableAnswer> for DescribeTableAnswer {
+    fn from(answer: TableAnswer) -> Self {
+        Self { table: answer.table }
+    }
+}
+
+impl From<TableAnswer> for UpdateTableAnswer {
+    fn from(answer: TableAnswer) -> Self {
+        Self { table: answer.table }
+    }
+}
+
+impl From<TableAnswer> for DeleteTableAnswer {
+    fn from(answer: TableAnswer) -> Self {
+        Self { table: answer.table }
+    }
+}
+
 impl TableOperations {
     pub async fn create_table(
         &self,
         table: &CreateTable,
-        cx: &CallContext,
-    ) -> Result<CreateTableAnswer> {
-        let request = TableCreation { table, options: None, copies: None, reports_busy: false };
-        Ok(CreateTableAnswer { table: self.create(request, cx).await?.table })
-    }
-
-    pub async fn create(
-        &self,
-        request: TableCreation<'_>,
+        TableCreation { options, copies, reports_busy }: TableCreation<'_>,
         cx: &CallContext,
     ) -> Result<TableAnswer> {
-        let TableCreation { table, options, copies, reports_busy } = request;
         let created = async {
             if reports_busy
                 && let Some(other) = self.service.table_record(&table.table_name, cx).await?
@@ -77,16 +87,12 @@ impl TableOperations {
         Ok(TableAnswer { table: record.describe(), record, old_options: None })
     }
 
-    pub(crate) async fn describe_table(
+    pub async fn describe_table(
         &self,
         request: &DescribeTable,
         cx: &CallContext,
-    ) -> Result<DescribeTableAnswer> {
-        Ok(DescribeTableAnswer { table: self.describe(&request.table_name, cx).await?.table })
-    }
-
-    pub async fn describe(&self, name: &str, cx: &CallContext) -> Result<TableAnswer> {
-        let record = self.existing_table(name, cx).await?;
+    ) -> Result<TableAnswer> {
+        let record = self.existing_table(&request.table_name, cx).await?;
         let table = self.describe_with_counts(&record).await;
         Ok(TableAnswer { table, record, old_options: None })
     }
@@ -111,26 +117,17 @@ impl TableOperations {
         Ok(ListTablesAnswer { table_names, last_evaluated_table_name })
     }
 
-    pub(crate) async fn update_table(
-        &self,
-        table: &UpdateTable,
-        cx: &CallContext,
-    ) -> Result<UpdateTableAnswer> {
-        let updated = self.update(table, &OptionsChange::default(), cx).await?;
-        Ok(UpdateTableAnswer { table: updated.table })
-    }
-
-    pub async fn update(
+    pub async fn update_table(
         &self,
         request: &UpdateTable,
-        change: &OptionsChange,
+        change: Option<&OptionsChange>,
         cx: &CallContext,
     ) -> Result<TableAnswer> {
         let mut old_options = None;
         let options = |new: &TableRecord| {
-            if *change == OptionsChange::default() {
+            let Some(change) = change.filter(|it| **it != OptionsChange::default()) else {
                 return Ok(new.options.clone());
-            }
+            };
             let old = old_options.insert(TableOptions::of(new)?);
             old.with(change, new, self.clock.wall_ms())?.to_json().map(Some)
         };
@@ -140,28 +137,22 @@ impl TableOperations {
         Ok(TableAnswer { table, record, old_options })
     }
 
-    pub(crate) async fn delete_table(
+    /// `needs_settled` refuses a table that is being changed, as DynamoDB does. Otherwise a broken
+    /// table can be deleted.
+    pub async fn delete_table(
         &self,
         request: &DeleteTable,
-        cx: &CallContext,
-    ) -> Result<DeleteTableAnswer> {
-        let request = TableDeletion { table_name: &request.table_name, needs_settled: false };
-        Ok(DeleteTableAnswer { table: self.delete(request, cx).await?.table })
-    }
-
-    pub async fn delete(
-        &self,
-        request: TableDeletion<'_>,
+        needs_settled: bool,
         cx: &CallContext,
     ) -> Result<TableAnswer> {
         let mut counted = None;
-        if request.needs_settled {
-            let record = self.existing_table(request.table_name, cx).await?;
+        if needs_settled {
+            let record = self.existing_table(&request.table_name, cx).await?;
             check_settled(&record)?;
             // Count first: the controller removes the replicas as soon as the record changes.
             counted = Some(self.describe_with_counts(&record).await);
         }
-        let record = self.change_record(request.table_name, "deleted", cx, once_deleted).await?;
+        let record = self.change_record(&request.table_name, "deleted", cx, once_deleted).await?;
         // Only drop the cached record here. The catalog's leader removes the replicas in the
         // background.
         self.catalog.tables.remove(&record.name);

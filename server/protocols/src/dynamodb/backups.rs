@@ -65,7 +65,7 @@ impl BackupCall {
     }
 
     async fn run(&self, backups: &Backups, region: Region<'_>, cx: &CallContext) -> Result<Value> {
-        let (mut source, target) = match &self.request {
+        let restore = match &self.request {
             Request::UpdateContinuousBackups(it) => {
                 return Ok(recovery(&backups.update_continuous_backups(it, cx).await?));
             }
@@ -73,31 +73,28 @@ impl BackupCall {
                 return Ok(recovery(&backups.describe_continuous_backups(it, cx).await?));
             }
             Request::CreateBackup(it) => {
-                let backup = backups.start_backup(it, cx).await?;
-                let details = details(&backup, region);
-                backups.await_small_backup(backup, cx).await;
-                return Ok(json!({"BackupDetails": details}));
+                let backup = backups.create_backup(it, cx).await?.record;
+                return Ok(json!({"BackupDetails": details(&backup, region)}));
             }
             Request::DescribeBackup(it) => {
-                return describe(&backups.checked_backup(&it.backup_arn, cx).await?, region);
+                return describe(&backups.describe_backup(it, cx).await?.record, region);
             }
             Request::DeleteBackup(it) => {
-                return describe(&backups.remove_backup(&it.backup_arn, cx).await?, region);
+                return describe(&backups.delete_backup(it, cx).await?.record, region);
             }
             Request::ListBackups(it) => {
-                return list(&backups.page_of_backups(it, cx).await?, region);
+                let page = backups.list_backups(it, cx).await?;
+                return list(&page.records, page.last_arn.as_deref(), region);
             }
             Request::RestoreTableFromBackup(it) => {
-                (backups.source_of_backup(&it.backup_arn, cx).await?, &it.target_table_name)
+                backups.restore_table_from_backup(it, Some(&self.overrides), cx).await?
             }
             Request::RestoreTableToPointInTime(it) => {
-                let source = backups.source_of_moment(&it.source_table_name, it.moment_ms, cx);
-                (source.await?, &it.target_table_name)
+                backups.restore_table_to_point_in_time(it, Some(&self.overrides), cx).await?
             }
             other => return Err(super::operations::refused(other.operation())),
         };
-        self.overrides.apply(&mut source.table)?;
-        let table = backups.start_restore(source, target, cx).await?;
+        let table = restore.table;
         let mut written = description::describe(&table.describe());
         options::describe(&TableOptions::of(&table)?, None, &mut written, table.created_ms);
         region.set_in_description(&mut written);
@@ -233,10 +230,7 @@ fn describe(backup: &BackupRecord, region: Region<'_>) -> Result<Value> {
     }}))
 }
 
-fn list(
-    (backups, last): &(Vec<BackupRecord>, Option<String>),
-    region: Region<'_>,
-) -> Result<Value> {
+fn list(backups: &[BackupRecord], last: Option<&str>, region: Region<'_>) -> Result<Value> {
     let summary = |backup| {
         let mut summary = details(backup, region);
         for (name, value) in

@@ -10,8 +10,8 @@
 //!    ends the request with a `SerializationException`.
 //! 2. [`check`] compares it with the bounds in the shape, and reports all violations together.
 //! 3. `typed` converts it to a request of [`stator_model::api`], with `items`, `legacy`,
-//!    `transactions`, `streams` and `tags`. `partiql`, `insights` and `bulk` convert it to a
-//!    request of their feature. `table_call` and `backups` add the `options` of a table, which the
+//!    `transactions`, `streams` and `tags`. `partiql` and `insights` convert it to a request of
+//!    their feature. `table_call`, `backups` and `bulk` add the `options` of a table, which the
 //!    typed API does not have. `tables`, `schema` and `restores` read their parameters.
 //! 4. The call passes the node's [`Entry`] once, under its own name, and its handler serves it.
 //! 5. `answer`, `streams` and `description` write the answer as JSON, `error` an error.
@@ -210,8 +210,7 @@ impl Call {
             Work::Table(call) if call.request.kind() == self.kind => Scope::Request(&call.request),
             Work::Table(call) => about(Some(call.request.table_name())),
             Work::Backup(call) => Scope::Request(&call.request),
-            Work::Bulk(call) if call.table_name.is_none() => about(None),
-            Work::Bulk(call) => Scope::Needs(call.needs(self.kind)),
+            Work::Bulk(call) => call.scope(),
             Work::Insights(call) => call.scope(self.kind),
             Work::Policy(call) => about(Some(&call.table_name)),
             Work::Statement(it) => return Action::of_statements(it, body_bytes),

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 use stator_catalog::options::restore::{IndexOverride, Overrides};
 use stator_catalog::records::TableRecord;
 use stator_model::api::{RestoreTableFromBackup, RestoreTableToPointInTime};
-pub(super) use stator_model::error::invalid_request;
+use stator_model::error::invalid_request;
 use stator_model::{Error, Result};
 use stator_server_control::jobs::records::restore::RestoreRecord;
 

@@ -6,7 +6,7 @@ use stator_model::Result;
 use stator_model::api::{DeleteTable, DescribeTable, Request};
 use stator_model::schema::{TableDescription, TableStatus};
 use stator_server_control::tables::TableOperations;
-use stator_server_control::tables::operations::{TableAnswer, TableCreation, TableDeletion};
+use stator_server_control::tables::operations::{TableAnswer, TableCreation};
 use stator_server_data::context::CallContext;
 
 use super::fields::Fields;
@@ -74,20 +74,18 @@ impl TableCall {
         region: Region<'_>,
         cx: &CallContext,
     ) -> Result<Vec<u8>> {
-        let table_name = self.request.table_name();
         let TableAnswer { table, record, old_options } = match (&self.request, &self.change) {
             (Request::CreateTable(table), Change::Create(options)) => {
                 let options = Some(&**options);
-                let request = TableCreation { table, options, copies: None, reports_busy: true };
-                tables.create(request, cx).await?
+                let creation = TableCreation { options, copies: None, reports_busy: true };
+                tables.create_table(table, creation, cx).await?
             }
             (Request::UpdateTable(table), Change::Update(options)) => {
-                tables.update(table, options, cx).await?
+                tables.update_table(table, Some(&**options), cx).await?
             }
-            (Request::DeleteTable(_), _) => {
-                tables.delete(TableDeletion { table_name, needs_settled: true }, cx).await?
-            }
-            _ => tables.describe(table_name, cx).await?,
+            (Request::DeleteTable(table), _) => tables.delete_table(table, true, cx).await?,
+            (Request::DescribeTable(table), _) => tables.describe_table(table, cx).await?,
+            _ => return Err(operations::refused(operation)),
         };
         if let Some(disabled) = operations::disabled(operation, &table) {
             return Ok(disabled.to_string().into_bytes());

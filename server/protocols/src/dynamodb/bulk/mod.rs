@@ -5,15 +5,16 @@ mod describe;
 mod start;
 
 use serde_json::{Value, json};
-use stator_model::api::OperationKind;
+use stator_model::api::{DescribeExport, DescribeImport, ListExports, ListImports, OperationKind};
+use stator_model::error::ErrorCode;
 use stator_model::policy::{self, Need, Resource};
-use stator_model::{ErrorKind, Result};
-use stator_server_control::backups::Backups;
-use stator_server_control::backups::record::Stored;
-use stator_server_control::bulk::{BulkRecord, JobKind, JobQuery};
+use stator_model::{Error, ErrorKind, Request, Result};
+use stator_server_control::backups::{Backups, table_not_found};
+use stator_server_control::bulk::{JobKind, JobOrigin, JobPage, JobQuery};
+use stator_server_control::entry::Scope;
+use stator_server_control::imports::StartBulkPutItems;
 use stator_server_data::context::CallContext;
 
-use self::start::Start;
 use super::Region;
 use super::error::Refusal;
 use super::fields::Fields;
@@ -55,24 +56,57 @@ const BULK_PUT: Kind = Kind {
     list: "BulkOperationsSummaryList",
 };
 
+impl Kind {
+    fn take_arn(&self, fields: &mut Fields<'_>) -> Result<String> {
+        let arn = fields.text(&format!("{}Arn", self.job.title)).unwrap_or_default();
+        self.job.split_arn(&arn)?;
+        Ok(arn)
+    }
+
+    /// Takes the table, the limit and the token of a list.
+    fn take_query(&self, fields: &mut Fields<'_>) -> (Option<String>, Option<u32>, Option<String>) {
+        (fields.text("TableArn"), fields.number(self.limit), fields.text("NextToken"))
+    }
+
+    fn write_page(&self, page: JobPage) -> Value {
+        let summaries = page.records.iter().map(|it| describe::summary(self, it));
+        let mut answer = json!({self.list: summaries.collect::<Value>()});
+        if let Some(token) = page.next_token {
+            answer["NextToken"] = token.into();
+        }
+        answer
+    }
+}
+
 /// A request about a job.
 #[derive(Debug)]
 pub(super) struct BulkCall {
     kind: &'static Kind,
-    pub(super) table_name: Option<String>,
     action: Action,
+    /// Null unless the request starts a job, which reads its compression and the conditions on its
+    /// bucket from these.
+    parameters: Value,
+    /// The options of the table that an import creates.
+    table_options: String,
 }
 
+/// The typed API has exports and imports, but no bulk puts.
 #[derive(Debug)]
 enum Action {
-    Start(Box<Start>),
+    Typed(Box<Request>),
+    StartPut(Box<StartBulkPutItems>),
     /// Describes the job with this ARN.
-    Describe(String),
-    Cancel(String),
-    List {
+    DescribePut(String),
+    CancelPut(String),
+    ListPuts {
+        table_name: Option<String>,
         limit: Option<u32>,
         next_token: Option<String>,
     },
+}
+
+fn typed(request: impl Into<Request>) -> Action {
+    Action::Typed(Box::new(request.into()))
 }
 
 impl BulkCall {
@@ -86,51 +120,66 @@ impl BulkCall {
         body: &[u8],
     ) -> Result<Option<Self>> {
         use OperationKind as It;
-        let start = |kind, (table_name, start)| Self {
-            kind,
-            table_name: Some(table_name),
-            action: Action::Start(Box::new(start)),
-        };
-        Ok(Some(match operation {
-            It::ExportTableToPointInTime => start(&EXPORT, Start::export(fields, body)?),
-            It::ImportTable => start(&IMPORT, Start::import(fields, body)?),
-            It::StartBulkPutItems => start(&BULK_PUT, Start::bulk_put(fields, body)?),
-            It::DescribeExport => Self::by_arn(&EXPORT, fields, Action::Describe)?,
-            It::DescribeImport => Self::by_arn(&IMPORT, fields, Action::Describe)?,
-            It::DescribeBulkOperation => Self::by_arn(&BULK_PUT, fields, Action::Describe)?,
-            It::CancelBulkOperation => Self::by_arn(&BULK_PUT, fields, Action::Cancel)?,
-            It::ListExports => Self::list(&EXPORT, fields),
-            It::ListImports => Self::list(&IMPORT, fields),
-            It::ListBulkOperations => Self::list(&BULK_PUT, fields),
+        let is_start = matches!(
+            operation,
+            It::ExportTableToPointInTime | It::ImportTable | It::StartBulkPutItems
+        );
+        let parameters = if is_start { start::parameters(body)? } else { Value::Null };
+        let mut table_options = String::new();
+        let (kind, action) = match operation {
+            It::ExportTableToPointInTime => (&EXPORT, typed(start::export(fields, &parameters)?)),
+            It::ImportTable => {
+                let (import, options) = start::import(fields)?;
+                table_options = options;
+                (&IMPORT, typed(import))
+            }
+            It::DescribeExport => {
+                let mut it = DescribeExport::default();
+                it.arn = EXPORT.take_arn(fields)?;
+                (&EXPORT, typed(it))
+            }
+            It::ListExports => {
+                let mut it = ListExports::default();
+                (it.table_name, it.limit, it.next_token) = EXPORT.take_query(fields);
+                (&EXPORT, typed(it))
+            }
+            It::DescribeImport => {
+                let mut it = DescribeImport::default();
+                it.arn = IMPORT.take_arn(fields)?;
+                (&IMPORT, typed(it))
+            }
+            It::ListImports => {
+                let mut it = ListImports::default();
+                (it.table_name, it.limit, it.next_token) = IMPORT.take_query(fields);
+                (&IMPORT, typed(it))
+            }
+            It::StartBulkPutItems => (&BULK_PUT, Action::StartPut(start::bulk_put(fields)?.into())),
+            It::DescribeBulkOperation => {
+                (&BULK_PUT, Action::DescribePut(BULK_PUT.take_arn(fields)?))
+            }
+            It::CancelBulkOperation => (&BULK_PUT, Action::CancelPut(BULK_PUT.take_arn(fields)?)),
+            It::ListBulkOperations => {
+                let (table_name, limit, next_token) = BULK_PUT.take_query(fields);
+                (&BULK_PUT, Action::ListPuts { table_name, limit, next_token })
+            }
             _ => return Ok(None),
-        }))
+        };
+        Ok(Some(Self { kind, action, parameters, table_options }))
     }
 
-    fn by_arn(
-        kind: &'static Kind,
-        fields: &mut Fields<'_>,
-        action: fn(String) -> Action,
-    ) -> Result<Self> {
-        let arn = fields.text(&format!("{}Arn", kind.job.title)).unwrap_or_default();
-        let table_name = Some(kind.job.split_arn(&arn)?.0.to_owned());
-        Ok(Self { kind, table_name, action: action(arn) })
-    }
-
-    fn list(kind: &'static Kind, fields: &mut Fields<'_>) -> Self {
-        let action =
-            Action::List { limit: fields.number(kind.limit), next_token: fields.text("NextToken") };
-        Self { kind, table_name: fields.text("TableArn"), action }
-    }
-
-    /// The permissions for this call of `operation`.
-    pub(super) fn needs(&self, operation: OperationKind) -> Vec<Need<'_>> {
-        let of_table = |it: OperationKind| it.need(self.table_name.as_deref());
-        let (own, read) =
-            (of_table(operation), Need::new(policy::Action::READ_STORE, Resource::Cluster));
-        match operation {
-            OperationKind::ImportTable => vec![own, read],
-            OperationKind::StartBulkPutItems => vec![own, of_table(OperationKind::PutItem), read],
-            _ => vec![own],
+    /// What this call is about.
+    pub(super) fn scope(&self) -> Scope<'_> {
+        match &self.action {
+            Action::Typed(request) => Scope::Request(request),
+            Action::StartPut(put) => Scope::Needs(vec![
+                OperationKind::StartBulkPutItems.need(Some(&put.table_name)),
+                OperationKind::PutItem.need(Some(&put.table_name)),
+                Need::new(policy::Action::READ_STORE, Resource::Cluster),
+            ]),
+            Action::DescribePut(arn) | Action::CancelPut(arn) => {
+                Scope::of_table(self.kind.job.split_arn(arn).ok().map(|(table, _)| table))
+            }
+            Action::ListPuts { table_name, .. } => Scope::of_table(table_name.as_deref()),
         }
     }
 
@@ -144,47 +193,66 @@ impl BulkCall {
         region: Region<'_>,
         cx: &CallContext,
     ) -> Result<Vec<u8>, Refusal> {
-        let kind = self.kind;
-        let answer = match &self.action {
-            Action::Start(start) => {
-                let table_name = self.table_name.as_deref().unwrap_or_default();
-                let record = start.run(kind, (table_name, region), backups, cx).await?;
-                json!({kind.description: describe::whole(kind, &record)})
-            }
-            Action::Describe(arn) => {
-                let stored = self.find(arn, backups, cx).await?;
-                json!({kind.description: describe::whole(kind, &stored.0)})
-            }
-            Action::Cancel(arn) => {
-                let stored = self.find(arn, backups, cx).await?;
-                describe::members(kind, &backups.cancel_bulk_job(stored, cx).await?, &[])
-            }
-            Action::List { limit, next_token } => {
-                let (table_name, next_token) = (self.table_name.as_deref(), next_token.as_deref());
-                let query = JobQuery { table_name, limit: *limit, next_token };
-                let page = backups.list_bulk_jobs(kind.job, query, cx).await?;
-                let summaries = page.records.iter().map(|it| describe::summary(kind, it));
-                let mut answer = json!({kind.list: summaries.collect::<Value>()});
-                if let Some(token) = page.next_token {
-                    answer["NextToken"] = token.into();
-                }
-                answer
-            }
-        };
+        let answer = self.run(backups, region, cx).await.map_err(|error| self.refusal(error))?;
         Ok(answer.to_string().into_bytes())
     }
 
-    async fn find(
-        &self,
-        arn: &str,
-        backups: &Backups,
-        cx: &CallContext,
-    ) -> Result<Stored<BulkRecord>, Refusal> {
-        backups.find_bulk_job(self.kind.job, arn, cx).await.map_err(|error| match error.kind() {
-            ErrorKind::ResourceNotFound => {
-                Refusal::Named(self.kind.not_found, error.message().to_owned())
+    async fn run(&self, backups: &Backups, region: Region<'_>, cx: &CallContext) -> Result<Value> {
+        let kind = self.kind;
+        let origin = |name: &str| JobOrigin {
+            table_name: name.to_owned(),
+            table_arn: region.table_arn(name),
+            parameters: self.parameters.clone(),
+        };
+        let record = match &self.action {
+            Action::Typed(request) => match &**request {
+                Request::ExportTableToPointInTime(it) => {
+                    backups.export_table(it, Some(origin(&it.table_name)), cx).await?
+                }
+                Request::ImportTable(it) => {
+                    let given = (origin(&it.table.table_name), self.table_options.clone());
+                    backups.import_table(it, Some(given), cx).await?
+                }
+                Request::DescribeExport(it) => backups.describe_export(it, cx).await?,
+                Request::DescribeImport(it) => backups.describe_import(it, cx).await?,
+                Request::ListExports(it) => {
+                    return Ok(kind.write_page(backups.list_exports(it, cx).await?));
+                }
+                Request::ListImports(it) => {
+                    return Ok(kind.write_page(backups.list_imports(it, cx).await?));
+                }
+                other => return Err(super::operations::refused(other.operation())),
+            },
+            Action::StartPut(it) => backups.start_bulk_put(it, origin(&it.table_name), cx).await?,
+            Action::DescribePut(arn) => backups.find_bulk_job(kind.job, arn, cx).await?.0,
+            Action::CancelPut(arn) => {
+                let stored = backups.find_bulk_job(kind.job, arn, cx).await?;
+                let record = backups.cancel_bulk_job(stored, cx).await?;
+                return Ok(describe::members(kind, &record, &[]));
             }
-            _ => error.into(),
-        })
+            Action::ListPuts { table_name, limit, next_token } => {
+                let (table_name, next_token) = (table_name.as_deref(), next_token.as_deref());
+                let query = JobQuery { table_name, limit: *limit, next_token };
+                return Ok(kind.write_page(backups.list_bulk_jobs(kind.job, query, cx).await?));
+            }
+        };
+        Ok(json!({kind.description: describe::whole(kind, &record)}))
+    }
+
+    /// Gives an error the exception that DynamoDB has for this kind of job.
+    fn refusal(&self, error: Error) -> Refusal {
+        let is_start = !self.parameters.is_null();
+        let exception = match (error.kind(), error.code()) {
+            (ErrorKind::IdempotentParameterMismatch, _) => self.kind.conflict,
+            (ErrorKind::ResourceNotFound, _) if !is_start => self.kind.not_found,
+            _ if self.kind.job != JobKind::EXPORT => return error.into(),
+            (_, Some(ErrorCode::InvalidRestoreTime)) => "InvalidExportTimeException",
+            (_, Some(ErrorCode::TableNotFound)) => {
+                let arn = self.parameters["TableArn"].as_str().unwrap_or_default();
+                return super::backups::refusal(table_not_found(arn));
+            }
+            _ => return super::backups::refusal(error),
+        };
+        Refusal::Named(exception, error.message().to_owned())
     }
 }

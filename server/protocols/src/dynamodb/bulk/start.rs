@@ -1,46 +1,23 @@
-//! ExportTableToPointInTime, ImportTable and StartBulkPutItems.
+//! Reads ExportTableToPointInTime, ImportTable and StartBulkPutItems.
 
 use serde_json::{Map, Value};
 use stator_model::api::validate::{check_bucket, csv_separator};
 use stator_model::api::{ExportTableToPointInTime, ImportFormat, ImportTable};
-use stator_model::error::ErrorCode;
-use stator_model::{Error, ErrorKind, Result};
-use stator_server_control::backups::Backups;
-use stator_server_control::bulk::{
-    BulkRecord, Input, JobKind, JobOrigin, Location, check_request_size,
-};
+use stator_model::error::invalid_request;
+use stator_model::{Error, Result};
+use stator_server_control::bulk::{Input, Location, check_request_size};
 use stator_server_control::imports::StartBulkPutItems;
-use stator_server_data::context::CallContext;
 
-use super::Kind;
-use crate::dynamodb::error::Refusal;
 use crate::dynamodb::fields::Fields;
-use crate::dynamodb::restores::invalid_request;
 use crate::dynamodb::schema::invalid;
-use crate::dynamodb::{Region, backups, tables};
-
-/// The request for a new job.
-#[derive(Debug)]
-pub(super) struct Start {
-    /// The job reads its compression and the conditions on its bucket from these.
-    parameters: Value,
-    order: Order,
-}
-
-#[derive(Debug)]
-enum Order {
-    Export(ExportTableToPointInTime),
-    /// The request, and the options of its table.
-    Import(ImportTable, String),
-    BulkPut(StartBulkPutItems),
-}
+use crate::dynamodb::tables;
 
 fn unsupported(what: &str) -> Error {
     Error::validation(format!("Stator does not support {what}"))
 }
 
 /// The members of a request that are not null.
-fn parameters(body: &[u8]) -> Result<Value> {
+pub(super) fn parameters(body: &[u8]) -> Result<Value> {
     check_request_size(body.len())?;
     let mut members: Map<_, _> = serde_json::from_slice(body).map_err(invalid_request)?;
     members.retain(|_, value: &mut Value| !value.is_null());
@@ -66,113 +43,75 @@ fn refuse_ion(fields: &Fields<'_>, name: &str) -> Result<()> {
     }
 }
 
-impl Start {
-    /// Each of these readers also returns the table's name.
-    pub(super) fn export(fields: &mut Fields<'_>, body: &[u8]) -> Result<(String, Self)> {
-        let parameters = parameters(body)?;
-        if !parameters["TableArn"].as_str().is_some_and(|arn| arn.starts_with("arn:")) {
-            return Err(invalid("tableArn is not a valid ARN"));
-        }
-        refuse_ion(fields, "ExportFormat")?;
-        if fields.has("FilterSpecification") {
-            return Err(unsupported("the parameter FilterSpecification"));
-        }
-        let changes = fields.structure("IncrementalExportSpecification");
-        let mut export = ExportTableToPointInTime::default();
-        match (fields.is("ExportType", "INCREMENTAL_EXPORT"), changes) {
-            (false, None) => export.moment_ms = fields.time_ms("ExportTime"),
-            (false, Some(_)) => {
-                return Err(invalid_request(
-                    "IncrementalExportSpecification needs the ExportType INCREMENTAL_EXPORT",
-                ));
-            }
-            (true, changes) => {
-                let mut changes = changes.unwrap_or_default();
-                let from_ms = changes.time_ms("ExportFromTime").ok_or_else(|| {
-                    invalid_request(
-                        "ExportFromTime must be provided in IncrementalExportSpecification",
-                    )
-                })?;
-                export.changes_from_ms = Some(from_ms);
-                export.moment_ms = changes.time_ms("ExportToTime");
-                export.omits_old_items = changes.is("ExportViewType", "NEW_IMAGE");
-            }
-        }
-        let to = location(fields, "S3Prefix")?;
-        (export.bucket, export.prefix) = (to.bucket, to.prefix);
-        export.table_name = fields.text("TableArn").unwrap_or_default();
-        Ok((export.table_name.clone(), Self { parameters, order: Order::Export(export) }))
+pub(super) fn export(
+    fields: &mut Fields<'_>,
+    parameters: &Value,
+) -> Result<ExportTableToPointInTime> {
+    if !parameters["TableArn"].as_str().is_some_and(|arn| arn.starts_with("arn:")) {
+        return Err(invalid("tableArn is not a valid ARN"));
     }
+    refuse_ion(fields, "ExportFormat")?;
+    if fields.has("FilterSpecification") {
+        return Err(unsupported("the parameter FilterSpecification"));
+    }
+    let changes = fields.structure("IncrementalExportSpecification");
+    let mut export = ExportTableToPointInTime::default();
+    match (fields.is("ExportType", "INCREMENTAL_EXPORT"), changes) {
+        (false, None) => export.moment_ms = fields.time_ms("ExportTime"),
+        (false, Some(_)) => {
+            return Err(invalid_request(
+                "IncrementalExportSpecification needs the ExportType INCREMENTAL_EXPORT",
+            ));
+        }
+        (true, changes) => {
+            let mut changes = changes.unwrap_or_default();
+            let from_ms = changes.time_ms("ExportFromTime").ok_or_else(|| {
+                invalid_request("ExportFromTime must be provided in IncrementalExportSpecification")
+            })?;
+            export.changes_from_ms = Some(from_ms);
+            export.moment_ms = changes.time_ms("ExportToTime");
+            export.omits_old_items = changes.is("ExportViewType", "NEW_IMAGE");
+        }
+    }
+    let to = location(fields, "S3Prefix")?;
+    (export.bucket, export.prefix) = (to.bucket, to.prefix);
+    export.table_name = fields.text("TableArn").unwrap_or_default();
+    Ok(export)
+}
 
-    pub(super) fn import(fields: &mut Fields<'_>, body: &[u8]) -> Result<(String, Self)> {
-        let parameters = parameters(body)?;
-        refuse_ion(fields, "InputFormat")?;
-        let from =
-            location(&mut fields.structure("S3BucketSource").unwrap_or_default(), "S3KeyPrefix")?;
-        let csv = fields.structure("InputFormatOptions").and_then(|mut it| it.structure("Csv"));
-        let is_csv = fields.is("InputFormat", "CSV");
-        if csv.is_some() && !is_csv {
-            return Err(invalid_request("InputFormatOptions needs the InputFormat CSV"));
-        }
-        let mut csv = csv.unwrap_or_default();
-        let delimiter = csv.text("Delimiter");
-        csv_separator(delimiter.as_deref())?;
-        let mut table = fields.structure("TableCreationParameters").unwrap_or_default();
-        let (create, options) = tables::create_table(&mut table)?;
-        create.validate()?;
-        let (name, mut import) = (create.table_name.clone(), ImportTable::new(create, from.bucket));
-        import.prefix = from.prefix;
-        import.format = if is_csv { ImportFormat::Csv } else { ImportFormat::Json };
-        (import.csv_delimiter, import.csv_header) = (delimiter, csv.texts("HeaderList"));
-        Ok((name, Self { parameters, order: Order::Import(import, options.to_json()?) }))
+/// Returns the request, and the options of its table.
+pub(super) fn import(fields: &mut Fields<'_>) -> Result<(ImportTable, String)> {
+    refuse_ion(fields, "InputFormat")?;
+    let from =
+        location(&mut fields.structure("S3BucketSource").unwrap_or_default(), "S3KeyPrefix")?;
+    let csv = fields.structure("InputFormatOptions").and_then(|mut it| it.structure("Csv"));
+    let is_csv = fields.is("InputFormat", "CSV");
+    if csv.is_some() && !is_csv {
+        return Err(invalid_request("InputFormatOptions needs the InputFormat CSV"));
     }
+    let mut csv = csv.unwrap_or_default();
+    let delimiter = csv.text("Delimiter");
+    csv_separator(delimiter.as_deref())?;
+    let mut table = fields.structure("TableCreationParameters").unwrap_or_default();
+    let (create, options) = tables::create_table(&mut table)?;
+    create.validate()?;
+    let mut import = ImportTable::new(create, from.bucket);
+    import.prefix = from.prefix;
+    import.format = if is_csv { ImportFormat::Csv } else { ImportFormat::Json };
+    (import.csv_delimiter, import.csv_header) = (delimiter, csv.texts("HeaderList"));
+    Ok((import, options.to_json()?))
+}
 
-    pub(super) fn bulk_put(fields: &mut Fields<'_>, body: &[u8]) -> Result<(String, Self)> {
-        let parameters = parameters(body)?;
-        let [mut input, mut output] = ["InputS3Configuration", "OutputS3Configuration"]
-            .map(|it| fields.structure(it).unwrap_or_default());
-        refuse_ion(&input, "InputFormat")?;
-        let reports_errors = output.texts("OutputType").iter().any(|kind| kind == "ERROR");
-        let load = Input {
-            from: location(&mut input, "S3KeyPrefix")?,
-            csv: None,
-            errors_to: reports_errors.then(|| location(&mut output, "S3KeyPrefix")).transpose()?,
-            units_max: fields.long("MaxWriteRequestUnits").map(i64::unsigned_abs),
-        };
-        let put = StartBulkPutItems { table_name: fields.table_name(), input: load };
-        Ok((put.table_name.clone(), Self { parameters, order: Order::BulkPut(put) }))
-    }
-
-    /// Starts the job, or finds the one that the same request has started.
-    pub(super) async fn run(
-        &self,
-        kind: &Kind,
-        (table_name, region): (&str, Region<'_>),
-        backups: &Backups,
-        cx: &CallContext,
-    ) -> Result<BulkRecord, Refusal> {
-        let (table_arn, parameters) = (region.table_arn(table_name), self.parameters.clone());
-        let origin = JobOrigin { table_name: table_name.to_owned(), table_arn, parameters };
-        let started = match &self.order {
-            Order::Export(export) => backups.start_export(export, origin, cx).await,
-            Order::Import(import, options) => {
-                backups.start_import(import, Some(options.clone()), origin, cx).await
-            }
-            Order::BulkPut(put) => backups.start_bulk_put(put, origin, cx).await,
-        };
-        started.map_err(|error| match error.code() {
-            _ if error.kind() == ErrorKind::IdempotentParameterMismatch => {
-                Refusal::Named(kind.conflict, error.message().to_owned())
-            }
-            _ if kind.job != JobKind::EXPORT => error.into(),
-            Some(ErrorCode::TableNotFound) => {
-                let arn = self.parameters["TableArn"].as_str().unwrap_or(table_name);
-                backups::refusal(stator_server_control::backups::table_not_found(arn))
-            }
-            Some(ErrorCode::InvalidRestoreTime) => {
-                Refusal::Named("InvalidExportTimeException", error.message().to_owned())
-            }
-            _ => backups::refusal(error),
-        })
-    }
+pub(super) fn bulk_put(fields: &mut Fields<'_>) -> Result<StartBulkPutItems> {
+    let [mut input, mut output] = ["InputS3Configuration", "OutputS3Configuration"]
+        .map(|it| fields.structure(it).unwrap_or_default());
+    refuse_ion(&input, "InputFormat")?;
+    let reports_errors = output.texts("OutputType").iter().any(|kind| kind == "ERROR");
+    let load = Input {
+        from: location(&mut input, "S3KeyPrefix")?,
+        csv: None,
+        errors_to: reports_errors.then(|| location(&mut output, "S3KeyPrefix")).transpose()?,
+        units_max: fields.long("MaxWriteRequestUnits").map(i64::unsigned_abs),
+    };
+    Ok(StartBulkPutItems { table_name: fields.table_name(), input: load })
 }

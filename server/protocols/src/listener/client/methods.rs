@@ -16,7 +16,7 @@ macro_rules! methods {
     (
         typed { $(
             $(#[$doc:meta])* $operation:ident -> $answer:ident $facts:tt {
-                handler: $part:ident.$handler:ident,
+                handler: $part:ident.$handler:ident $(($extra:expr))?,
                 messages: $request:ident -> $response:ident,
                 rpc: [$($method:ident)?], peer_id: $id:tt,
             }
