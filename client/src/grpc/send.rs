@@ -81,7 +81,7 @@ async fn send_by_grpc(
         (
             typed { $(
                 $(#[$doc:meta])* $operation:ident -> $answer:ident $facts:tt {
-                    handler: $part:ident.$handler:ident,
+                    handler: $part:ident.$handler:ident $(($extra:expr))?,
                     messages: $message:ident -> $response:ident,
                     rpc: [$($method:ident)?], peer_id: $id:tt,
                 }

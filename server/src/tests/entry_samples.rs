@@ -62,7 +62,8 @@ macro_rules! typed_rows {
     (
         typed { $(
             $(#[$doc:meta])* $name:ident -> $answer:ident $facts:tt {
-                handler: $part:ident.$handler:ident, messages: $message:ident $($rest:tt)*
+                handler: $part:ident.$handler:ident $(($extra:expr))?,
+                messages: $message:ident $($rest:tt)*
             }
         )* }
         others $others:tt

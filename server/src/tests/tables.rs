@@ -72,19 +72,35 @@ async fn there_are_2500_tables_and_no_more() {
         let written = node.inner.service.batch_write_item(&write, &of_catalog);
         assert!(written.await.expect("written").unprocessed_items.is_empty());
     }
-    node.inner.tables.create_table(&named("the-last-one"), &cx).await.expect("the 2,500th");
-    let refused =
-        node.inner.tables.create_table(&named("one-more"), &cx).await.expect_err("too many");
+    node.inner
+        .tables
+        .create_table(&named("the-last-one"), Default::default(), &cx)
+        .await
+        .expect("the 2,500th");
+    let refused = node
+        .inner
+        .tables
+        .create_table(&named("one-more"), Default::default(), &cx)
+        .await
+        .expect_err("too many");
     assert_limit(
         &refused,
         "Subscriber limit exceeded: There is a limit of 2500 tables per subscriber",
     );
     // At the limit, a duplicate name is still reported as such. Deleting a table frees a slot.
-    let refused =
-        node.inner.tables.create_table(&named("table-0"), &cx).await.expect_err("it exists");
+    let refused = node
+        .inner
+        .tables
+        .create_table(&named("table-0"), Default::default(), &cx)
+        .await
+        .expect_err("it exists");
     assert_eq!(refused.kind(), ErrorKind::ResourceInUse);
     node.inner.service.records(&cx).delete(record_key("table", "table-0")).await.expect("deleted");
-    node.inner.tables.create_table(&named("one-more"), &cx).await.expect("there is room");
+    node.inner
+        .tables
+        .create_table(&named("one-more"), Default::default(), &cx)
+        .await
+        .expect("there is room");
     node.shutdown().await;
 }
 
@@ -113,7 +129,7 @@ async fn a_table_waits_for_all_nodes_that_its_replicas_need() {
 async fn a_table_is_not_protected_when_its_status_has_changed_meanwhile() {
     let node = one_node().await;
     let cx = node.inner.service.background_context(PATIENCE);
-    node.inner.tables.create_table(&named("one"), &cx).await.expect("made");
+    node.inner.tables.create_table(&named("one"), Default::default(), &cx).await.expect("made");
     let record = loop {
         let record = node.inner.tables.existing_table("one", &cx).await.expect("it should exist");
         if record.status == TableStatus::Active {
@@ -167,7 +183,7 @@ async fn options_stay_when_a_node_without_them_changes_a_table() {
 async fn a_table_is_changed_though_its_record_has_changed_meanwhile() {
     let node = one_node().await;
     let cx = node.inner.service.background_context(PATIENCE);
-    node.inner.tables.create_table(&named("one"), &cx).await.expect("made");
+    node.inner.tables.create_table(&named("one"), Default::default(), &cx).await.expect("made");
     while node
         .inner
         .tables

@@ -16,8 +16,7 @@ mod run;
 
 pub use self::buckets::AllowedBuckets;
 pub(crate) use self::files::{JobFiles, OBJECTS_MAX};
-pub(crate) use self::operations::describe_job;
-pub use self::operations::{JobKind, JobOrigin, JobQuery, check_request_size, failure_of};
+pub use self::operations::{JobKind, JobOrigin, JobPage, JobQuery, check_request_size, failure_of};
 pub(crate) use self::plan::INVALID_ITEMS;
 pub use self::plan::Stop;
 pub use self::run::{Attempt, BulkJob};

@@ -7,11 +7,12 @@ use stator_server_data::context::CallContext;
 use crate::backups::Backups;
 
 macro_rules! refuse {
-    ($($handler:ident: $request:ident,)*) => {
+    ($($handler:ident $(($extra:ty))?: $request:ident,)*) => {
         impl Backups { $(
             pub(crate) async fn $handler(
                 &self,
                 _: &api::$request,
+                $(_: $extra,)?
                 _: &CallContext,
             ) -> Result<<api::$request as Operation>::Answer> {
                 let text = "Exports and imports need a build with the feature `server`";
@@ -22,10 +23,10 @@ macro_rules! refuse {
 }
 
 refuse! {
-    export_table: ExportTableToPointInTime,
+    export_table(Option<()>): ExportTableToPointInTime,
     describe_export: DescribeExport,
     list_exports: ListExports,
-    import_table: ImportTable,
+    import_table(Option<()>): ImportTable,
     describe_import: DescribeImport,
     list_imports: ListImports,
 }

@@ -89,11 +89,11 @@ pub struct JobPage {
     pub next_token: Option<String>,
 }
 
-impl JobPage {
-    pub fn answer(self, describe: fn(&BulkRecord) -> BulkJobDescription) -> ListBulkJobsAnswer {
-        let mut answer = ListBulkJobsAnswer::default();
-        (answer.jobs, answer.next_token) =
-            (self.records.iter().map(describe).collect(), self.next_token);
+impl From<JobPage> for ListBulkJobsAnswer {
+    fn from(page: JobPage) -> Self {
+        let mut answer = Self::default();
+        answer.jobs = page.records.into_iter().map(Into::into).collect();
+        answer.next_token = page.next_token;
         answer
     }
 }
@@ -223,19 +223,27 @@ pub fn failure_of(record: &BulkRecord) -> Option<(&str, &str)> {
     }
 }
 
-/// The part of a description that all kinds of jobs have.
-pub(crate) fn describe_job(record: &BulkRecord) -> BulkJobDescription {
-    let files = match &record.work {
-        Work::Export(export) => &export.to,
-        Work::Import(input) | Work::BulkPut(input) => &input.from,
-    };
-    let Progress { items, item_bytes, errors, .. } = record.progress;
-    let mut job = BulkJobDescription::default();
-    (job.arn, job.table_name) = (record.arn(), record.table_name.clone());
-    (job.bucket, job.data_prefix) = (files.bucket.clone(), files.prefix.clone());
-    (job.started_ms, job.ended_ms) = (record.started_ms, record.ended_ms);
-    (job.item_count, job.size_bytes, job.error_count) = (items, item_bytes, errors);
-    (job.failure_code, job.failure) =
-        failure_of(record).map(|(code, why)| (code.to_owned(), why.to_owned())).unzip();
-    job
+impl From<BulkRecord> for BulkJobDescription {
+    fn from(record: BulkRecord) -> Self {
+        let files = match &record.work {
+            Work::Export(export) => &export.to,
+            Work::Import(input) | Work::BulkPut(input) => &input.from,
+        };
+        let Progress { items, item_bytes, errors, .. } = record.progress;
+        let mut job = Self::default();
+        (job.arn, job.table_name) = (record.arn(), record.table_name.clone());
+        (job.bucket, job.data_prefix) = (files.bucket.clone(), files.prefix.clone());
+        (job.started_ms, job.ended_ms) = (record.started_ms, record.ended_ms);
+        (job.item_count, job.size_bytes, job.error_count) = (items, item_bytes, errors);
+        (job.failure_code, job.failure) =
+            failure_of(&record).map(|(code, why)| (code.to_owned(), why.to_owned())).unzip();
+        if let Work::Export(export) = &record.work {
+            job.data_prefix = export.data_prefix(&record.id);
+            job.moment_ms = Some(export.moment_ms);
+            job.changes_from_ms = export.after_ms.map(|ms| ms + 1);
+            job.manifest = (record.state == State::Completed)
+                .then(|| export.key_of(&record.id, "manifest-summary.json"));
+        }
+        job
+    }
 }

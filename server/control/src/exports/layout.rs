@@ -25,7 +25,7 @@ impl Export {
     }
 
     /// The start of the keys of its data files.
-    pub(super) fn data_prefix(&self, id: &str) -> String {
+    pub(crate) fn data_prefix(&self, id: &str) -> String {
         match self.after_ms {
             None => self.key_of(id, "data/"),
             Some(_) => format!("{}data/{id}-", self.to.output().prefix),

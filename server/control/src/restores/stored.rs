@@ -77,7 +77,10 @@ impl Backups {
             source.job.is_successor = !request.omits_settings;
             source = source.located_in(folder.source.id)?;
         }
-        self.restore(source, &request.target_table_name, request.allows_partial, cx).await
+        Ok(self
+            .restore(source, &request.target_table_name, request.allows_partial, cx)
+            .await?
+            .into())
     }
 
     async fn stored_source(
