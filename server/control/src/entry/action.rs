@@ -85,7 +85,7 @@ impl<'a> Action<'a> {
     }
 
     /// All permissions that the request needs.
-    pub fn needs(&self) -> Vec<Need<'a>> {
+    pub(crate) fn needs(&self) -> Vec<Need<'a>> {
         match &self.scope {
             Scope::Request(request) => request.needs(),
             Scope::Needs(needs) => needs.clone(),
@@ -94,7 +94,7 @@ impl<'a> Action<'a> {
     }
 
     /// The region that the request claims to come from.
-    pub fn sender(&self) -> Option<&'a str> {
+    pub(crate) fn sender(&self) -> Option<&'a str> {
         match &self.scope {
             Scope::Request(Request::MergeItems(merge)) => Some(&merge.region_name),
             Scope::Other(subject) => subject.sender,

@@ -62,7 +62,7 @@ impl Failure for Error {
 
 /// A node, as its listeners see it.
 pub struct Entry {
-    pub node: Arc<NodeParts>,
+    node: Arc<NodeParts>,
 }
 
 impl Entry {

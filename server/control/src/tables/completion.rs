@@ -60,7 +60,7 @@ impl TableOperations {
 
     /// Ensures that the client's next request finds the change complete that has produced the
     /// record `changed`.
-    pub async fn complete(&self, changed: &TableRecord, cx: &CallContext) {
+    pub(crate) async fn complete(&self, changed: &TableRecord, cx: &CallContext) {
         match &self.answered {
             Some(answered) => answered.records().push(Arc::new(changed.clone())),
             None => self.await_completion(changed, cx).await,

@@ -97,7 +97,7 @@ impl TableOperations {
         Ok(TableAnswer { table, record, old_options: None })
     }
 
-    pub async fn list_tables(
+    pub(crate) async fn list_tables(
         &self,
         request: &ListTables,
         cx: &CallContext,

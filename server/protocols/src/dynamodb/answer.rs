@@ -33,39 +33,35 @@ pub(super) fn write_got(
     consumed: &[ConsumedCapacity],
 ) -> serde_json::Result<Vec<u8>> {
     let item = answer.item.as_ref();
-    let consumed_capacity = consumed.first().map(Consumed::new);
-    to_json_with(item, &GetItemBody { item: item.map(Stored), consumed_capacity })
+    to_json_with(item, &ItemsBody { item: item.map(Stored), ..ItemsBody::new(consumed) })
 }
 
 pub(super) fn write_batch_get(
     answer: &BatchGetItemAnswer,
     consumed: &[ConsumedCapacity],
 ) -> serde_json::Result<Vec<u8>> {
-    let responses = answer.responses.iter();
-    let unprocessed = answer.unprocessed_keys.iter();
-    to_json_with(
-        answer.responses.values().flatten(),
-        &BatchGetBody {
-            responses: responses.map(|(name, items)| (name, Items(items))).collect(),
-            unprocessed_keys: unprocessed
-                .map(|(name, get)| (name, UnprocessedKeys::new(get)))
-                .collect(),
-            consumed_capacity: consumed.iter().map(Consumed::new).collect(),
-        },
-    )
+    let responses = answer.responses.iter().map(|(name, items)| (name, Items(items)));
+    let keys = answer.unprocessed_keys.iter().map(|(name, get)| (name, UnprocessedKeys::new(get)));
+    let body = BatchBody {
+        responses: Some(responses.collect()),
+        unprocessed_keys: Some(keys.collect()),
+        consumed_capacity: consumed.iter().map(Consumed::new).collect(),
+        ..BatchBody::default()
+    };
+    to_json_with(answer.responses.values().flatten(), &body)
 }
 
 pub(super) fn write_batch_write(
     answer: &BatchWriteItemAnswer,
     consumed: &[ConsumedCapacity],
 ) -> serde_json::Result<Vec<u8>> {
-    let unprocessed = answer.unprocessed_items.iter();
-    to_json(&BatchWriteBody {
-        unprocessed_items: unprocessed
-            .map(|(name, writes)| (name, writes.iter().map(UnprocessedWrite::new).collect()))
-            .collect(),
+    let tables = answer.unprocessed_items.iter();
+    let writes = tables.map(|(name, all)| (name, all.iter().map(UnprocessedWrite::new).collect()));
+    to_json(&BatchBody {
+        unprocessed_items: Some(writes.collect()),
         item_collection_metrics: metrics_by_table(&answer.item_collection_metrics),
         consumed_capacity: consumed.iter().map(Consumed::new).collect(),
+        ..BatchBody::default()
     })
 }
 
@@ -75,11 +71,10 @@ pub(super) fn write_item(
     metrics: Option<&ItemCollectionMetrics>,
     consumed: &[ConsumedCapacity],
 ) -> serde_json::Result<Vec<u8>> {
-    let consumed_capacity = consumed.first().map(Consumed::new);
-    to_json(&WriteItemBody {
+    to_json(&ItemsBody {
         attributes: attributes.map(Stored),
         item_collection_metrics: metrics.map(Metrics::new),
-        consumed_capacity,
+        ..ItemsBody::new(consumed)
     })
 }
 
@@ -91,15 +86,18 @@ pub(super) fn write_page(
     last_evaluated_key: Option<&Item>,
     consumed: &[ConsumedCapacity],
 ) -> serde_json::Result<Vec<u8>> {
-    let consumed_capacity = consumed.first().map(Consumed::new);
     let select = match request {
         Request::Query(query) => query.select,
         Request::Scan(scan) => scan.select,
         _ => None,
     };
-    let shown = (select != Some(Select::Count)).then_some(Items(items));
-    let last_evaluated_key = last_evaluated_key.map(TypedItem);
-    let page = Page { items: shown, count, scanned_count, last_evaluated_key, consumed_capacity };
+    let page = ItemsBody {
+        items: (select != Some(Select::Count)).then_some(Items(items)),
+        count: Some(count),
+        scanned_count: Some(scanned_count),
+        last_evaluated_key: last_evaluated_key.map(TypedItem),
+        ..ItemsBody::new(consumed)
+    };
     to_json_with(items, &page)
 }
 
@@ -128,24 +126,50 @@ impl Serialize for Items<'_> {
     }
 }
 
-#[derive(Serialize)]
+/// The answer of an operation on one table. Each operation sets some of the members.
+#[derive(Default, Serialize)]
 #[serde(rename_all = "PascalCase")]
-struct GetItemBody<'a> {
+pub(super) struct ItemsBody<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
-    item: Option<Stored<'a>>,
+    pub(super) item: Option<Stored<'a>>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    consumed_capacity: Option<Consumed<'a>>,
+    pub(super) attributes: Option<Stored<'a>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) item_collection_metrics: Option<Metrics<'a>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) items: Option<Items<'a>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) count: Option<u32>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) scanned_count: Option<u32>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) next_token: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) last_evaluated_key: Option<TypedItem<'a>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) consumed_capacity: Option<Consumed<'a>>,
 }
 
-#[derive(Serialize)]
+impl<'a> ItemsBody<'a> {
+    pub(super) fn new(consumed: &'a [ConsumedCapacity]) -> Self {
+        Self { consumed_capacity: consumed.first().map(Consumed::new), ..Self::default() }
+    }
+}
+
+/// The answer of BatchGetItem or BatchWriteItem.
+#[derive(Default, Serialize)]
 #[serde(rename_all = "PascalCase")]
-struct WriteItemBody<'a> {
+struct BatchBody<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
-    attributes: Option<Stored<'a>>,
+    responses: Option<BTreeMap<&'a String, Items<'a>>>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    item_collection_metrics: Option<Metrics<'a>>,
+    unprocessed_keys: Option<BTreeMap<&'a String, UnprocessedKeys<'a>>>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    consumed_capacity: Option<Consumed<'a>>,
+    unprocessed_items: Option<BTreeMap<&'a String, Vec<UnprocessedWrite<'a>>>>,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    item_collection_metrics: BTreeMap<&'a String, Vec<Metrics<'a>>>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    consumed_capacity: Vec<Consumed<'a>>,
 }
 
 #[derive(Serialize)]
@@ -222,28 +246,6 @@ impl<'a> Consumed<'a> {
     }
 }
 
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-struct Page<'a> {
-    #[serde(skip_serializing_if = "Option::is_none")]
-    items: Option<Items<'a>>,
-    count: u32,
-    scanned_count: u32,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    last_evaluated_key: Option<TypedItem<'a>>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    consumed_capacity: Option<Consumed<'a>>,
-}
-
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-struct BatchGetBody<'a> {
-    responses: BTreeMap<&'a String, Items<'a>>,
-    unprocessed_keys: BTreeMap<&'a String, UnprocessedKeys<'a>>,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    consumed_capacity: Vec<Consumed<'a>>,
-}
-
 /// Keys that a batch did not read.
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
@@ -267,36 +269,19 @@ impl<'a> UnprocessedKeys<'a> {
     }
 }
 
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-struct BatchWriteBody<'a> {
-    unprocessed_items: BTreeMap<&'a String, Vec<UnprocessedWrite<'a>>>,
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    item_collection_metrics: BTreeMap<&'a String, Vec<Metrics<'a>>>,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    consumed_capacity: Vec<Consumed<'a>>,
-}
-
 /// A write that a batch did not do.
 #[derive(Serialize)]
+#[serde(rename_all_fields = "PascalCase")]
 enum UnprocessedWrite<'a> {
-    #[serde(rename = "PutRequest")]
-    Put {
-        #[serde(rename = "Item")]
-        item: Stored<'a>,
-    },
-    #[serde(rename = "DeleteRequest")]
-    Delete {
-        #[serde(rename = "Key")]
-        key: TypedItem<'a>,
-    },
+    PutRequest { item: Stored<'a> },
+    DeleteRequest { key: TypedItem<'a> },
 }
 
 impl<'a> UnprocessedWrite<'a> {
     const fn new(write: &'a WriteRequest) -> Self {
         match write {
-            WriteRequest::Put(item) => Self::Put { item: Stored(item) },
-            WriteRequest::Delete(key) => Self::Delete { key: TypedItem(key) },
+            WriteRequest::Put(item) => Self::PutRequest { item: Stored(item) },
+            WriteRequest::Delete(key) => Self::DeleteRequest { key: TypedItem(key) },
         }
     }
 }

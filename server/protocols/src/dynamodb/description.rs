@@ -1,7 +1,7 @@
 //! The description of a table, as CreateTable, DescribeTable, UpdateTable and DeleteTable answer
 //! it. [`options`](super::options) adds the settings that only this API has.
 
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 use stator_model::schema::{
     GlobalIndexDescription, IndexProjection, IndexStatus, KeyAttribute, LocalIndex,
     TableDescription, TableStatus,
@@ -27,30 +27,23 @@ pub(super) fn describe(table: &TableDescription) -> Value {
         "TableSizeBytes": table.size_bytes,
         "DeletionProtectionEnabled": table.deletion_protection,
     });
-    let mut add = |name: &str, value: Value| {
-        if let Value::Object(description) = &mut description {
-            description.insert(name.to_owned(), value);
-        }
-    };
     if !schema.local_indexes.is_empty() {
-        let indexes = schema.local_indexes.iter();
-        add(
-            "LocalSecondaryIndexes",
-            indexes.map(|index| local_index(table, index, &arn)).collect(),
-        );
+        let indexes = schema.local_indexes.iter().map(|index| local_index(table, index, &arn));
+        description["LocalSecondaryIndexes"] = indexes.collect();
     }
     if !table.global_indexes.is_empty() {
         let indexes = table.global_indexes.iter();
         let is_new = table.status == TableStatus::Creating;
         let indexes = indexes.map(|index| global_index(index, is_new, &arn));
-        add("GlobalSecondaryIndexes", indexes.collect());
+        description["GlobalSecondaryIndexes"] = indexes.collect();
     }
     if let Some(stream) = &table.latest_stream {
-        add("LatestStreamArn", stream.stream_arn.as_str().into());
-        add("LatestStreamLabel", stream.stream_label.as_str().into());
+        description["LatestStreamArn"] = stream.stream_arn.as_str().into();
+        description["LatestStreamLabel"] = stream.stream_label.as_str().into();
         if stream.is_on {
             let view = view_name(stream.view);
-            add("StreamSpecification", json!({"StreamEnabled": true, "StreamViewType": view}));
+            description["StreamSpecification"] =
+                json!({"StreamEnabled": true, "StreamViewType": view});
         }
     }
     if !table.replicas.is_empty() {
@@ -61,8 +54,8 @@ pub(super) fn describe(table: &TableDescription) -> Value {
                 "ReplicaStatus": replica.status.name(),
             })
         });
-        add("GlobalTableVersion", "2019.11.21".into());
-        add("Replicas", replicas.collect());
+        description["GlobalTableVersion"] = "2019.11.21".into();
+        description["Replicas"] = replicas.collect();
     }
     description
 }
@@ -90,12 +83,11 @@ pub(super) fn key_schema<'a>(
 }
 
 fn projection(projection: &IndexProjection) -> Value {
-    let mut written = Map::new();
-    written.insert("ProjectionType".to_owned(), projection.name().into());
+    let mut written = json!({"ProjectionType": projection.name()});
     if let IndexProjection::Include(names) = projection {
-        written.insert("NonKeyAttributes".to_owned(), names.iter().map(String::as_str).collect());
+        written["NonKeyAttributes"] = json!(names);
     }
-    written.into()
+    written
 }
 
 fn local_index(table: &TableDescription, index: &LocalIndex, arn: &str) -> Value {
@@ -123,11 +115,8 @@ fn global_index(description: &GlobalIndexDescription, is_new: bool, arn: &str) -
         "ItemCount": description.item_count,
         "IndexSizeBytes": description.size_bytes,
     });
-    if description.status == IndexStatus::Creating
-        && !is_new
-        && let Value::Object(written) = &mut written
-    {
-        written.insert("Backfilling".to_owned(), true.into());
+    if description.status == IndexStatus::Creating && !is_new {
+        written["Backfilling"] = true.into();
     }
     written
 }

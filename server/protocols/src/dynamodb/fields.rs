@@ -1,6 +1,8 @@
 //! Typed access to the fields of a request. The request has been checked against its schema
 //! (`Shape`), so each field has its declared type.
 
+use std::collections::BTreeMap;
+
 use stator_model::api::{Names, Values};
 use stator_model::shape::{Document, Field};
 use stator_model::{AttributeValue, EncodedItem, Error, Item, Result};
@@ -67,10 +69,7 @@ impl<'a> Fields<'a> {
     }
 
     pub(super) fn number(&mut self, name: &str) -> Option<u32> {
-        match self.take(name)? {
-            Document::Number(number) => u32::try_from(number).ok(),
-            _ => None,
-        }
+        u32::try_from(self.long(name)?).ok()
     }
 
     pub(super) fn long(&mut self, name: &str) -> Option<i64> {
@@ -183,10 +182,7 @@ impl<'a> Fields<'a> {
     }
 }
 
-fn not_empty<K, V>(
-    name: &str,
-    map: std::collections::BTreeMap<K, V>,
-) -> Result<std::collections::BTreeMap<K, V>> {
+fn not_empty<K, V>(name: &str, map: BTreeMap<K, V>) -> Result<BTreeMap<K, V>> {
     if map.is_empty() {
         return Err(Error::validation(format!("{name} must not be empty")));
     }

@@ -15,7 +15,7 @@ use stator_server_control::statements::{
 };
 use stator_server_data::serve::pages::bytes_of;
 
-use super::answer::{Consumed, Items, Stored, to_json};
+use super::answer::{Consumed, Items, ItemsBody, Stored, to_json};
 use super::fields::Fields;
 use super::items::returns_old;
 use super::transactions::TransactionBody;
@@ -45,11 +45,11 @@ impl JsonAnswer for StatementPage {
     }
 
     fn write(&self, consumed: &[ConsumedCapacity]) -> serde_json::Result<Vec<u8>> {
-        to_json(&Executed {
-            items: Items(&self.items),
+        to_json(&ItemsBody {
+            items: Some(Items(&self.items)),
             next_token: self.next_token.as_deref(),
             last_evaluated_key: self.last_evaluated_key.as_ref().map(TypedItem),
-            consumed_capacity: consumed.first().map(Consumed::new),
+            ..ItemsBody::new(consumed)
         })
     }
 }
@@ -84,18 +84,6 @@ impl JsonAnswer for Vec<StatementOutcome> {
         let consumed_capacity = consumed.map(Consumed::new).collect();
         to_json(&ExecutedBatch { responses, consumed_capacity })
     }
-}
-
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-struct Executed<'a> {
-    items: Items<'a>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    next_token: Option<&'a str>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    last_evaluated_key: Option<TypedItem<'a>>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    consumed_capacity: Option<Consumed<'a>>,
 }
 
 #[derive(Serialize)]

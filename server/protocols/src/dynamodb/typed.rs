@@ -3,7 +3,8 @@
 use serde_json::json;
 use stator_model::Result;
 use stator_model::api::{
-    Answer, ConsumedCapacity, DescribeTimeToLive, OperationKind, Request, UpdateTimeToLive,
+    Answer, ConsumedCapacity, DeleteItemAnswer, DescribeTimeToLive, OperationKind, PutItemAnswer,
+    QueryAnswer, Request, ScanAnswer, UpdateItemAnswer, UpdateTimeToLive,
 };
 
 use super::answer::{
@@ -60,34 +61,15 @@ pub(super) fn write(
 ) -> serde_json::Result<Vec<u8>> {
     let body = match answer {
         Answer::GetItem(it) => return write_got(it, consumed),
-        Answer::PutItem(it) => {
-            return write_item(
-                it.attributes.as_ref(),
-                it.item_collection_metrics.as_ref(),
-                consumed,
-            );
+        Answer::PutItem(PutItemAnswer { attributes, item_collection_metrics })
+        | Answer::UpdateItem(UpdateItemAnswer { attributes, item_collection_metrics })
+        | Answer::DeleteItem(DeleteItemAnswer { attributes, item_collection_metrics }) => {
+            return write_item(attributes.as_ref(), item_collection_metrics.as_ref(), consumed);
         }
-        Answer::UpdateItem(it) => {
-            return write_item(
-                it.attributes.as_ref(),
-                it.item_collection_metrics.as_ref(),
-                consumed,
-            );
-        }
-        Answer::DeleteItem(it) => {
-            return write_item(
-                it.attributes.as_ref(),
-                it.item_collection_metrics.as_ref(),
-                consumed,
-            );
-        }
-        Answer::Query(it) => {
-            let (counts, last) = ([it.count, it.scanned_count], it.last_evaluated_key.as_ref());
-            return write_page(request, &it.items, counts, last, consumed);
-        }
-        Answer::Scan(it) => {
-            let (counts, last) = ([it.count, it.scanned_count], it.last_evaluated_key.as_ref());
-            return write_page(request, &it.items, counts, last, consumed);
+        Answer::Query(QueryAnswer { items, count, scanned_count, last_evaluated_key })
+        | Answer::Scan(ScanAnswer { items, count, scanned_count, last_evaluated_key }) => {
+            let counts = [*count, *scanned_count];
+            return write_page(request, items, counts, last_evaluated_key.as_ref(), consumed);
         }
         Answer::BatchGetItem(it) => return write_batch_get(it, consumed),
         Answer::BatchWriteItem(it) => return write_batch_write(it, consumed),
@@ -100,10 +82,8 @@ pub(super) fn write(
         Answer::TransactWriteItems(it) => {
             return serde_json::to_vec(&TransactionBody::of_write(it, consumed));
         }
-        Answer::ListStreams(it) => return serde_json::to_vec(&streams::write_list(it)),
-        Answer::DescribeStream(it) => {
-            return serde_json::to_vec(&streams::write_description(&it.stream));
-        }
+        Answer::ListStreams(it) => streams::write_list(it),
+        Answer::DescribeStream(it) => streams::write_description(&it.stream),
         Answer::GetShardIterator(it) => json!({"ShardIterator": it.shard_iterator}),
         Answer::ListTables(it) => {
             let mut body = json!({"TableNames": it.table_names});

@@ -105,18 +105,6 @@ macro_rules! methods {
                 self.answer_statements::<ExecuteTransaction>(request).await
             }
 
-            async fn describe_routes(
-                &self,
-                request: tonic::Request<v1::DescribeRoutesRequest>,
-            ) -> Result<Response<v1::DescribeRoutesResponse>, Status> {
-                self.answer_other(request, |node, message, cx| {
-                    Box::pin(async move {
-                        describe_routes(&node.membership, &message.table_name, cx).await
-                    })
-                })
-                .await
-            }
-
             async fn describe_cluster(
                 &self,
                 request: tonic::Request<v1::DescribeClusterRequest>,
@@ -165,6 +153,8 @@ macro_rules! methods {
 /// Adds the methods whose handlers take and return protobuf messages.
 macro_rules! all_methods {
     ($($table:tt)*) => { methods! { $($table)* untyped {
+        describe_routes: DescribeRoutesRequest -> DescribeRoutesResponse,
+            |node, it, cx| async move { describe_routes(&node.membership, &it.table_name, cx).await };
         add_region: AddRegionRequest -> AddRegionResponse,
             |node, message, cx| node.regions.add_region(message, cx);
         remove_region: RemoveRegionRequest -> RemoveRegionResponse,
