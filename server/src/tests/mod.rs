@@ -1,6 +1,7 @@
 //! The unit tests of the inner crates that need a whole node. Each file is named after its module.
 
 mod admission_writes;
+mod backups_run;
 mod console;
 mod controller_moves;
 mod dynamodb_large;

@@ -122,10 +122,16 @@ impl ArchiveRun<'_> {
         }
         let mut left = archive.clone();
         for id in &archive.backups {
-            if !self.continue_backup(id).await? {
+            if self.continue_backup(id).await? {
+                left.backups.retain(|other| other != id);
+                continue;
+            }
+            // Backups take turns. One without a record may have lost its request, so none waits
+            // for it.
+            let key = BackupRecord::key_of(&self.table.name, id);
+            if self.backups.read::<BackupRecord>(&key, &self.context()).await?.is_some() {
                 break;
             }
-            left.backups.retain(|other| other != id);
         }
         if left != *archive {
             return self.set(Some(left)).await;
