@@ -135,7 +135,7 @@ impl Backups {
     pub(crate) async fn await_sources(&self, cx: &CallContext) -> Result<()> {
         let now_ns = self.clock.monotonic_ns();
         let wait = cx.for_at_most(FORMAT_TIMEOUT.min(cx.left(now_ns) * 4 / 5), now_ns);
-        if !self.service.reaches_format(|_| WITH_CHECKED_BACKUPS, &wait).await {
+        if !self.service.reaches_format(WITH_CHECKED_BACKUPS, &wait).await {
             let text = "This request needs all nodes to run version 0.1.3 or later: `stator \
                         status` names the nodes that the upgrade waits for";
             return Err(Error::new(ErrorKind::UnknownOperation, text));

@@ -38,7 +38,7 @@ impl Backups {
         cx: &CallContext,
     ) -> Result<TrackExportsResponse> {
         let wait = cx.for_at_most(FORMAT_TIMEOUT, cx.arrived_ns);
-        if !self.service.reaches_format(|_| WITH_CHECKED_BACKUPS, &wait).await {
+        if !self.service.reaches_format(WITH_CHECKED_BACKUPS, &wait).await {
             let text = "some nodes run a version before 0.1.3";
             return Err(Error::new(ErrorKind::UnknownOperation, text));
         }

@@ -19,12 +19,13 @@ impl Service {
     /// `ValidationException` if a node runs an older version, or does not answer.
     pub async fn await_format(&self, features: &str, cx: &CallContext) -> Result<()> {
         // A new cluster passes through each format. Only the last keeps the capacity of a replay.
-        let wants_next = cx.is_metered() && self.catalog.written_format() < WITH_TRANSACTIONS;
-        let wanted = |left| match wants_next && left > TRANSACTION_TIMEOUT / 2 {
-            true => WITH_CHECKED_BACKUPS,
-            false => WITH_TRANSACTIONS,
-        };
-        self.require_format(wanted, features, "0.1.2", TRANSACTION_TIMEOUT, cx).await
+        if cx.is_metered() && self.catalog.written_format() < WITH_TRANSACTIONS {
+            let now_ns = self.clock.monotonic_ns();
+            let left = cx.for_at_most(TRANSACTION_TIMEOUT, cx.arrived_ns).left(now_ns);
+            let wait = cx.for_at_most(left.saturating_sub(TRANSACTION_TIMEOUT / 2), now_ns);
+            self.reaches_format(WITH_CHECKED_BACKUPS, &wait).await;
+        }
+        self.require_format(WITH_TRANSACTIONS, features, "0.1.2", TRANSACTION_TIMEOUT, cx).await
     }
 
     pub(super) async fn await_confirmation_format(&self, cx: &CallContext) -> Result<()> {
@@ -33,13 +34,13 @@ impl Service {
             return Ok(());
         }
         let features = "Consistent reads of global indexes";
-        self.require_format(|_| WITH_STRONG_INDEX_READS, features, "0.1.3", INDEX_READ_TIMEOUT, cx)
+        self.require_format(WITH_STRONG_INDEX_READS, features, "0.1.3", INDEX_READ_TIMEOUT, cx)
             .await
     }
 
     async fn require_format(
         &self,
-        wanted: impl Fn(Duration) -> u32,
+        wanted: u32,
         features: &str,
         version: &str,
         timeout: Duration,
@@ -55,18 +56,12 @@ impl Service {
         )))
     }
 
-    /// Waits for the format that `wanted` returns, given the time that is left. Returns false
-    /// shortly before the deadline of `wait`.
-    pub async fn reaches_format(
-        &self,
-        wanted: impl Fn(Duration) -> u32,
-        wait: &CallContext,
-    ) -> bool {
-        let left = || wait.left(self.clock.monotonic_ns());
+    /// Waits for a format. Returns false shortly before the deadline of `wait`.
+    pub async fn reaches_format(&self, wanted: u32, wait: &CallContext) -> bool {
         let mut backoff = Backoff::new(Duration::from_millis(1), Duration::from_millis(25));
-        while self.catalog.written_format() < wanted(left()) {
+        while self.catalog.written_format() < wanted {
             let pause = backoff.next_pause();
-            if left() <= pause {
+            if wait.left(self.clock.monotonic_ns()) <= pause {
                 return false;
             }
             self.catalog.want_newest_format();
