@@ -82,8 +82,8 @@ pub(super) fn depends_on_backups(table: &TableRecord) -> bool {
 }
 
 /// Whether each hash is in exactly one of these sorted folders of partitions.
-pub(super) fn covers_all_hashes(folders: &[String]) -> bool {
-    let end = folders.iter().try_fold(0, |next, folder| {
+pub(super) fn covers_all_hashes<'a>(folders: impl IntoIterator<Item = &'a String>) -> bool {
+    let end = folders.into_iter().try_fold(0, |next, folder| {
         let (first, last) = names::hashes_of(folder)?;
         (u128::from(first) == next).then_some(u128::from(last) + 1)
     });

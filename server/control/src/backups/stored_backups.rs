@@ -12,6 +12,7 @@ use stator_server_data::context::CallContext;
 use tokio::time::Instant;
 
 use super::moments::partition_folders;
+use super::plan::covers_all_hashes;
 use super::record::{ArchiveRecord, BackupRecord};
 use super::sources::{ClusterFolder, PAGE_TIME};
 use super::verify::count_records;
@@ -132,7 +133,7 @@ impl ClusterFolder {
         let Manifest { about, parts, .. } = document::get(self.store(), manifest).await?;
         let backup: BackupRecord =
             serde_json::from_value(about).map_err(|it| StoreError::damaged(manifest, it))?;
-        if parts.len() != backup.table.partitions as usize {
+        if !covers_all_hashes(parts.iter().map(|part| &part.folder)) {
             return Err(StoreError::damaged(manifest, "it lacks a partition"));
         }
         Ok((backup, parts))

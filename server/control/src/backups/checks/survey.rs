@@ -16,6 +16,7 @@ use stator_server_data::catalog::table::Table;
 
 use super::objects::{Depth, ObjectCheck, damage};
 use crate::backups::Backups;
+use crate::backups::plan::covers_all_hashes;
 use crate::backups::record::{ArchiveRecord, BackupRecord, BackupState, Stored};
 use crate::status::backups::{Progress, period_start_ms};
 use crate::status::damage::{DamageRecord, DamagedBackups, LostMoments};
@@ -65,7 +66,7 @@ impl Promises {
             let Some(last_ms) = self.window_ms().and(self.archive.ended_ms) else {
                 return Vec::new();
             };
-            if stored.len() < self.archive.table.partitions as usize {
+            if !covers_all_hashes(&stored) {
                 stored.push(format!("{}/FIRST-LAST", self.archive.folder));
             }
             let span =
