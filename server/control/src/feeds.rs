@@ -158,16 +158,8 @@ impl FeedRoutes {
         let region = self.regions.find_region(region).await?;
         let message = v1::DescribeRoutesRequest { table_name: spec.table_name.clone() };
         let links = &self.regions.links;
-        let reply = links
-            .call(
-                &region.name,
-                &region.endpoints,
-                ANSWER_TIMEOUT,
-                message,
-                RemoteNode::describe_routes,
-            )
-            .await?;
-        let routes: v1::DescribeRoutesResponse = reply.answer;
+        let routes =
+            links.ask(&region, ANSWER_TIMEOUT, message, RemoteNode::describe_routes).await?;
         let endpoint_of = |leader: Option<u64>| {
             let leader = routes.nodes.iter().find(|node| Some(node.node_id) == leader);
             leader.map(|node| node.endpoint.clone())

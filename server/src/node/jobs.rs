@@ -29,11 +29,9 @@ pub(super) fn tasks(node: &NodeParts) -> Vec<Task> {
         lifecycle: node.lifecycle.clone(),
         service: service.clone(),
     };
-    let indexes =
-        IndexJob { tables: node.tables.clone(), status: status.clone(), service: service.clone() };
     let mut tasks = vec![
         jobs.task("the control of replicas", replicas()),
-        jobs.task("the control of indexes", indexes),
+        jobs.task("the control of indexes", IndexJob(node.tables.clone())),
         jobs.task("the control of restores", RestoreJob(backups.clone())),
         jobs.task("the cleanup of backups", CleanupJob(backups.clone())),
     ];

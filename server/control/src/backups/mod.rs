@@ -51,6 +51,7 @@ use stator_server_data::config::NodeConfig;
 use stator_server_data::context::CallContext;
 use stator_server_data::metrics::Metrics;
 use stator_server_data::serve::Service;
+use stator_server_data::snapshots::pace::Pace;
 
 use self::checks::run::{DamageJob, JumpJob, RoundJob};
 pub(crate) use self::moments::MomentObjects;
@@ -66,8 +67,11 @@ use crate::tables::{TableOperations, busy};
 
 /// The answer waits for a backup or a restore only if its table has at most this many items.
 pub(crate) const SMALL_ITEMS_MAX: u64 = 1000;
+const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// If the folder's device is not known within this time, it counts as another disk.
 const DISK_TIMEOUT: Duration = Duration::from_secs(1);
+const NO_STORE: &str =
+    "this node has no backup store: give all nodes of the cluster the same --backup-store";
 
 /// Creates and restores backups.
 pub struct Backups {
@@ -90,7 +94,7 @@ pub fn archives(
     config: &NodeConfig,
 ) -> Archives {
     let store = store.map(|store| store as Arc<dyn stator_backup::Store>);
-    let store = store.ok_or_else(|| stator_backup::Error::Unavailable(no_store()));
+    let store = store.ok_or_else(|| stator_backup::Error::Unavailable(NO_STORE.to_owned()));
     let (rate, entries) = (config.backup_rate.bytes(), config.memory_plan().restore_entries());
     let mut archives =
         Archives::new(store, ArchiveOptions::new(config.backup_interval, rate, entries));
@@ -99,12 +103,6 @@ pub fn archives(
         archives.restore_stores.extend(source.id.zip(Some(objects)));
     }
     archives
-}
-
-/// Why a node without a store refuses.
-fn no_store() -> String {
-    "this node has no backup store: give all nodes of the cluster the same --backup-store"
-        .to_owned()
 }
 
 /// Converts an error of the store for a client.
@@ -148,15 +146,16 @@ impl Backups {
 
     pub fn tasks(self: &Arc<Self>, jobs: &Runner) -> Vec<Task> {
         let config = &self.tables.config;
+        let rounds = |scan_pace| RoundJob { backups: self.clone(), scan_pace };
         let mut tasks = vec![
             ("the size of the backups", self.clone().measure_store().boxed()),
-            jobs.task("the surveys of backups", RoundJob::surveys(self.clone())),
+            jobs.task("the surveys of backups", rounds(None)),
             jobs.task("the damage of backups", DamageJob(self.clone())),
             jobs.task("the jumps of the clocks", JumpJob(self.clone())),
             jobs.task("the control of backups", BackupJob(self.clone())),
         ];
         if config.scrub_rate.bytes() > 0 {
-            let scans = RoundJob::scans(self.clone(), config.scrub_rate.bytes());
+            let scans = rounds(Some(Pace::new(config.scrub_rate.bytes())));
             tasks.push(jobs.task("the scans of backups", scans));
         }
         #[cfg(feature = "server")]
@@ -166,8 +165,13 @@ impl Backups {
         tasks
     }
 
+    /// The context for one call of a job.
+    pub(crate) fn context(&self) -> CallContext {
+        self.service.background_context(CALL_TIMEOUT)
+    }
+
     pub fn store(&self) -> Result<&BackupStore> {
-        let none = || Error::validation(no_store()).with_code(ErrorCode::BackupStoreUnavailable);
+        let none = || Error::validation(NO_STORE).with_code(ErrorCode::BackupStoreUnavailable);
         self.store.as_deref().ok_or_else(none)
     }
 
@@ -201,6 +205,13 @@ impl Backups {
     /// Logs a failure, and makes `stator status` show it.
     pub async fn report(&self, id: &str, text: String, cx: &CallContext) -> Result<()> {
         jobs::report(&self.service, &*self.clock, id, text, cx).await
+    }
+
+    /// Like [`Self::report`], but keeps an earlier failure with this id. Each report starts another
+    /// step, which may report again, and the text of an outage can differ each time.
+    pub(crate) async fn report_once(&self, id: &str, text: String, cx: &CallContext) -> Result<()> {
+        let is_shown = self.service.records(cx).failure(id).await?.is_some();
+        if is_shown { Ok(()) } else { self.report(id, text, cx).await }
     }
 
     /// The folder of this cluster in the store.

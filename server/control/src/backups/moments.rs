@@ -21,10 +21,7 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// What the store has of a moment.
 pub(crate) enum MomentObjects {
     /// It is being uploaded. If a partition cannot upload, this has the reason.
-    Pending(
-        #[cfg_attr(not(feature = "server"), expect(dead_code, reason = "for exports"))]
-        Option<String>,
-    ),
+    Pending(Option<String>),
     Ready(Vec<Part>),
     /// Why its objects will never exist.
     Lost(String),
@@ -54,7 +51,8 @@ impl Backups {
         }
         let store = self.store()?;
         let plan = || async {
-            let histories = self.histories(store, archive, partitions).await?;
+            let folders = partition_folders(store, archive, partitions).await?;
+            let histories = read_histories(store, &folders).await?;
             histories.iter().map(|history| history.plan(first_ms, last_ms)).collect()
         };
         // A listing can miss both the old and the new object that close an idle partition.
@@ -103,27 +101,19 @@ impl Backups {
         self.service.close_time(&Table { record: source }.into(), unaware, moment_ms, &cx).await?;
         Ok(true)
     }
+}
 
-    /// The last moment up to `limit_ms` that the store has of all partitions of an archive.
-    pub(crate) async fn stored_latest_ms(
-        &self,
-        store: &BackupStore,
-        archive: &str,
-        partitions: u32,
-        limit_ms: u64,
-    ) -> stator_backup::Result<u64> {
-        common_end_ms(&self.histories(store, archive, partitions).await?, archive, limit_ms)
-    }
-
-    /// Lists the objects of each partition of an archive.
-    async fn histories(
-        &self,
-        store: &BackupStore,
-        archive: &str,
-        partitions: u32,
-    ) -> stator_backup::Result<Vec<History>> {
-        read_histories(store, &partition_folders(store, archive, partitions).await?).await
-    }
+/// The last moment that the store has of all partitions of an archive, if it has any.
+pub(super) async fn stored_latest_ms(
+    store: &BackupStore,
+    archive: &str,
+    partitions: u32,
+) -> stator_backup::Result<Option<u64>> {
+    let folders = match partition_folders(store, archive, partitions).await {
+        Err(StoreError::NotRestorable(_)) => return Ok(None),
+        folders => folders?,
+    };
+    Ok(common_end_ms(&read_histories(store, &folders).await?, archive, u64::MAX).ok())
 }
 
 /// The folders of all partitions of an archive. Only the error uses the number of `partitions`.
@@ -143,6 +133,7 @@ pub(crate) async fn partition_folders(
     Ok(folders)
 }
 
+/// Lists the objects in the folder of each partition.
 pub(crate) async fn read_histories(
     store: &BackupStore,
     folders: &[String],

@@ -15,6 +15,7 @@ use stator_replicas::upkeep::UpkeepService as _;
 use stator_server_data::context::CallContext;
 
 use super::Backups;
+use super::moments::stored_latest_ms;
 use super::record::partition_count;
 use super::space::pitr_failure_id;
 use crate::status::backups::{Progress, Window, period_start_ms};
@@ -127,15 +128,8 @@ impl Backups {
         let mut window = progress.window(from_ms);
         let has_begun = table.settings.taken_up >= table.settings.archive_version;
         if has_begun && progress.archives().any(|archive| archive.is_none()) {
-            let partitions = partition_count(table);
-            let stored = self.stored_latest_ms(self.store()?, folder, partitions, u64::MAX);
-            let stored = async {
-                match stored.await {
-                    Err(stator_backup::Error::NotRestorable(_)) => Ok(0),
-                    latest_ms => latest_ms,
-                }
-            };
-            window.latest_ms = self.in_time(cx, stored).await?.max(window.earliest_ms);
+            let stored = stored_latest_ms(self.store()?, folder, partition_count(table));
+            window.latest_ms = self.in_time(cx, stored).await?.unwrap_or(0).max(window.earliest_ms);
         }
         Ok(Some((*recovery, window, progress)))
     }

@@ -72,6 +72,11 @@ pub(crate) struct ArchiveRecord {
 }
 
 impl ArchiveRecord {
+    /// The folder of its cluster.
+    pub(crate) fn cluster(&self) -> &str {
+        self.folder.split("/archives/").next().unwrap_or_default()
+    }
+
     /// The moments of a deleted table that are still in its period of recovery.
     pub(crate) fn window_after_deletion(&self, now_ms: u64) -> Option<Window> {
         let ((days, since_ms), latest_ms) = self.recovery.zip(self.ended_ms)?;

@@ -84,11 +84,9 @@ impl ArchiveRun<'_> {
 
     /// Replaces the table's archive. Returns false, because another step follows.
     async fn set(&self, archive: Option<ArchiveSetting>) -> Result<bool> {
-        let new = TableRecord {
-            settings: self.table.settings.with_archive(archive),
-            ..TableRecord::clone(self.table)
-        };
-        self.backups.service.records(&self.context()).change(self.table, &new).await.map(|_| false)
+        let settings = self.table.settings.with_archive(archive);
+        let new = TableRecord { settings, ..TableRecord::clone(self.table) };
+        jobs::change(&self.backups.service, self.table, new).await.map(|_| false)
     }
 
     async fn end_archive(&self, archive: &ArchiveSetting) -> Result<bool> {

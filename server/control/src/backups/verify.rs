@@ -1,7 +1,5 @@
 //! VerifyBackup: reads the objects of a backup, some in each call.
 
-use std::time::Duration;
-
 use stator_backup::run::Reader;
 use stator_backup::{Cut, Manifest, Object, Part, Store, document, names};
 use stator_model::api::{VerifyBackup, VerifyBackupAnswer};
@@ -10,10 +8,9 @@ use stator_server_data::context::CallContext;
 use tokio::time::Instant;
 
 use super::record::BackupState;
+use super::sources::PAGE_TIME;
 use super::{Backups, store_error};
 
-/// A call begins no further object after this time.
-const CALL_TIME: Duration = Duration::from_secs(1);
 const READ_BYTES: u64 = 1 << 20;
 
 impl Backups {
@@ -56,7 +53,7 @@ async fn verify(
     for (number, part) in (0u64..).zip(&parts).skip_while(|(number, _)| *number < position >> 32) {
         let runs = part.runs(store).await?;
         for (at, run) in (number << 32..).zip(&runs).skip_while(|(at, _)| *at < position) {
-            if at > position && begun.elapsed() >= CALL_TIME {
+            if at > position && begun.elapsed() >= PAGE_TIME {
                 answer.next_position = Some(at);
                 return Ok(answer);
             }

@@ -19,7 +19,7 @@ pub(crate) use self::files::{JobFiles, OBJECTS_MAX};
 pub use self::operations::{JobKind, JobOrigin, JobPage, JobQuery, check_request_size, failure_of};
 pub(crate) use self::plan::INVALID_ITEMS;
 pub use self::plan::Stop;
+pub(crate) use self::run::POLL_INTERVAL;
 pub use self::run::{Attempt, BulkJob};
-pub(crate) use self::run::{POLL_INTERVAL, context};
 pub use crate::jobs::records::bulk::{BulkRecord, Export, Input, Location, State, Work};
 pub(crate) use crate::jobs::records::bulk::{Csv, Progress};

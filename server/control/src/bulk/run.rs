@@ -9,7 +9,6 @@ use futures::future::BoxFuture;
 use stator_model::{Error, Result};
 use stator_replicas::archive::ArchiveEvent;
 use stator_replicas::upkeep::UpkeepService as _;
-use stator_server_data::context::CallContext;
 use stator_server_data::errors::unavailable;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
@@ -21,13 +20,8 @@ use crate::backups::record::Stored;
 use crate::jobs::records::FillingJob;
 use crate::jobs::{self, Concurrency, Job};
 
-const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// How often a job checks whether the controller or the partitions have done their part.
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(50);
-
-pub(crate) fn context(backups: &Backups) -> CallContext {
-    backups.service.background_context(CALL_TIMEOUT)
-}
 
 /// Moves the items of a job.
 type Worker = for<'a, 'b> fn(&'a mut Attempt<'b>) -> BoxFuture<'a, Result<(), Stop>>;
@@ -44,8 +38,6 @@ pub struct BulkMemory {
     permit: Option<OwnedSemaphorePermit>,
     /// The revision at which the store has begun to fail, and when.
     pub(crate) failing: Option<(u64, Instant)>,
-    /// Whether `stator status` shows that the job waits for the store.
-    is_reported: bool,
 }
 
 impl BulkJob {
@@ -63,7 +55,7 @@ impl Job for BulkJob {
     const CONCURRENCY: Concurrency = Concurrency::AcrossPasses;
 
     async fn list(&self) -> Result<Vec<(String, BulkRecord)>> {
-        let (backups, cx) = (&self.backups, context(&self.backups));
+        let (backups, cx) = (&self.backups, self.backups.context());
         let filling = jobs::list_tables(&backups.service, |it| FillingJob::of(it)).await?;
         let all = backups.all::<BulkRecord>(&cx).await?;
         for (_, job) in filling {
@@ -87,7 +79,7 @@ impl Job for BulkJob {
             memory.permit = Some(permit);
         }
         let backups = &*self.backups;
-        let stored = backups.read::<BulkRecord>(&listed.id, &context(backups)).await?;
+        let stored = backups.read::<BulkRecord>(&listed.id, &backups.context()).await?;
         let Some(Stored(record, revision)) = stored.filter(|it| it.0.ended_ms.is_none()) else {
             return Ok(true);
         };
@@ -119,16 +111,14 @@ impl Attempt<'_> {
             Err(Stop::End(state)) => self.end(state).await,
             paused => paused,
         };
-        let Self { backups, record: BulkRecord { id, .. }, memory, .. } = self;
+        let Self { backups, record: BulkRecord { id, .. }, .. } = self;
         match ended {
             Ok(()) | Err(Stop::End(_)) => Ok(()),
             Err(Stop::Retry(error)) => Err(error),
             Err(Stop::Store(why) | Stop::Denied(why)) => {
                 backups.metrics.backups.record(ArchiveEvent::StoreFailed);
-                if !memory.is_reported {
-                    let text = format!("the export or import {id} waits: {why}");
-                    memory.is_reported = backups.report(&id, text, &context(backups)).await.is_ok();
-                }
+                let text = format!("the export or import {id} waits: {why}");
+                drop(backups.report_once(&id, text, &backups.context()).await);
                 Err(unavailable(&why))
             }
         }
@@ -149,7 +139,7 @@ impl Attempt<'_> {
 
     /// Records the progress. Fails if another controller has done so, or if the job is cancelled.
     pub(crate) async fn save(&mut self) -> Result<(), Stop> {
-        let (backups, cx) = (self.backups, context(self.backups));
+        let (backups, cx) = (self.backups, self.backups.context());
         if backups.write(&Stored(self.record.clone(), self.revision), &cx).await? {
             self.revision += 1;
             return Ok(());
@@ -176,9 +166,9 @@ impl Attempt<'_> {
                     false => why,
                 };
                 let text = format!("the {} {id} of {table_name} has failed: {why}", work.name());
-                backups.report(id, text, &context(backups)).await?;
+                backups.report(id, text, &backups.context()).await?;
             }
-            _ => backups.service.records(&context(backups)).delete_failure(id).await?,
+            _ => backups.service.records(&backups.context()).delete_failure(id).await?,
         }
         self.record.ended_ms = Some(backups.clock.wall_ms());
         match self.save().await {

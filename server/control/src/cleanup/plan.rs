@@ -91,8 +91,7 @@ impl Users {
             it.archive == archive.folder
                 && matches!(it.state, BackupState::Available | BackupState::Damaged(_))
         });
-        let manifests =
-            complete.map(|it| names::backup(cluster_of(archive), &it.table.name, &it.id));
+        let manifests = complete.map(|it| names::backup(archive.cluster(), &it.table.name, &it.id));
         (current_revision == Some(*revision)).then(|| Sweep {
             folder: &archive.folder,
             window_ms: needs.days.map(|days| period_start_ms(days, self.now_ms)),
@@ -116,10 +115,6 @@ pub(super) fn holds(archive: &ArchiveSetting, backup: &BackupRecord) -> bool {
 pub(super) fn exported_archive(job: BulkRecord) -> Option<String> {
     let Work::Export(export) = job.work else { return None };
     job.ended_ms.is_none().then_some(export.archive)
-}
-
-pub(super) fn cluster_of(archive: &ArchiveRecord) -> &str {
-    archive.folder.split("/archives/").next().unwrap_or_default()
 }
 
 /// Chooses the garbage of one archive, after it has seen all manifests of the table.

@@ -10,7 +10,6 @@ use stator_catalog::archives::Failure;
 use stator_model::Result;
 use stator_replicas::archive::ArchiveEvent;
 use stator_replicas::upkeep::UpkeepService as _;
-use stator_server_data::context::CallContext;
 use tokio::time::Instant;
 
 use super::plan::{self, BackupEnd, CLEAN_EVERY, Needs, Sweep, Users};
@@ -22,7 +21,6 @@ use crate::jobs::records::restore::RestoreRecord;
 use crate::jobs::{self, Job};
 use crate::status::damage::DamageRecord;
 
-const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long `stator status` shows a failure.
 const FAILURE_LIFE: Duration = Duration::from_secs(24 * 3600);
 const DELETIONS_AT_ONCE: usize = 8;
@@ -49,23 +47,24 @@ impl Job for CleanupJob {
         };
         let failures = self.current_failures().await?;
         // Each of these is created before the next one can refer to it, so the order matters.
-        let archives = backups.all::<ArchiveRecord>(&self.context()).await?;
+        let archives = backups.all::<ArchiveRecord>(&self.0.context()).await?;
         let mut users = Users { now_ms, ..Users::default() };
         (users.live, users.restored) = backups
             .service
-            .read_tables(&self.context(), |tables| {
+            .read_tables(&self.0.context(), |tables| {
                 let live = tables.all().filter_map(|it| it.settings.archive.clone());
                 let restored = tables.all().filter_map(|it| Some(RestoreRecord::of(it)?.archive));
                 (live.collect(), restored.collect())
             })
             .await?;
-        for damage in backups.all::<DamageRecord>(&self.context()).await? {
-            if backups.read::<ArchiveRecord>(&damage.0.archive, &self.context()).await?.is_none() {
-                backups.remove(&damage, &self.context()).await?;
+        for damage in backups.all::<DamageRecord>(&self.0.context()).await? {
+            if backups.read::<ArchiveRecord>(&damage.0.archive, &self.0.context()).await?.is_none()
+            {
+                backups.remove(&damage, &self.0.context()).await?;
             }
         }
         if cfg!(feature = "server") {
-            let all = backups.all::<BulkRecord>(&self.context()).await?;
+            let all = backups.all::<BulkRecord>(&self.0.context()).await?;
             users.exported =
                 all.into_iter().filter_map(|it| plan::exported_archive(it.0)).collect();
         }
@@ -75,14 +74,14 @@ impl Job for CleanupJob {
             let folder = &archive.0.folder;
             let last = cleaned.get(folder).map(|(at, needs)| (at.elapsed(), needs));
             let Some(needs) = users.needs_if_due(&archive.0, last) else { continue };
-            let current = backups.read::<ArchiveRecord>(folder, &self.context()).await?;
+            let current = backups.read::<ArchiveRecord>(folder, &self.0.context()).await?;
             let Some(sweep) = users.sweep(archive, current.map(|it| it.1), &needs) else {
                 continue;
             };
             let swept = self.sweep(store, &archive.0, sweep).await;
             self.report(folder, &archive.0.table.name, swept.as_ref().err(), &failures).await?;
             match swept {
-                Ok(true) => _ = backups.remove(archive, &self.context()).await?,
+                Ok(true) => _ = backups.remove(archive, &self.0.context()).await?,
                 Ok(false) => _ = cleaned.insert(folder.clone(), (Instant::now(), needs)),
                 Err(_) => {}
             }
@@ -92,10 +91,6 @@ impl Job for CleanupJob {
 }
 
 impl CleanupJob {
-    fn context(&self) -> CallContext {
-        self.0.service.background_context(CALL_TIMEOUT)
-    }
-
     /// Makes `stator status` show why a folder or an object cannot be cleaned, until it can.
     async fn report(
         &self,
@@ -104,7 +99,7 @@ impl CleanupJob {
         error: Option<&stator_backup::Error>,
         failures: &[Failure],
     ) -> Result<()> {
-        let (id, cx) = (format!("cleanup/{place}"), self.context());
+        let (id, cx) = (format!("cleanup/{place}"), self.0.context());
         let shown = failures.iter().find(|failure| failure.id == id);
         let Some(error) = error else {
             let Some(_) = shown else { return Ok(()) };
@@ -122,7 +117,7 @@ impl CleanupJob {
     /// Deletes old failures, and returns the others.
     async fn current_failures(&self) -> Result<Vec<Failure>> {
         let before_ms = self.0.service.older_than(FAILURE_LIFE).unwrap_or(0);
-        let records = self.0.service.records(&self.context());
+        let records = self.0.service.records(&self.0.context());
         let all = records.failures(usize::MAX).await?.into_iter();
         let (old, current): (Vec<_>, _) = all.partition(|failure| failure.at_ms < before_ms);
         for failure in old {
@@ -140,7 +135,7 @@ impl CleanupJob {
         failures: &[Failure],
     ) -> Result<Vec<BackupRecord>> {
         let (backups, mut left) = (&self.0, Vec::new());
-        for stored in backups.all::<BackupRecord>(&self.context()).await? {
+        for stored in backups.all::<BackupRecord>(&self.0.context()).await? {
             let backup = &stored.0;
             if let Some(end) = users.end_of(backup)
                 && !self.is_held(backup).await?
@@ -148,14 +143,14 @@ impl CleanupJob {
                 if end == BackupEnd::Fail {
                     let why = "its table was deleted without it, or the store has lost its objects"
                         .to_owned();
-                    backups.fail_backup(stored.clone(), why, &self.context()).await?;
+                    backups.fail_backup(stored.clone(), why, &self.0.context()).await?;
                 } else {
-                    let cluster = backups.cluster_folder(&self.context()).await?;
+                    let cluster = backups.cluster_folder(&self.0.context()).await?;
                     let manifest = names::backup(&cluster, &backup.table.name, &backup.id);
                     let error = store.delete(&manifest).await.err();
                     self.report(&manifest, &backup.table.name, error.as_ref(), failures).await?;
                     if error.is_none() {
-                        backups.remove(&stored, &self.context()).await?;
+                        backups.remove(&stored, &self.0.context()).await?;
                         continue;
                     }
                 }
@@ -167,7 +162,7 @@ impl CleanupJob {
 
     /// Reads the table again, because the backup may be newer than the list of tables.
     async fn is_held(&self, backup: &BackupRecord) -> Result<bool> {
-        let table = self.0.service.table_record(&backup.table.name, &self.context()).await?;
+        let table = self.0.service.table_record(&backup.table.name, &self.0.context()).await?;
         Ok(table.and_then(|it| it.settings.archive).is_some_and(|it| plan::holds(&it, backup)))
     }
 
@@ -182,7 +177,7 @@ impl CleanupJob {
             store.delete(&names::description(&archive.folder)).await?;
         }
         for manifest in
-            store.list(&names::backups_of(plan::cluster_of(archive), &archive.table.name)).await?
+            store.list(&names::backups_of(archive.cluster(), &archive.table.name)).await?
         {
             let Manifest { parts, .. } = document::get(store, &manifest.name).await?;
             sweep.pin(&manifest.name, &parts);

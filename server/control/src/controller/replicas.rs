@@ -10,7 +10,6 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::MutexGuard;
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -77,10 +76,6 @@ impl Job for ReplicaJob {
 }
 
 impl ReplicaJob {
-    fn skipped(&self) -> MutexGuard<'_, BTreeSet<NodeId>> {
-        self.skipped.lock()
-    }
-
     /// Makes a call to a node, unless the node is skipped. The call ends early if the node falls
     /// silent.
     async fn call<T>(
@@ -88,7 +83,7 @@ impl ReplicaJob {
         to: NodeId,
         call: impl Future<Output = Result<T, String>>,
     ) -> Result<T, String> {
-        if self.skipped().contains(&to) || self.status.is_silent(to) {
+        if self.skipped.lock().contains(&to) || self.status.is_silent(to) {
             return Err("the node did not answer a moment ago".to_owned());
         }
         let begun = Instant::now();
@@ -100,14 +95,14 @@ impl ReplicaJob {
         let answer =
             until(silence, call).await.unwrap_or_else(|| Err("the node is silent".to_owned()));
         if answer.is_err() && begun.elapsed() >= SKIP_AFTER {
-            self.skipped().insert(to);
+            self.skipped.lock().insert(to);
         }
         answer
     }
 
     /// Probes the skipped nodes, and stops skipping those that answer.
     pub(super) async fn retry_skipped(&self) {
-        let mut skipped = self.skipped().clone();
+        let mut skipped = self.skipped.lock().clone();
         skipped.retain(|node| !self.status.is_silent(*node));
         let answers = join_all(skipped.iter().map(|node| async {
             let groups = [CATALOG_GROUP.0];
@@ -115,7 +110,7 @@ impl ReplicaJob {
             statuses.ok().map(|_| *node)
         }));
         for node in answers.await.into_iter().flatten() {
-            self.skipped().remove(&node);
+            self.skipped.lock().remove(&node);
         }
     }
 }

@@ -15,7 +15,7 @@ use tokio::time::Instant;
 
 use super::plan::{self, Step};
 use crate::backups::MomentObjects;
-use crate::bulk::{Attempt, Export, JobFiles, OBJECTS_MAX, POLL_INTERVAL, State, Stop, context};
+use crate::bulk::{Attempt, Export, JobFiles, OBJECTS_MAX, POLL_INTERVAL, State, Stop};
 
 /// The size of the encoded items in a file.
 const FILE_BYTES: usize = 8 << 20;
@@ -34,7 +34,7 @@ impl Attempt<'_> {
                 return Err(Stop::failed("InternalServerError", why));
             }
             (Stop::End(State::Failed { code, why }), _) if !code.starts_with("S3") => {
-                self.backups.request_scan(&export.archive, why, &context(self.backups)).await?;
+                self.backups.request_scan(&export.archive, why, &self.backups.context()).await?;
             }
             _ => {}
         }
@@ -58,9 +58,8 @@ impl Attempt<'_> {
     async fn export(&mut self, export: &Export) -> Result<(), Stop> {
         let (store, id) = (self.backups.store()?, self.record.id.clone());
         let files = &self.open(&export.to.output(), "").await?;
-        let folder = export.to.output().prefix;
-        let manifest = format!("{folder}{id}/manifest-files.json");
-        let encryption = files.put(&format!("{folder}{id}/_started"), Bytes::new()).await?;
+        let manifest = export.key_of(&id, "manifest-files.json");
+        let encryption = files.put(&export.key_of(&id, "_started"), Bytes::new()).await?;
         if self.backups.tables.catalog.written_format() >= WITH_CHECKED_BACKUPS {
             self.record.progress.encryption = encryption.map(|it| it.0.to_owned());
         }
@@ -104,9 +103,9 @@ impl Attempt<'_> {
             export.summary(&self.record, self.backups.clock.wall_ms()).to_string().into_bytes();
         for (name, contents) in [("manifest-files", &lines), ("manifest-summary", &summary)] {
             let sum = STANDARD.encode(Md5::digest(contents));
-            files.put(&format!("{folder}{id}/{name}.md5"), sum.into()).await?;
+            files.put(&export.key_of(&id, &format!("{name}.md5")), sum.into()).await?;
         }
-        files.put(&format!("{folder}{id}/manifest-summary.json"), summary.into()).await.map(drop)
+        files.put(&export.key_of(&id, "manifest-summary.json"), summary.into()).await.map(drop)
     }
 
     /// Checks that all data files exist, and are in the manifest. An earlier leader may have written
@@ -134,7 +133,7 @@ impl Attempt<'_> {
         let (table, begun) = (&*self.record.table_name, Instant::now());
         loop {
             let (source, cx) =
-                ((table, &*export.archive, export.partitions), context(self.backups));
+                ((table, &*export.archive, export.partitions), self.backups.context());
             match self.backups.choose_objects(source, export.moments_ms(), &cx).await? {
                 MomentObjects::Ready(parts) => return Ok(parts),
                 MomentObjects::Lost(why) => return Err(Stop::failed("InvalidExportTime", why)),

@@ -20,7 +20,7 @@ use super::input::{self, Portion};
 use super::plan;
 use crate::bulk::{
     Attempt, BulkRecord, Csv, Input, JobFiles, Location, OBJECTS_MAX, POLL_INTERVAL, State, Stop,
-    Work, context,
+    Work,
 };
 
 const MANIFEST_ADVICE: &str =
@@ -36,7 +36,7 @@ impl Attempt<'_> {
             let loaded = self.load(load).await.map_err(|stop| self.limit(stop));
             let table = self.ready_table().await?;
             let Some(new) = plan::table_after(&table, &loaded) else { return loaded };
-            if !self.backups.service.records(&context(self.backups)).change(&table, &new).await? {
+            if !self.backups.service.records(&self.backups.context()).change(&table, &new).await? {
                 return Err(stator_server_data::errors::unavailable("the table has changed").into());
             }
             loaded?;
@@ -51,7 +51,7 @@ impl Attempt<'_> {
     async fn ready_table(&self) -> Result<TableRecord, Stop> {
         let (name, id) = (&self.record.table_name, self.record.table_id);
         loop {
-            let table = self.backups.service.table_record(name, &context(self.backups)).await?;
+            let table = self.backups.service.table_record(name, &self.backups.context()).await?;
             match plan::ready_table(table, id)? {
                 Some(table) => return Ok(table),
                 None => tokio::time::sleep(POLL_INTERVAL).await,
@@ -201,7 +201,7 @@ impl Attempt<'_> {
         let request_items = [(name.clone(), puts.collect())].into();
         let mut request = BatchWriteItem { request_items, ..BatchWriteItem::default() };
         loop {
-            let cx = context(self.backups).with_pins();
+            let cx = self.backups.context().with_pins();
             cx.pin_table(name, self.record.table_id);
             match self.backups.service.batch_write_item(&request, &cx).await {
                 Ok(answer) if answer.unprocessed_items.is_empty() => return Ok(None),
@@ -221,7 +221,7 @@ impl Attempt<'_> {
     async fn check_still_wanted(&self) -> Result<(), Stop> {
         self.ready_table().await?;
         let stored =
-            self.backups.read::<BulkRecord>(&self.record.id, &context(self.backups)).await?;
+            self.backups.read::<BulkRecord>(&self.record.id, &self.backups.context()).await?;
         match stored.is_some_and(|stored| stored.0.state == State::Running) {
             true => Ok(()),
             false => Err(Stop::End(State::Cancelled)),

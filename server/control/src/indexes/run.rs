@@ -10,11 +10,9 @@ use stator_catalog::settings::SettingsRecord;
 use stator_model::Result;
 use stator_model::api::CreateTable;
 use stator_model::schema::{IndexStatus, TableStatus};
-use stator_server_data::serve::Service;
 
 use super::plan::{self, Step};
 use crate::jobs::{self, CATALOG_TIMEOUT, Concurrency, Job};
-use crate::status::StatusReader;
 use crate::tables::TableOperations;
 
 /// Maximum partitions of a global index. It is low because every partition of the table sends to
@@ -22,11 +20,7 @@ use crate::tables::TableOperations;
 const PARTITIONS_MAX: usize = 16;
 
 /// Creates, backfills and deletes the global indexes of all tables.
-pub struct IndexJob {
-    pub tables: Arc<TableOperations>,
-    pub status: Arc<StatusReader>,
-    pub service: Arc<Service>,
-}
+pub struct IndexJob(pub Arc<TableOperations>);
 
 impl Job for IndexJob {
     /// All unsettled tables, and the position of one of them.
@@ -37,13 +31,10 @@ impl Job for IndexJob {
     const CONCURRENCY: Concurrency = Concurrency::AtMost(1);
 
     async fn list(&self) -> Result<Vec<(String, Self::Record)>> {
-        let cx = self.service.background_context(CATALOG_TIMEOUT);
-        let tables = Arc::new(self.service.read_tables(&cx, TableMirror::unsettled).await?);
-        Ok(tables
-            .iter()
-            .zip(0..)
-            .map(|(it, at)| (jobs::name_of(it), (tables.clone(), at)))
-            .collect())
+        let cx = self.0.service.background_context(CATALOG_TIMEOUT);
+        let tables = Arc::new(self.0.service.read_tables(&cx, TableMirror::unsettled).await?);
+        let names = tables.iter().map(jobs::name_of).enumerate();
+        Ok(names.map(|(at, name)| (name, (tables.clone(), at))).collect())
     }
 
     async fn step(&self, (tables, at): Self::Record, (): &mut ()) -> Result<bool> {
@@ -69,13 +60,13 @@ impl IndexJob {
             return Ok(true);
         }
         // The copy of the records may pair new entries with an older record of their table.
-        let cx = self.service.background_context(CATALOG_TIMEOUT);
+        let cx = self.0.service.background_context(CATALOG_TIMEOUT);
         let name = entries.name.split_once(':').map_or("", |(table, _)| table);
-        if self.service.table_record(name, &cx).await?.as_ref().is_some_and(is_wanted) {
+        if self.0.service.table_record(name, &cx).await?.as_ref().is_some_and(is_wanted) {
             return Ok(false);
         }
         let deleting = TableRecord { status: TableStatus::Deleting, ..entries.clone() };
-        self.service.records(&cx).change(entries, &deleting).await?;
+        self.0.service.records(&cx).change(entries, &deleting).await?;
         Ok(false)
     }
 
@@ -89,7 +80,7 @@ impl IndexJob {
                     IndexStatus::Creating
                 }
                 Step::CheckBackfill(entries)
-                    if self.status.all_partitions(entries, |it| it.is_seeded).await =>
+                    if self.0.status.all_partitions(entries, |it| it.is_seeded).await =>
                 {
                     IndexStatus::Active
                 }
@@ -100,11 +91,7 @@ impl IndexJob {
         if indexes != table.settings.indexes {
             // The partitions do not need to know this change, so the version of the settings stays.
             let settings = SettingsRecord { indexes, ..table.settings.clone() };
-            let new = TableRecord { settings, ..table.clone() };
-            self.service
-                .records(&self.service.background_context(CATALOG_TIMEOUT))
-                .change(table, &new)
-                .await?;
+            jobs::change(&self.0.service, table, TableRecord { settings, ..table.clone() }).await?;
             return Ok(false);
         }
         Ok(indexes.iter().all(|index| index.status == IndexStatus::Active))
@@ -125,7 +112,7 @@ impl IndexJob {
             index_of: Some(plan::owner(table, index)),
             ..first
         };
-        let cx = self.service.background_context(CATALOG_TIMEOUT);
-        self.tables.create_record(&create, settings, None, None, &cx).await.map(|_| ())
+        let cx = self.0.service.background_context(CATALOG_TIMEOUT);
+        self.0.create_record(&create, settings, None, None, &cx).await.map(|_| ())
     }
 }

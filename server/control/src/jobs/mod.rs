@@ -88,6 +88,11 @@ pub(crate) async fn list_tables<T: Send>(
     service.read_tables(&cx, |tables| tables.all().filter_map(named).collect()).await
 }
 
+/// Replaces the record of a table. Returns false if it has changed since it was read.
+pub(crate) async fn change(service: &Service, old: &TableRecord, new: TableRecord) -> Result<bool> {
+    service.records(&service.background_context(CATALOG_TIMEOUT)).change(old, &new).await
+}
+
 /// The name of a table in a list. The id distinguishes it from a deleted table of the same name.
 pub(crate) fn name_of(table: &TableRecord) -> String {
     format!("the table {} (id {})", table.name, table.id)

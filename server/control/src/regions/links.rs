@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use prost::Message as _;
+use stator_catalog::regions::RegionRecord;
 use stator_model::error::{Applied, ErrorCode};
 use stator_model::sync::Mutex;
 use stator_model::{Error, ErrorKind, Result};
@@ -139,7 +140,7 @@ impl Links {
     pub async fn call<Q: Clone, A, F>(
         &self,
         region: &str,
-        endpoints: impl IntoIterator<Item = &String>,
+        endpoints: &[String],
         timeout: Duration,
         message: Q,
         ask: impl Fn(RemoteNode, Q) -> F,
@@ -148,7 +149,7 @@ impl Links {
         F: Future<Output = Result<Response<A>, Status>>,
     {
         let mut last = "no endpoint is known".to_owned();
-        let mut endpoints: Vec<&String> = endpoints.into_iter().collect();
+        let mut endpoints: Vec<&String> = endpoints.iter().collect();
         let unreachable = self.unreachable.lock().clone();
         let is_unreachable = |endpoint: &&String| {
             unreachable.get(*endpoint).is_some_and(|at| at.elapsed() < AVOID_FOR)
@@ -180,6 +181,17 @@ impl Links {
         self.events.region_failed(region, last);
         let error = Error::new(ErrorKind::Unavailable, what).with_applied(Applied::Unknown);
         Err(error.with_code(ErrorCode::RegionUnreachable))
+    }
+
+    /// Like [`Self::call`], with the endpoints in a region's record.
+    pub(crate) async fn ask<Q: Clone, A, F: Future<Output = Result<Response<A>, Status>>>(
+        &self,
+        region: &RegionRecord,
+        timeout: Duration,
+        message: Q,
+        ask: impl Fn(RemoteNode, Q) -> F,
+    ) -> Result<A> {
+        Ok(self.call(&region.name, &region.endpoints, timeout, message, ask).await?.answer)
     }
 
     fn mark_unreachable(&self, endpoint: &str) {

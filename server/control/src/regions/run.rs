@@ -98,12 +98,8 @@ impl Job for RegionJob {
             return Ok(have_all_answered && regions.status() == Some(ReplicaStatus::Active));
         }
         let settings = table.settings.with_regions(new);
-        let cx = self.regions.service.background_context(CATALOG_TIMEOUT);
-        self.regions
-            .service
-            .records(&cx)
-            .change(table, &TableRecord { settings, ..table.clone() })
-            .await?;
+        let changed = TableRecord { settings, ..table.clone() };
+        jobs::change(&self.regions.service, table, changed).await?;
         Ok(false)
     }
 }
@@ -162,8 +158,7 @@ impl RegionJob {
         known: &[RegionRecord],
     ) -> Result<bool> {
         let deleting = TableRecord { status: TableStatus::Deleting, ..table.clone() };
-        let cx = self.regions.service.background_context(CATALOG_TIMEOUT);
-        if self.regions.service.records(&cx).change(table, &deleting).await? {
+        if jobs::change(&self.regions.service, table, deleting).await? {
             tracing::info!(
                 table = table.name,
                 "the table was removed from this region: deleting it here"
@@ -195,12 +190,8 @@ impl RegionJob {
             replicas: replicas_to_wire(&regions.replicas),
             identity: regions.identity,
         };
-        let reply = self
-            .regions
-            .links
-            .call(&to.name, &to.endpoints, REGION_TIMEOUT, request, RemoteNode::share_table)
-            .await?;
-        let answer: v1::ShareTableResponse = reply.answer;
+        let answer =
+            self.regions.links.ask(to, REGION_TIMEOUT, request, RemoteNode::share_table).await?;
         replicas_from_wire(&answer.replicas).ok_or_else(|| {
             Error::internal("the other region sent a setting that this version does not support")
         })

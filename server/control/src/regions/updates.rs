@@ -82,18 +82,8 @@ impl Regions {
         table: &str,
     ) -> Result<Option<v1::TableDescription>> {
         let message = v1::DescribeTableRequest { table_name: table.to_owned() };
-        match self
-            .links
-            .call(
-                &region.name,
-                &region.endpoints,
-                REGION_TIMEOUT,
-                message,
-                RemoteNode::describe_table,
-            )
-            .await
-        {
-            Ok(reply) => Ok(reply.answer.table),
+        match self.links.ask(region, REGION_TIMEOUT, message, RemoteNode::describe_table).await {
+            Ok(answer) => Ok(answer.table),
             Err(error) if error.kind() == ErrorKind::ResourceNotFound => Ok(None),
             // The table exists, and is not shared with this region.
             Err(error) if error.kind() == ErrorKind::AccessDenied => Ok(Some(Default::default())),
@@ -108,17 +98,8 @@ impl Regions {
     /// `ValidationException` if `region` does not know one of them.
     async fn check_all_known(&self, region: &RegionRecord, others: Vec<&String>) -> Result<()> {
         let message = v1::ListRegionsRequest {};
-        let reply = self
-            .links
-            .call(
-                &region.name,
-                &region.endpoints,
-                REGION_TIMEOUT,
-                message,
-                RemoteNode::list_regions,
-            )
-            .await?;
-        let answer: v1::ListRegionsResponse = reply.answer;
+        let answer =
+            self.links.ask(region, REGION_TIMEOUT, message, RemoteNode::list_regions).await?;
         let knows = |name: &String| answer.regions.iter().any(|known| known.region_name == *name);
         match others.into_iter().find(|name| !knows(name)) {
             None => Ok(()),

@@ -62,7 +62,7 @@ impl RestoreRun<'_> {
     }
 
     async fn change(&self, new: TableRecord) -> Result<bool> {
-        self.backups.service.records(&self.context()).change(self.table, &new).await
+        jobs::change(&self.backups.service, self.table, new).await
     }
 
     async fn report(&self, what: String) -> Result<()> {

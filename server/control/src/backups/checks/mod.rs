@@ -32,7 +32,6 @@ use super::Backups;
 use super::record::{ArchiveRecord, BackupRecord, BackupState, Record, Stored};
 use crate::status::damage::{DAMAGE_KIND, DamageRecord, URGENT};
 
-const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a request waits for a check.
 const REQUEST_WAIT: Duration = Duration::from_secs(2);
 
@@ -66,16 +65,11 @@ pub(crate) fn rotated<T>(mut list: Vec<T>) -> Vec<T> {
 }
 
 impl Backups {
-    pub(crate) fn check_context(&self) -> CallContext {
-        self.service.background_context(CALL_TIMEOUT)
-    }
-
     /// Whether the cluster's format has the records of checks. An embedded database raises its
     /// format only now.
     pub(crate) async fn records_checks(&self) -> bool {
         self.knows_sources()
-            || self.status.peers.is_none()
-                && self.await_sources(&self.check_context()).await.is_ok()
+            || self.status.peers.is_none() && self.await_sources(&self.context()).await.is_ok()
     }
 
     /// Whether an error is an outage in an older format, where no survey could end its warning.
@@ -116,12 +110,8 @@ impl Backups {
         if self.records_checks().await {
             return self.write(record, cx).await;
         }
-        // Each report starts another step of the controller, which may report again.
-        let id = format!("{URGENT}{}", record.0.archive);
-        if self.service.records(cx).failure(&id).await?.is_none()
-            && let Some(risk) = record.0.risks(0).into_iter().next()
-        {
-            self.report(&id, risk.text, cx).await?;
+        if let Some(risk) = record.0.risks(0).into_iter().next() {
+            self.report_once(&format!("{URGENT}{}", record.0.archive), risk.text, cx).await?;
         }
         Ok(true)
     }
@@ -225,7 +215,7 @@ impl Backups {
                 else {
                     continue;
                 };
-                let (name, cx) = (name.below(&folder), self.check_context());
+                let (name, cx) = (name.below(&folder), self.context());
                 if !self.is_unrecorded(&error)
                     && !self.damage_of(archive, &cx).await?.suspects.contains(&name)
                 {

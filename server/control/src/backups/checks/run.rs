@@ -25,23 +25,15 @@ const RETRY_PAUSE: Duration = Duration::from_secs(2);
 
 /// Surveys or scans all archives, again and again.
 pub(crate) struct RoundJob {
-    backups: Arc<Backups>,
+    pub(crate) backups: Arc<Backups>,
     /// The rate of scans. Without one, the task surveys.
-    scan_pace: Option<Pace>,
+    pub(crate) scan_pace: Option<Pace>,
 }
 
 impl RoundJob {
-    pub(crate) fn surveys(backups: Arc<Backups>) -> Self {
-        Self { backups, scan_pace: None }
-    }
-
-    pub(crate) fn scans(backups: Arc<Backups>, bytes_per_second: u64) -> Self {
-        Self { scan_pace: Some(Pace::new(bytes_per_second)), ..Self::surveys(backups) }
-    }
-
     async fn survey_all(&self, archives: Vec<String>) -> Result<()> {
         let (backups, mut listed) = (&self.backups, BTreeMap::<_, Vec<_>>::new());
-        for backup in backups.all::<BackupRecord>(&backups.check_context()).await? {
+        for backup in backups.all::<BackupRecord>(&backups.context()).await? {
             listed.entry(backup.0.archive.clone()).or_default().push(backup);
         }
         let mut is_reported = false;
@@ -53,7 +45,7 @@ impl RoundJob {
             {
                 // One record is enough for an outage of the store.
                 Ok(Some(error)) if !std::mem::replace(&mut is_reported, true) => {
-                    backups.report_read_error(&archive, &error, &backups.check_context()).await?;
+                    backups.report_read_error(&archive, &error, &backups.context()).await?;
                 }
                 Ok(_) => {}
                 Err(error) => tracing::debug!(archive, %error, "cannot complete a survey"),
@@ -79,7 +71,7 @@ impl Job for RoundJob {
         if begun < *due {
             return Ok(false);
         }
-        let archives = backups.all::<ArchiveRecord>(&backups.check_context()).await?;
+        let archives = backups.all::<ArchiveRecord>(&backups.context()).await?;
         let archives: Vec<_> = archives.into_iter().map(|it| it.0.folder).collect();
         if archives.is_empty() {
             return Ok(true);
@@ -109,13 +101,11 @@ impl DamageJob {
         let (backups, archive) = (&self.0, &record.archive);
         if let Some(error) = backups.survey(archive, None).await? {
             if record.read_error.is_none() {
-                backups.report_read_error(archive, &error, &backups.check_context()).await?;
+                backups.report_read_error(archive, &error, &backups.context()).await?;
             }
         } else if record.needs_scan {
             backups.scan(archive, &backups.checks.pace).await?;
-            backups
-                .request_survey(archive, |it| it.needs_scan = false, &backups.check_context())
-                .await?;
+            backups.request_survey(archive, |it| it.needs_scan = false, &backups.context()).await?;
             backups.survey(archive, None).await?;
         }
         Ok(())
@@ -132,7 +122,7 @@ impl Job for DamageJob {
 
     async fn list(&self) -> Result<Vec<(String, Self::Record)>> {
         let backups = &self.0;
-        let mut records = backups.all::<DamageRecord>(&backups.check_context()).await?;
+        let mut records = backups.all::<DamageRecord>(&backups.context()).await?;
         let now_ms = backups.clock.wall_ms();
         let damaged =
             records.iter().filter(|it| it.0.risks(now_ms).iter().any(|it| it.is_urgent)).count();
@@ -180,7 +170,7 @@ impl Job for JumpJob {
         let (backups, is_pending) = (&self.0, self.0.time.jump().is_some());
         if is_pending || settled.is_none_or(|at| at.elapsed() >= SURVEY_PAUSE_MAX) {
             // An error is not reported, because a node may have no store for the copy.
-            let recorded = backups.record_jumps(copied, &backups.check_context()).await;
+            let recorded = backups.record_jumps(copied, &backups.context()).await;
             *settled = (recorded == Ok(true) && !is_pending).then(Instant::now);
         }
         Ok(false)

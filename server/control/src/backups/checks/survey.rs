@@ -99,9 +99,8 @@ impl Findings {
         store: &dyn Store,
         check: &mut ObjectCheck<'_>,
     ) -> Result<(), StoreError> {
-        let cluster = promises.archive.folder.split("/archives/").next().unwrap_or_default();
         for Stored(backup, revision) in &promises.backups {
-            let name = names::backup(cluster, &backup.table.name, &backup.id);
+            let name = names::backup(promises.archive.cluster(), &backup.table.name, &backup.id);
             let error = match document::get::<Manifest>(store, &name).await {
                 Ok(manifest) => match check.manifest(&manifest, Depth::Listing).await?.pop() {
                     None if backup.state != BackupState::Available => {
@@ -167,10 +166,10 @@ impl Backups {
     ) -> Result<Option<StoreError>> {
         let mut is_second_look = false;
         loop {
-            let stored = self.read::<DamageRecord>(archive, &self.check_context()).await?;
+            let stored = self.read::<DamageRecord>(archive, &self.context()).await?;
             let Some(promises) = self.promises(archive, listed.take()).await? else {
                 let Some(stored) = stored else { return Ok(None) };
-                return self.remove(&stored, &self.check_context()).await.map(|_| None);
+                return self.remove(&stored, &self.context()).await.map(|_| None);
             };
             let new = || Stored(DamageRecord::new(archive, &promises.archive.table.name), 0);
             let Stored(known, revision) = stored.unwrap_or_else(new);
@@ -183,7 +182,7 @@ impl Backups {
                 continue;
             }
             let record = Stored(found.record.clone(), revision);
-            if record.0 != known && !self.store_damage(&record, &self.check_context()).await? {
+            if record.0 != known && !self.store_damage(&record, &self.context()).await? {
                 return Ok(None);
             }
             let old = known.risks(promises.now_ms);
@@ -199,7 +198,7 @@ impl Backups {
         folder: &str,
         listed: Option<Vec<Stored<BackupRecord>>>,
     ) -> Result<Option<Promises>> {
-        let (cx, now_ms) = (self.check_context(), self.clock.wall_ms());
+        let (cx, now_ms) = (self.context(), self.clock.wall_ms());
         let Some(Stored(archive, _)) = self.read::<ArchiveRecord>(folder, &cx).await? else {
             return Ok(None);
         };
@@ -268,7 +267,7 @@ impl Backups {
             return Ok(());
         }
         for backup in &found.backups {
-            self.write(backup, &self.check_context()).await?;
+            self.write(backup, &self.context()).await?;
         }
         if found.lacks_description {
             if !found.has_objects && !self.is_store_emptied(promises).await? {
@@ -280,7 +279,7 @@ impl Backups {
         }
         let Some((table, _)) = &promises.live else { return Ok(()) };
         for (index, moment_ms) in found.copies {
-            self.service.copy_again(table, vec![index], moment_ms, &self.check_context()).await?;
+            self.service.copy_again(table, vec![index], moment_ms, &self.context()).await?;
         }
         Ok(())
     }
@@ -300,6 +299,6 @@ impl Backups {
             return Ok(knows_store || self.status.is_store_shared().await);
         }
         // Each leader looks for the description before it uploads.
-        self.service.fix_moment(table, &self.check_context()).await.map(|_| false)
+        self.service.fix_moment(table, &self.context()).await.map(|_| false)
     }
 }

@@ -19,6 +19,7 @@ use tokio::task::JoinSet;
 use super::ArchiveRun;
 use crate::backups::MomentObjects;
 use crate::backups::checks::{Depth, ObjectCheck};
+use crate::backups::moments::stored_latest_ms;
 use crate::backups::plan::{self, BackupStep, Remedy, depends_on_backups};
 use crate::backups::record::{
     ArchiveRecord, BackupRecord, BackupState, Stored, invalid_json, partition_count,
@@ -178,10 +179,8 @@ impl ArchiveRun<'_> {
         why: &str,
     ) -> Result<()> {
         let (name, id, cx) = (&self.table.name, pitr_failure_id(&self.table.name), self.context());
-        if depends_on_backups(self.table)
-            && self.backups.service.records(&cx).failure(&id).await?.is_none()
-        {
-            self.backups.report(&id, delayed_deletion(name, why), &cx).await?;
+        if depends_on_backups(self.table) {
+            self.backups.report_once(&id, delayed_deletion(name, why), &cx).await?;
         }
         self.fail_backups(archive, why).await.map(drop)
     }
@@ -190,8 +189,8 @@ impl ArchiveRun<'_> {
     /// first copy, although its history exists.
     async fn lacks_copy(&self, archive: &ArchiveSetting) -> Result<bool> {
         let (store, partitions) = (self.backups.store()?, partition_count(self.table));
-        let latest = self.backups.stored_latest_ms(store, &archive.folder, partitions, u64::MAX);
-        Ok(matches!(latest.await, Err(StoreError::NotRestorable(_))))
+        let latest = stored_latest_ms(store, &archive.folder, partitions).await;
+        Ok(latest == Ok(None))
     }
 
     /// Ends the backups and the first copy for which the nodes' disk has no room, so that the cleanup

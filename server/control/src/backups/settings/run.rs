@@ -13,7 +13,6 @@ use stator_model::Result;
 use stator_model::schema::TableStatus;
 use stator_proto::json::item_to_dynamodb_json;
 use stator_replicas::archive::ArchiveEvent;
-use stator_server_data::context::CallContext;
 use tokio::time::Instant;
 
 use crate::backups::Backups;
@@ -23,7 +22,6 @@ use crate::backups::settings::{
 };
 use crate::jobs::{self, Job};
 
-const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 const READ_AGAIN_AFTER: Duration = Duration::from_secs(30);
 const RETRY_AFTER: Duration = Duration::from_secs(2);
 
@@ -75,12 +73,8 @@ fn entry_of(table: &TableRecord) -> Option<TableEntry> {
 }
 
 impl SettingsJob {
-    fn context(&self) -> CallContext {
-        self.0.service.background_context(CALL_TIMEOUT)
-    }
-
     async fn summary(&self) -> Result<Summary> {
-        let (service, cx) = (&self.0.service, self.context());
+        let (service, cx) = (&self.0.service, self.0.context());
         let records = service.records(&cx);
         let access = records.access_settings().await?;
         let mut settings = ClusterSettings {
@@ -98,7 +92,7 @@ impl SettingsJob {
 
     /// Makes the store match the catalog, and records the result. Returns whether both have worked.
     async fn save(&self, summary: &Summary) -> Result<bool> {
-        let (backups, cx) = (&self.0, self.context());
+        let (backups, cx) = (&self.0, self.0.context());
         let records = backups.service.records(&cx);
         let keys = records.keys().await?;
         let settings = ClusterSettings {
@@ -119,7 +113,7 @@ impl SettingsJob {
         };
         let problem = self.upload(is_needed.then_some(settings)).await?;
         if problem.is_none() && !is_needed {
-            return backups.remove(&last, &self.context()).await;
+            return backups.remove(&last, &self.0.context()).await;
         }
         let (Stored(last, revision), has_worked) = (last, problem.is_none());
         if let Some(error) = &problem {
@@ -132,13 +126,13 @@ impl SettingsJob {
         let problem = problem.map(|new| last.problem.clone().unwrap_or(new));
         let new = SettingsUpload { access_version: Some(summary.access_version), problem };
         let is_recorded =
-            new == last || backups.write(&Stored(new, revision), &self.context()).await?;
+            new == last || backups.write(&Stored(new, revision), &self.0.context()).await?;
         Ok(has_worked && is_recorded)
     }
 
     /// Uploads the settings unless the store has them, or deletes them. Returns why the store fails.
     async fn upload(&self, settings: Option<ClusterSettings>) -> Result<Option<String>> {
-        let (backups, cx) = (&self.0, self.context());
+        let (backups, cx) = (&self.0, self.0.context());
         let cluster = backups.cluster_folder(&cx).await?;
         let store = match backups.store() {
             Ok(store) => store,

@@ -8,6 +8,7 @@ use std::time::Duration;
 use rustix::fs::{Access, access};
 use rustix::io::Errno;
 use stator_backup::{Error, Result, Store as _, names};
+use stator_model::backoff::Backoff;
 use stator_proto::peer::v1::StoreCheck;
 
 use super::{BackupStore, CALL_TIMEOUT, SAME_USER};
@@ -22,7 +23,8 @@ const HEADER_BYTES: u64 = 64;
 impl BackupStore {
     /// Reports what would make backups fail, or expose them, until the task is cancelled.
     pub async fn watch(self: Arc<Self>, status: Arc<StatusReader>) {
-        let mut pause = PAUSE_MIN;
+        let longest = status.archives.options.interval.clamp(PAUSE_MIN, PAUSE_MAX);
+        let mut backoff = Backoff::new(PAUSE_MIN, longest);
         loop {
             let cluster_id = status.peers.as_ref().and_then(|peers| peers.cluster_id());
             let checked = tokio::time::timeout(CALL_TIMEOUT, self.check(cluster_id)).await;
@@ -39,8 +41,7 @@ impl BackupStore {
                 }
             }
             status.store_check.send_replace(check);
-            tokio::time::sleep(pause).await;
-            pause = (pause * 2).min(status.archives.options.interval).clamp(PAUSE_MIN, PAUSE_MAX);
+            tokio::time::sleep(backoff.next_pause()).await;
         }
     }
 
