@@ -7,8 +7,7 @@ use std::time::Duration;
 use futures::{StreamExt as _, TryStreamExt as _};
 use stator_backup::{History, Manifest, Store as _, document, names};
 use stator_catalog::archives::Failure;
-use stator_model::Result;
-use stator_replicas::archive::ArchiveEvent;
+use stator_model::{Error, Result};
 use stator_replicas::upkeep::UpkeepService as _;
 use tokio::time::Instant;
 
@@ -27,12 +26,21 @@ const DELETIONS_AT_ONCE: usize = 8;
 
 pub struct CleanupJob(pub Arc<Backups>);
 
+/// The failures of one step. It continues after each, so that one archive cannot block the others.
+struct Failures {
+    /// The lines in `stator status` at its start.
+    shown: Vec<Failure>,
+    /// The error for the runner, if a retry can help.
+    outage: Option<Error>,
+}
+
 impl Job for CleanupJob {
     type Record = ();
     /// For each archive: when it was cleaned, and what was needed of it then.
     type Memory = BTreeMap<String, (Instant, Needs)>;
     const INTERVAL: Duration = Duration::from_secs(2);
     const RECHECK_INTERVAL: Duration = Duration::from_secs(60);
+    const RETRY_PAUSE_MAX: Duration = Self::RECHECK_INTERVAL;
 
     async fn list(&self) -> Result<Vec<(String, ())>> {
         Ok(jobs::whole_cluster())
@@ -45,7 +53,7 @@ impl Job for CleanupJob {
         else {
             return Ok(true);
         };
-        let failures = self.current_failures().await?;
+        let mut failures = Failures { shown: self.current_failures().await?, outage: None };
         // Each of these is created before the next one can refer to it, so the order matters.
         let archives = backups.all::<ArchiveRecord>(&self.0.context()).await?;
         let mut users = Users { now_ms, ..Users::default() };
@@ -68,7 +76,7 @@ impl Job for CleanupJob {
             users.exported =
                 all.into_iter().filter_map(|it| plan::exported_archive(it.0)).collect();
         }
-        users.backups = self.end_backups(store, &users, &failures).await?;
+        users.backups = self.end_backups(store, &users, &mut failures).await?;
         cleaned.retain(|folder, _| archives.iter().any(|it| it.0.folder == *folder));
         for archive in &archives {
             let folder = &archive.0.folder;
@@ -79,14 +87,14 @@ impl Job for CleanupJob {
                 continue;
             };
             let swept = self.sweep(store, &archive.0, sweep).await;
-            self.report(folder, &archive.0.table.name, swept.as_ref().err(), &failures).await?;
+            self.report(folder, &archive.0.table.name, swept.as_ref().err(), &mut failures).await?;
             match swept {
                 Ok(true) => _ = backups.remove(archive, &self.0.context()).await?,
                 Ok(false) => _ = cleaned.insert(folder.clone(), (Instant::now(), needs)),
                 Err(_) => {}
             }
         }
-        Ok(true)
+        failures.outage.map_or(Ok(true), Err)
     }
 }
 
@@ -97,15 +105,18 @@ impl CleanupJob {
         place: &str,
         table: &str,
         error: Option<&stator_backup::Error>,
-        failures: &[Failure],
+        failures: &mut Failures,
     ) -> Result<()> {
         let (id, cx) = (format!("cleanup/{place}"), self.0.context());
-        let shown = failures.iter().find(|failure| failure.id == id);
+        let shown = failures.shown.iter().find(|failure| failure.id == id);
         let Some(error) = error else {
             let Some(_) = shown else { return Ok(()) };
             return self.0.service.records(&cx).delete_failure(&id).await;
         };
-        self.0.metrics.backups.record(ArchiveEvent::StoreFailed);
+        let counted = self.0.store_failed(error.clone());
+        if error.is_temporary() {
+            failures.outage = Some(counted);
+        }
         let text = format!("the cleanup of old backups of {table} has failed: {error}");
         // Each report starts another step, and the text of an outage can differ each time.
         if shown.is_some_and(|shown| shown.text == text || error.is_temporary()) {
@@ -132,7 +143,7 @@ impl CleanupJob {
         &self,
         store: &BackupStore,
         users: &Users,
-        failures: &[Failure],
+        failures: &mut Failures,
     ) -> Result<Vec<BackupRecord>> {
         let (backups, mut left) = (&self.0, Vec::new());
         for stored in backups.all::<BackupRecord>(&self.0.context()).await? {

@@ -46,6 +46,8 @@ pub trait Job: Send + Sync + 'static {
     const RECHECK_INTERVAL: Duration = Duration::MAX;
     /// The shortest pause before a failed step is repeated.
     const RETRY_PAUSE: Duration = Duration::ZERO;
+    /// The pause grows up to this while the step keeps failing.
+    const RETRY_PAUSE_MAX: Duration = Duration::ZERO;
     /// Whether a client may be waiting for the job. If so, a write to the catalog wakes it, and
     /// the pauses after that write are short until nothing is left to do.
     const IS_URGENT: bool = false;

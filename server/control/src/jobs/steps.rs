@@ -11,6 +11,7 @@ use std::time::Duration;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use prometheus_client::metrics::counter::Counter;
+use stator_model::error::ErrorCode;
 use stator_model::{Error, Result};
 use tokio::time::Instant;
 
@@ -23,6 +24,8 @@ const REPORT_RETRIES_MIN: u32 = 3;
 /// Unfinished work has recovered if it runs this long without a failure. One success shows nothing,
 /// because it may only prepare the step that fails.
 const RECOVERED_AFTER: Duration = Duration::from_secs(30);
+/// A pause that grows is the duration of the failures, divided by this.
+const RETRY_PAUSE_DIVISOR: u32 = 16;
 /// The name under which a failure of the whole job is kept.
 const WHOLE_JOB: &str = "";
 
@@ -82,7 +85,10 @@ impl<'a, J: Job> Steps<'a, J> {
             Concurrency::AtMost(count) => (count, 0),
             Concurrency::AcrossPasses => (usize::MAX, usize::MAX),
         };
-        let must_wait = |it: &Failing| it.last.elapsed() < J::RETRY_PAUSE;
+        let must_wait = |it: &Failing| {
+            let grown = ((it.last - it.first) / RETRY_PAUSE_DIVISOR).min(J::RETRY_PAUSE_MAX);
+            it.last.elapsed() < grown.max(J::RETRY_PAUSE)
+        };
         for (name, record) in records {
             if self.running.contains_key(&name) || self.failing.get(&name).is_some_and(must_wait) {
                 continue;
@@ -140,7 +146,8 @@ impl<'a, J: Job> Steps<'a, J> {
             .failing
             .get(record)
             .map_or((last, 0), |it| (it.first, it.retries.saturating_add(1)));
-        if retries == 0 && record == WHOLE_JOB {
+        let is_store = error.code() == Some(ErrorCode::BackupStoreUnavailable);
+        if retries == 0 && record == WHOLE_JOB && !is_store {
             tracing::warn!(task = self.name, %error, "cannot read the catalog");
         } else {
             tracing::debug!(task = self.name, record, %error, "a step has failed: will retry");
@@ -173,6 +180,7 @@ mod tests {
         type Memory = u32;
         const INTERVAL: Duration = Duration::from_secs(1);
         const RETRY_PAUSE: Duration = Duration::from_secs(9);
+        const RETRY_PAUSE_MAX: Duration = Duration::from_secs(20);
         const CONCURRENCY: Concurrency =
             if IS_LONG { Concurrency::AcrossPasses } else { Concurrency::AtMost(2) };
 
@@ -211,6 +219,18 @@ mod tests {
         sleep(Duration::from_secs(16)).await;
         assert!(steps.pass().await);
         assert_eq!((steps.lasting_failure(), steps.memories.len()), (None, 1));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_pause_grows_up_to_its_limit_while_a_step_keeps_failing() {
+        let (job, failures) =
+            (Scripted::<false>(watch::Sender::new(vec!["fail"])), Counter::default());
+        let mut steps = Steps::new("the test", &job, &failures);
+        for (seconds, count) in [(0, 1), (240, 2), (14, 2), (1, 3), (3600, 4), (19, 4), (1, 5)] {
+            sleep(Duration::from_secs(seconds)).await;
+            steps.pass().await;
+            assert_eq!(failures.get(), count, "after {seconds} s");
+        }
     }
 
     #[tokio::test(start_paused = true)]

@@ -12,7 +12,6 @@ use stator_catalog::records::TableRecord;
 use stator_model::Result;
 use stator_model::schema::TableStatus;
 use stator_proto::json::item_to_dynamodb_json;
-use stator_replicas::archive::ArchiveEvent;
 use tokio::time::Instant;
 
 use crate::backups::Backups;
@@ -23,7 +22,6 @@ use crate::backups::settings::{
 use crate::jobs::{self, Job};
 
 const READ_AGAIN_AFTER: Duration = Duration::from_secs(30);
-const RETRY_AFTER: Duration = Duration::from_secs(2);
 
 pub struct SettingsJob(pub Arc<Backups>);
 
@@ -41,7 +39,8 @@ impl Job for SettingsJob {
     /// The last state that was handled, and when to handle it again.
     type Memory = Option<(Summary, Instant)>;
     const INTERVAL: Duration = Duration::from_secs(1);
-    const RECHECK_INTERVAL: Duration = RETRY_AFTER;
+    const RECHECK_INTERVAL: Duration = Duration::from_secs(2);
+    const RETRY_PAUSE: Duration = Duration::from_secs(2);
     const IS_URGENT: bool = true;
 
     async fn list(&self) -> Result<Vec<(String, ())>> {
@@ -53,11 +52,11 @@ impl Job for SettingsJob {
             return Ok(true);
         }
         let summary = self.summary().await?;
-        if handled.as_ref().is_none_or(|(it, due)| *it != summary || *due <= Instant::now()) {
-            let pause = if self.save(&summary).await? { READ_AGAIN_AFTER } else { RETRY_AFTER };
-            *handled = Some((summary, Instant::now() + pause));
+        handled.take_if(|(it, due)| *it != summary || *due <= Instant::now());
+        if handled.is_none() && self.save(&summary).await? {
+            *handled = Some((summary, Instant::now() + READ_AGAIN_AFTER));
         }
-        Ok(true)
+        Ok(handled.is_some())
     }
 }
 
@@ -90,7 +89,8 @@ impl SettingsJob {
         Ok(Summary { settings, access_version: access.version, has_archives })
     }
 
-    /// Makes the store match the catalog, and records the result. Returns whether both have worked.
+    /// Makes the store match the catalog, and records the result. Returns false if the record has
+    /// changed meanwhile.
     async fn save(&self, summary: &Summary) -> Result<bool> {
         let (backups, cx) = (&self.0, self.0.context());
         let records = backups.service.records(&cx);
@@ -115,19 +115,17 @@ impl SettingsJob {
         if problem.is_none() && !is_needed {
             return backups.remove(&last, &self.0.context()).await;
         }
-        let (Stored(last, revision), has_worked) = (last, problem.is_none());
-        if let Some(error) = &problem {
-            backups.metrics.backups.record(ArchiveEvent::StoreFailed);
-            if last.problem.is_none() {
-                tracing::warn!(error, "cannot back up the settings and keys: will retry");
-            }
+        let Stored(last, revision) = last;
+        if let (Some(error), None) = (&problem, &last.problem) {
+            tracing::warn!(error, "cannot back up the settings and keys: will retry");
         }
+        let error = problem.clone().map(|why| backups.store_failed(StoreError::Unavailable(why)));
         // The text of one outage can differ each time.
         let problem = problem.map(|new| last.problem.clone().unwrap_or(new));
         let new = SettingsUpload { access_version: Some(summary.access_version), problem };
         let is_recorded =
             new == last || backups.write(&Stored(new, revision), &self.0.context()).await?;
-        Ok(has_worked && is_recorded)
+        error.map_or(Ok(is_recorded), Err)
     }
 
     /// Uploads the settings unless the store has them, or deletes them. Returns why the store fails.
