@@ -42,8 +42,6 @@ fn the_status_shows_a_backup_that_the_store_does_not_delete() {
     let is_shown = || database.run(&["status"]).out.contains("cleanup of old backups of music");
     assert!(eventually(is_shown));
     fs::remove_dir(&manifest).expect("removed");
-    // A change of the catalog starts the next cleanup.
-    database.run(&["table", "create", "other", "--key", "id:N"]).ok();
     assert!(eventually(|| !is_shown() && files(&dir.path().join("store")).is_empty()));
 }
 

@@ -59,12 +59,16 @@ struct Run {
     journal: Journal,
 }
 
-/// Runs each seed with crashes, and with a failing store. Returns whether all passed.
+/// Runs each seed with crashes and with a failing store, and the first one with a lasting failure.
+/// Returns whether all passed.
 pub(crate) fn run_seeds(seeds: Range<u64>) -> bool {
-    check_all(seeds.flat_map(|seed| {
+    let stages = &[Stage::EnablePitr, Stage::BlockCleanup];
+    let lasting = Plan { seed: seeds.start, faults: Faults::None, stages };
+    let plans = seeds.flat_map(|seed| {
         [(Faults::EachKind, Stage::WITH_STORE), (Faults::Crashes, Stage::ALL)]
             .map(|(faults, stages)| Plan { seed, faults, stages })
-    }))
+    });
+    check_all(plans.chain([lasting]))
 }
 
 /// Gives each store call with one of these numbers a run in which only it fails. A write fails

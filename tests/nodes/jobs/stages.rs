@@ -41,6 +41,9 @@ pub(super) enum Stage {
     Index,
     /// Adds the table to the other region.
     Share,
+    /// Makes the cleanup fail until `stator status` shows it. That takes a minute, so this stage has
+    /// a run of its own.
+    BlockCleanup,
 }
 
 impl Stage {
@@ -109,6 +112,7 @@ impl User {
             Stage::DeleteBackups => self.delete_backups().boxed(),
             Stage::Index => self.add_index().boxed(),
             Stage::Share => self.share().boxed(),
+            Stage::BlockCleanup => self.block_cleanup().boxed(),
         }
     }
 
@@ -176,10 +180,10 @@ impl User {
         }
     }
 
-    /// After repeated failures, the cleanup waits for a minute or for a change of the catalog. So
-    /// runs with many faults change a tag.
+    /// A new leader that has not compared the clocks yet postpones the cleanup for a minute, or until
+    /// the catalog changes. So runs with crashes change a tag.
     async fn wake_cleanup(&self) -> Result<(), String> {
-        if matches!(self.faults, Faults::EachKind | Faults::Crashes) {
+        if self.faults == Faults::Crashes {
             let tag = json!({"Key": "time", "Value": stator_machine::wall_ms().to_string()});
             let request = json!({"ResourceArn": self.table_arn, "Tags": [tag]});
             self.api.call("TagResource", &request).await?;
@@ -202,11 +206,12 @@ impl User {
         self.api.until("the cleanup", check).await
     }
 
-    /// A request that fails after it has described a new archive leaves that description behind.
-    /// The catalog has no record of it, so the cleanup never deletes it.
+    /// A request leaves the description of a new archive behind if its node crashes, or if both the
+    /// put and the deletion fail. The catalog has no record of it, so the cleanup never deletes it.
     fn describes_unused_archive(&self, name: &str) -> bool {
         let archive = name.trim_end_matches(".json").replace("/tables/", "/archives/");
-        name.contains("/tables/")
+        matches!(self.faults, Faults::EachKind | Faults::Crashes)
+            && name.contains("/tables/")
             && !self.store.calls().iter().any(|call| call.name.starts_with(&archive))
     }
 
@@ -215,6 +220,11 @@ impl User {
         let request = json!({"BackupArn": arn, "TargetTableName": "restored"});
         let exceptions = ["TableInUseException", "TableAlreadyExistsException"];
         self.api.ensure("RestoreTableFromBackup", &request, &exceptions).await?;
+        self.await_restore().await?;
+        self.check_table("restored", &expected).await
+    }
+
+    async fn await_restore(&self) -> Result<(), String> {
         // Only Stator's own API reports why a restore has failed.
         let describe = || async {
             match self.client.describe_restore().table_name("restored").send().await {
@@ -223,10 +233,35 @@ impl User {
                 Err(error) => Err(error.to_string()),
             }
         };
-        if let Some(why) = self.api.until("DescribeRestore", describe).await?.failure {
-            return Err(why);
-        }
-        self.check_table("restored", &expected).await
+        self.api.until("DescribeRestore", describe).await?.failure.map_or(Ok(()), Err)
+    }
+
+    /// Neither a restore nor the cleanup can delete the restore's manifest, until the store recovers.
+    async fn block_cleanup(&self) -> Result<(), String> {
+        self.store.refuse_deletions(Some("/jobs/"));
+        let request = json!({
+            "SourceTableName": TABLE,
+            "TargetTableName": "restored",
+            "UseLatestRestorableTime": true,
+        });
+        self.api.call("RestoreTableToPointInTime", &request).await?;
+        self.await_restore().await?;
+        self.set_pitr(false).await?;
+        self.await_finding("repeated failures in the cleanup of backups", true).await?;
+        self.store.refuse_deletions(None);
+        self.await_finding("the cleanup", false).await?;
+        self.await_deletion("/jobs/").await
+    }
+
+    /// Waits until `stator status` has a line with this text, or until it has none.
+    async fn await_finding(&self, text: &str, is_wanted: bool) -> Result<(), String> {
+        let check = || async {
+            let cluster = self.transport.describe_cluster().await.map_err(|it| it.to_string())?;
+            let all = stator_server::advice::findings(&cluster, 0);
+            let is_shown = all.iter().any(|it| it.text.contains(text));
+            if is_shown == is_wanted { Ok(()) } else { Err(format!("the status has {all:?}")) }
+        };
+        self.api.until("DescribeCluster", check).await
     }
 
     async fn set_pitr(&self, is_enabled: bool) -> Result<(), String> {

@@ -73,6 +73,8 @@ struct StoreState {
     calls: Vec<StoreCall>,
     failures: usize,
     stage: Option<Stage>,
+    /// The deletion of an object fails if its name contains this.
+    protected: Option<&'static str>,
     seen_kinds: BTreeSet<(Option<Stage>, String)>,
 }
 
@@ -83,6 +85,7 @@ impl FailingStore {
             calls: Vec::new(),
             failures: 0,
             stage: None,
+            protected: None,
             seen_kinds: BTreeSet::new(),
         };
         Self { objects: Arc::default(), faults, state: Arc::new(Mutex::new(state)), journal }
@@ -92,6 +95,10 @@ impl FailingStore {
     pub(super) fn begin(&self, stage: Stage) {
         self.state.lock().stage =
             Some(if stage == Stage::DeleteBackups { Stage::CleanUp } else { stage });
+    }
+
+    pub(super) fn refuse_deletions(&self, part: Option<&'static str>) {
+        self.state.lock().protected = part;
     }
 
     pub(super) fn calls(&self) -> Vec<StoreCall> {
@@ -123,7 +130,9 @@ impl FailingStore {
         let mut state = self.state.lock();
         let (number, stage) = (state.calls.len(), state.stage);
         let is_new = state.seen_kinds.insert((stage, call.kind()));
+        let is_protected = state.protected.is_some_and(|part| call.name.contains(part));
         let fault = match self.faults {
+            _ if is_protected && call.verb == "delete" => Some(Timing::BeforeEffect),
             Faults::EachKind if is_new => {
                 Some(state.rng.pick(&[Timing::BeforeEffect, Timing::AfterEffect]))
             }

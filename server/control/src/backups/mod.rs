@@ -238,8 +238,14 @@ impl Backups {
         let table = Definition::of(table);
         let record =
             ArchiveRecord { folder: folder.clone(), table, recovery: None, ended_ms: None };
-        self.in_time(cx, document::put(store, &names::description(&folder), &record)).await?;
-        Ok(ArchiveSetting { folder, recovery: None, backups: Vec::new() })
+        let name = names::description(&folder);
+        let put = self.in_time(cx, document::put(store, &name, &record)).await;
+        if put.is_err() {
+            // The object may exist anyway, and no record would lead the cleanup to it.
+            let limit = cx.left(self.clock.monotonic_ns()) / 8;
+            _ = tokio::time::timeout(limit, store.delete(&name)).await;
+        }
+        put.map(|()| ArchiveSetting { folder, recovery: None, backups: Vec::new() })
     }
 
     /// Changes the archive of a table, and begins one if it has none. Returns the new record once

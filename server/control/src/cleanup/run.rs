@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::{StreamExt as _, TryStreamExt as _};
-use stator_backup::{History, Manifest, Store as _, document, names};
+use stator_backup::{Error as StoreError, History, Manifest, Store as _, document, names};
 use stator_catalog::archives::Failure;
 use stator_model::{Error, Result};
 use stator_replicas::upkeep::UpkeepService as _;
@@ -104,7 +104,7 @@ impl CleanupJob {
         &self,
         place: &str,
         table: &str,
-        error: Option<&stator_backup::Error>,
+        error: Option<&StoreError>,
         failures: &mut Failures,
     ) -> Result<()> {
         let (id, cx) = (format!("cleanup/{place}"), self.0.context());
@@ -204,6 +204,21 @@ impl CleanupJob {
                 .try_collect::<()>()
                 .await?;
         }
+        self.sweep_restores(store, archive.cluster()).await?;
         Ok(sweep.leaves_nothing())
+    }
+
+    /// Deletes the manifests that ended restores have failed to delete. A table exists before its
+    /// manifest, so the tables are read after the listing.
+    async fn sweep_restores(&self, store: &BackupStore, cluster: &str) -> Result<(), StoreError> {
+        for manifest in store.list(&format!("{cluster}/jobs")).await? {
+            let running =
+                jobs::list_tables(&self.0.service, |it| RestoreRecord::of(it).map(|_| it.id)).await;
+            let running = running.map_err(|it| StoreError::Unavailable(it.message().to_owned()))?;
+            if running.iter().all(|(_, id)| names::job(cluster, &id.to_string()) != manifest.name) {
+                store.delete(&manifest.name).await?;
+            }
+        }
+        Ok(())
     }
 }
