@@ -73,6 +73,9 @@ pub trait Recorder: Send + Sync + 'static {
     fn change_logs(&self, _bytes: u64) {}
 
     fn archive(&self, _event: ArchiveEvent) {}
+
+    /// An object was uploaded, which compression has shrunk by `saved_bytes`.
+    fn archive_compressed(&self, _saved_bytes: usize) {}
 }
 
 /// Records nothing.

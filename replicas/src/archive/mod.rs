@@ -65,8 +65,6 @@ impl ArchiveOptions {
 pub enum ArchiveEvent {
     /// An object of so many bytes was uploaded.
     Uploaded(u64),
-    /// Compression has saved so many bytes of an uploaded object.
-    Compressed(u64),
     StoreFailed,
     /// Unused.
     Slowed,

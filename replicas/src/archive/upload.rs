@@ -333,7 +333,7 @@ impl Leader {
     async fn put_run(&self, name: Name, folder: &str, run: Encoded) -> Result<Object, Error> {
         let saved_bytes = run.plain_bytes - run.bytes.len();
         let object = self.put(name, folder, run.bytes).await?;
-        self.upkeep.node.recorder.archive(ArchiveEvent::Compressed(saved_bytes as u64));
+        self.upkeep.node.recorder.archive_compressed(saved_bytes);
         Ok(object)
     }
 

@@ -123,9 +123,8 @@ pub enum Verdict {
     /// The results of each share, the home's first. The transaction has committed unless one is an
     /// error.
     Evaluated(Vec<Results>),
-    /// The transaction with this token had committed before. If its record has read units, these
-    /// are those of all actions, in the order of the shares.
-    Replayed(Bytes),
+    /// The transaction with this token had committed before.
+    Replayed,
 }
 
 /// The reply to a [`Call`].

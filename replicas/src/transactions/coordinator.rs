@@ -84,7 +84,7 @@ impl Transactions {
 
     pub(super) fn record(&self, verdict: &Verdict) {
         self.service.record(match verdict {
-            Verdict::Replayed(_) => TransactionEvent::Replayed,
+            Verdict::Replayed => TransactionEvent::Replayed,
             Verdict::Evaluated(all) if errors(all).next().is_none() => TransactionEvent::Committed,
             Verdict::Evaluated(all) if errors(all).all(is_conflict) => TransactionEvent::Conflict,
             Verdict::Evaluated(_) => TransactionEvent::Cancelled,
@@ -312,15 +312,18 @@ impl Attempt<'_> {
         let Self { node, replica, transaction, deadline_ns, .. } = *self;
         let writing = self.prepared.iter().filter(|share| is_prepared && share.work.writes());
         let time = if planted(Mutation::OwnCommitTime) { 0 } else { part.time.max(self.time) };
-        let metered = others.filter(|_| part.is_metered && node.service.keeps_read_units());
-        let effects = metered.map(|shares| shares.iter().flatten().flatten());
+        if let Some(shares) = others.filter(|_| part.is_metered) {
+            let effects = shares.iter().flatten().flatten();
+            let units = effects.map(|effect| effect.usage.read_units_of_write()).collect();
+            let are_kept = node.service.keeps_read_units();
+            replica.locks.set_read_units(self.owner.attempt, units, are_kept);
+        }
         let commit = Commit {
             attempt: self.owner.attempt,
             token: transaction.token.clone(),
             tokens_from_ms: node.service.older_than(TOKEN_LIFE).unwrap_or_default(),
             is_prepared,
             places: writing.flat_map(|share| share.places()).collect(),
-            read_units: effects.map(|all| all.map(|it| it.usage.read_units_of_write()).collect()),
             part: Part { time, ..part },
         };
         let waiter = match self.prepared.is_empty() {
@@ -350,7 +353,7 @@ impl Attempt<'_> {
     /// The end of an attempt whose commit has written nothing.
     fn refusal(&self, outcome: Result<StepOutcome, Failure>) -> End {
         End::Aborted(match outcome {
-            Ok(StepOutcome::Replayed(units)) => Ok(Verdict::Replayed(units)),
+            Ok(StepOutcome::Replayed) => Ok(Verdict::Replayed),
             Ok(StepOutcome::TokenReused) => Err(Error::token_mismatch().into()),
             Ok(StepOutcome::Moved) => Err(Failure::Gone),
             Ok(StepOutcome::NotCommitted) => Err(Failure::NotHere(self.replica.view.leader())),

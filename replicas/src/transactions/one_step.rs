@@ -32,13 +32,16 @@ impl Transactions {
         {
             return Ok(None);
         }
+        let attempt = AttemptId::one_step(table_id, first.write.key.hash());
+        if part.is_metered {
+            replica.locks.set_read_units(attempt, Vec::new(), self.service.keeps_read_units());
+        }
         let commit = Commit {
-            attempt: AttemptId::one_step(table_id, first.write.key.hash()),
+            attempt,
             token: token.cloned(),
             tokens_from_ms: self.service.older_than(TOKEN_LIFE).unwrap_or_default(),
             is_prepared: true,
             places: Vec::new(),
-            read_units: (part.is_metered && self.service.keeps_read_units()).then(Vec::new),
             part: Part { agreed_ms: self.service.agreed_ms(), ..part },
         };
         let request = PartitionRequest::Transaction(Box::new(Step::Commit(commit)));
@@ -49,7 +52,7 @@ impl Transactions {
         };
         let verdict = match outcome {
             StepOutcome::Evaluated(part) => Verdict::Evaluated(vec![part.results]),
-            StepOutcome::Replayed(units) => Verdict::Replayed(units),
+            StepOutcome::Replayed => Verdict::Replayed,
             StepOutcome::TooLarge => return Ok(None),
             StepOutcome::TokenReused => return Err(Error::token_mismatch().into()),
             StepOutcome::Moved => return Err(Failure::Gone),

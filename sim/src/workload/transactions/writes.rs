@@ -34,7 +34,7 @@ impl Client {
             first_invoked.get_or_insert(invoked);
             let call = Call::Run(transaction.clone());
             let tried = match self.0.call_partition(&transaction.home.place, call, timeout).await {
-                Ok(Reply::Verdict(Verdict::Replayed(_))) if end == End::Uncertain => End::Done,
+                Ok(Reply::Verdict(Verdict::Replayed)) if end == End::Uncertain => End::Done,
                 Ok(Reply::Verdict(Verdict::Evaluated(results))) if !was_committed => {
                     let failed = shares.pair(results).filter_map(|(it, to)| Some((it, to.err()?)));
                     let ends = failed.map(|(target, error)| self.cancelled(invoked, target, error));

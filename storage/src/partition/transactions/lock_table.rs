@@ -9,7 +9,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
-use std::sync::atomic::{AtomicU8, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicUsize, Ordering};
 use std::sync::{Arc, MutexGuard};
 
 use bytes::Bytes;
@@ -44,6 +44,8 @@ pub struct LockTable {
     state: AtomicU8,
     /// The number of [`Waiting`] requests.
     waiting: AtomicUsize,
+    /// Whether the tokens of metered transactions keep read units.
+    keeps_read_units: AtomicBool,
     inner: Mutex<Inner>,
 }
 
@@ -62,7 +64,8 @@ struct Inner {
     finished: BTreeSet<AttemptId>,
     /// The items that requests wait for: the key, when the request began, and a serial.
     claims: BTreeSet<(Bytes, u64, u64)>,
-    running: BTreeSet<AttemptId>,
+    /// The running attempts, each with the read units of its items in other partitions.
+    running: BTreeMap<AttemptId, Vec<u8>>,
     /// The tokens of the running attempts.
     tokens: BTreeSet<Bytes>,
     last_serial: u64,
@@ -118,19 +121,19 @@ impl Running<'_> {
     #[must_use]
     pub fn renew(&mut self) -> bool {
         let mut inner = self.table.inner();
-        if !inner.running.remove(&self.attempt) {
+        if inner.running.remove(&self.attempt).is_none() {
             return false;
         }
         inner.last_serial += 1;
         self.attempt.serial = inner.last_serial;
-        inner.running.insert(self.attempt)
+        inner.running.insert(self.attempt, Vec::new()).is_none()
     }
 }
 
 impl Drop for Running<'_> {
     fn drop(&mut self) {
         let mut inner = self.table.inner();
-        if inner.running.remove(&self.attempt)
+        if inner.running.remove(&self.attempt).is_some()
             && let Some(token) = &self.token
         {
             inner.tokens.remove(token);
@@ -293,8 +296,16 @@ impl LockTable {
         }
         inner.last_serial += 1;
         let attempt = AttemptId { table_id, hash, term, serial: inner.last_serial };
-        inner.running.insert(attempt);
+        inner.running.insert(attempt, Vec::new());
         Ok(Running { table: self, attempt, token })
+    }
+
+    /// Call this before a metered commit, with the read units of its items in other partitions.
+    /// `are_kept` says whether all nodes can read a token that has units.
+    #[doc(hidden)]
+    pub fn set_read_units(&self, attempt: AttemptId, units: Vec<u8>, are_kept: bool) {
+        self.keeps_read_units.store(are_kept, Ordering::SeqCst);
+        self.inner().running.entry(attempt).and_modify(|known| *known = units);
     }
 
     /// Records that a committed attempt holds no lock any more. The next commit, or
@@ -403,7 +414,13 @@ impl LockTable {
     }
 
     pub(in crate::partition) fn is_running(&self, attempt: AttemptId) -> bool {
-        self.inner().running.contains(&attempt)
+        self.inner().running.contains_key(&attempt)
+    }
+
+    /// The read units of an attempt's items in other partitions. `None` if tokens keep no units.
+    pub(in crate::partition) fn read_units(&self, attempt: AttemptId) -> Option<Vec<u8>> {
+        let units = || self.inner().running.get(&attempt).cloned().unwrap_or_default();
+        self.keeps_read_units.load(Ordering::SeqCst).then(units)
     }
 
     /// Whether a request that began before `begun_ms` waits for an item.

@@ -4,7 +4,7 @@
 //! - [`records`]: locks, commit records and tokens, as the engine stores them.
 //! - [`steps`]: the requests that the evaluator answers.
 //! - [`LockTable`]: the leader's copy of the locks and commit records, and its running attempts.
-//! - [`tokens`]: finds the tokens that have expired. `token_filter` recognizes new ones.
+//! - [`tokens`]: reads the stored tokens. `token_filter` recognizes new ones.
 
 mod lock_table;
 pub mod records;

@@ -12,7 +12,7 @@
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use bytes::{BufMut, Bytes};
+use bytes::{Buf, BufMut, Bytes};
 use stator_model::EncodedItem;
 use stator_model::limits::TABLE_NAME_BYTES_MAX;
 
@@ -100,12 +100,18 @@ pub struct CommitRecord {
 }
 
 /// The home's record that the transaction with a token has committed (R53).
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TokenRecord {
     /// The hash of the request.
     pub fingerprint: u128,
     /// When the transaction committed, in milliseconds since the Unix epoch.
     pub wall_ms: u64,
+}
+
+/// A token's record with the read units that follow it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(in crate::partition) struct StoredToken {
+    pub record: TokenRecord,
     /// The read units of each action's item, by partition, with the home's first. A replay reports
     /// them. Empty unless the transaction was metered, and the cluster writes format 7.
     pub read_units: Bytes,
@@ -292,14 +298,24 @@ impl Record for TokenRecord {
     fn put(&self, out: &mut Vec<u8>) {
         out.put_u128(self.fingerprint);
         out.put_u64(self.wall_ms);
-        out.put_slice(&self.read_units);
     }
 
     fn parse(bytes: Bytes) -> Option<Self> {
-        let (fingerprint, rest) = bytes.split_first_chunk()?;
-        let (wall_ms, rest) = rest.split_first_chunk()?;
-        let (wall_ms, read_units) = (u64::from_be_bytes(*wall_ms), Bytes::copy_from_slice(rest));
-        Some(Self { fingerprint: u128::from_be_bytes(*fingerprint), wall_ms, read_units })
+        StoredToken::parse(bytes).map(|token| token.record)
+    }
+}
+
+impl Record for StoredToken {
+    const NAME: &'static str = TokenRecord::NAME;
+
+    fn put(&self, out: &mut Vec<u8>) {
+        self.record.put(out);
+        out.put_slice(&self.read_units);
+    }
+
+    fn parse(mut bytes: Bytes) -> Option<Self> {
+        let (fingerprint, wall_ms) = (bytes.try_get_u128().ok()?, bytes.try_get_u64().ok()?);
+        Some(Self { record: TokenRecord { fingerprint, wall_ms }, read_units: bytes })
     }
 }
 
@@ -350,6 +366,6 @@ pub fn fuzz_decode(data: &[u8]) -> usize {
     }
     fits::<Lock>(data)
         + fits::<CommitRecord>(data)
-        + fits::<TokenRecord>(data)
+        + fits::<StoredToken>(data)
         + fits::<Summary>(data)
 }

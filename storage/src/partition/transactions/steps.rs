@@ -130,8 +130,6 @@ pub struct Commit {
     pub is_prepared: bool,
     /// Where the attempt has locked items to write them.
     pub places: Vec<Place>,
-    /// The read units of the other partitions' items, if the token's record is to keep read units.
-    pub read_units: Option<Vec<u8>>,
     /// The home's own actions.
     pub part: Part,
 }
@@ -213,8 +211,8 @@ pub enum StepOutcome {
     Evaluated(Part),
     /// The home's writes do not fit into one entry. Nothing was done: prepare them first (R42).
     TooLarge,
-    /// The transaction with this token has committed before. Its record has these read units.
-    Replayed(Bytes),
+    /// The transaction with this token has committed before.
+    Replayed,
     /// The token belongs to another request.
     TokenReused,
     /// The commit was not tried, because a prepare has failed or the attempt does not run.

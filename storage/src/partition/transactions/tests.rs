@@ -8,7 +8,7 @@ use stator_model::api::PutItem;
 use stator_model::write::PreparedWrite;
 use stator_model::{EncodedItem, ErrorKind};
 
-use super::records::{Record, Summary, TokenRecord, fuzz_decode};
+use super::records::{Record, StoredToken, Summary, TokenRecord, fuzz_decode};
 use super::*;
 use crate::engine::memory::MemoryEngine;
 use crate::engine::{Batch, Engine as _};
@@ -31,15 +31,7 @@ fn part(writes: impl IntoIterator<Item = PreparedWrite>) -> Part {
 }
 
 fn commit(attempt: AttemptId, part: Part) -> Commit {
-    Commit {
-        attempt,
-        token: None,
-        tokens_from_ms: 0,
-        is_prepared: true,
-        places: Vec::new(),
-        read_units: None,
-        part,
-    }
+    Commit { attempt, token: None, tokens_from_ms: 0, is_prepared: true, places: Vec::new(), part }
 }
 
 fn large(s: i64) -> PreparedWrite {
@@ -352,7 +344,7 @@ proptest! {
         let intent = image.map_or(Intent::Check, |image| Intent::Write(image.map(item)));
         let all = survives(&CommitRecord { time, places: vec![owner.home(); places] })
             && survives(&Lock { owner, prepared: time, intent })
-            && survives(&TokenRecord { fingerprint: hash.into(), wall_ms, read_units: vec![3; places].into() })
+            && survives(&StoredToken { record: TokenRecord { fingerprint: hash.into(), wall_ms }, read_units: vec![3; places].into() })
             && survives(&Summary { commit_time: time, tokens_until_ms: term, is_closed: places == 0 });
         prop_assert!(all);
     }

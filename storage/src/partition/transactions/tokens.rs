@@ -1,12 +1,14 @@
-//! Finds the tokens of a partition that have expired.
+//! Finds the tokens of a partition that have expired, and the read units for a replay.
 
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
 
-use super::records::{Record, TokenRecord};
+use super::Token;
+use super::records::{Record, StoredToken, TokenRecord};
 use crate::engine::{Direction, KeyRange, Reader};
 use crate::error::Result;
+use crate::key::EngineKey;
 
 /// Reads up to `count` tokens of a range. Returns the keys of those from before `before_ms`, and
 /// the rest of the range, if there may be more.
@@ -32,4 +34,15 @@ pub fn expired(
         Ok(ControlFlow::Continue(()))
     })?;
     Ok((keys, next.map(|start| KeyRange { start, ..range })))
+}
+
+/// Reads the units that the record of a replayed token has, for the home with this table and hash.
+/// A replay is answered only after that record is applied (R4). Empty if it cannot be read.
+#[doc(hidden)]
+pub fn read_units(reader: &dyn Reader, table_id: u32, hash: u64, token: &Token) -> Bytes {
+    let key = EngineKey::Token { table_id, hash, text: token.text.clone() }.encode();
+    match StoredToken::read(reader, &key) {
+        Ok(Some(stored)) if stored.record.fingerprint == token.fingerprint => stored.read_units,
+        _ => Bytes::new(),
+    }
 }

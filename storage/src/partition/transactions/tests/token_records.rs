@@ -3,8 +3,6 @@
 use super::*;
 use crate::key::EngineKey;
 
-const REPLAYED: StepOutcome = StepOutcome::Replayed(Bytes::new());
-
 /// Adds 1 to an item, with a token.
 fn with_token(text: &'static str, tokens_from_ms: u64, agreed_ms: Option<u64>) -> Step {
     let token = Some(Token { text: text.into(), fingerprint: 1 });
@@ -24,7 +22,7 @@ fn a_token_is_known_until_it_expires() {
         Step::Commit(Commit { token, tokens_from_ms, ..commit(running.attempt(), part) })
     };
     leader.evaluated(write(1, 0, 500));
-    assert_eq!(leader.step(write(1, 500, 900)), REPLAYED);
+    assert_eq!(leader.step(write(1, 500, 900)), StepOutcome::Replayed);
     assert_eq!(leader.step(write(2, 500, 900)), StepOutcome::TokenReused);
     let expired = |leader: &Leader, before_ms| {
         tokens::expired(leader.engine.as_ref(), spec().ranges().tokens, before_ms, 10).unwrap().0
@@ -34,7 +32,7 @@ fn a_token_is_known_until_it_expires() {
 
     leader.evaluated(write(2, 501, 900));
     leader.step(Step::Forget(old.clone(), 501));
-    assert_eq!(leader.step(write(2, 501, 900)), REPLAYED, "its new use stays");
+    assert_eq!(leader.step(write(2, 501, 900)), StepOutcome::Replayed, "its new use stays");
     assert_eq!(leader.value(1), Some(2));
     leader.step(Step::Forget(old, 901));
     assert!(expired(&leader, u64::MAX).is_empty());
@@ -51,7 +49,7 @@ fn a_leader_with_another_filter_knows_all_earlier_tokens() {
         leader.evaluator = evaluator(leader.engine.clone(), &spec());
         leader.lead_next_term();
         let retry = with_token(text, agreed_ms.unwrap_or(90_000), agreed_ms);
-        assert_eq!(leader.step(retry), REPLAYED, "{text}");
+        assert_eq!(leader.step(retry), StepOutcome::Replayed, "{text}");
     }
     assert_eq!(leader.value(1), Some(4));
 }
@@ -66,7 +64,7 @@ fn the_bound_of_a_refused_entry_is_stored_by_the_next_token() {
     leader.evaluated(with_token("b", 0, Some(600)));
     leader.evaluator = evaluator(leader.engine.clone(), &spec());
     leader.lead_next_term();
-    assert_eq!(leader.step(with_token("b", 600, Some(700))), REPLAYED);
+    assert_eq!(leader.step(with_token("b", 600, Some(700))), StepOutcome::Replayed);
 }
 
 #[test]
@@ -111,9 +109,28 @@ fn locks_and_running_tokens_are_in_the_way_of_a_commit_without_an_attempt() {
 #[test]
 fn a_token_without_read_units_has_the_form_of_format_6() {
     let stored = [&7_u128.to_be_bytes()[..], &9_u64.to_be_bytes()].concat();
-    let record = TokenRecord { fingerprint: 7, wall_ms: 9, read_units: Bytes::new() };
+    let record = TokenRecord { fingerprint: 7, wall_ms: 9 };
     let mut written = Vec::new();
-    record.put(&mut written);
+    StoredToken { record, read_units: Bytes::new() }.put(&mut written);
     assert_eq!(written, stored);
     assert_eq!(TokenRecord::parse(stored.into()), Some(record));
+}
+
+#[test]
+fn a_metered_token_keeps_the_read_units_of_the_home_and_then_the_others() {
+    let cases = [(true, true, vec![1_u8, 5, 6]), (true, false, vec![]), (false, true, vec![])];
+    for (is_metered, are_kept, expected) in cases {
+        let mut leader = Leader::on_memory();
+        let table = leader.evaluator.lock_table();
+        let running = table.begin(7, 0, None).unwrap();
+        table.set_read_units(running.attempt(), vec![5, 6], are_kept);
+        let token = Token { text: "t".into(), fingerprint: 1 };
+        let own = commit(running.attempt(), Part { is_metered, ..part([add("a", 1, 1)]) });
+        let step = Step::Commit(Commit { token: Some(token.clone()), ..own });
+        leader.evaluated(step.clone());
+        assert_eq!(leader.step(step), StepOutcome::Replayed);
+        assert_eq!(tokens::read_units(leader.engine.as_ref(), 7, 0, &token), expected);
+        let reused = Token { fingerprint: 2, ..token };
+        assert!(tokens::read_units(leader.engine.as_ref(), 7, 0, &reused).is_empty());
+    }
 }

@@ -13,7 +13,7 @@ use crate::mutation::{Mutation, planted};
 use crate::partition::entry;
 use crate::partition::overlay::Overlay;
 use crate::partition::spec::PartitionSpec;
-use crate::partition::transactions::records::{Record, Summary, TokenRecord};
+use crate::partition::transactions::records::{Record, StoredToken, Summary, TokenRecord};
 use crate::partition::transactions::{
     AttemptId, CommitRecord, Intent, Lock, LockState, LockTable, Owner, Step,
 };
@@ -135,7 +135,7 @@ impl PartitionEvaluator {
 
     pub(super) fn token(&self, key: &Bytes) -> Result<Option<TokenRecord>> {
         match self.ledger.tokens.get(key) {
-            Some((_, record)) => Ok(record.clone()),
+            Some((_, record)) => Ok(*record),
             None => TokenRecord::read(self.engine.as_ref(), key),
         }
     }
@@ -156,9 +156,9 @@ impl PartitionEvaluator {
         self.ledger.commits.put(draft.index, key, record.map(Arc::new));
     }
 
-    pub(super) fn set_token(&mut self, key: Bytes, record: Option<TokenRecord>, draft: &mut Draft) {
-        self.push_record(&key, record.as_ref(), draft);
-        self.ledger.tokens.put(draft.index, key, record);
+    pub(super) fn set_token(&mut self, key: Bytes, token: Option<StoredToken>, draft: &mut Draft) {
+        self.push_record(&key, token.as_ref(), draft);
+        self.ledger.tokens.put(draft.index, key, token.map(|token| token.record));
     }
 
     pub(super) fn push_record(

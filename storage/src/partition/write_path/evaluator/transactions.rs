@@ -19,7 +19,7 @@ use crate::key::{EngineKey, item_key};
 use crate::machine::Draft;
 use crate::mutation::{Mutation, planted};
 use crate::partition::entry;
-use crate::partition::transactions::records::{Summary, TokenRecord};
+use crate::partition::transactions::records::{StoredToken, Summary, TokenRecord};
 use crate::partition::transactions::{
     AttemptId, Commit, CommitRecord, Fate, Intent, Lock, Owner, Part, Step, StepOutcome,
 };
@@ -45,7 +45,7 @@ impl PartitionEvaluator {
         let own = match step {
             Step::Commit(commit) => {
                 let places = commit.places.iter().map(|place| 16 + place.table_name.len());
-                let records = 2 + FORGOTTEN_BY_COMMIT + usize::from(commit.read_units.is_some());
+                let records = 2 + FORGOTTEN_BY_COMMIT + usize::from(commit.part.is_metered);
                 records * RECORD_BYTES + places.sum::<usize>()
             }
             Step::Forget(tokens, _) => {
@@ -133,8 +133,7 @@ impl PartitionEvaluator {
     }
 
     fn commit(&mut self, commit: Commit, draft: &mut Draft) -> Result<StepOutcome> {
-        let Commit { attempt, token, tokens_from_ms, is_prepared, places, read_units, mut part } =
-            commit;
+        let Commit { attempt, token, tokens_from_ms, is_prepared, places, mut part } = commit;
         let AttemptId { table_id, hash, .. } = attempt;
         let token = token.map(|it| {
             (EngineKey::Token { table_id, hash, text: it.text }.encode(), it.fingerprint)
@@ -143,15 +142,13 @@ impl PartitionEvaluator {
             && let Some(known) = self.live_token(key, tokens_from_ms)?
         {
             let is_same = known.fingerprint == *fingerprint;
-            return Ok(if is_same {
-                StepOutcome::Replayed(known.read_units)
-            } else {
-                StepOutcome::TokenReused
-            });
+            return Ok(if is_same { StepOutcome::Replayed } else { StepOutcome::TokenReused });
         }
         if self.state.transactions.is_closed {
             return Ok(StepOutcome::Moved);
         }
+        // Read before the next check, because the units are dropped when the attempt stops running.
+        let read_units = if part.is_metered { self.ledger.table.read_units(attempt) } else { None };
         let runs = attempt.is_one_step()
             || self.ledger.table.is_running(attempt)
             || planted(Mutation::CommitInLaterTerm);
@@ -193,7 +190,8 @@ impl PartitionEvaluator {
             let own = part.results.iter().flatten().map(|it| it.usage.read_units_of_write());
             let read_units =
                 read_units.map(|others| own.chain(others).collect()).unwrap_or_default();
-            self.set_token(key, Some(TokenRecord { fingerprint, wall_ms, read_units }), draft);
+            let record = TokenRecord { fingerprint, wall_ms };
+            self.set_token(key, Some(StoredToken { record, read_units }), draft);
             self.advance_token_bound(wall_ms, draft);
         }
         self.forget_commits(FORGOTTEN_BY_COMMIT, draft);
