@@ -130,15 +130,8 @@ impl Cluster {
         let ((node, home, _), (_, _, other)) =
             (self.leader("home").await, self.leader("other").await);
         let (attempt, places, part) = (running.attempt(), vec![other], Part::default());
-        let commit = Commit {
-            attempt,
-            token: None,
-            tokens_from_ms: 0,
-            is_prepared: true,
-            places,
-            read_units: None,
-            part,
-        };
+        let commit =
+            Commit { attempt, token: None, tokens_from_ms: 0, is_prepared: true, places, part };
         let request = PartitionRequest::Transaction(Box::new(Step::Commit(commit)));
         let cx = node.inner.service.background_context(PATIENCE);
         let outcome = node.inner.service.submit(&home, request, cx.deadline_ns).await;

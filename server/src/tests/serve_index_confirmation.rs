@@ -241,7 +241,6 @@ async fn a_read_waits_for_locked_items() {
         tokens_from_ms: 0,
         is_prepared: true,
         places: vec![place],
-        read_units: None,
         part: Part::default(),
     };
     let commit = PartitionRequest::Transaction(Box::new(Step::Commit(commit)));

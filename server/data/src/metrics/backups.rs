@@ -10,7 +10,7 @@ use super::registration::Registration;
 pub struct BackupMetrics {
     age: Level,
     uploaded: Counter,
-    saved: Counter,
+    pub(super) saved: Counter,
     store_failures: Counter,
     gaps: Counter,
     pub damaged: Level,
@@ -59,7 +59,6 @@ impl BackupMetrics {
     pub fn record(&self, event: ArchiveEvent) {
         match event {
             ArchiveEvent::Uploaded(bytes) => _ = self.uploaded.inc_by(bytes),
-            ArchiveEvent::Compressed(bytes) => _ = self.saved.inc_by(bytes),
             ArchiveEvent::StoreFailed => _ = self.store_failures.inc(),
             ArchiveEvent::Slowed => {}
             ArchiveEvent::Gap => _ = self.gaps.inc(),

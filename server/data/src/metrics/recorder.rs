@@ -49,6 +49,10 @@ impl Recorder for Metrics {
         self.backups.record(event);
     }
 
+    fn archive_compressed(&self, saved_bytes: usize) {
+        self.backups.saved.inc_by(saved_bytes as u64);
+    }
+
     fn change_logs(&self, bytes: u64) {
         Self::change_logs(self, bytes);
     }

@@ -18,9 +18,9 @@ use stator_proto::peer::v1::Operation;
 use stator_replicas::Replica;
 use stator_replicas::runtime::Runtime;
 use stator_replicas::transactions::{
-    Call, Failure, Reply, TransactionEvent, TransactionService, Transactions,
+    Call, Failure, Reply, TransactionEvent, TransactionService, Transactions, Verdict,
 };
-use stator_storage::partition::transactions::{Place, Step, StepOutcome};
+use stator_storage::partition::transactions::{Place, Step, StepOutcome, tokens};
 use stator_storage::partition::{PartitionOutcome, PartitionRequest};
 
 use crate::admission::RETRY_AFTER;
@@ -30,6 +30,9 @@ use crate::context::{CallContext, Caller, Freshness};
 use crate::formats::WITH_CHECKED_BACKUPS;
 use crate::routing::{Attempt, Forwarded, Located, PartitionCall, not_here};
 use crate::serve::Service;
+
+/// A reply, and for a replay the read units of its actions, in the order of the shares.
+type ReplyWithUnits = (Option<Reply>, Bytes);
 
 impl Service {
     /// The coordinator of this node.
@@ -57,6 +60,16 @@ impl Service {
         call: &Call,
         cx: &CallContext,
     ) -> Result<Option<Reply>> {
+        Ok(self.call_with_units(to, call, cx).await?.0)
+    }
+
+    /// Like [`Service::call_leader`], and also returns the read units of a replay.
+    pub(super) async fn call_with_units(
+        &self,
+        to: &Place,
+        call: &Call,
+        cx: &CallContext,
+    ) -> Result<ReplyWithUnits> {
         let is_deleted = &AtomicBool::new(false);
         let locate = || async move {
             let table = self.table_of(to, cx).await?;
@@ -65,7 +78,7 @@ impl Service {
             Ok(Located::by_hash(table.ok_or_else(deleted)?, to.hash, ()))
         };
         match self.route_call(locate, call, cx).await {
-            Err(_) if is_deleted.load(Ordering::Relaxed) => Ok(None),
+            Err(_) if is_deleted.load(Ordering::Relaxed) => Ok((None, Bytes::new())),
             result => result,
         }
     }
@@ -80,7 +93,7 @@ impl Service {
     ) -> Option<bool> {
         let locate = || std::future::ready(Ok(Located::at(table.clone(), index, ())));
         match self.route_call(locate, &Call::Close, cx).await {
-            Ok(Some(Reply::Closed(is_closed))) => Some(is_closed),
+            Ok((Some(Reply::Closed(is_closed)), _)) => Some(is_closed),
             _ => None,
         }
     }
@@ -90,7 +103,7 @@ impl Service {
         locate: impl Fn() -> L,
         call: &Call,
         cx: &CallContext,
-    ) -> Result<Option<Reply>> {
+    ) -> Result<ReplyWithUnits> {
         let call = PartitionCall {
             freshness: Freshness::Strong,
             prefers_leader: false,
@@ -98,7 +111,7 @@ impl Service {
                 self.serve_call(&replica, call.clone(), cx).await
             },
             request: || call,
-            answer: |reply| self.admit_reply(reply),
+            answer: |(reply, units): ReplyWithUnits| self.admit_reply(reply).map(|it| (it, units)),
             if_outdated: || None,
         };
         self.router.route(cx, locate, call).await
@@ -145,17 +158,27 @@ impl Service {
         replica: &'a Arc<Replica>,
         call: Call,
         cx: &'a CallContext,
-    ) -> BoxFuture<'a, Attempt<Option<Reply>>> {
+    ) -> BoxFuture<'a, Attempt<ReplyWithUnits>> {
         Box::pin(async move {
             let traced = cx.trace.as_ref().map(|trace| (trace, self.clock.monotonic_ns()));
+            let token = match &call {
+                Call::Run(it) => it.token.clone().map(|token| (it.home.place.hash, token)),
+                _ => None,
+            };
             let served = async { self.transactions()?.serve(replica, call, cx.deadline_ns).await };
             let served = served.await;
             if let Some((trace, begun_ns)) = traced {
                 trace.stage("transaction", begun_ns, self.clock.monotonic_ns());
             }
+            let units = match (&served, token) {
+                (Ok(Reply::Verdict(Verdict::Replayed)), Some((hash, token))) => {
+                    tokens::read_units(self.engine.as_ref(), replica.spec.table_id, hash, &token)
+                }
+                _ => Bytes::new(),
+            };
             match served {
-                Err(Failure::Gone) => Attempt::Done(Ok(None)),
-                served => served.map(Some).into(),
+                Err(Failure::Gone) => Attempt::Done(Ok((None, units))),
+                served => served.map(|reply| (Some(reply), units)).into(),
             }
         })
     }
@@ -256,7 +279,7 @@ impl<T> From<Result<T, Failure>> for Attempt<T> {
 
 /// Every call counts as a write, so that routing never sends it twice (R49).
 impl Forwarded for &Call {
-    type Answer = Option<Reply>;
+    type Answer = ReplyWithUnits;
 
     fn effect(&self) -> Effect {
         Effect::Write

@@ -12,6 +12,7 @@ use stator_replicas::transactions::{Call, Reply, Results, Share, Transaction, Ve
 use stator_storage::partition::evaluator::too_much_read;
 use stator_storage::partition::transactions::{AttemptId, Effect, Fate, Owner, Place, Token};
 
+use super::ReplyWithUnits;
 use crate::context::{usage_from_wire, usage_to_wire};
 
 /// The most bytes of items in a reply. A message between nodes has room for them.
@@ -130,15 +131,11 @@ fn work_from_wire(work: wire::TransactionWork) -> Option<Work> {
 ///
 /// # Errors
 /// The items that were read are too large for a message.
-pub(super) fn encode_reply(reply: Option<Reply>) -> Result<Bytes> {
-    let mut read_units = Bytes::new();
+pub(super) fn encode_reply((reply, read_units): ReplyWithUnits) -> Result<Bytes> {
     let (kind, results, time) = match reply {
         None => (Kind::Gone, Vec::new(), 0),
         Some(Reply::Verdict(Verdict::Evaluated(results))) => (Kind::Evaluated, results, 0),
-        Some(Reply::Verdict(Verdict::Replayed(units))) => {
-            read_units = units;
-            (Kind::Replayed, Vec::new(), 0)
-        }
+        Some(Reply::Verdict(Verdict::Replayed)) => (Kind::Replayed, Vec::new(), 0),
         Some(Reply::Prepared(results, time)) => (Kind::Prepared, vec![results], time),
         Some(Reply::Closed(true)) => (Kind::Closed, Vec::new(), 0),
         Some(Reply::Closed(false)) => (Kind::Closing, Vec::new(), 0),
@@ -171,7 +168,7 @@ pub(super) fn encode_reply(reply: Option<Reply>) -> Result<Bytes> {
         .into())
 }
 
-pub(super) fn decode_reply(bytes: Bytes) -> Result<Option<Reply>> {
+pub(super) fn decode_reply(bytes: Bytes) -> Result<ReplyWithUnits> {
     let invalid = || Error::uncertain("The reply to the call of a transaction is invalid");
     let reply = wire::TransactionReply::decode(bytes).map_err(|_| invalid())?;
     let (kind, time) = (reply.kind(), reply.time);
@@ -180,18 +177,19 @@ pub(super) fn decode_reply(bytes: Bytes) -> Result<Option<Reply>> {
     };
     let results: Option<Vec<_>> = reply.results.into_iter().map(of_share).collect();
     let mut results = results.ok_or_else(invalid)?;
-    Ok(Some(match kind {
+    let decoded = match kind {
         Kind::Unspecified => return Err(invalid()),
-        Kind::Gone => return Ok(None),
+        Kind::Gone => return Ok((None, Bytes::new())),
         Kind::Evaluated => Reply::Verdict(Verdict::Evaluated(results)),
-        Kind::Replayed => Reply::Verdict(Verdict::Replayed(reply.read_units)),
+        Kind::Replayed => Reply::Verdict(Verdict::Replayed),
         Kind::Prepared => Reply::Prepared(results.pop().ok_or_else(invalid)?, time),
         Kind::Finished => Reply::Finished,
         Kind::Closed | Kind::Closing => Reply::Closed(kind == Kind::Closed),
         Kind::Running => Reply::Fate(Fate::Running),
         Kind::Committed => Reply::Fate(Fate::Committed(time)),
         Kind::Aborted => Reply::Fate(Fate::Aborted),
-    }))
+    };
+    Ok((Some(decoded), reply.read_units))
 }
 
 fn effect_to_wire(Effect { usage, metrics, item, version }: Effect) -> wire::ActionResult {

@@ -10,7 +10,7 @@ use stator_replicas::Replica;
 use stator_replicas::transactions::{
     Call, Failure, Reply, Results, Share, Transaction, Verdict, Work,
 };
-use stator_storage::partition::transactions::{Action, Part, Place, Token};
+use stator_storage::partition::transactions::{Action, Part, Place, Token, tokens};
 
 use super::check::Planned;
 use crate::context::CallContext;
@@ -51,7 +51,12 @@ impl Service {
             Ok(Some(Verdict::Evaluated(mut results))) => {
                 results.pop().map(|it| Some(Outcome::Evaluated(it))).ok_or_else(other_answer)
             }
-            Ok(Some(Verdict::Replayed(units))) => Ok(Some(replayed(&by_partition(items), &units))),
+            Ok(Some(Verdict::Replayed)) => {
+                let (table_id, hash) = (replica.spec.table_id, items[0].key.hash());
+                let units =
+                    token.map(|it| tokens::read_units(self.engine.as_ref(), table_id, hash, it));
+                Ok(Some(replayed(&by_partition(items), &units.unwrap_or_default())))
+            }
             Ok(None) | Err(Failure::NotHere(_) | Failure::Gone) => Ok(None),
             Err(Failure::Error(error)) => Err(error),
         }
@@ -83,11 +88,12 @@ impl Service {
         let Some(home) = shares.next() else { return Ok(Outcome::Evaluated(Vec::new())) };
         let place = home.place.clone();
         let call = Call::Run(Transaction { home, others: shares.collect(), token });
-        match self.call_leader(&place, &call, cx).await? {
+        let (reply, units) = self.call_with_units(&place, &call, cx).await?;
+        match reply {
             Some(Reply::Verdict(Verdict::Evaluated(results))) => {
                 in_order(&partitions, results).map(Outcome::Evaluated).ok_or_else(other_answer)
             }
-            Some(Reply::Verdict(Verdict::Replayed(units))) => Ok(replayed(&partitions, &units)),
+            Some(Reply::Verdict(Verdict::Replayed)) => Ok(replayed(&partitions, &units)),
             Some(_) => Err(other_answer()),
             None => {
                 items.iter().for_each(|item| self.catalog.tables.remove(item.table_name()));
