@@ -2,7 +2,9 @@
 //!
 //! The fuzz binaries call these functions, and a regular test runs them over the corpus.
 //!
-//! - `decoders`: decoders and parsers. `files`: the input of `stator load`.
+//! - `model`, `expressions`, `storage` and `protocols`: the decoders and parsers of untrusted bytes.
+//!   Decoded values must survive a round trip.
+//! - `files`: the input of `stator load`.
 //! - `clients` and `peers`: the two services of a running node, driven by sequences of `calls`.
 //! - `replicas`: Raft messages to one replica.
 //! - `planted`: deliberate bugs that test the fuzzer itself.
@@ -10,20 +12,26 @@
 
 pub mod calls;
 mod clients;
-mod decoders;
+mod expressions;
 mod files;
+mod model;
 pub mod peers;
 mod planted;
+mod protocols;
 pub mod replicas;
+mod storage;
 
 pub use clients::clients;
-pub use decoders::*;
+pub use expressions::*;
 pub use files::files;
+pub use model::*;
 pub use peers::peers;
+pub use protocols::*;
 pub use replicas::replicas;
 pub use stator_backup::fuzz_objects as backups;
 pub use stator_proto::access::fuzz_greeting as greetings;
 pub use stator_proto::policy::fuzz_policy as policies;
+pub use storage::*;
 
 /// A fuzz target.
 pub type Target = fn(&[u8]);
