@@ -255,22 +255,18 @@ fn append_value(
         return Err(mismatch(attribute, value));
     }
     match value {
-        AttributeValue::N(number) => {
-            number.encode_key(out);
-            Ok(())
-        }
+        AttributeValue::N(number) => number.encode_key(out),
         AttributeValue::S(text) => {
             check_length(attribute, part, "string", text.len())?;
             encode_bytes(text.as_bytes(), out);
-            Ok(())
         }
         AttributeValue::B(bytes) => {
             check_length(attribute, part, "binary", bytes.len())?;
             encode_bytes(bytes, out);
-            Ok(())
         }
-        _ => Err(mismatch(attribute, value)),
+        _ => return Err(mismatch(attribute, value)),
     }
+    Ok(())
 }
 
 /// The start of DynamoDB's messages about empty values of keys.

@@ -186,15 +186,9 @@ impl FromStr for ShardIterator {
 
     fn from_str(text: &str) -> Result<Self, NotAName> {
         let (stream, position) = text.split_once("|1|").ok_or(NotAName)?;
-        let mut numbers = position.split('.');
-        let mut next = || numbers.next().ok_or(NotAName);
-        let iterator = Self {
-            stream: stream.parse()?,
-            shard: ShardId(parse_digits(next()?)?),
-            next: SequenceNumber { index: parse_digits(next()?)?, ordinal: parse_digits(next()?)? },
-            given_ms: parse_digits(next()?)?,
-        };
-        numbers.next().is_none().then_some(iterator).ok_or(NotAName)
+        let (position, given_ms) = position.rsplit_once('.').ok_or(NotAName)?;
+        let (shard, next) = parse_position(position)?;
+        Ok(Self { stream: stream.parse()?, shard, next, given_ms: parse_digits(given_ms)? })
     }
 }
 
@@ -222,21 +216,17 @@ impl FromStr for WatchPlace {
             "" => None,
             key => Some(decode_hex(key.strip_prefix('k').ok_or(NotAName)?)?),
         };
-        let shard = |part: &str| {
-            let mut numbers = part.splitn(3, '.');
-            let mut next = || numbers.next().ok_or(NotAName);
-            let shard = ShardId(parse_digits(next()?)?);
-            Ok((
-                shard,
-                SequenceNumber { index: parse_digits(next()?)?, ordinal: parse_digits(next()?)? },
-            ))
-        };
-        Ok(Self {
-            stream: stream.parse()?,
-            copying,
-            shards: parts.map(shard).collect::<Result<_, _>>()?,
-        })
+        let shards = parts.map(parse_position).collect::<Result<_, _>>()?;
+        Ok(Self { stream: stream.parse()?, copying, shards })
     }
+}
+
+/// Parses `SHARD.INDEX.ORDINAL`.
+fn parse_position(text: &str) -> Result<(ShardId, SequenceNumber), NotAName> {
+    let (shard, next) = text.split_once('.').ok_or(NotAName)?;
+    let (index, ordinal) = next.split_once('.').ok_or(NotAName)?;
+    let next = SequenceNumber { index: parse_digits(index)?, ordinal: parse_digits(ordinal)? };
+    Ok((ShardId(parse_digits(shard)?), next))
 }
 
 /// Decodes hexadecimal digits.

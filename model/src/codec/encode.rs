@@ -1,6 +1,6 @@
 //! Encodes items in canonical form.
 
-use std::fmt::Write as _;
+use std::io::Write as _;
 
 use super::field;
 use super::wire::{delimited_tag, put_delimited, put_nested, varint_tag};
@@ -77,15 +77,8 @@ pub(super) fn put_value(out: &mut Vec<u8>, value: &AttributeValue) {
 
 /// Appends a number's canonical text without allocating a `String`.
 fn put_number(out: &mut Vec<u8>, tag: u8, number: &Number) {
-    struct Ascii<'a>(&'a mut Vec<u8>);
-    impl std::fmt::Write for Ascii<'_> {
-        fn write_str(&mut self, text: &str) -> std::fmt::Result {
-            self.0.extend_from_slice(text.as_bytes());
-            Ok(())
-        }
-    }
     put_nested(out, tag, |out| {
         // Writing into memory cannot fail.
-        let _ = write!(Ascii(out), "{number}");
+        let _ = write!(out, "{number}");
     });
 }

@@ -172,7 +172,7 @@ fn clause(predicate: &Predicate) -> Result<Clause> {
         Predicate::Compare(_, Comparator::NotEqual, _) => Err(invalid_operator("<>")),
         Predicate::Compare(a, comparator, b) => {
             let (attribute, [value]) = attribute_and_values([a, b])?;
-            let value_first = plain_path(a).is_none();
+            let value_first = matches!(a, Operand::Source(Source::Value(_)));
             Ok(Clause {
                 attribute,
                 condition: comparison_condition(*comparator, value_first, value)?,
@@ -261,10 +261,6 @@ fn attribute_and_values<const V: usize, const N: usize>(
             "Invalid condition in KeyConditionExpression: No key attribute specified",
         )),
     }
-}
-
-fn plain_path(operand: &Operand) -> Option<&Path> {
-    if let Operand::Source(Source::Path(path)) = operand { Some(path) } else { None }
 }
 
 fn check_count(clauses: &[Clause], schema: &KeySchema) -> Result<()> {

@@ -1,6 +1,7 @@
 //! Tokens, a cursor over them, and the texts of all syntax errors.
 
 use super::ExpressionKind;
+use super::condition::Comparator;
 use crate::error::{Error, Result};
 use crate::limits::EXPRESSION_BYTES_MAX;
 
@@ -16,12 +17,7 @@ pub(super) enum TokenKind {
     ValueRef,
     /// Digits without leading zeros.
     Integer,
-    Equal,
-    NotEqual,
-    Less,
-    LessOrEqual,
-    Greater,
-    GreaterOrEqual,
+    Compare(Comparator),
     Open,
     Close,
     OpenBracket,
@@ -175,12 +171,12 @@ fn first_token(text: &str) -> (TokenKind, usize) {
     match (bytes.first().copied().unwrap_or_default(), bytes.get(1).copied()) {
         (b'#', Some(next)) if is_name_byte(next) => (NameRef, name_from(1)),
         (b':', Some(next)) if is_name_byte(next) => (ValueRef, name_from(1)),
-        (b'<', Some(b'>')) => (NotEqual, 2),
-        (b'<', Some(b'=')) => (LessOrEqual, 2),
-        (b'>', Some(b'=')) => (GreaterOrEqual, 2),
-        (b'<', _) => (Less, 1),
-        (b'>', _) => (Greater, 1),
-        (b'=', _) => (Equal, 1),
+        (b'<', Some(b'>')) => (Compare(Comparator::NotEqual), 2),
+        (b'<', Some(b'=')) => (Compare(Comparator::LessOrEqual), 2),
+        (b'>', Some(b'=')) => (Compare(Comparator::GreaterOrEqual), 2),
+        (b'<', _) => (Compare(Comparator::Less), 1),
+        (b'>', _) => (Compare(Comparator::Greater), 1),
+        (b'=', _) => (Compare(Comparator::Equal), 1),
         (b'(', _) => (Open, 1),
         (b')', _) => (Close, 1),
         (b'[', _) => (OpenBracket, 1),

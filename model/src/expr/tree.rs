@@ -64,11 +64,7 @@ impl PathTree {
     /// Returns the selected parts of an item. List elements keep their order, without gaps. Maps
     /// and lists without a selected element are omitted.
     pub(super) fn project(&self, item: &Item) -> Item {
-        let found = self.roots.iter().filter_map(|(name, node)| {
-            let (name, value) = item.get_key_value(&**name)?;
-            Some((name.clone(), node.project(value)?))
-        });
-        found.collect()
+        project_entries(&self.roots, item)
     }
 
     /// Like [`project`](Self::project), but copies the bytes of a stored item. Nodes use only this.
@@ -77,6 +73,14 @@ impl PathTree {
         copy_entries(&self.roots, item.as_stored(), &mut out).map_err(Malformed::error)?;
         Ok(EncodedItem::from_bytes(out.into()))
     }
+}
+
+fn project_entries(nodes: &BTreeMap<Arc<str>, Node>, map: &Item) -> Item {
+    let found = nodes.iter().filter_map(|(name, node)| {
+        let (name, value) = map.get_key_value(&**name)?;
+        Some((name.clone(), node.project(value)?))
+    });
+    found.collect()
 }
 
 /// Whether a value has any of the selected parts.
@@ -137,11 +141,7 @@ impl Node {
         match (self, value) {
             (Self::Whole, _) => Some(value.clone()),
             (Self::Map(nodes), AttributeValue::M(map)) => {
-                let found = nodes.iter().filter_map(|(name, node)| {
-                    let (name, value) = map.get_key_value(&**name)?;
-                    Some((name.clone(), node.project(value)?))
-                });
-                let found: BTreeMap<_, _> = found.collect();
+                let found = project_entries(nodes, map);
                 (!found.is_empty()).then_some(AttributeValue::M(found))
             }
             (Self::List(nodes), AttributeValue::L(list)) => {

@@ -110,16 +110,10 @@ impl Update {
     /// Whether the update has the action `SET name = :value` or `ADD name :value`, so that the
     /// attribute's new type is known without the item.
     pub(crate) fn sets_to_value(&self, name: &str) -> bool {
-        self.actions.iter().any(|Action { path, change }| {
-            let is_value = match change {
-                Change::Set(SetValue::Operand(Operand { paths, last: Source::Value(_) })) => {
-                    paths.is_empty()
-                }
-                Change::Add(_) => true,
-                _ => false,
-            };
-            is_value && path.levels() == 1 && **path.root() == *name
-        })
+        let adds = |Action { path, change }: &Action| {
+            matches!(change, Change::Add(_)) && path.levels() == 1 && **path.root() == *name
+        };
+        self.value_set_for(name).is_some() || self.actions.iter().any(adds)
     }
 
     /// The value of the action `SET name = :value`, if the update has it.

@@ -131,11 +131,11 @@ impl Query {
         let values = &mut self.expression_attribute_values;
         let mut placeholders =
             placeholders(filter || has_key_condition, projection, names, values)?;
-        let converted = legacy.filter_and_projection(&mut placeholders)?;
+        let expressions = [&mut self.filter_expression, &mut self.projection_expression];
+        legacy.filter_and_projection(expressions, &mut placeholders)?;
         if let Some(key) = &legacy.key_conditions {
             self.key_condition_expression = legacy_key_condition(key, &mut placeholders)?;
         }
-        converted.add_to(&mut self.filter_expression, &mut self.projection_expression);
         Ok(())
     }
 }
@@ -159,8 +159,8 @@ impl Scan {
         // Scan reports duplicates in `AttributesToGet` before errors in the filter. Query uses the
         // opposite order.
         legacy.attributes_to_get.as_deref().map_or(Ok(()), refuse_duplicates)?;
-        let converted = legacy.filter_and_projection(&mut placeholders)?;
-        converted.add_to(&mut self.filter_expression, &mut self.projection_expression);
+        let expressions = [&mut self.filter_expression, &mut self.projection_expression];
+        legacy.filter_and_projection(expressions, &mut placeholders)?;
         Ok(())
     }
 }
@@ -175,23 +175,6 @@ fn placeholders<'a>(
 ) -> Result<Placeholders<'a>> {
     check_placeholders(expression, projection, names, values)?;
     Ok(Placeholders::new(names, values))
-}
-
-/// The expressions that stand for the legacy parameters of a read.
-struct ReadExpressions {
-    filter: Option<String>,
-    projection: Option<String>,
-}
-
-impl ReadExpressions {
-    fn add_to(self, filter: &mut Option<String>, projection: &mut Option<String>) {
-        if self.filter.is_some() {
-            *filter = self.filter;
-        }
-        if self.projection.is_some() {
-            *projection = self.projection;
-        }
-    }
 }
 
 impl LegacyParameters {
@@ -228,21 +211,21 @@ impl LegacyParameters {
     /// projection expressions.
     fn filter_and_projection(
         &self,
+        [filter_text, projection_text]: [&mut Option<String>; 2],
         placeholders: &mut Placeholders<'_>,
-    ) -> Result<ReadExpressions> {
+    ) -> Result<()> {
         let filter = self.filter.iter().flatten();
         self.check_conditional_operator(filter.clone().count())?;
         filter.clone().try_for_each(|(_, condition)| condition.check())?;
         let operator = self.conditional_operator.unwrap_or_default();
         let filter = filter.map(|(name, condition)| (name.as_str(), condition));
-        Ok(ReadExpressions {
-            filter: conditions::expression(filter, operator, placeholders)?,
-            projection: self
-                .attributes_to_get
-                .as_ref()
-                .map(|attributes| projection(attributes, placeholders))
-                .transpose()?,
-        })
+        if let Some(text) = conditions::expression(filter, operator, placeholders)? {
+            *filter_text = Some(text);
+        }
+        if let Some(attributes) = &self.attributes_to_get {
+            *projection_text = Some(projection(attributes, placeholders)?);
+        }
+        Ok(())
     }
 }
 

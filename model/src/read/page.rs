@@ -4,12 +4,12 @@ use std::ops::ControlFlow;
 
 use bytes::Bytes;
 
-use crate::api::{QueryAnswer, ScanAnswer, Select};
+use crate::api::{QueryAnswer, ScanAnswer};
 use crate::capacity::{PageUsage, read_units};
 use crate::codec::EncodedItem;
 use crate::error::{Error, Result};
 use crate::expiry::Hidden;
-use crate::expr::{Condition, Projection};
+use crate::expr::{Condition, ExpressionKind, Projection, Substitutions};
 use crate::key::{Key, LocalIndexKey};
 use crate::limits::PAGE_BYTES_MAX;
 use crate::schema::{KeySchema, LocalIndex};
@@ -53,11 +53,18 @@ impl Selection {
             None => self.whole_items,
         }
     }
+}
 
-    /// Whether only the count is requested.
-    pub(super) fn counts_only(select: Option<Select>) -> bool {
-        select == Some(Select::Count)
-    }
+/// Parses the filter and the projection of a read, and refuses unused placeholders.
+pub(super) fn parse_expressions(
+    [filter, projection]: [Option<&str>; 2],
+    mut with: Substitutions<'_>,
+) -> Result<(Option<Condition>, Option<Projection>)> {
+    let parse_filter = |text| Condition::parse(ExpressionKind::Filter, text, &mut with);
+    let filter = filter.map(parse_filter).transpose()?;
+    let projection = projection.map(|text| Projection::parse(text, &mut with)).transpose()?;
+    with.finish()?;
+    Ok((filter, projection))
 }
 
 /// Builds a page of Query or Scan.

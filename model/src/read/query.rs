@@ -2,14 +2,12 @@
 
 use bytes::Bytes;
 
-use super::page::{PageBuilder, Selection};
+use super::page::{PageBuilder, Selection, parse_expressions};
 use crate::api::{Query, Select};
 use crate::error::{Cause, Error, ErrorCode, Result};
 use crate::expiry::Hidden;
 use crate::expr::scalars::refuse_parts_of_keys;
-use crate::expr::{
-    Condition, ExpressionKind, KeyCondition, Projection, SortCondition, Substitutions,
-};
+use crate::expr::{Condition, KeyCondition, SortCondition, Substitutions};
 use crate::key::{Key, KeyRange, LocalIndexKey, hash64, partition_prefix, sort_range};
 use crate::schema::{KeySchema, LocalIndex};
 use crate::value::Item;
@@ -46,17 +44,8 @@ impl Query {
         let order = schema.ordered_by(index);
         let condition =
             KeyCondition::parse(&self.key_condition_expression, &mut substitutions, &order)?;
-        let filter = self
-            .filter_expression
-            .as_deref()
-            .map(|text| Condition::parse(ExpressionKind::Filter, text, &mut substitutions))
-            .transpose()?;
-        let projection = self
-            .projection_expression
-            .as_deref()
-            .map(|text| Projection::parse(text, &mut substitutions))
-            .transpose()?;
-        substitutions.finish()?;
+        let texts = [self.filter_expression.as_deref(), self.projection_expression.as_deref()];
+        let (filter, projection) = parse_expressions(texts, substitutions)?;
         let prefix = partition_prefix(schema, &condition.partition)?;
         let mut range = sort_range(&order, &prefix, &condition.equal, condition.sort.as_ref())?;
         // The keys of an index are not unique.
@@ -94,7 +83,7 @@ impl Query {
                 whole_items: self.select == Some(Select::AllAttributes),
                 filter,
                 projection,
-                count_only: Selection::counts_only(self.select),
+                count_only: self.select == Some(Select::Count),
                 limit: self.limit,
                 is_single_item,
             },

@@ -9,13 +9,13 @@ use std::ops::RangeInclusive;
 
 use bytes::Bytes;
 
-use super::page::{PageBuilder, Selection};
+use super::page::{PageBuilder, Selection, parse_expressions};
 use super::query::{after, named_index};
 use crate::api::{Scan, Segment, Select};
 use crate::error::{Cause, Error, Result};
 use crate::expiry::Hidden;
+use crate::expr::Substitutions;
 use crate::expr::scalars::refuse_parts_of_keys;
-use crate::expr::{Condition, ExpressionKind, Projection, Substitutions};
 use crate::key::{Key, LocalIndexKey, empty_index_key};
 use crate::schema::{KeyAttribute, KeySchema, LocalIndex};
 use crate::value::{AttributeValue, Item};
@@ -64,21 +64,12 @@ impl Scan {
     /// `ValidationException` with DynamoDB's text if an expression is invalid, the start key is
     /// invalid or not in the segment, or a placeholder is unused.
     pub fn prepare(&self, schema: &KeySchema) -> Result<PreparedScan> {
-        let mut substitutions = Substitutions::new(
+        let substitutions = Substitutions::new(
             &self.expression_attribute_names,
             &self.expression_attribute_values,
         )?;
-        let filter = self
-            .filter_expression
-            .as_deref()
-            .map(|text| Condition::parse(ExpressionKind::Filter, text, &mut substitutions))
-            .transpose()?;
-        let projection = self
-            .projection_expression
-            .as_deref()
-            .map(|text| Projection::parse(text, &mut substitutions))
-            .transpose()?;
-        substitutions.finish()?;
+        let texts = [self.filter_expression.as_deref(), self.projection_expression.as_deref()];
+        let (filter, projection) = parse_expressions(texts, substitutions)?;
         let (number, index) = named_index(schema, self.index_name.as_deref())?.unzip();
         let (segment, total) = match self.segment {
             Some(Segment { segment: Some(segment), total_segments: Some(total) }) => {
@@ -113,7 +104,7 @@ impl Scan {
                 whole_items: self.select == Some(Select::AllAttributes),
                 filter,
                 projection,
-                count_only: Selection::counts_only(self.select),
+                count_only: self.select == Some(Select::Count),
                 limit: self.limit,
                 is_single_item: false,
             },

@@ -54,25 +54,16 @@ impl Resolved {
 
 impl Checker<'_, '_, '_> {
     fn step(&mut self, step: RawStep) -> Result<Step> {
+        // The resolver counts a function call itself.
+        if !matches!(step, RawStep::Test(RawTest::Call)) {
+            self.resolver.count_operator();
+        }
         Ok(match step {
             RawStep::Test(RawTest::Call) => Step::Test(self.call()?),
-            RawStep::Test(test) => {
-                let predicate = self.test(test)?;
-                self.resolver.count_operator();
-                Step::Test(predicate)
-            }
-            RawStep::Not => {
-                self.resolver.count_operator();
-                Step::Not
-            }
-            RawStep::SkipIfFalse(to) => {
-                self.resolver.count_operator();
-                Step::SkipIfFalse(to)
-            }
-            RawStep::SkipIfTrue(to) => {
-                self.resolver.count_operator();
-                Step::SkipIfTrue(to)
-            }
+            RawStep::Test(test) => Step::Test(self.test(test)?),
+            RawStep::Not => Step::Not,
+            RawStep::SkipIfFalse(to) => Step::SkipIfFalse(to),
+            RawStep::SkipIfTrue(to) => Step::SkipIfTrue(to),
         })
     }
 
@@ -93,15 +84,10 @@ impl Checker<'_, '_, '_> {
         let first = self.operand()?;
         match test {
             RawTest::Compare(comparator) => {
-                let second = self.operand()?;
-                check_distinct(&self.resolver, comparator.symbol(), &first, [&second])?;
+                let (second, symbol) = (self.operand()?, comparator.symbol());
+                check_distinct(&self.resolver, symbol, &first, [&second])?;
                 if !matches!(comparator, Comparator::Equal | Comparator::NotEqual) {
-                    check_types(
-                        &self.resolver,
-                        comparator.symbol(),
-                        [&first, &second],
-                        is_ordered,
-                    )?;
+                    check_types(&self.resolver, symbol, [&first, &second], is_ordered)?;
                 }
                 Ok(Predicate::Compare(first, comparator, second))
             }

@@ -164,12 +164,7 @@ impl Parser<'_> {
     fn comparison(&mut self) -> Result<Option<RawTest>> {
         let token = self.syntax.cursor.peek();
         let comparator = match token.kind {
-            TokenKind::Equal => Comparator::Equal,
-            TokenKind::NotEqual => Comparator::NotEqual,
-            TokenKind::Less => Comparator::Less,
-            TokenKind::LessOrEqual => Comparator::LessOrEqual,
-            TokenKind::Greater => Comparator::Greater,
-            TokenKind::GreaterOrEqual => Comparator::GreaterOrEqual,
+            TokenKind::Compare(comparator) => comparator,
             _ if token.is("BETWEEN") => return self.between().map(Some),
             _ if token.is("IN") => return self.in_list().map(Some),
             _ => return Ok(None),

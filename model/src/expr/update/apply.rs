@@ -50,7 +50,9 @@ impl<'u> Changes<'u> {
                 let value = self.evaluate(value, path.levels())?;
                 self.puts.push((path, value));
             }
-            Change::Remove => self.plan_removal(path)?,
+            Change::Remove if path.get(self.old).is_some() => self.removals.push(path),
+            // A missing value needs no removal, but its parent must exist.
+            Change::Remove => check_parent(self.old, path)?,
             Change::Add(addend) => {
                 let sum = match path.get(self.old) {
                     Some(old) => add(old, addend)?,
@@ -68,15 +70,6 @@ impl<'u> Changes<'u> {
             },
         }
         Ok(())
-    }
-
-    /// Plans the removal of a value, if it exists. Its parent must exist.
-    fn plan_removal(&mut self, path: &'u Path) -> Result<()> {
-        if path.get(self.old).is_some() {
-            self.removals.push(path);
-            return Ok(());
-        }
-        check_parent(self.old, path)
     }
 
     /// Computes the value of a SET action. `level` is its nesting level.

@@ -2,6 +2,7 @@
 
 use crate::error::Result;
 use crate::expr::ExpressionKind;
+use crate::expr::condition::Comparator;
 use crate::expr::lexer::{Cursor, TokenKind};
 use crate::expr::syntax::{CallContext, RawPath, Syntax, Term};
 
@@ -89,7 +90,7 @@ fn action<'a>(syntax: &mut Syntax<'a>, section: Section) -> Result<RawAction<'a>
     match section {
         Section::Remove => {}
         Section::Set => {
-            syntax.cursor.expect(TokenKind::Equal)?;
+            syntax.cursor.expect(TokenKind::Compare(Comparator::Equal))?;
             operator = set_value(syntax)?;
         }
         Section::Add | Section::Delete => {
