@@ -11,8 +11,8 @@
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
 use stator_consensus::Event;
@@ -44,13 +44,9 @@ pub struct EngineLosses {
 }
 
 impl EngineLosses {
-    fn behind(&self) -> MutexGuard<'_, BTreeSet<GroupId>> {
-        self.behind.lock()
-    }
-
     /// Call this before the engine is reopened, with the replicas that may lose data.
     pub fn begin(&self, groups: impl Iterator<Item = GroupId>, now_ns: u64) {
-        self.behind().extend(groups);
+        self.behind.lock().extend(groups);
         *self.reopened_ns.lock() = Some(now_ns);
         self.reopened.fetch_add(1, Ordering::SeqCst);
     }
@@ -67,7 +63,7 @@ impl EngineLosses {
 
     /// Call this when a replica has recovered everything that it had applied.
     pub fn recovered(&self, group: GroupId) {
-        self.behind().remove(&group);
+        self.behind.lock().remove(&group);
     }
 }
 
@@ -156,7 +152,7 @@ impl FlushLoop {
     fn note_applied(&self) -> Stage {
         let reopened = self.links.losses.reopened();
         let mut applied = self.links.replicas.applied();
-        let behind = self.links.losses.behind();
+        let behind = self.links.losses.behind.lock();
         applied.retain(|(group, _)| !behind.contains(group));
         Stage::Flush { applied, reopened }
     }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
-use stator_consensus::{Configuration, GroupId, GroupStatus, ReplicaView};
+use stator_consensus::{Configuration, GroupId, GroupStatus, NodeId, ReplicaId, ReplicaView};
 use stator_model::sync::{Mutex, RwLock};
 use stator_storage::partition::transactions::LockTable;
 use stator_storage::partition::{DataGeneration, PartitionSpec};
@@ -69,11 +69,7 @@ impl Replica {
     /// Whether `replica` of this group belongs to `node`. It need not be a member that this replica
     /// knows (R26).
     #[must_use]
-    pub fn is_on(
-        &self,
-        replica: stator_consensus::ReplicaId,
-        node: stator_consensus::NodeId,
-    ) -> bool {
+    pub fn is_on(&self, replica: ReplicaId, node: NodeId) -> bool {
         let is_founder =
             || self.spec.members.iter().any(|it| (it.replica, it.node) == (replica.0, node.0));
         replica.node().map_or_else(is_founder, |own| own == node)
@@ -93,7 +89,7 @@ impl Replica {
     /// Whether `node` leads the partition, as far as this replica knows.
     #[inline]
     #[must_use]
-    pub fn is_led_by(&self, node: stator_consensus::NodeId) -> bool {
+    pub fn is_led_by(&self, node: NodeId) -> bool {
         self.view.leader() == Some(node)
     }
 }
@@ -166,8 +162,7 @@ impl Replicas {
 
     /// Call this when the permanent removal of a group starts.
     pub fn note_removed(&self, group: GroupId) {
-        let mut removed = self.removed.write();
-        removed.entry(group).or_insert(false);
+        self.removed.write().entry(group).or_insert(false);
     }
 
     /// Records that the removal of a group is durable, and forgets the group's status and failure.
@@ -210,8 +205,7 @@ impl Replicas {
     }
 
     pub fn is_gone(&self, group: GroupId) -> bool {
-        let removed = self.removed.read();
-        removed.get(&group).copied().unwrap_or(false)
+        self.removed.read().get(&group).copied().unwrap_or(false)
     }
 
     pub fn insert(&self, replica: Arc<Replica>) {
@@ -252,8 +246,7 @@ impl Replicas {
 
     /// The replicas that stopped on a fault, with the reasons.
     pub fn failures(&self) -> Vec<(GroupId, String)> {
-        let failed = self.failed.read();
-        failed.iter().map(|(group, reason)| (*group, reason.clone())).collect()
+        self.failed.read().iter().map(|(group, reason)| (*group, reason.clone())).collect()
     }
 
     pub fn has_failed(&self, group: GroupId) -> bool {
@@ -300,8 +293,7 @@ impl Replicas {
 
     /// Whether a host is overloaded and should not get more work for the moment.
     pub fn is_flooded(&self) -> bool {
-        let hosts = self.hosts.read();
-        hosts.iter().any(|host| host.len() > HOST_FLOODED)
+        self.hosts.read().iter().any(|host| host.len() > HOST_FLOODED)
     }
 
     /// Sends an event to the host of a group. Drops the event if the group has no replica here.
@@ -339,7 +331,7 @@ impl Replicas {
 
     /// Counts the local replicas whose leader is on `node`, except for partitions without other
     /// voters.
-    pub fn led_by(&self, node: stator_consensus::NodeId) -> usize {
+    pub fn led_by(&self, node: NodeId) -> usize {
         let running = self.running.read();
         let leads = |replica: &&Arc<Replica>| replica.is_led_by(node) && replica.has_other_voters();
         running.values().filter(leads).count()

@@ -25,7 +25,6 @@ pub mod sources;
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
-use std::sync::MutexGuard;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -51,23 +50,19 @@ pub(super) struct Rebuild {
 
 impl Rebuild {
     pub(super) fn set(&self, is_active: bool, lost: BTreeMap<GroupId, GroupRecovery>) {
-        *self.lost() = lost;
+        *self.lost.lock() = lost;
         self.is_active.store(is_active, Ordering::Release);
     }
 
     /// The state from which a lost replica starts. `None` if the replica is not lost.
     pub(super) fn recovered(&self, group: GroupId, knows_founders: bool) -> Option<Recovered> {
-        self.lost().get(&group).map(|known| recovered_without_data(known, knows_founders))
+        self.lost.lock().get(&group).map(|known| recovered_without_data(known, knows_founders))
     }
 
     /// Records that a lost replica was removed, or recreated in the engine. It may still be waiting
     /// for its data.
     pub(super) fn remove_lost(&self, group: GroupId) {
-        self.lost().remove(&group);
-    }
-
-    fn lost(&self) -> MutexGuard<'_, BTreeMap<GroupId, GroupRecovery>> {
-        self.lost.lock()
+        self.lost.lock().remove(&group);
     }
 }
 
@@ -79,7 +74,7 @@ impl Lifecycle {
 
     /// The groups that are in the log, and whose replicas the engine does not have yet.
     pub fn lost_replicas(&self) -> Vec<GroupId> {
-        self.rebuild.lost().keys().copied().collect()
+        self.rebuild.lost.lock().keys().copied().collect()
     }
 
     /// How many replicas do not have their data yet. `None` if the engine is not being rebuilt.

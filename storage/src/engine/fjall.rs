@@ -76,7 +76,7 @@ mod write_rate;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, MutexGuard, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -157,10 +157,6 @@ impl FjallEngine {
             earlier_pauses: Mutex::default(),
         };
         Ok((engine, cut_bytes))
-    }
-
-    fn earlier_pauses(&self) -> MutexGuard<'_, Duration> {
-        self.earlier_pauses.lock()
     }
 
     /// Returns how many bytes of sorted files were written so far.
@@ -261,7 +257,7 @@ impl Engine for FjallEngine {
         if is_disk_short {
             open.removal().finish();
         }
-        self.reclaim.step(&open, is_disk_short, || open.merger.sync_new_files())
+        self.reclaim.step(&open, is_disk_short)
     }
 
     fn write_rate(&self) -> u64 {
@@ -270,7 +266,7 @@ impl Engine for FjallEngine {
 
     fn merge_pauses(&self) -> Duration {
         let current = self.slot.get().map(|open| open.merger.pace().paused());
-        *self.earlier_pauses() + current.unwrap_or_default()
+        *self.earlier_pauses.lock() + current.unwrap_or_default()
     }
 
     fn compression(&self) -> CompressionState {
@@ -319,7 +315,7 @@ impl Engine for FjallEngine {
     fn reopen(&self) -> Result<()> {
         let paused = self.merge_pauses();
         self.slot.reopen(|| {
-            *self.earlier_pauses() = paused;
+            *self.earlier_pauses.lock() = paused;
             Ok(OpenDatabase::new(&self.dir, &self.options)?.0)
         })
     }

@@ -18,7 +18,7 @@
 mod map;
 
 use std::ops::Bound;
-use std::sync::{Arc, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use stator_model::sync::RwLock;
@@ -92,39 +92,31 @@ impl MemoryEngine {
     /// `draw` can be any random number. This also ends an injected fault. Returns the number of
     /// lost batches.
     pub fn crash(&self, draw: u64) -> usize {
-        self.write_state().crash(draw)
+        self.state.write().crash(draw)
     }
 
     /// How many batches a crash can lose now.
     #[must_use]
     pub fn unflushed(&self) -> usize {
-        self.read_state().undo.len()
+        self.state.read().undo.len()
     }
 
     /// How many snapshots of the current data are open.
     #[cfg(test)]
     pub(crate) fn open_snapshots(&self) -> usize {
-        Arc::strong_count(&self.read_state().map) - 1
+        Arc::strong_count(&self.state.read().map) - 1
     }
 
     /// Makes the next write fail with `error`, and every later write and flush until the engine is
     /// reopened. Reopening then loses batches like [`MemoryEngine::crash`] with `draw`.
     pub fn fail_next_write(&self, error: Error, draw: u64) {
-        self.write_state().fault = Some(Fault { error, draw, has_triggered: false });
+        self.state.write().fault = Some(Fault { error, draw, has_triggered: false });
     }
 
     /// Makes flushes fail with `error` until the engine is reopened, as on a full disk. Writes
     /// still succeed. Reopening loses batches as [`MemoryEngine::crash`] does with `draw`.
     pub fn fail_flushes(&self, error: Error, draw: u64) {
-        self.write_state().flush_fault = Some((error, draw));
-    }
-
-    fn read_state(&self) -> RwLockReadGuard<'_, State> {
-        self.state.read()
-    }
-
-    fn write_state(&self) -> RwLockWriteGuard<'_, State> {
-        self.state.write()
+        self.state.write().flush_fault = Some((error, draw));
     }
 }
 
@@ -181,11 +173,11 @@ impl State {
 
 impl Reader for MemoryEngine {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>> {
-        Ok(self.read_state().map.get(key).cloned())
+        Ok(self.state.read().map.get(key).cloned())
     }
 
     fn scan(&self, range: &KeyRange, direction: Direction, visit: &mut Visitor<'_>) -> Result<()> {
-        scan(range, direction, visit, |bounds| self.read_state().map.next(bounds, direction))
+        scan(range, direction, visit, |bounds| self.state.read().map.next(bounds, direction))
     }
 }
 
@@ -196,7 +188,7 @@ impl Engine for MemoryEngine {
 
     fn write(&self, batch: &Batch) -> Result<()> {
         check(batch)?;
-        let mut state = self.write_state();
+        let mut state = self.state.write();
         if let Some(fault) = &mut state.fault {
             fault.has_triggered = true;
             return Err(fault.error.clone());
@@ -210,7 +202,7 @@ impl Engine for MemoryEngine {
     }
 
     fn flush(&self) -> Result<()> {
-        let mut state = self.write_state();
+        let mut state = self.state.write();
         state.check()?;
         if let Some((error, _)) = &state.flush_fault {
             return Err(error.clone());
@@ -221,7 +213,7 @@ impl Engine for MemoryEngine {
 
     fn snapshot(&self) -> Option<Box<dyn Reader>> {
         self.snapshots.then(|| {
-            let map = Arc::clone(&self.read_state().map);
+            let map = Arc::clone(&self.state.read().map);
             Box::new(Snapshot(map)) as Box<dyn Reader>
         })
     }
@@ -231,11 +223,11 @@ impl Engine for MemoryEngine {
     }
 
     fn size(&self) -> EngineSize {
-        EngineSize { buffer_bytes: self.read_state().bytes, ..EngineSize::default() }
+        EngineSize { buffer_bytes: self.state.read().bytes, ..EngineSize::default() }
     }
 
     fn reopen(&self) -> Result<()> {
-        let mut state = self.write_state();
+        let mut state = self.state.write();
         let write_draw =
             state.fault.as_ref().filter(|fault| fault.has_triggered).map(|fault| fault.draw);
         let draw = write_draw.or(state.flush_fault.as_ref().map(|(_, draw)| *draw));

@@ -39,9 +39,9 @@ fn a_replica_keeps_its_votes_and_its_entries_and_has_data_only_if_its_log_has_al
         let found = rebuild.recovered(GROUP, true).expect("the log knows it");
         assert_eq!((found.term, found.vote, found.commit), (TERM, 2, mark.0 + 3));
         assert_eq!((found.mark, found.terms, found.applied), (mark, vec![mark.1; 4], applied));
-        assert!(rebuild.lost().keys().eq(&[GROUP]));
+        assert!(rebuild.lost.lock().keys().eq(&[GROUP]));
         rebuild.remove_lost(GROUP);
-        assert!(rebuild.recovered(GROUP, true).is_none() && rebuild.lost().is_empty());
+        assert!(rebuild.recovered(GROUP, true).is_none() && rebuild.lost.lock().is_empty());
     }
 }
 
@@ -68,7 +68,7 @@ async fn a_rebuilt_replica_serves_no_reads_until_it_has_caught_up() {
         .append(&records, move |result| done.send(result).expect("heard"))
         .expect("taken");
     synced.recv().expect("done").expect("synced");
-    lifecycle.rebuild.lost().insert(GROUP, known);
+    lifecycle.rebuild.lost.lock().insert(GROUP, known);
     assert_eq!(lifecycle.replicas_without_data(), Some(1), "it has not begun");
 
     // Block the applier.
@@ -98,7 +98,7 @@ async fn a_rebuilt_replica_serves_no_reads_until_it_has_caught_up() {
 async fn a_rebuild_waits_for_failed_and_unstarted_replicas() {
     let lifecycle = rebuilding_node();
     assert_eq!(lifecycle.replicas_without_data(), Some(0));
-    lifecycle.rebuild.lost().insert(GROUP, known(FIRST_MARK));
+    lifecycle.rebuild.lost.lock().insert(GROUP, known(FIRST_MARK));
     assert_eq!(lifecycle.replicas_without_data(), Some(1));
     lifecycle.node.replicas.note_gone(GROUP);
     assert_eq!(lifecycle.replicas_without_data(), Some(0), "it was removed meanwhile");

@@ -104,7 +104,7 @@ impl FjallEngine {
         drop(open);
         let paused = self.merge_pauses();
         self.slot.replace_when_idle(OpenDatabase::sync, || {
-            *self.earlier_pauses() = paused;
+            *self.earlier_pauses.lock() = paused;
             // Unlike `OpenDatabase::new`, this never cuts the journal.
             OpenDatabase::attempt(&self.dir.join("data"), &self.options)
         })

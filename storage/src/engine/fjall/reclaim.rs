@@ -114,16 +114,11 @@ impl Reclaim {
         exceeds_threshold || (is_disk_short && dead_bytes >= DEAD_BYTES_MIN_SHORT)
     }
 
-    /// Runs at most one compaction. Calls `prepare` before it.
-    pub(super) fn step(
-        &self,
-        open: &OpenDatabase,
-        is_disk_short: bool,
-        prepare: impl FnOnce(),
-    ) -> Result<bool> {
+    /// Runs at most one compaction.
+    pub(super) fn step(&self, open: &OpenDatabase, is_disk_short: bool) -> Result<bool> {
         let mut run = self.run.lock();
         let is_alive = open.check_threads("reclaiming");
-        let stepped = is_alive.and_then(|()| self.advance(&mut run, open, is_disk_short, prepare));
+        let stepped = is_alive.and_then(|()| self.advance(&mut run, open, is_disk_short));
         if let Err(error) = &stepped {
             // After a full disk, the run is repeated later. After any other failure, the next run
             // starts only when more is deleted.
@@ -142,7 +137,6 @@ impl Reclaim {
         current: &mut Option<Run>,
         open: &OpenDatabase,
         is_disk_short: bool,
-        prepare: impl FnOnce(),
     ) -> Result<bool> {
         let tree = &open.keyspace.tree;
         // Delete the files that the last merge has replaced, because the next merge may need their
@@ -186,7 +180,7 @@ impl Reclaim {
             return Ok(false);
         }
         run.steps_left -= 1;
-        prepare();
+        open.merger.sync_new_files();
         let before = tree.current_version().id();
         open.merge_down()?;
         if tree.current_version().id() != before {

@@ -3,6 +3,7 @@
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use stator_model::backoff::Backoff;
 use stator_model::sync::Mutex;
 
 use crate::clock::now;
@@ -70,8 +71,9 @@ impl SlowScans {
         let pause = Duration::from_millis(1000 * rewritten / REWRITTEN_BYTES_PER_SECOND);
         // Scans may be slow for another reason, such as an expensive filter. So the pause gets
         // longer if rotations do not help.
-        let pause =
-            pause.max(ROTATED_EVERY) * (1 << self.useless_rotations.load(Ordering::Relaxed).min(8));
+        let first = pause.max(ROTATED_EVERY);
+        let useless = self.useless_rotations.load(Ordering::Relaxed);
+        let pause = Backoff::new(first, first * 256).pause_after(useless);
         let is_due = rotated.is_none_or(|then| then.elapsed() >= pause);
         if is_due {
             self.useless_rotations.fetch_add(1, Ordering::Relaxed);

@@ -262,7 +262,6 @@ pub fn oldest(
         }
         is_trimmed
     };
-    let mut is_over = false;
     visit_changes(reader, group, from, end, &mut |position, change, size| {
         changes += 1;
         match &mut entry {
@@ -272,8 +271,7 @@ pub fn oldest(
                 *last = change;
             }
             read => {
-                is_over = !try_trim(read.take()) || changes > changes_max;
-                if is_over {
+                if !try_trim(read.take()) || changes > changes_max {
                     return Ok(ControlFlow::Break(()));
                 }
                 let first = Trim { entries: vec![(position.index, 1)], size_bytes: size as u64 };
@@ -282,9 +280,7 @@ pub fn oldest(
         }
         Ok(ControlFlow::Continue(()))
     })?;
-    if !is_over {
-        try_trim(entry);
-    }
+    try_trim(entry);
     Ok(trim)
 }
 

@@ -123,7 +123,7 @@ impl AppliedRecord {
     /// it is newer than this code.
     pub fn decode(group: GroupId, value: &Bytes) -> Result<Self> {
         let place = format!("the applied record of group {}", group.0);
-        let format = known_format(value);
+        let format = cursor::format_of(value, FORMAT_WITH_CONFIGURATION);
         let mut cursor = cursor::open(&key_of(group), value, format, &place)?;
         Self::parse(&mut cursor, format)
             .filter(|_| cursor.is_empty())
@@ -179,15 +179,6 @@ impl AppliedRecord {
 /// The format of a record or snapshot header that contains `mark`.
 pub(in crate::partition) const fn format_of(mark: &AppliedMark) -> u8 {
     if mark.configuration.is_some() { FORMAT_WITH_CONFIGURATION } else { FORMAT }
-}
-
-/// The format as which a record or snapshot header is read.
-pub(in crate::partition) fn known_format(value: &[u8]) -> u8 {
-    if value.first().is_some_and(|format| *format > FORMAT) {
-        FORMAT_WITH_CONFIGURATION
-    } else {
-        FORMAT
-    }
 }
 
 /// Appends the members of a mark. They end a record or snapshot header.

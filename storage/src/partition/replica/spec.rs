@@ -211,10 +211,9 @@ impl PartitionSpec {
     /// it is newer than this code.
     pub fn decode(group: GroupId, value: &Bytes) -> Result<Self> {
         let place = format!("the record of the replica of group {}", group.0);
-        let is_index = value.first().is_some_and(|version| *version > FORMAT);
-        let known = if is_index { FORMAT_OF_INDEX } else { FORMAT };
-        let mut cursor = cursor::open(&key_of(group), value, known, &place)?;
-        Self::parse(&mut cursor, is_index)
+        let format = cursor::format_of(value, FORMAT_OF_INDEX);
+        let mut cursor = cursor::open(&key_of(group), value, format, &place)?;
+        Self::parse(&mut cursor, format == FORMAT_OF_INDEX)
             .filter(|spec| cursor.is_empty() && spec.group == group)
             .ok_or_else(|| Error::corruption(place, 0, "not a partition"))
     }

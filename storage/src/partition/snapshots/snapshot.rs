@@ -165,7 +165,7 @@ impl SnapshotHeader {
     /// `Error::Corruption` if the frame is invalid; `Error::Version` if it is newer than this code.
     pub fn decode(frame: &Bytes) -> Result<Self> {
         let place = "a snapshot's header";
-        let format = record::known_format(frame);
+        let format = cursor::format_of(frame, record::FORMAT_WITH_CONFIGURATION);
         let mut cursor = cursor::open(&[], frame, format, place)?;
         Self::parse(&mut cursor, format)
             .filter(|_| cursor.is_empty())

@@ -9,8 +9,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicUsize, Ordering};
-use std::sync::{Arc, MutexGuard};
 
 use bytes::Bytes;
 use stator_model::sync::Mutex;
@@ -120,7 +120,7 @@ impl Running<'_> {
     /// Aborts the attempt, and begins the next one. Returns false if the term has ended.
     #[must_use]
     pub fn renew(&mut self) -> bool {
-        let mut inner = self.table.inner();
+        let mut inner = self.table.inner.lock();
         if inner.running.remove(&self.attempt).is_none() {
             return false;
         }
@@ -132,7 +132,7 @@ impl Running<'_> {
 
 impl Drop for Running<'_> {
     fn drop(&mut self) {
-        let mut inner = self.table.inner();
+        let mut inner = self.table.inner.lock();
         if inner.running.remove(&self.attempt).is_some()
             && let Some(token) = &self.token
         {
@@ -147,7 +147,7 @@ pub struct Claim<'a>(&'a LockTable, (Bytes, u64, u64));
 
 impl Drop for Claim<'_> {
     fn drop(&mut self) {
-        self.0.inner().claims.remove(&self.1);
+        self.0.inner.lock().claims.remove(&self.1);
     }
 }
 
@@ -186,10 +186,6 @@ impl Inner {
 
 /// For requests and background tasks.
 impl LockTable {
-    fn inner(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock()
-    }
-
     /// Whether readers must look for locks.
     #[inline]
     #[must_use]
@@ -205,7 +201,7 @@ impl LockTable {
     /// does not lead.
     #[must_use]
     pub fn obstacles(&self, ranges: &[KeyRange]) -> Option<Obstacles> {
-        let inner = self.inner();
+        let inner = self.inner.lock();
         let mut found = Obstacles { term: inner.term?, locks: Vec::new(), landing: Vec::new() };
         for range in ranges {
             let locks = inner.locks.range::<Bytes, _>(&range.start..);
@@ -225,7 +221,7 @@ impl LockTable {
     #[doc(hidden)]
     #[must_use]
     pub fn locked_hashes(&self, count_max: usize) -> Option<Vec<u64>> {
-        let inner = self.inner();
+        let inner = self.inner.lock();
         inner.term.filter(|_| inner.locks.len() <= count_max)?;
         inner.locks.keys().map(|key| hash_in(key)).collect()
     }
@@ -233,13 +229,17 @@ impl LockTable {
     /// The obstacle of a write that has met a lock. `None` if the replica does not lead.
     #[must_use]
     pub fn obstacle(&self, key: Bytes, owner: Owner) -> Option<Obstacles> {
-        Some(Obstacles { term: self.inner().term?, locks: vec![(key, owner)], landing: Vec::new() })
+        Some(Obstacles {
+            term: self.inner.lock().term?,
+            locks: vec![(key, owner)],
+            landing: Vec::new(),
+        })
     }
 
     /// Claims an item for a request that began at this wall time.
     #[must_use]
     pub fn claim(&self, key: Bytes, begun_ms: u64) -> Claim<'_> {
-        let mut inner = self.inner();
+        let mut inner = self.inner.lock();
         inner.last_serial += 1;
         let claim = (key, begun_ms, inner.last_serial);
         inner.claims.insert(claim.clone());
@@ -262,7 +262,7 @@ impl LockTable {
     /// Removes the obstacles that are gone. Returns false if their term has ended, so that nothing
     /// is known about them.
     pub fn update(&self, obstacles: &mut Obstacles) -> bool {
-        let inner = self.inner();
+        let inner = self.inner.lock();
         let holder = |key: &Bytes| inner.locks.get(key).map(|lock| lock.owner.attempt);
         obstacles.locks.retain(|(key, owner)| holder(key) == Some(owner.attempt));
         obstacles.landing.retain(|landing| inner.landing.contains(landing));
@@ -273,7 +273,7 @@ impl LockTable {
     /// attempt with the token runs.
     #[must_use]
     pub fn is_free(&self, mut items: impl Iterator<Item = Bytes>, token: Option<&Bytes>) -> bool {
-        let inner = self.inner();
+        let inner = self.inner.lock();
         inner.term.is_some()
             && token.is_none_or(|token| !inner.tokens.contains(token))
             && (inner.locks.is_empty() || items.all(|key| !inner.locks.contains_key(&key)))
@@ -289,7 +289,7 @@ impl LockTable {
         hash: u64,
         token: Option<Bytes>,
     ) -> Result<Running<'_>, NotBegun> {
-        let mut inner = self.inner();
+        let mut inner = self.inner.lock();
         let term = inner.term.ok_or(NotBegun::NotLeading)?;
         if token.as_ref().is_some_and(|token| !inner.tokens.insert(token.clone())) {
             return Err(NotBegun::InProgress);
@@ -305,13 +305,13 @@ impl LockTable {
     #[doc(hidden)]
     pub fn set_read_units(&self, attempt: AttemptId, units: Vec<u8>, are_kept: bool) {
         self.keeps_read_units.store(are_kept, Ordering::SeqCst);
-        self.inner().running.entry(attempt).and_modify(|known| *known = units);
+        self.inner.lock().running.entry(attempt).and_modify(|known| *known = units);
     }
 
     /// Records that a committed attempt holds no lock any more. The next commit, or
     /// [`Step::Forget`](super::Step::Forget), deletes its record.
     pub fn note_finished(&self, attempt: AttemptId) {
-        let mut inner = self.inner();
+        let mut inner = self.inner.lock();
         if inner.commits.contains_key(&attempt) {
             inner.finished.insert(attempt);
         }
@@ -320,27 +320,27 @@ impl LockTable {
     /// Whether there is any lock or commit record.
     #[must_use]
     pub fn has_records(&self) -> bool {
-        let inner = self.inner();
+        let inner = self.inner.lock();
         !inner.locks.is_empty() || !inner.commits.is_empty()
     }
 
     /// Whether the commit record of an attempt waits for its deletion.
     #[must_use]
     pub fn is_finished(&self, attempt: AttemptId) -> bool {
-        self.inner().finished.contains(&attempt)
+        self.inner.lock().finished.contains(&attempt)
     }
 
     /// Whether commit records wait for their deletion.
     #[must_use]
     pub fn has_finished(&self) -> bool {
-        !self.inner().finished.is_empty()
+        !self.inner.lock().finished.is_empty()
     }
 
     /// The attempts that hold locks, each with the number of its locks.
     #[must_use]
     pub fn owners(&self) -> Vec<(Owner, usize)> {
         let mut owners: BTreeMap<AttemptId, (Owner, usize)> = BTreeMap::new();
-        for lock in self.inner().locks.values() {
+        for lock in self.inner.lock().locks.values() {
             owners.entry(lock.owner.attempt).or_insert_with(|| (lock.owner.clone(), 0)).1 += 1;
         }
         owners.into_values().collect()
@@ -349,14 +349,19 @@ impl LockTable {
     /// The commit records of this home.
     #[must_use]
     pub fn commits(&self) -> Vec<(AttemptId, Arc<CommitRecord>)> {
-        self.inner().commits.iter().map(|(attempt, record)| (*attempt, record.clone())).collect()
+        self.inner
+            .lock()
+            .commits
+            .iter()
+            .map(|(attempt, record)| (*attempt, record.clone()))
+            .collect()
     }
 }
 
 /// For the evaluator.
 impl LockTable {
     fn change(&self, change: impl FnOnce(&mut Inner)) {
-        let mut inner = self.inner();
+        let mut inner = self.inner.lock();
         change(&mut inner);
         let state = match inner.term {
             None => LockState::Unknown,
@@ -395,46 +400,46 @@ impl LockTable {
     }
 
     pub(in crate::partition) fn lock(&self, key: &Bytes) -> Option<Arc<Lock>> {
-        self.inner().locks.get(key).cloned()
+        self.inner.lock().locks.get(key).cloned()
     }
 
     pub(in crate::partition) fn first_prepare(&self) -> Option<u64> {
-        self.inner().locks.values().map(|lock| lock.prepared).min()
+        self.inner.lock().locks.values().map(|lock| lock.prepared).min()
     }
 
     pub(in crate::partition) fn keys_of(&self, attempt: AttemptId) -> Vec<Bytes> {
-        let inner = self.inner();
+        let inner = self.inner.lock();
         let from = (Bound::Included((attempt, Bytes::new())), Bound::Unbounded);
         let own = inner.by_attempt.range(from).take_while(|(owner, _)| *owner == attempt);
         own.map(|(_, key)| key.clone()).collect()
     }
 
     pub(in crate::partition) fn commit(&self, attempt: AttemptId) -> Option<Arc<CommitRecord>> {
-        self.inner().commits.get(&attempt).cloned()
+        self.inner.lock().commits.get(&attempt).cloned()
     }
 
     pub(in crate::partition) fn is_running(&self, attempt: AttemptId) -> bool {
-        self.inner().running.contains_key(&attempt)
+        self.inner.lock().running.contains_key(&attempt)
     }
 
     /// The read units of an attempt's items in other partitions. `None` if tokens keep no units.
     pub(in crate::partition) fn read_units(&self, attempt: AttemptId) -> Option<Vec<u8>> {
-        let units = || self.inner().running.get(&attempt).cloned().unwrap_or_default();
+        let units = || self.inner.lock().running.get(&attempt).cloned().unwrap_or_default();
         self.keeps_read_units.load(Ordering::SeqCst).then(units)
     }
 
     /// Whether a request that began before `begun_ms` waits for an item.
     pub(in crate::partition) fn is_claimed(&self, key: Bytes, begun_ms: u64) -> bool {
-        self.inner().claims.range((key.clone(), 0, 0)..(key, begun_ms, 0)).next().is_some()
+        self.inner.lock().claims.range((key.clone(), 0, 0)..(key, begun_ms, 0)).next().is_some()
     }
 
     pub(in crate::partition) fn is_crowded(&self) -> bool {
-        self.inner().bytes >= BYTES_MAX
+        self.inner.lock().bytes >= BYTES_MAX
     }
 
     /// Takes up to `count` attempts whose commit records can be deleted.
     pub(in crate::partition) fn take_finished(&self, count: usize) -> Vec<AttemptId> {
-        let finished = &mut self.inner().finished;
+        let finished = &mut self.inner.lock().finished;
         std::iter::from_fn(|| finished.pop_first()).take(count).collect()
     }
 }
