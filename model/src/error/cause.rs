@@ -36,4 +36,8 @@ pub enum Cause {
     ProjectionWithSelect { selected: &'static str },
     /// A client has reached no node.
     NoNodeReached,
+    /// A client has reached no node, and the TLS handshake with one has failed.
+    TlsHandshake,
+    /// A client has no endpoint, or an invalid one.
+    Endpoint,
 }

@@ -5,6 +5,17 @@ use super::condition::Comparator;
 use crate::error::{Error, Result};
 use crate::limits::EXPRESSION_BYTES_MAX;
 
+const SYNTAX_ERROR: &str = "Syntax error";
+
+/// Whether an expression has a syntax error at or next to a single quote. This reads the text,
+/// because the cause of an error does not travel from a node to its client.
+#[doc(hidden)]
+#[must_use]
+pub fn is_syntax_error_at_literal(error: &Error) -> bool {
+    let text = error.message();
+    text.contains(&format!("Expression: {SYNTAX_ERROR}")) && text.contains('\'')
+}
+
 /// The kind of a token. Keywords are [`Word`](Self::Word)s, because they depend on the kind of
 /// expression.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -134,7 +145,7 @@ impl<'a> Cursor<'a> {
         let last = if after.kind == TokenKind::End { token } else { after };
         let near = self.text.get(start..last.end()).unwrap_or_default();
         let shown = if token.kind == TokenKind::End { "<EOF>" } else { token.text };
-        self.kind.invalid(format_args!("Syntax error; token: \"{shown}\", near: \"{near}\""))
+        self.kind.invalid(format_args!("{SYNTAX_ERROR}; token: \"{shown}\", near: \"{near}\""))
     }
 
     fn token(&self, at: usize) -> Token<'a> {

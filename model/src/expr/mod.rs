@@ -54,6 +54,8 @@ pub(crate) mod tests;
 
 pub use condition::Condition;
 pub use key_condition::{KeyCondition, SortCondition};
+#[doc(hidden)]
+pub use lexer::is_syntax_error_at_literal;
 pub use projection::Projection;
 pub use substitutions::Substitutions;
 pub use update::Update;

@@ -44,6 +44,8 @@ pub use stator_server_data::errors::StartError;
 
 pub use self::checksums::ReplicaChecksum;
 use self::loops::RunningLoop;
+#[doc(hidden)]
+pub use self::open::REBUILD_ADVICE;
 pub use self::sockets::Sockets;
 pub use self::storage::{FileStorage, Storage};
 

@@ -101,7 +101,7 @@ pub(super) fn open(
     engine_options.compresses = dir.is_some_and(DataDir::allows_compression);
     let opened = cx.storage.open_engine(&engine_dir, kind, &engine_options);
     let opened =
-        opened.inspect_err(|_| tracing::error!("the engine cannot be opened: {WAY_OUT}"))?;
+        opened.inspect_err(|_| tracing::error!("the engine cannot be opened: {REBUILD_ADVICE}"))?;
     let engine = cx.faults.engine(trusted(opened)?);
     let engine_ms = begun.elapsed().as_millis() - log_ms;
     tracing::info!(log_ms, engine_ms, "log and engine are open");
@@ -142,8 +142,10 @@ fn open_snapshots(dir: &DataDir, min_free: u64, cx: &OpenContext) -> Result<Snap
     SnapshotFiles::open(disk, Box::new(has_room), cx.clock.clone()).map_err(opening)
 }
 
-/// What an operator can do about a damaged or incomplete engine.
-const WAY_OUT: &str = "start this node once with --rebuild-engine while the other nodes run, and it fetches its data from them";
+/// What an operator can do about a damaged or incomplete engine. `stator cluster` searches the
+/// log of a node for it.
+#[doc(hidden)]
+pub const REBUILD_ADVICE: &str = "start this node once with --rebuild-engine while the other nodes run, and it fetches its data from them";
 
 /// Moves the old engine aside.
 fn set_aside(dir: &DataDir) -> Result<Option<PathBuf>> {
@@ -168,7 +170,7 @@ fn trusted(opened: Opened) -> Result<Arc<dyn Engine>> {
         return Ok(opened.engine);
     }
     Err(Error::Engine(format!(
-        "the machine stopped while the engine was open, and `sled` cannot guarantee that its data is complete; {WAY_OUT}; \
+        "the machine stopped while the engine was open, and `sled` cannot guarantee that its data is complete; {REBUILD_ADVICE}; \
          see \"Power cut\" in docs/operations/repair.md"
     )))
 }
@@ -182,7 +184,7 @@ pub(crate) fn refuse_losses(inventory: &Inventory, expected: &[u64]) -> Result<(
     };
     Err(Error::Engine(format!(
         "it is missing {} of the replicas in the log, such as partition {}: the engine's files were deleted, \
-         replaced or damaged; {WAY_OUT}",
+         replaced or damaged; {REBUILD_ADVICE}",
         inventory.lost.len(),
         first.0
     )))
