@@ -12,7 +12,11 @@ use crate::serde_item::from_item;
 /// Whether the error means that the deadline passed before any node was reached. Some nodes may not
 /// have been tried.
 pub(crate) fn is_late(error: &stator_model::Error) -> bool {
-    error.kind() == ErrorKind::DeadlineExceeded && error.reason() == Some(&Cause::NoNodeReached)
+    error.kind() == ErrorKind::DeadlineExceeded && reached_no_node(error)
+}
+
+fn reached_no_node(error: &stator_model::Error) -> bool {
+    matches!(error.reason(), Some(Cause::NoNodeReached | Cause::TlsHandshake))
 }
 
 /// A result whose error is [`Error`].
@@ -136,7 +140,7 @@ impl Error {
     /// nodes or is too slow.
     #[must_use]
     pub fn is_unreachable(&self) -> bool {
-        self.reason() == Some(&Cause::NoNodeReached)
+        reached_no_node(&self.error)
     }
 
     /// Converts into the model's error.

@@ -21,6 +21,7 @@
 mod any_node;
 mod builder;
 mod cluster;
+mod method;
 mod nodes;
 mod regions;
 mod routes;
@@ -43,9 +44,8 @@ use stator_proto::status::Received;
 use stator_proto::v1;
 use tokio::time::Instant;
 
-use self::any_node::NodeClient;
+use self::any_node::Rpc;
 pub use self::builder::GrpcTransportBuilder;
-use self::cluster::call;
 use self::nodes::{Node, Nodes};
 use self::routes::{Preference, RouteCache};
 use self::send::{NodeResponse, send};
@@ -106,7 +106,8 @@ impl GrpcTransport {
         group: u64,
         timeout: Duration,
     ) -> Result<v1::VerifyPartitionResponse> {
-        call!(self.verify_partition(v1::VerifyPartitionRequest { group }), timeout)
+        let request = v1::VerifyPartitionRequest { group };
+        self.shared.rpc("verify_partition", &request, timeout).send().await
     }
 }
 
@@ -145,17 +146,19 @@ impl Transport for GrpcTransport {
 type Answered = (Answer, AnswerDetails);
 
 /// A node could not be reached: the request certainly did not arrive.
+#[derive(Clone, Debug, Default)]
 struct Unreachable {
     reason: String,
     /// The node is connected, but does not answer.
     is_silent: bool,
     /// The connection is not open yet, and may still succeed.
     is_connecting: bool,
+    has_failed_tls: bool,
 }
 
 impl Unreachable {
     fn because(reason: impl Into<String>) -> Self {
-        Self { reason: reason.into(), is_silent: false, is_connecting: false }
+        Self { reason: reason.into(), ..Self::default() }
     }
 }
 
@@ -169,7 +172,7 @@ impl Shared {
         let effect = Effect::of(request);
         let preference = self.routes.preference(request);
         let deadline = Instant::from_std(options.deadline);
-        let mut reasons = Vec::new();
+        let mut reasons = Reasons::default();
         let mut silent = None;
         loop {
             let mut is_any_connecting = false;
@@ -179,21 +182,21 @@ impl Shared {
             let mut candidates = candidates.map(|node| (node, true));
             while let Some((node, by_lane)) = candidates.next().or_else(|| silent.take()) {
                 if deadline <= Instant::now() {
-                    return Err(deadline_passed(&reasons));
+                    return Err(reasons.deadline_passed());
                 }
                 match send(&node, request, &options, wanted, by_lane).await {
                     Ok(Some(response)) => return self.received(response, &preference, &node),
-                    Err(Unreachable { reason, is_silent, is_connecting }) => {
-                        is_any_connecting |= is_connecting;
+                    Err(why) => {
+                        is_any_connecting |= why.is_connecting;
                         node.report_failure();
-                        add_reason(&mut reasons, &node, &reason);
+                        reasons.add(&node, &why);
                         // The node may have left the cluster.
                         let is_routed =
                             preference.endpoints().iter().any(|it| **it == *node.endpoint());
                         if let Some(table_name) = preference.table_name().filter(|_| is_routed) {
                             self.refresh(table_name);
                         }
-                        if is_silent {
+                        if why.is_silent {
                             silent = Some((node, false));
                         }
                     }
@@ -204,7 +207,7 @@ impl Shared {
                 }
             }
             if !is_any_connecting {
-                return Err(no_node_reached(&reasons));
+                return Err(reasons.no_node_reached());
             }
         }
     }
@@ -300,12 +303,9 @@ impl Shared {
         table_name: &str,
         node_timeout: Duration,
     ) -> Result<v1::DescribeRoutesResponse> {
-        let call = |mut client: NodeClient| async move {
-            client
-                .describe_routes(v1::DescribeRoutesRequest { table_name: table_name.to_owned() })
-                .await
-        };
-        self.call_nodes(Effect::Read, node_timeout, self.connecting_max, call).await
+        let request = v1::DescribeRoutesRequest { table_name: table_name.to_owned() };
+        let rpc = self.rpc("describe_routes", &request, node_timeout);
+        Rpc { request_timeout: None, ..rpc }.send().await
     }
 }
 
@@ -330,28 +330,41 @@ fn no_answer(effect: Effect, endpoint: &str) -> Error {
     }
 }
 
-/// Lists why a node was not reached, once for all attempts.
-fn add_reason(reasons: &mut Vec<String>, node: &Node, reason: &str) {
-    let line = format!("{}: {reason}", node.url());
-    if !reasons.contains(&line) {
-        reasons.push(line);
-    }
+/// Why the nodes of a call were not reached.
+#[derive(Default)]
+struct Reasons {
+    lines: Vec<String>,
+    has_failed_tls: bool,
 }
 
-/// The error after all nodes were tried and none was reached.
-fn no_node_reached(reasons: &[String]) -> Error {
-    Error::new(ErrorKind::Unavailable, format!("No node can be reached: {}", reasons.join("; ")))
-        .with_cause(Cause::NoNodeReached)
-}
-
-/// The error if the deadline passed before a node was reached.
-fn deadline_passed(reasons: &[String]) -> Error {
-    let late = |text| Error::new(ErrorKind::DeadlineExceeded, text);
-    if reasons.is_empty() {
-        return late("The deadline passed before the request was sent".to_owned());
+impl Reasons {
+    /// Lists why a node was not reached, once for all attempts.
+    fn add(&mut self, node: &Node, why: &Unreachable) {
+        self.has_failed_tls |= why.has_failed_tls;
+        let line = format!("{}: {}", node.url(), why.reason);
+        if !self.lines.contains(&line) {
+            self.lines.push(line);
+        }
     }
-    late(format!("No node can be reached before the deadline: {}", reasons.join("; ")))
-        .with_cause(Cause::NoNodeReached)
+
+    /// The error after all nodes were tried and none was reached.
+    fn no_node_reached(&self) -> Error {
+        self.error(ErrorKind::Unavailable, "No node can be reached")
+    }
+
+    /// The error if the deadline passed before a node was reached.
+    fn deadline_passed(&self) -> Error {
+        let kind = ErrorKind::DeadlineExceeded;
+        if self.lines.is_empty() {
+            return Error::new(kind, "The deadline passed before the request was sent");
+        }
+        self.error(kind, "No node can be reached before the deadline")
+    }
+
+    fn error(&self, kind: ErrorKind, what: &str) -> Error {
+        let cause = if self.has_failed_tls { Cause::TlsHandshake } else { Cause::NoNodeReached };
+        Error::new(kind, format!("{what}: {}", self.lines.join("; "))).with_cause(cause)
+    }
 }
 
 /// The error for an answer that cannot be decoded. The request may have been applied.

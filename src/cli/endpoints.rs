@@ -7,6 +7,8 @@ use std::time::Duration;
 use stator_client::{
     Client, ErrorCode, ErrorKind, GrpcTransport, GrpcTransportBuilder, ModelError, RetryPolicy,
 };
+use stator_model::error::Cause;
+use stator_model::expr::is_syntax_error_at_literal;
 use stator_proto::v1::DescribeClusterResponse;
 
 use super::cluster::Record;
@@ -16,6 +18,9 @@ use super::output::Failure;
 
 /// The default endpoint of a node.
 const ENDPOINT_DEFAULT: &str = "http://127.0.0.1:7400";
+/// tonic's text for an HTTP response that is not gRPC. Its status has no other sign of that.
+const NOT_GRPC: &str = "grpc-status header missing";
+
 /// The default directory of `stator cluster`.
 pub(crate) const CLUSTER_DIR: &str = "stator-data";
 
@@ -129,13 +134,9 @@ impl Connection {
         let Destination { endpoints, credentials, source } = to;
         let (builder, uses_tls) = (credentials.transport()?, credentials.uses_tls(&endpoints));
         let transport = builder.clone().endpoints(endpoints.clone()).connecting_max(timeout);
-        let transport = transport.build().map_err(|error| {
-            let why = error.message();
-            Failure::usage(if why.contains("endpoint") {
-                format!("{why} (from {source})")
-            } else {
-                why.to_owned()
-            })
+        let transport = transport.build().map_err(|error| match error.reason() {
+            Some(Cause::Endpoint) => Failure::usage(format!("{} (from {source})", error.message())),
+            _ => Failure::usage(error.message()),
         })?;
         let client = Client::builder(transport.clone()).retry(retry).timeout(timeout).build();
         Ok(Self { client, transport, uses_tls, builder, endpoints, source, timeout, table: None })
@@ -244,7 +245,7 @@ impl Connection {
             return Failure::uncertain(format!("{error}\n{uncertain_advice}"));
         }
         let tried_endpoints = || format!("{} (from {})", self.endpoints.join(", "), self.source);
-        if error.is_unreachable() && error.message().contains("TLS handshake") {
+        if error.reason() == Some(&Cause::TlsHandshake) {
             let advice = "--certs-dir must have the ca.crt of this cluster, and a node's certificate must name its host.";
             return Failure::unavailable(format!("{error}\n{advice}"));
         }
@@ -275,8 +276,7 @@ impl Connection {
         if let Some(advice) = self.expression_advice(&error) {
             return Failure::refused(format!("{error}\n{advice}"));
         }
-        // tonic produces this message for an HTTP response that is not gRPC.
-        if error.message().contains("grpc-status header missing") {
+        if error.message().contains(NOT_GRPC) {
             return Failure::refused(format!(
                 "{error}\nTried {}. An HTTP server answers there, but not a node's port for clients. If it is an admin port, use the port \
                  below it.",
@@ -297,8 +297,7 @@ impl Connection {
     /// Says how to correct an expression. Messages of these errors end with the name or value in
     /// question.
     fn expression_advice(&self, error: &stator_client::Error) -> Option<String> {
-        // Only the message tells a syntax error at a literal from others.
-        if error.message().contains("Expression: Syntax error") && error.message().contains('\'') {
+        if is_syntax_error_at_literal(error) {
             return Some(
                 "Expressions have no literals. Write 'artist = :a' with --values '{\":a\": \"Acme\"}', or use `stator sql`."
                     .to_owned(),

@@ -78,7 +78,7 @@ pub(crate) async fn run(region: Region) -> Result<(), Failure> {
             let added = connection.transport.add_region(&region, &nodes).await;
             let added = added.map_err(|error| {
                 if error.code() == Some(ErrorCode::RegionUnreachable) {
-                    let hint = match error.message().contains("authority") {
+                    let hint = match stator_tls::lacks_authority(error.message()) {
                         true => "The nodes of both clusters need the other one's ca.crt, as regions/NAME.crt in their --certs-dir.",
                         false => "Give an address that the nodes of this cluster can reach: they connect to it, not this command.",
                     };

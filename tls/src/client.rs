@@ -15,7 +15,7 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
 use crate::files::{ADMIN, AUTHORITY, read_authorities, read_pair};
-use crate::{Error, H2, HTTP_1, PROVIDER, Result};
+use crate::{Error, H2, HTTP_1, PROVIDER, Result, UNKNOWN_ISSUER};
 
 /// Opens connections with TLS, and checks that the server's certificate names its host.
 #[derive(Clone)]
@@ -92,7 +92,7 @@ pub(crate) fn finish(
     config
 }
 
-/// Performs the handshake. The text of an error names its likely cause.
+/// Performs the handshake. A failure contains an [`Error`], which names its likely cause.
 pub(crate) async fn connect(
     config: Arc<ClientConfig>,
     name: ServerName<'static>,
@@ -107,7 +107,7 @@ pub(crate) async fn connect(
             Some(other) => other.to_string(),
             None => format!("{error}; perhaps the server does not use TLS"),
         };
-        io::Error::new(error.kind(), format!("the TLS handshake failed: {why}"))
+        io::Error::new(error.kind(), Error(format!("the TLS handshake failed: {why}")))
     })
 }
 
@@ -116,7 +116,7 @@ pub(crate) fn problem(error: &CertificateError) -> String {
     use CertificateError as Why;
     match error {
         // Two authorities with the same name differ only in their signatures.
-        Why::UnknownIssuer | Why::BadSignature => "is from an unknown authority".to_owned(),
+        Why::UnknownIssuer | Why::BadSignature => UNKNOWN_ISSUER.to_owned(),
         Why::Expired | Why::ExpiredContext { .. } => "has expired".to_owned(),
         Why::NotValidYet | Why::NotValidYetContext { .. } => "is not valid yet".to_owned(),
         Why::NotValidForNameContext { expected, .. } => {

@@ -51,7 +51,18 @@ static PROVIDER: LazyLock<Arc<CryptoProvider>> = LazyLock::new(|| {
 const H2: &[u8] = b"h2";
 const HTTP_1: &[u8] = b"http/1.1";
 
-/// Why a certificate or a key cannot be read, used or created. The text names the file.
+const UNKNOWN_ISSUER: &str = "is from an unknown authority";
+const REGION_AUTHORITY: &str = "the authority of the region";
+
+/// Whether a node could not connect to a region because it lacks that region's authority. Only the
+/// text of the error travels from the node to a command.
+#[doc(hidden)]
+#[must_use]
+pub fn lacks_authority(error: &str) -> bool {
+    error.contains(UNKNOWN_ISSUER) || error.contains(REGION_AUTHORITY)
+}
+
+/// Why a certificate or a key cannot be read, used or created. The text names the file, if any.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Error(String);
 

@@ -22,7 +22,7 @@ use tokio_rustls::TlsAcceptor;
 
 use crate::files::{self, AUTHORITY, NODE, PUBLIC, Pair, REGIONS, read_authorities, read_pair};
 use crate::verifiers::{AnyNode, KeyPossession, now};
-use crate::{Certificate, Error, H2, HTTP_1, PROVIDER, Result, Role, client};
+use crate::{Certificate, Error, H2, HTTP_1, PROVIDER, REGION_AUTHORITY, Result, Role, client};
 
 /// The contents of a node's folder of certificates at one moment.
 pub struct NodeTls {
@@ -158,7 +158,7 @@ impl NodeTls {
             None => &self.own,
             Some(name) => self.regions.get(name).ok_or_else(|| {
                 io::Error::other(format!(
-                    "the authority of the region {name} is unknown: copy its ca.crt to \
+                    "{REGION_AUTHORITY} {name} is unknown: copy its ca.crt to \
                      {REGIONS}/{name}.crt in the --certs-dir of each node"
                 ))
             })?,

@@ -2,37 +2,77 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
+use futures::future::{BoxFuture, FutureExt as _};
+use prost::Message;
 use stator_model::error::{Applied, ErrorKind, Result};
-use stator_proto::channel::Channel;
 use stator_proto::operation::Effect;
 use stator_proto::status::{from_status, is_unanswered, never_served};
-use stator_proto::v1::stator_client::StatorClient;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::{Shared, Unreachable, add_reason, no_answer, no_node_reached};
-
-pub(super) type NodeClient = StatorClient<Channel>;
+use super::nodes::Nodes;
+use super::{Reasons, Shared, Unreachable, method, no_answer};
 
 /// How often all nodes are tried if each connection fails, and the pause in between.
 const ROUNDS: u32 = 3;
 const PAUSE: Duration = Duration::from_millis(50);
 
+/// A call that any node can serve.
+pub(super) struct Rpc<'a> {
+    pub(super) nodes: &'a Nodes,
+    pub(super) method: &'static str,
+    pub(super) message: Bytes,
+    /// `Write` marks a call that cannot be repeated. Others go to the next node after a timeout.
+    pub(super) effect: Effect,
+    /// How long to wait for each node's answer.
+    pub(super) node_timeout: Duration,
+    /// The timeout that is sent to the node.
+    pub(super) request_timeout: Option<Duration>,
+    /// How long to wait for all connections together. The default is `node_timeout`.
+    pub(super) connecting_max: Option<Duration>,
+}
+
 impl Shared {
-    /// Sends a request to one node after another until one answers, but does not repeat a write
-    /// that may have been applied. Waits up to `node_timeout` for each answer, and for all
-    /// connections together as long, or else `connecting_max`.
-    pub(super) async fn call_nodes<T, F>(
+    /// Prepares a call that can be repeated.
+    pub(super) fn rpc(
         &self,
-        effect: Effect,
-        node_timeout: Duration,
-        connecting_max: Option<Duration>,
-        call: impl Fn(NodeClient) -> F,
-    ) -> Result<T>
-    where
-        F: Future<Output = Result<tonic::Response<T>, tonic::Status>>,
-    {
-        let send = |client| {
-            let answer = timeout(node_timeout, call(client));
+        method: &'static str,
+        message: &impl Message,
+        timeout: Duration,
+    ) -> Rpc<'_> {
+        Rpc {
+            nodes: &self.nodes,
+            method,
+            message: message.encode_to_vec().into(),
+            effect: Effect::Read,
+            node_timeout: timeout,
+            request_timeout: Some(timeout),
+            connecting_max: self.connecting_max,
+        }
+    }
+}
+
+impl Rpc<'_> {
+    /// Sends the request to one node after another until one answers, but does not repeat a write
+    /// that may have been applied. `T` is the method's response, or `()` to ignore it.
+    pub(super) async fn send<T: Message + Default>(self) -> Result<T> {
+        let response = self.boxed_response().await?;
+        method::decode(response).map_err(|status| from_status(&status, self.effect).error)
+    }
+
+    /// Without the box, each crate that sends a call would compile the future again.
+    fn boxed_response(&self) -> BoxFuture<'_, Result<Bytes>> {
+        self.response().boxed()
+    }
+
+    async fn response(&self) -> Result<Bytes> {
+        let Self { effect, node_timeout, connecting_max, .. } = *self;
+        let send = |channel| {
+            let mut request = tonic::Request::new(self.message.clone());
+            if let Some(timeout) = self.request_timeout {
+                request.set_timeout(timeout);
+            }
+            let answer = timeout(node_timeout, method::call(channel, self.method, request));
             async move {
                 match answer.await {
                     Ok(Err(status)) if never_served(&status) => {
@@ -43,7 +83,7 @@ impl Shared {
                 }
             }
         };
-        let (mut reasons, mut answered) = (Vec::new(), None);
+        let (mut reasons, mut answered) = (Reasons::default(), None);
         let mut left = connecting_max.unwrap_or(node_timeout);
         for round in 1.. {
             let mut tries_again = round < ROUNDS;
@@ -52,7 +92,7 @@ impl Shared {
                 // However short its timeout, a read tries each node.
                 let deadline =
                     begun.checked_add(left).filter(|_| effect == Effect::Write || round > 1);
-                let error = match node.with_client(deadline, &send).await {
+                let error = match node.with_channel(deadline, &send).await {
                     Ok(Some(Ok(response))) => return Ok(response.into_inner()),
                     Ok(Some(Err(status))) => {
                         let error = from_status(&status, effect).error;
@@ -68,10 +108,10 @@ impl Shared {
                         node.report_failure();
                         no_answer(effect, node.url())
                     }
-                    Err(Unreachable { reason, is_connecting, .. }) => {
+                    Err(why) => {
                         node.report_failure();
-                        add_reason(&mut reasons, &node, &reason);
-                        tries_again |= is_connecting;
+                        reasons.add(&node, &why);
+                        tries_again |= why.is_connecting;
                         left = left.saturating_sub(begun.elapsed());
                         continue;
                     }
@@ -88,7 +128,7 @@ impl Shared {
             sleep(PAUSE).await;
             left = left.saturating_sub(begun.elapsed());
         }
-        Err(answered.unwrap_or_else(|| no_node_reached(&reasons)))
+        Err(answered.unwrap_or_else(|| reasons.no_node_reached()))
     }
 }
 

@@ -4,7 +4,6 @@
 use std::time::Duration;
 
 use stator_model::error::Result;
-use stator_proto::operation::Effect;
 use stator_proto::v1;
 
 use super::GrpcTransport;
@@ -13,27 +12,6 @@ use super::GrpcTransport;
 pub(super) const TIMEOUT: Duration = Duration::from_secs(10);
 /// The time that a node may take to remove lost nodes.
 const LOST_TIMEOUT: Duration = Duration::from_secs(120);
-
-/// Calls a method on any node. The next node is tried after a timeout, unless the effect is `Write`,
-/// which marks a call that cannot be repeated.
-macro_rules! call {
-    ($transport:ident.$method:ident($message:expr), $timeout:expr) => {
-        call!($transport.$method($message), $timeout, Effect::Read)
-    };
-    ($transport:ident.$method:ident($message:expr), $timeout:expr, $effect:expr) => {
-        call!($transport.$method($message), $timeout, $effect, $transport.shared.connecting_max)
-    };
-    ($transport:ident.$method:ident($message:expr), $timeout:expr, $effect:expr, $connecting:expr) => {{
-        let message = $message;
-        let call = |mut client: $crate::grpc::NodeClient| {
-            let mut request = tonic::Request::new(Clone::clone(&message));
-            request.set_timeout($timeout);
-            async move { client.$method(request).await }
-        };
-        $transport.shared.call_nodes($effect, $timeout, $connecting, call).await
-    }};
-}
-pub(super) use call;
 
 impl GrpcTransport {
     /// Like [`describe_cluster`](Self::describe_cluster), but gives each node this long. A node
@@ -45,7 +23,7 @@ impl GrpcTransport {
         &self,
         timeout: Duration,
     ) -> Result<v1::DescribeClusterResponse> {
-        call!(self.describe_cluster(v1::DescribeClusterRequest {}), timeout)
+        self.shared.rpc("describe_cluster", &v1::DescribeClusterRequest {}, timeout).send().await
     }
 
     /// Describes a table's keys and partitions. Unlike `DescribeTable`, this works without a quorum
@@ -56,7 +34,7 @@ impl GrpcTransport {
     /// knows it.
     pub async fn describe_routes(&self, table_name: &str) -> Result<v1::DescribeRoutesResponse> {
         let request = v1::DescribeRoutesRequest { table_name: table_name.to_owned() };
-        call!(self.describe_routes(request), TIMEOUT)
+        self.shared.rpc("describe_routes", &request, TIMEOUT).send().await
     }
 
     /// Drains a node, cancels its drain with [`Active`](v1::NodeState::Active), or removes it for
@@ -68,7 +46,7 @@ impl GrpcTransport {
     /// without which a partition has no quorum.
     pub async fn set_node_state(&self, node_id: u64, state: v1::NodeState) -> Result<()> {
         let request = v1::SetNodeStateRequest { node_id, state: state.into() };
-        call!(self.set_node_state(request), TIMEOUT).map(drop)
+        self.shared.rpc("set_node_state", &request, TIMEOUT).send().await
     }
 
     /// Lists the partitions that have no quorum without these nodes. If you pass that list as
@@ -88,7 +66,8 @@ impl GrpcTransport {
             is_confirmed: accepted_losses.is_some(),
             accepted_losses: accepted_losses.unwrap_or_default().to_vec(),
         };
-        call!(self.remove_lost_nodes(request), LOST_TIMEOUT).map(|answer| answer.partitions)
+        let rpc = self.shared.rpc("remove_lost_nodes", &request, LOST_TIMEOUT);
+        Ok(rpc.send::<v1::RemoveLostNodesResponse>().await?.partitions)
     }
 
     /// Sets the number of copies for all tables without a setting of their own: 1, 3 or 5.
@@ -97,7 +76,8 @@ impl GrpcTransport {
     /// `ValidationException` for another number, `ResourceInUseException` while some nodes run an
     /// older version.
     pub async fn set_cluster_copies(&self, copies: u32) -> Result<()> {
-        call!(self.set_cluster_copies(v1::SetClusterCopiesRequest { copies }), TIMEOUT).map(drop)
+        let request = v1::SetClusterCopiesRequest { copies };
+        self.shared.rpc("set_cluster_copies", &request, TIMEOUT).send().await
     }
 
     /// Sets the number of copies of a table and its global indexes. With `None`, the table follows
@@ -108,13 +88,14 @@ impl GrpcTransport {
     /// [`set_cluster_copies`](Self::set_cluster_copies).
     pub async fn set_table_copies(&self, table_name: &str, copies: Option<u32>) -> Result<()> {
         let request = v1::SetTableCopiesRequest { table_name: table_name.to_owned(), copies };
-        call!(self.set_table_copies(request), TIMEOUT).map(drop)
+        self.shared.rpc("set_table_copies", &request, TIMEOUT).send().await
     }
 
     /// Returns the position of a table in a chain of exports, after storing a new one if it is given.
     #[doc(hidden)]
     pub async fn track_exports(&self, table: &str, position: Option<String>) -> Result<String> {
         let request = v1::TrackExportsRequest { table_name: table.to_owned(), position };
-        call!(self.track_exports(request), TIMEOUT).map(|answer| answer.position)
+        let rpc = self.shared.rpc("track_exports", &request, TIMEOUT);
+        Ok(rpc.send::<v1::TrackExportsResponse>().await?.position)
     }
 }

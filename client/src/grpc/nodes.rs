@@ -3,12 +3,12 @@
 mod channels;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
 use stator_model::backoff::Backoff;
-use stator_model::error::{Error, Result};
+use stator_model::error::{Cause, Error, Result};
 use stator_model::sync::Mutex;
 use stator_proto::access::Access;
 use stator_proto::lane::caller::Lane;
@@ -55,7 +55,8 @@ pub(super) struct Connections {
 impl Nodes {
     pub(super) fn new(endpoints: &[String], connections: Connections) -> Result<Self> {
         if endpoints.is_empty() {
-            return Err(Error::validation("no endpoint given: expected HOST:PORT"));
+            let error = Error::validation("no endpoint given: expected HOST:PORT");
+            return Err(error.with_cause(Cause::Endpoint));
         }
         let seeds = endpoints
             .iter()
@@ -83,12 +84,8 @@ impl Nodes {
     /// Makes `endpoints` the discovered nodes, which closes the connections to nodes that have
     /// left.
     pub(super) fn set_discovered(&self, endpoints: &BTreeSet<String>) {
-        self.discovered().retain(|endpoint, _| endpoints.contains(endpoint));
+        self.discovered.lock().retain(|endpoint, _| endpoints.contains(endpoint));
         endpoints.iter().for_each(|endpoint| drop(self.node(endpoint)));
-    }
-
-    fn discovered(&self) -> MutexGuard<'_, BTreeMap<String, Arc<Node>>> {
-        self.discovered.lock()
     }
 
     /// Returns the node with this endpoint. `None` if the endpoint is invalid.
@@ -96,7 +93,7 @@ impl Nodes {
         if let Some(seed) = self.seeds.iter().find(|seed| seed.endpoint == endpoint) {
             return Some(Arc::clone(seed));
         }
-        let mut discovered = self.discovered();
+        let mut discovered = self.discovered.lock();
         if let Some(node) = discovered.get(endpoint) {
             return Some(Arc::clone(node));
         }
@@ -129,7 +126,7 @@ impl Iterator for Candidates<'_> {
         }
         let mut rest = self.avoided.take()?;
         let is_other = |node: &&Arc<Node>| self.preferred.iter().all(|it| **it != *node.endpoint);
-        rest.extend(self.nodes.discovered().values().filter(is_other).cloned());
+        rest.extend(self.nodes.discovered.lock().values().filter(is_other).cloned());
         let now = Instant::now();
         rest.sort_by_cached_key(|node| node.is_avoided(now));
         self.next = rest.into_iter();
@@ -173,14 +170,16 @@ struct Health {
 impl Node {
     fn new(endpoint: &str, connections: &Connections) -> Result<Self> {
         let Connections { channels, lanes, timeout, ref access } = *connections;
-        let address = Endpoint::from_shared(endpoint.to_owned()).map_err(|error| {
-            Error::validation(format!("invalid endpoint {endpoint:?}: {error}"))
-        })?;
+        let invalid = |why: &str| {
+            Error::validation(format!("invalid endpoint {endpoint:?}: {why}"))
+                .with_cause(Cause::Endpoint)
+        };
+        let address =
+            Endpoint::from_shared(endpoint.to_owned()).map_err(|it| invalid(&it.to_string()))?;
         if address.uri().scheme_str() != Some("http")
             || address.uri().host().is_none_or(str::is_empty)
         {
-            let text = format!("invalid endpoint {endpoint:?}: expected http://HOST:PORT");
-            return Err(Error::validation(text));
+            return Err(invalid("expected http://HOST:PORT"));
         }
         let is_plain = access.dialer.is_bare();
         if is_plain && access.token.is_some() && !address.uri().host().is_some_and(is_loopback) {
@@ -234,13 +233,13 @@ impl Node {
     /// Whether the node's first lane closed with an unanswered ping, and the node has not responded
     /// since.
     pub(super) fn is_silent(&self) -> bool {
-        !self.lanes.is_empty() && self.lock_lane(0).is_silent
+        !self.lanes.is_empty() && self.lanes[0].lock().is_silent
     }
 
     /// Returns the lane with this number and its number of pending calls. If it is not open, this
     /// starts to open it.
     fn open_lane(self: &Arc<Self>, number: usize) -> Option<(Arc<Lane>, usize)> {
-        let mut slot = self.lock_lane(number);
+        let mut slot = self.lanes[number].lock();
         if let Some(lane) = &slot.lane
             && let Some(calls) = lane.pending_calls()
         {
@@ -258,10 +257,6 @@ impl Node {
             tokio::spawn(task.run());
         }
         None
-    }
-
-    fn lock_lane(&self, turn: usize) -> MutexGuard<'_, LaneSlot> {
-        self.lanes[turn].lock()
     }
 
     /// Records that the node answered.
@@ -310,7 +305,7 @@ impl OpenLaneTask {
         let opened =
             timeout(2 * self.node.connect_timeout, Lane::open_with(&address, &self.node.access))
                 .await;
-        let mut slot = self.node.lock_lane(self.turn);
+        let mut slot = self.node.lanes[self.turn].lock();
         match opened {
             Ok(Ok(lane)) => *slot = LaneSlot { lane: Some(Arc::new(lane)), ..LaneSlot::default() },
             // The attempt failed without a timeout: the node is down or does not support lanes.
@@ -323,7 +318,7 @@ impl OpenLaneTask {
 
 impl Drop for OpenLaneTask {
     fn drop(&mut self) {
-        let mut slot = self.node.lock_lane(self.turn);
+        let mut slot = self.node.lanes[self.turn].lock();
         if std::mem::take(&mut slot.is_opening) {
             let pause = LANE_BACKOFF.pause_after(slot.failures);
             slot.failures += 1;

@@ -3,11 +3,9 @@
 use std::time::Duration;
 
 use stator_model::error::Result;
-use stator_proto::operation::Effect;
 use stator_proto::v1;
 
 use super::GrpcTransport;
-use super::cluster::call;
 use crate::endpoints::parse_endpoints;
 
 /// The timeout for adding, removing and listing regions. It is long because the node may have to
@@ -29,8 +27,8 @@ impl GrpcTransport {
         let region_name = region_name.to_owned();
         let endpoints = endpoints.iter().flat_map(|given| parse_endpoints(given)).collect();
         let request = v1::AddRegionRequest { region_name, endpoints };
-        let answer = call!(self.add_region(request), TIMEOUT)?;
-        Ok(answer.region.unwrap_or_default())
+        let rpc = self.shared.rpc("add_region", &request, TIMEOUT);
+        Ok(rpc.send::<v1::AddRegionResponse>().await?.region.unwrap_or_default())
     }
 
     /// Removes a region from this cluster. If `is_lost` is true, the region is lost for good:
@@ -41,7 +39,7 @@ impl GrpcTransport {
     /// `ResourceInUseException` if tables are in the region and `is_lost` is false.
     pub async fn remove_region(&self, region_name: &str, is_lost: bool) -> Result<()> {
         let request = v1::RemoveRegionRequest { region_name: region_name.to_owned(), is_lost };
-        call!(self.remove_region(request), TIMEOUT).map(|_| ())
+        self.shared.rpc("remove_region", &request, TIMEOUT).send().await
     }
 
     /// Lists the known regions. The cluster's own region is included if there are others.
@@ -49,6 +47,7 @@ impl GrpcTransport {
     /// # Errors
     /// `UnavailableException` if no node answers.
     pub async fn regions(&self) -> Result<Vec<v1::RegionDescription>> {
-        call!(self.list_regions(v1::ListRegionsRequest {}), TIMEOUT).map(|answer| answer.regions)
+        let rpc = self.shared.rpc("list_regions", &v1::ListRegionsRequest {}, TIMEOUT);
+        Ok(rpc.send::<v1::ListRegionsResponse>().await?.regions)
     }
 }

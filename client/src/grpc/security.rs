@@ -11,7 +11,8 @@ use stator_proto::v1::change_key_request::Change;
 use stator_proto::v1::{self, AdoptionResponse, KeyResponse};
 
 use super::GrpcTransport;
-use super::cluster::{TIMEOUT, call};
+use super::any_node::Rpc;
+use super::cluster::TIMEOUT;
 
 impl GrpcTransport {
     /// Creates an access key with a policy in IAM's format. It may send `rate` requests a second,
@@ -22,7 +23,8 @@ impl GrpcTransport {
     /// the key exists.
     pub async fn create_key(&self, name: &str, policy: &str, rate: u32) -> Result<KeyResponse> {
         let request = v1::CreateKeyRequest { name: name.into(), policy: policy.into(), rate };
-        call!(self.create_key(request), TIMEOUT, Effect::Write)
+        let rpc = self.shared.rpc("create_key", &request, TIMEOUT);
+        Rpc { effect: Effect::Write, ..rpc }.send().await
     }
 
     /// Lists the access keys, without their secrets.
@@ -30,7 +32,8 @@ impl GrpcTransport {
     /// # Errors
     /// `ValidationException` if the cluster has no certificates.
     pub async fn list_keys(&self) -> Result<Vec<v1::KeyDescription>> {
-        call!(self.list_keys(v1::ListKeysRequest {}), TIMEOUT).map(|answer| answer.keys)
+        let rpc = self.shared.rpc("list_keys", &v1::ListKeysRequest {}, TIMEOUT);
+        Ok(rpc.send::<v1::ListKeysResponse>().await?.keys)
     }
 
     /// Gives a key a new id and secret. The old ones stay valid for `grace`, 90 days at most.
@@ -78,7 +81,8 @@ impl GrpcTransport {
     async fn change_key(&self, name: &str, change: Change) -> Result<KeyResponse> {
         let is_once = matches!(change, Change::RotateWithinMs(_) | Change::Delete(_));
         let request = v1::ChangeKeyRequest { name: name.into(), change: Some(change) };
-        call!(self.change_key(request), TIMEOUT, if is_once { Effect::Write } else { Effect::Read })
+        let effect = if is_once { Effect::Write } else { Effect::Read };
+        Rpc { effect, ..self.shared.rpc("change_key", &request, TIMEOUT) }.send().await
     }
 
     /// Makes the cluster refuse the certificate with this hexadecimal serial number, for good.
@@ -88,7 +92,7 @@ impl GrpcTransport {
     /// `UnavailableException` if only such nodes are reached.
     pub async fn revoke_certificate(&self, serial: &str) -> Result<AdoptionResponse> {
         let request = v1::RevokeCertificateRequest { serial: serial.into(), is_forced: false };
-        call!(self.revoke_certificate(request), TIMEOUT)
+        self.shared.rpc("revoke_certificate", &request, TIMEOUT).send().await
     }
 
     /// Like [`revoke_certificate`](Self::revoke_certificate), even if partitions lose their quorum.
@@ -98,7 +102,7 @@ impl GrpcTransport {
     /// `UnavailableException` if no node is reachable, or the catalog has no quorum.
     pub async fn force_revoke_certificate(&self, serial: &str) -> Result<AdoptionResponse> {
         let request = v1::RevokeCertificateRequest { serial: serial.into(), is_forced: true };
-        call!(self.revoke_certificate(request), TIMEOUT)
+        self.shared.rpc("revoke_certificate", &request, TIMEOUT).send().await
     }
 
     /// Makes the cluster refuse connections without TLS and anonymous callers, for good.
@@ -106,7 +110,7 @@ impl GrpcTransport {
     /// # Errors
     /// `ResourceInUseException` that names the nodes which are not ready for it.
     pub async fn require_tls(&self) -> Result<AdoptionResponse> {
-        call!(self.require_tls(v1::RequireTlsRequest {}), TIMEOUT)
+        self.shared.rpc("require_tls", &v1::RequireTlsRequest {}, TIMEOUT).send().await
     }
 
     /// Sets whether tables are limited to their provisioned throughput.
@@ -115,6 +119,6 @@ impl GrpcTransport {
     /// `UnavailableException` if no node is reachable.
     pub async fn set_throughput_enforcement(&self, is_enforced: bool) -> Result<AdoptionResponse> {
         let request = v1::SetThroughputEnforcementRequest { is_enforced };
-        call!(self.set_throughput_enforcement(request), TIMEOUT)
+        self.shared.rpc("set_throughput_enforcement", &request, TIMEOUT).send().await
     }
 }

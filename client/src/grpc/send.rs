@@ -3,7 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use prost::Message as _;
+use bytes::Bytes;
+use prost::Message;
 use stator_model::api::{AnswerDetails, RequestOptions, TransactAction, WriteRequest};
 use stator_model::error::{ErrorCode, Result};
 use stator_model::limits::ITEM_BYTES_MAX;
@@ -16,13 +17,12 @@ use stator_proto::metadata;
 use stator_proto::operation::Effect;
 use stator_proto::status::{Received, from_detail_bytes, from_status, never_served};
 use stator_proto::v1;
-use stator_proto::v1::stator_client::StatorClient;
 use tokio::time::{Instant, timeout_at};
+use tonic::Status;
 use tonic::metadata::MetadataValue;
-use tonic::{Response, Status};
 
 use super::nodes::{DETAIL_BYTES_MAX, Node};
-use super::{Answered, Unreachable, undecodable_answer};
+use super::{Answered, Unreachable, method, undecodable_answer};
 use crate::transport::CallOptions;
 
 /// The minimum timeout that is sent to a node.
@@ -62,22 +62,53 @@ pub(super) async fn send(
             None => {}
         }
     }
-    let send = |client| async move {
-        timeout_at(deadline, send_by_grpc(client, request, options, wanted)).await.ok().transpose()
+    let send = |channel| async move {
+        timeout_at(deadline, send_by_grpc(channel, request, options, wanted)).await.ok().transpose()
     };
     // The future of a gRPC call is large, and requests on lanes would have to copy it.
-    Box::pin(node.with_client(Some(deadline), send)).await
+    Box::pin(node.with_channel(Some(deadline), send)).await
 }
 
 async fn send_by_grpc(
-    mut client: StatorClient<Channel>,
+    channel: Channel,
     request: &Request,
     options: &CallOptions,
     wanted: &RequestOptions,
 ) -> Result<NodeResponse, Unreachable> {
-    let effect = Effect::of(request);
+    let received = |status: Status| from_status(&status, Effect::of(request));
+    let unsent = |result| NodeResponse { result, forwarded: false };
+    let Some(EncodedRequest { method, message, decode }) = encode(request, wanted) else {
+        return Ok(unsent(Err(received(Status::unimplemented(request.operation())))));
+    };
+    // tonic would reset the stream, which looks like a write with an unknown outcome.
+    if message.len() > metadata::MESSAGE_BYTES_MAX {
+        return Ok(unsent(Ok(Err(too_large(request, message.len())))));
+    }
+    match method::call(channel, method, with_metadata(message, options)).await {
+        Ok(response) => {
+            let forwarded = response.metadata().contains_key(metadata::FORWARDED_TO);
+            Ok(NodeResponse { result: decode(response.into_inner()).map_err(received), forwarded })
+        }
+        Err(status) if never_served(&status) => Err(Unreachable::because(status.message())),
+        Err(status) => {
+            let forwarded = status.metadata().contains_key(metadata::FORWARDED_TO);
+            Ok(NodeResponse { result: Err(received(status)), forwarded })
+        }
+    }
+}
 
-    macro_rules! call {
+/// A request as gRPC sends it, and the function that decodes its response.
+struct EncodedRequest {
+    method: &'static str,
+    message: Bytes,
+    decode: fn(Bytes) -> Decoded,
+}
+
+type Decoded = Result<Result<Answered>, Status>;
+
+/// Returns `None` for an operation that clients cannot send.
+fn encode(request: &Request, wanted: &RequestOptions) -> Option<EncodedRequest> {
+    macro_rules! encode {
         (
             typed { $(
                 $(#[$doc:meta])* $operation:ident -> $answer:ident $facts:tt {
@@ -92,29 +123,28 @@ async fn send_by_grpc(
                 $($(Request::$operation(typed) => {
                     let mut message = v1::$message::from(typed);
                     message.set_capacity_level(wanted.return_consumed_capacity);
-                    // tonic would reset the stream, which looks like a write with an unknown
-                    // outcome.
-                    let bytes = message.encoded_len();
-                    if bytes > metadata::MESSAGE_BYTES_MAX {
-                        let result = Ok(Err(too_large(request, bytes)));
-                        return Ok(NodeResponse { result, forwarded: false });
-                    }
-                    let message = with_metadata(message, options);
-                    to_response(effect, client.$method(message).await, |message| {
-                        Ok(Answer::$operation(message.try_into()?))
+                    Some(EncodedRequest {
+                        method: stringify!($method),
+                        message: message.encode_to_vec().into(),
+                        decode: |bytes| decode_answer(bytes, |response: v1::$response| {
+                            Ok(Answer::$operation(response.try_into()?))
+                        }),
                     })
                 })?)*
-                // `Request` can have operations that this client does not support. Fail them
-                // without sending.
-                other => {
-                    let status = Status::unimplemented(other.operation());
-                    Ok(NodeResponse { result: Err(from_status(&status, effect)), forwarded: false })
-                }
+                _ => None,
             }
         };
     }
+    stator_model::with_operations!(encode)
+}
 
-    stator_model::with_operations!(call)
+fn decode_answer<T: Message + Default + CapacityResponse>(
+    bytes: Bytes,
+    convert: fn(T) -> Result<Answer>,
+) -> Decoded {
+    let mut message: T = method::decode(bytes)?;
+    let details = AnswerDetails::new().with_consumed_capacity(message.take_consumed_capacity());
+    Ok(convert(message).map(|answer| (answer, details)).map_err(undecodable_answer))
 }
 
 /// The error for a request whose message has too many bytes to be sent. If an item is the cause, it
@@ -181,7 +211,7 @@ async fn send_by_lane(
     Ok(Some(NodeResponse { result, forwarded: reply.forwarded }))
 }
 
-fn with_metadata<T>(message: T, options: &CallOptions) -> tonic::Request<T> {
+fn with_metadata(message: Bytes, options: &CallOptions) -> tonic::Request<Bytes> {
     let mut request = tonic::Request::new(message);
     let deadline = Instant::from_std(options.deadline);
     // Round down to milliseconds, so that most calls send the same `grpc-timeout` header and HTTP/2
@@ -197,26 +227,4 @@ fn with_metadata<T>(message: T, options: &CallOptions) -> tonic::Request<T> {
         metadata.insert(metadata::REQUEST_ID, id);
     }
     request
-}
-
-fn to_response<T: CapacityResponse>(
-    effect: Effect,
-    result: Result<Response<T>, Status>,
-    read: impl FnOnce(T) -> Result<Answer>,
-) -> Result<NodeResponse, Unreachable> {
-    match result {
-        Ok(response) => {
-            let forwarded = response.metadata().contains_key(metadata::FORWARDED_TO);
-            let mut message = response.into_inner();
-            let details =
-                AnswerDetails::new().with_consumed_capacity(message.take_consumed_capacity());
-            let answer = read(message).map_err(undecodable_answer);
-            Ok(NodeResponse { result: Ok(answer.map(|answer| (answer, details))), forwarded })
-        }
-        Err(status) if never_served(&status) => Err(Unreachable::because(status.message())),
-        Err(status) => {
-            let forwarded = status.metadata().contains_key(metadata::FORWARDED_TO);
-            Ok(NodeResponse { result: Err(from_status(&status, effect)), forwarded })
-        }
-    }
 }

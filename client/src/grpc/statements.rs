@@ -9,7 +9,7 @@ use stator_proto::operation::Effect;
 use stator_proto::v1::{ExecuteStatementRequest, ExecuteTransactionRequest, StatementResponse};
 
 use super::GrpcTransport;
-use super::cluster::call;
+use super::any_node::Rpc;
 use crate::entropy::Entropy;
 use crate::retry::RetryPolicy;
 use crate::retry::attempts::{Attempts, in_time};
@@ -26,7 +26,7 @@ impl GrpcTransport {
     ) -> Result<StatementResponse> {
         let is_read = Statement::parse(&request.statement, &[]).is_ok_and(|it| it.is_read());
         let effect = if is_read { Effect::Read } else { Effect::Write };
-        call!(self.execute_statement(request), timeout, effect)
+        Rpc { effect, ..self.shared.rpc("execute_statement", &request, timeout) }.send().await
     }
 
     /// Runs statements of PartiQL as one transaction. The request gets a token unless it has one.
@@ -39,8 +39,9 @@ impl GrpcTransport {
         request: ExecuteTransactionRequest,
         timeout: Duration,
     ) -> Result<StatementResponse> {
-        let send = |request, left| async move {
-            call!(self.execute_transaction(request), left, Effect::Write, None)
+        let send = |request: ExecuteTransactionRequest, left| {
+            let rpc = self.shared.rpc("execute_transaction", &request, left);
+            Rpc { effect: Effect::Write, connecting_max: None, ..rpc }.send::<StatementResponse>()
         };
         send_with_token(request, timeout, send).await
     }

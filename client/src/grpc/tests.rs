@@ -237,17 +237,11 @@ async fn a_call_to_any_node_passes_over_a_frozen_one() {
     let (frozen, node) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), Fake::start().await);
     let frozen = format!("http://{}", frozen.local_addr().unwrap());
     let transport = transport(&[&frozen, &node.endpoint]);
-    let is_first = std::cell::Cell::new(true);
-    let call = |mut client: NodeClient| {
-        let mut request = tonic::Request::new(v1::DescribeClusterRequest {});
-        if is_first.take() {
-            // The request's own timeout comes first.
-            request.set_timeout(Duration::from_millis(10));
-        }
-        async move { client.describe_cluster(request).await }
-    };
-    let cluster =
-        transport.shared.call_nodes(Effect::Read, Duration::from_secs(60), None, call).await;
+    let request = v1::DescribeClusterRequest {};
+    let mut rpc = transport.shared.rpc("describe_cluster", &request, Duration::from_secs(60));
+    // The request's own timeout comes first.
+    rpc.request_timeout = Some(Duration::from_secs(2));
+    let cluster = rpc.send::<v1::DescribeClusterResponse>().await;
     assert_eq!(cluster.unwrap().cluster_id, "c");
 }
 

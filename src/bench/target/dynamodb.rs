@@ -11,7 +11,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
-use stator::{AccessKey, AttributeValue, Item, KeyType};
+use stator::{AccessKey, AttributeValue, ErrorKind, Item, KeyType};
 use stator_machine::socket::{Dialer, Socket};
 use stator_proto::json::TypedItem;
 use tonic::codegen::http::uri::{Authority, Uri};
@@ -94,13 +94,13 @@ impl Dynamodb {
         let describe = json!({"TableName": table});
         match caller.call("CreateTable", &create).await {
             // A key that cannot create tables may use an existing one.
-            Err(error) if error.kind.contains("AccessDenied") => {
+            Err(error) if error.kind == ErrorKind::AccessDenied.name() => {
                 caller
                     .call("DescribeTable", &describe)
                     .await
                     .map_err(|_| Failure::refused(error.text))?;
             }
-            Err(error) if !error.kind.contains("ResourceInUse") => {
+            Err(error) if error.kind != ErrorKind::ResourceInUse.name() => {
                 return Err(Failure::unavailable(error.text));
             }
             _ => {}

@@ -3,6 +3,8 @@
 use std::fs;
 use std::path::Path;
 
+use stator_server::node::REBUILD_ADVICE;
+
 use super::{local, record};
 use crate::cli::copies::list_nodes;
 use crate::cli::output::Failure;
@@ -62,7 +64,7 @@ impl RebuildTarget {
 /// Returns the advice to rebuild the engine of a node, if its log asks for that. The log names the
 /// flag of `stator serve`, which users of `stator cluster` cannot use.
 pub(super) fn advice(log: &str, dir: &Path, node: usize) -> Option<String> {
-    if !log.contains(FLAG) {
+    if !log.contains(REBUILD_ADVICE) {
         return None;
     }
     // With `--regions`, the user must restart the parent command, not the supervisor of this

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use futures::future::join_all;
 use serde_json::json;
+use stator_model::error::Cause;
 use stator_proto::v1::DescribeClusterResponse;
 use stator_server::advice::founding;
 
@@ -23,7 +24,7 @@ impl EndpointAnswer {
     pub(super) fn state(&self) -> String {
         match &self.answer {
             Ok(answer) => format!("node {}", answer.answering_node_id),
-            Err(error) if error.message().contains("TLS handshake") => {
+            Err(error) if error.reason() == Some(&Cause::TlsHandshake) => {
                 format!("cannot be reached: {}", error.message())
             }
             Err(error) if error.is_unreachable() => "cannot be reached".to_owned(),

@@ -5,14 +5,13 @@
 //! request.
 
 use std::future::poll_fn;
+use std::io;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::future::{BoxFuture, FutureExt as _, Shared};
 use stator_model::sync::Mutex;
 use stator_proto::channel::Channel;
-use stator_proto::metadata::MESSAGE_BYTES_MAX;
-use stator_proto::v1::stator_client::StatorClient;
 use tokio::time::{Instant, timeout_at};
 use tonic::body::Body;
 use tonic::client::GrpcService;
@@ -24,18 +23,18 @@ use crate::grpc::Unreachable;
 const MARGIN: Duration = Duration::from_millis(20);
 
 /// An attempt to connect, and its result.
-type Attempt = Shared<BoxFuture<'static, Result<Channel, String>>>;
+type Attempt = Shared<BoxFuture<'static, Result<Channel, Unreachable>>>;
 
 /// One connection to a node.
 pub(super) type ChannelSlot = Mutex<Option<Attempt>>;
 
 impl Node {
-    /// Runs `send` with a client that is connected. Waits for the connection during the timeout for
+    /// Runs `send` with a channel that is connected. Waits for the connection during the timeout for
     /// connecting, but not beyond `deadline`.
-    pub(in crate::grpc) async fn with_client<T, F: Future<Output = Result<T, Unreachable>>>(
+    pub(in crate::grpc) async fn with_channel<T, F: Future<Output = Result<T, Unreachable>>>(
         &self,
         deadline: Option<Instant>,
-        send: impl Fn(StatorClient<Channel>) -> F,
+        send: impl Fn(Channel) -> F,
     ) -> Result<T, Unreachable> {
         let slot = &self.channels[self.turn.fetch_add(1, Ordering::Relaxed) % self.channels.len()];
         let mut is_first = true;
@@ -47,10 +46,7 @@ impl Node {
                 ..Unreachable::because("no connection in time")
             })??;
             let used = channel.clone();
-            let client = StatorClient::new(channel)
-                .max_decoding_message_size(MESSAGE_BYTES_MAX)
-                .max_encoding_message_size(MESSAGE_BYTES_MAX);
-            match send(client).await {
+            match send(channel).await {
                 // Only a request finds out that an idle connection was closed.
                 Err(_) if is_first && used.has_ended() => is_first = false,
                 result => return result,
@@ -61,7 +57,7 @@ impl Node {
     async fn ready_channel(&self, slot: &ChannelSlot) -> Result<Channel, Unreachable> {
         // Try twice: a channel is dead if the tokio runtime that created it has shut down.
         for _ in 0..2 {
-            let mut channel = self.attempt(slot).await.map_err(Unreachable::because)?;
+            let mut channel = self.attempt(slot).await?;
             match poll_fn(|cx| GrpcService::<Body>::poll_ready(&mut channel, cx)).await {
                 Ok(()) => return Ok(channel),
                 Err(_) => *slot.lock() = None,
@@ -82,8 +78,17 @@ impl Node {
             (self.address.clone(), self.access.clone(), self.connect_timeout);
         let task =
             tokio::spawn(async move { Channel::connect_once(address, &access, timeout).await });
-        let result =
-            task.map(|ended| ended.map_err(|it| it.to_string())?.map_err(|it| it.to_string()));
+        let result = task.map(|ended| {
+            ended.unwrap_or_else(|it| Err(io::Error::other(it))).map_err(|it| connect_failure(&it))
+        });
         slot.insert(result.boxed().shared()).clone()
     }
+}
+
+fn connect_failure(error: &io::Error) -> Unreachable {
+    #[cfg(feature = "tls")]
+    if error.get_ref().is_some_and(|inner| inner.is::<stator_tls::Error>()) {
+        return Unreachable { has_failed_tls: true, ..Unreachable::because(error.to_string()) };
+    }
+    Unreachable::because(error.to_string())
 }

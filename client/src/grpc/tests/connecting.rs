@@ -8,6 +8,7 @@ use stator_machine::net::TcpStream;
 use stator_machine::socket::{Dialer, Handshake, Socket};
 use stator_proto::access::Access;
 use stator_proto::channel::Channel;
+use stator_proto::v1::stator_client::StatorClient;
 
 use super::*;
 
@@ -99,6 +100,6 @@ async fn a_channel_that_connects_by_itself_reports_its_timeout_as_unsent() {
     let channel =
         Channel::connect_lazy_with(endpoint.connect_timeout(CONNECT_TIMEOUT), &access(&[NEVER]));
     let status =
-        NodeClient::new(channel).put_item(v1::PutItemRequest::default()).await.unwrap_err();
+        StatorClient::new(channel).put_item(v1::PutItemRequest::default()).await.unwrap_err();
     assert!(stator_proto::status::never_served(&status), "{status:?}");
 }
