@@ -235,8 +235,7 @@ macro_rules! operations {
             /// Sends the request.
             ///
             /// # Errors
-            /// Its [code](crate::ErrorCode) tells whether a table, a backup or the store is the
-            /// cause.
+            /// Its [kind](crate::ErrorKind) and [code](crate::ErrorCode) name the cause.
             pub async fn send(
                 self,
             ) -> $crate::error::Result<<stator_model::api::$request as $crate::Operation>::Answer> {

@@ -223,7 +223,7 @@ impl RouteCache {
         let routes = tables.get_mut(table_name).and_then(|entry| entry.routes.as_mut());
         let Some(routes) = routes.map(Arc::make_mut) else { return false };
         let table = (routes.table_id, routes.generation);
-        routes.partition_mut(hash).is_some_and(|partition| change(table, partition))
+        routes.position(hash).is_some_and(|at| change(table, &mut routes.partitions[at]))
     }
 }
 
@@ -271,11 +271,6 @@ impl TableRoutes {
 
     fn partition(&self, hash: u64) -> Option<&Partition> {
         self.partitions.get(self.position(hash)?)
-    }
-
-    fn partition_mut(&mut self, hash: u64) -> Option<&mut Partition> {
-        let at = self.position(hash)?;
-        self.partitions.get_mut(at)
     }
 }
 

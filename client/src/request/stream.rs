@@ -4,31 +4,56 @@
 //! you.
 
 use stator_model::Item;
-use stator_model::api::{
-    DescribeStream, DescribeStreamAnswer, EventName, GetRecords, GetShardIterator,
-    GetShardIteratorAnswer, ListStreams, ListStreamsAnswer, Record, ShardIteratorType,
-};
+use stator_model::api::{EventName, GetRecords, Record, ShardIteratorType};
 
-use super::{builder, decoded};
+use super::{builder, decoded, operations};
 use crate::Client;
 use crate::error::Result;
 
+operations! {
+    /// Lists the streams that can be read, ordered by table name.
+    ///
+    /// # Errors
+    /// `ValidationException` if the limit is out of range.
+    fn list_streams() -> ListStreamsBuilder of ListStreams {
+        /// Lists only the streams of this table.
+        table_name: impl Into<String> => String,
+        /// Sets the maximum number of streams, from 1 to 100. The default is 100.
+        limit: u32,
+        /// Starts after this stream: the `last_evaluated_stream_arn` of the previous page.
+        exclusive_start_stream_arn: impl Into<String> => String,
+    }
+    /// Describes a stream and its shards. There is one shard for each partition of the table.
+    ///
+    /// # Errors
+    /// `ResourceNotFoundException` if the stream does not exist.
+    fn describe_stream() -> DescribeStreamBuilder of DescribeStream {
+        /// Sets the stream: the ARN from ListStreams or from
+        /// [`TableDescription::latest_stream`](stator_model::schema::TableDescription).
+        stream_arn: impl Into<String> => String,
+        /// Sets the maximum number of shards, from 1 to 100. The default is 100.
+        limit: u32,
+        /// Starts after this shard: the `last_evaluated_shard_id` of the previous page.
+        exclusive_start_shard_id: impl Into<String> => String,
+    }
+    /// Returns an iterator for a shard, by default at the oldest available change.
+    ///
+    /// # Errors
+    /// `ResourceNotFoundException` if the stream or shard does not exist,
+    /// `TrimmedDataAccessException` if the change was deleted.
+    fn get_shard_iterator() -> GetShardIteratorBuilder of GetShardIterator {
+        /// Sets the stream.
+        stream_arn: impl Into<String> => String,
+        /// Sets the shard.
+        shard_id: impl Into<String> => String,
+        /// Sets where in the shard the iterator starts.
+        shard_iterator_type: ShardIteratorType,
+        /// Sets the sequence number at or after which to start, if the iterator type needs one.
+        sequence_number: impl Into<String> => String,
+    }
+}
+
 impl Client {
-    /// Lists the streams that can be read.
-    pub fn list_streams(&self) -> ListStreamsBuilder {
-        ListStreamsBuilder::new(self, ListStreams::default())
-    }
-
-    /// Describes a stream and its shards.
-    pub fn describe_stream(&self) -> DescribeStreamBuilder {
-        DescribeStreamBuilder::new(self, DescribeStream::default())
-    }
-
-    /// Returns an iterator for a shard.
-    pub fn get_shard_iterator(&self) -> GetShardIteratorBuilder {
-        GetShardIteratorBuilder::new(self, GetShardIterator::default())
-    }
-
     /// Reads the next changes of a shard.
     pub fn get_records(&self) -> GetRecordsBuilder {
         GetRecordsBuilder::new(self, GetRecords::default())
@@ -85,113 +110,6 @@ pub struct Records {
     pub records: Vec<ItemChange>,
     /// The iterator with which to continue. `None` at the end of the shard.
     pub next_shard_iterator: Option<String>,
-}
-
-builder! {
-    /// Lists the streams that can be read, ordered by table name.
-    ListStreamsBuilder of ListStreams
-}
-
-impl ListStreamsBuilder {
-    /// Lists only the streams of this table.
-    pub fn table_name(mut self, name: impl Into<String>) -> Self {
-        self.request.table_name = Some(name.into());
-        self
-    }
-
-    /// Sets the maximum number of streams, from 1 to 100. The default is 100.
-    pub fn limit(mut self, streams: u32) -> Self {
-        self.request.limit = Some(streams);
-        self
-    }
-
-    /// Starts after this stream: the `last_evaluated_stream_arn` of the previous page.
-    pub fn exclusive_start_stream_arn(mut self, arn: impl Into<String>) -> Self {
-        self.request.exclusive_start_stream_arn = Some(arn.into());
-        self
-    }
-
-    /// Sends the request.
-    ///
-    /// # Errors
-    /// `ValidationException` if the limit is out of range.
-    pub async fn send(self) -> Result<ListStreamsAnswer> {
-        self.client.call(self.request, self.settings).await
-    }
-}
-
-builder! {
-    /// Describes a stream and its shards. There is one shard for each partition of the table.
-    DescribeStreamBuilder of DescribeStream
-}
-
-impl DescribeStreamBuilder {
-    /// Sets the stream: the ARN from ListStreams or from
-    /// [`TableDescription::latest_stream`](stator_model::schema::TableDescription).
-    pub fn stream_arn(mut self, arn: impl Into<String>) -> Self {
-        self.request.stream_arn = arn.into();
-        self
-    }
-
-    /// Sets the maximum number of shards, from 1 to 100. The default is 100.
-    pub fn limit(mut self, shards: u32) -> Self {
-        self.request.limit = Some(shards);
-        self
-    }
-
-    /// Starts after this shard: the `last_evaluated_shard_id` of the previous page.
-    pub fn exclusive_start_shard_id(mut self, id: impl Into<String>) -> Self {
-        self.request.exclusive_start_shard_id = Some(id.into());
-        self
-    }
-
-    /// Sends the request.
-    ///
-    /// # Errors
-    /// `ResourceNotFoundException` if the stream does not exist.
-    pub async fn send(self) -> Result<DescribeStreamAnswer> {
-        self.client.call(self.request, self.settings).await
-    }
-}
-
-builder! {
-    /// Returns an iterator for a shard, by default at the oldest available change.
-    GetShardIteratorBuilder of GetShardIterator
-}
-
-impl GetShardIteratorBuilder {
-    /// Sets the stream.
-    pub fn stream_arn(mut self, arn: impl Into<String>) -> Self {
-        self.request.stream_arn = arn.into();
-        self
-    }
-
-    /// Sets the shard.
-    pub fn shard_id(mut self, id: impl Into<String>) -> Self {
-        self.request.shard_id = id.into();
-        self
-    }
-
-    /// Sets where in the shard the iterator starts.
-    pub fn shard_iterator_type(mut self, kind: ShardIteratorType) -> Self {
-        self.request.shard_iterator_type = kind;
-        self
-    }
-
-    /// Sets the sequence number at or after which to start, if the iterator type needs one.
-    pub fn sequence_number(mut self, number: impl Into<String>) -> Self {
-        self.request.sequence_number = Some(number.into());
-        self
-    }
-
-    /// Sends the request.
-    ///
-    /// # Errors
-    /// `ResourceNotFoundException` if the stream or shard does not exist,
-    /// `TrimmedDataAccessException` if the change was deleted.
-    pub async fn send(self) -> Result<GetShardIteratorAnswer> {
-        self.client.call(self.request, self.settings).await
-    }
 }
 
 builder! {

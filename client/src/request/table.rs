@@ -2,17 +2,37 @@
 
 use stator_model::api::{
     CreateTable, CreateTableAnswer, CreateTableWithCopies, DeleteTable, DeleteTableAnswer,
-    DescribeTable, DescribeTableAnswer, DescribeTimeToLive, DescribeTimeToLiveAnswer,
-    GlobalIndexUpdate, ListTables, ListTablesAnswer, ReplicaUpdate, StreamSwitch, UpdateTable,
-    UpdateTableAnswer, UpdateTimeToLive, UpdateTimeToLiveAnswer,
+    DescribeTable, DescribeTableAnswer, GlobalIndexUpdate, ReplicaUpdate, StreamSwitch,
+    UpdateTable, UpdateTableAnswer, UpdateTimeToLive, UpdateTimeToLiveAnswer,
 };
 use stator_model::schema::{
     GlobalIndex, IndexProjection, KeyAttribute, KeySchema, KeyType, LocalIndex, StreamView,
 };
 
-use super::{builder, setters};
+use super::{builder, operations, setters};
 use crate::Client;
 use crate::error::Result;
+
+operations! {
+    /// Lists the names of tables, in order.
+    ///
+    /// # Errors
+    /// `ValidationException` if the limit is out of range.
+    fn list_tables() -> ListTablesBuilder of ListTables {
+        /// Starts after this name.
+        exclusive_start_table_name: impl Into<String> => String,
+        /// Sets the maximum number of names, from 1 to 100. The default is 100.
+        limit: u32,
+    }
+    /// Describes the expiry settings of a table.
+    ///
+    /// # Errors
+    /// `ResourceNotFoundException` if the table does not exist.
+    fn describe_time_to_live() -> DescribeTimeToLiveBuilder of DescribeTimeToLive {
+        /// Sets the table's name.
+        table_name: impl Into<String> => String,
+    }
+}
 
 impl Client {
     /// Creates a table.
@@ -25,11 +45,6 @@ impl Client {
         DescribeTableBuilder::new(self, DescribeTable { table_name: String::new() })
     }
 
-    /// Lists the names of tables, in order.
-    pub fn list_tables(&self) -> ListTablesBuilder {
-        ListTablesBuilder::new(self, ListTables::default())
-    }
-
     /// Changes the settings of a table.
     pub fn update_table(&self) -> UpdateTableBuilder {
         UpdateTableBuilder::new(self, UpdateTable::default())
@@ -39,11 +54,6 @@ impl Client {
     pub fn update_time_to_live(&self) -> UpdateTimeToLiveBuilder {
         let request = UpdateTimeToLive { enabled: true, ..UpdateTimeToLive::default() };
         UpdateTimeToLiveBuilder::new(self, request)
-    }
-
-    /// Describes the expiry settings of a table.
-    pub fn describe_time_to_live(&self) -> DescribeTimeToLiveBuilder {
-        DescribeTimeToLiveBuilder::new(self, DescribeTimeToLive::default())
     }
 
     /// Deletes a table and its items.
@@ -70,33 +80,22 @@ pub(crate) struct CreateTableFields {
 impl CreateTableFields {
     /// The table, and its own number of copies.
     pub(super) fn finish(self) -> stator_model::Result<(CreateTable, Option<u32>)> {
-        let Self {
-            table_name,
-            partition,
-            sort,
-            partitions,
-            copies,
-            deletion_protection,
-            stream,
-            local_indexes,
-            global_indexes,
-        } = self;
-        let partition = partition.ok_or_else(|| {
+        let partition = self.partition.ok_or_else(|| {
             stator_model::Error::validation(
                 "1 validation error detected: Value null at 'keySchema' failed to satisfy constraint: Member must not \
                  be null",
             )
         })?;
-        let key_schema = KeySchema { local_indexes, ..KeySchema::new(partition, sort) };
+        let key = KeySchema::new(partition, self.sort);
         let table = CreateTable {
-            table_name,
-            key_schema,
-            partitions,
-            deletion_protection,
-            stream,
-            global_indexes,
+            table_name: self.table_name,
+            key_schema: KeySchema { local_indexes: self.local_indexes, ..key },
+            partitions: self.partitions,
+            deletion_protection: self.deletion_protection,
+            stream: self.stream,
+            global_indexes: self.global_indexes,
         };
-        Ok((table, copies))
+        Ok((table, self.copies))
     }
 }
 
@@ -217,33 +216,6 @@ impl DescribeTableBuilder {
     /// # Errors
     /// `ResourceNotFoundException` if the table does not exist.
     pub async fn send(self) -> Result<DescribeTableAnswer> {
-        self.client.call(self.request, self.settings).await
-    }
-}
-
-builder! {
-    /// Lists the names of tables, in order.
-    ListTablesBuilder of ListTables
-}
-
-impl ListTablesBuilder {
-    /// Starts after this name.
-    pub fn exclusive_start_table_name(mut self, name: impl Into<String>) -> Self {
-        self.request.exclusive_start_table_name = Some(name.into());
-        self
-    }
-
-    /// Sets the maximum number of names, from 1 to 100. The default is 100.
-    pub fn limit(mut self, names: u32) -> Self {
-        self.request.limit = Some(names);
-        self
-    }
-
-    /// Sends the request.
-    ///
-    /// # Errors
-    /// `ValidationException` if the limit is out of range.
-    pub async fn send(self) -> Result<ListTablesAnswer> {
         self.client.call(self.request, self.settings).await
     }
 }
@@ -410,23 +382,6 @@ impl UpdateTimeToLiveBuilder {
     /// [`TimeToLiveAlreadyDisabled`](crate::ErrorCode::TimeToLiveAlreadyDisabled) if nothing would
     /// change. `ResourceNotFoundException` if the table does not exist.
     pub async fn send(self) -> Result<UpdateTimeToLiveAnswer> {
-        self.client.call(self.request, self.settings).await
-    }
-}
-
-builder! {
-    /// Describes the expiry settings of a table.
-    DescribeTimeToLiveBuilder of DescribeTimeToLive
-}
-
-impl DescribeTimeToLiveBuilder {
-    setters! { table_name }
-
-    /// Sends the request.
-    ///
-    /// # Errors
-    /// `ResourceNotFoundException` if the table does not exist.
-    pub async fn send(self) -> Result<DescribeTimeToLiveAnswer> {
         self.client.call(self.request, self.settings).await
     }
 }

@@ -57,14 +57,6 @@ fn visit_values<'de, V: Visitor<'de>>(
     Ok(value)
 }
 
-fn visit_map<'de, V: Visitor<'de>>(
-    map: std::collections::BTreeMap<String, AttributeValue>,
-    level: usize,
-    visitor: V,
-) -> Result<V::Value> {
-    visitor.visit_map(Map { entries: map.into_iter(), entry: None, level: deeper(level)? })
-}
-
 impl<'de> Deserializer<'de> for ValueDeserializer {
     type Error = PathError;
 
@@ -86,7 +78,10 @@ impl<'de> Deserializer<'de> for ValueDeserializer {
                 visit_values(set.into_iter().map(AttributeValue::B), level, visitor)
             }
             AttributeValue::L(list) => visit_values(list, deeper(level)?, visitor),
-            AttributeValue::M(map) => visit_map(map, level, visitor),
+            AttributeValue::M(map) => {
+                let level = deeper(level)?;
+                visitor.visit_map(Map { entries: map.into_iter(), entry: None, level })
+            }
             other => Err(PathError::new(format!("Unsupported type {}", other.type_name()))),
         }
     }
@@ -182,16 +177,8 @@ impl<'de> Deserializer<'de> for ValueDeserializer {
         }
     }
 
-    fn deserialize_unit_struct<V: Visitor<'de>>(
-        self,
-        _name: &'static str,
-        visitor: V,
-    ) -> Result<V::Value> {
-        self.deserialize_any(visitor)
-    }
-
     forward_to_deserialize_any! {
-        bool i8 i16 i32 i64 u8 u16 u32 u64 char str string bytes byte_buf unit seq tuple
+        bool i8 i16 i32 i64 u8 u16 u32 u64 char str string bytes byte_buf unit unit_struct seq tuple
         tuple_struct map struct identifier ignored_any
     }
 }

@@ -43,9 +43,10 @@ impl ValueSerializer {
     }
 }
 
-/// A map with one entry: the variant's name and its content.
-fn variant_map(variant: &str, value: AttributeValue) -> AttributeValue {
-    AttributeValue::M(BTreeMap::from([(variant.to_owned(), value)]))
+/// Wraps the content of a variant in a map, under the variant's name.
+fn in_variant(variant: Option<&str>, value: AttributeValue) -> AttributeValue {
+    let Some(name) = variant else { return value };
+    AttributeValue::M(BTreeMap::from([(name.to_owned(), value)]))
 }
 
 fn number(text: impl Display) -> Result<AttributeValue> {
@@ -195,7 +196,7 @@ impl Serializer for ValueSerializer {
         variant: &'static str,
         value: &T,
     ) -> Result<AttributeValue> {
-        Ok(variant_map(variant, value.serialize(self.inside_variant()?)?))
+        Ok(in_variant(Some(variant), value.serialize(self.inside_variant()?)?))
     }
 
     fn serialize_seq(self, _len: Option<usize>) -> Result<SequenceSerializer> {
@@ -269,21 +270,6 @@ pub(super) struct SequenceSerializer {
     variant: Option<&'static str>,
 }
 
-impl SequenceSerializer {
-    fn push<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<()> {
-        self.list.push(value.serialize(ValueSerializer::at(self.level))?);
-        Ok(())
-    }
-
-    fn finish(self) -> AttributeValue {
-        let list = AttributeValue::L(self.list);
-        match self.variant {
-            Some(variant) => variant_map(variant, list),
-            None => list,
-        }
-    }
-}
-
 /// Implements serde's sequence and tuple traits for `SequenceSerializer`.
 macro_rules! sequences {
     ($($kind:ident: $method:ident),*) => { $(
@@ -292,11 +278,12 @@ macro_rules! sequences {
             type Error = Error;
 
             fn $method<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<()> {
-                self.push(value)
+                self.list.push(value.serialize(ValueSerializer::at(self.level))?);
+                Ok(())
             }
 
             fn end(self) -> Result<AttributeValue> {
-                Ok(self.finish())
+                Ok(in_variant(self.variant, AttributeValue::L(self.list)))
             }
         }
     )* };
@@ -323,14 +310,6 @@ impl MapSerializer {
         self.map.insert(key, value.serialize(ValueSerializer::at(self.level))?);
         Ok(())
     }
-
-    fn finish(self) -> AttributeValue {
-        let map = AttributeValue::M(self.map);
-        match self.variant {
-            Some(variant) => variant_map(variant, map),
-            None => map,
-        }
-    }
 }
 
 impl SerializeMap for MapSerializer {
@@ -351,7 +330,7 @@ impl SerializeMap for MapSerializer {
     }
 
     fn end(self) -> Result<AttributeValue> {
-        Ok(self.finish())
+        Ok(in_variant(self.variant, AttributeValue::M(self.map)))
     }
 }
 
@@ -371,7 +350,7 @@ macro_rules! structs {
             }
 
             fn end(self) -> Result<AttributeValue> {
-                Ok(self.finish())
+                Ok(in_variant(self.variant, AttributeValue::M(self.map)))
             }
         }
     )* };

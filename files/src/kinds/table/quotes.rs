@@ -43,8 +43,6 @@ pub(super) struct Quotes<R> {
     position: Position,
     is_after_separator: bool,
     line: u64,
-    /// Whether the last byte was a carriage return. Together with a line feed, it is one line end.
-    is_after_return: bool,
     is_between_rows: bool,
     /// The starting line number of each row that the CSV parser has received but not yet returned.
     rows: VecDeque<u64>,
@@ -86,7 +84,6 @@ impl<R> Quotes<R> {
             position: Position::Start,
             is_after_separator: false,
             line: 1,
-            is_after_return: false,
             is_between_rows: true,
             rows: VecDeque::new(),
             start: 1,
@@ -138,9 +135,9 @@ impl<R> Quotes<R> {
         };
         if is_line_end {
             self.is_between_rows = self.position == Position::Start;
-            self.line += u64::from(byte == b'\r' || !self.is_after_return);
+            // A carriage return and a line feed together are one line end.
+            self.line += u64::from(byte == b'\r' || self.previous != b'\r');
         }
-        self.is_after_return = byte == b'\r';
         self.is_after_separator =
             byte == self.dialect.separator && self.position == Position::Start;
         self.separators += usize::from(self.is_after_separator);
