@@ -28,7 +28,8 @@ const SCATTERED_RANKS: u64 = 10_000_000_000;
 const SCATTERED_ZETA: f64 = 26.469_028_201_783_02;
 
 /// The name of a distribution.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum, serde::Serialize)]
+#[serde(rename_all = "kebab-case")]
 pub(super) enum Distribution {
     /// All records equally often
     Uniform,
@@ -36,16 +37,6 @@ pub(super) enum Distribution {
     Zipfian,
     /// The latest records most often
     Latest,
-}
-
-impl Distribution {
-    pub(super) const fn name(self) -> &'static str {
-        match self {
-            Self::Uniform => "uniform",
-            Self::Zipfian => "zipfian",
-            Self::Latest => "latest",
-        }
-    }
 }
 
 /// Chooses record numbers.

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use indicatif::ProgressBar;
 use stator_model::backoff::Backoff;
 use tokio::task::JoinSet;
 
 use super::options::Settings;
-use super::progress::Progress;
 use super::records::{Layout, Values};
 use super::rng::Rng;
 use super::shop::{self, OrderKey};
@@ -51,7 +51,7 @@ pub(super) async fn load(
     target: &Target,
     settings: &Settings,
     values: &Values,
-    progress: &Progress,
+    progress: &ProgressBar,
 ) -> Result<Loaded, Failure> {
     let batch_bytes = BATCH_BYTES_MAX / u64::from(settings.value_bytes);
     let shared = Arc::new(Shared {
@@ -82,7 +82,7 @@ pub(super) async fn load(
             },
             _ = tick.tick() => {
                 let done = shared.done.load(Ordering::Relaxed);
-                progress.show(format!("loading: {done} of {}", counted(shared.records, "record")));
+                progress.set_message(format!("loading: {done} of {}", counted(shared.records, "record")));
             }
         }
     }

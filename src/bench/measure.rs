@@ -54,7 +54,7 @@ pub(super) struct Tally {
 }
 
 impl Tally {
-    pub(super) const fn new(window: Window) -> Self {
+    pub(super) fn new(window: Window) -> Self {
         Self {
             window,
             done: 0,
@@ -65,7 +65,7 @@ impl Tally {
             missing: 0,
             backlog: 0,
             latencies: BTreeMap::new(),
-            waiting: Latencies::new(),
+            waiting: Latencies::default(),
         }
     }
 
@@ -129,12 +129,12 @@ impl Tally {
     /// The latencies of all operations. Operations that never started count as if they had ended
     /// with the window.
     pub(super) fn all(&self) -> Latencies {
-        let mut all = Latencies::new();
+        let mut all = Latencies::default();
         self.latencies.values().chain([&self.waiting]).for_each(|some| all.merge(some));
         all
     }
 
-    /// The latencies of each kind of operation, in the order of [`Kind::ALL`].
+    /// The latencies of each kind of operation, in the order of [`Kind`].
     pub(super) const fn by_kind(&self) -> &BTreeMap<Kind, Latencies> {
         &self.latencies
     }
@@ -146,61 +146,41 @@ fn add_error(kinds: &mut BTreeMap<String, (u64, String)>, kind: String, count: u
     }
 }
 
-/// A histogram of latencies with three significant digits, or fewer.
+/// A histogram of latencies in nanoseconds, by default with three significant digits.
 #[derive(Clone, Debug)]
-pub(super) struct Latencies {
-    /// The latencies in nanoseconds. `None` until the first one is recorded.
-    histogram: Option<Histogram<u64>>,
-    digits: u8,
-}
+pub(super) struct Latencies(Histogram<u64>);
 
 impl Default for Latencies {
     fn default() -> Self {
-        Self::new()
+        Self(Histogram::new(3).expect("a histogram can have up to 5 digits"))
     }
 }
 
 impl Latencies {
-    pub(super) const fn new() -> Self {
-        Self { histogram: None, digits: 3 }
-    }
-
     /// Creates a histogram with two significant digits, which needs an eighth of the memory.
-    pub(super) const fn coarse() -> Self {
-        Self { histogram: None, digits: 2 }
+    pub(super) fn coarse() -> Self {
+        Self(Histogram::new(2).expect("a histogram can have up to 5 digits"))
     }
 
     pub(super) fn add(&mut self, latency: Duration) {
         let nanos = u64::try_from(latency.as_nanos()).unwrap_or(u64::MAX);
-        if self.histogram.is_none() {
-            // `Histogram::new` cannot fail with 2 or 3 significant digits.
-            self.histogram = Histogram::new(self.digits).ok();
-        }
-        if let Some(histogram) = &mut self.histogram {
-            // The histogram resizes itself, so this cannot fail.
-            let _ = histogram.record(nanos.max(1));
-        }
+        // The histogram resizes itself, so this cannot fail.
+        let _ = self.0.record(nanos.max(1));
     }
 
     pub(super) fn merge(&mut self, other: &Self) {
-        match (&mut self.histogram, &other.histogram) {
-            (Some(histogram), Some(other)) => {
-                // Ignore the result: `add` cannot fail, because the histogram resizes itself.
-                let _ = histogram.add(other);
-            }
-            (None, Some(other)) => self.histogram = Some(other.clone()),
-            (_, None) => {}
-        }
+        // Ignore the result: `add` cannot fail, because the histogram resizes itself.
+        let _ = self.0.add(&other.0);
     }
 
     pub(super) fn count(&self) -> u64 {
-        self.histogram.as_ref().map_or(0, Histogram::len)
+        self.0.len()
     }
 
     /// Returns the latency at quantile `share` (0.99 for p99) in milliseconds, or 0 if the
     /// histogram is empty.
     pub(super) fn quantile_ms(&self, share: f64) -> f64 {
-        self.histogram.as_ref().map_or(0.0, |all| ms(all.value_at_quantile(share) as f64))
+        ms(self.0.value_at_quantile(share) as f64)
     }
 
     /// Returns pairs of quantile and latency in milliseconds, for plotting. There are ten points
@@ -214,12 +194,12 @@ impl Latencies {
 
     /// The highest latency, in milliseconds.
     pub(super) fn max_ms(&self) -> f64 {
-        self.histogram.as_ref().map_or(0.0, |all| ms(all.max() as f64))
+        ms(self.0.max() as f64)
     }
 
     /// The mean latency, in milliseconds.
     pub(super) fn mean_ms(&self) -> f64 {
-        self.histogram.as_ref().map_or(0.0, |all| ms(all.mean()))
+        ms(self.0.mean())
     }
 }
 

@@ -8,8 +8,8 @@
 //!   `transactions`, `shop` and `rng` under it.
 //! - `pace`: when operations start. `measure`: what is counted, and `timeline`: how that changes
 //!   over time. `cost`: CPU time and disk writes, from `process` and the nodes' metrics.
-//! - `target`: the databases. `load` and `run`: the two phases. `report` and `progress`: the
-//!   output; `page`: the same as HTML, with the charts of `plot`.
+//! - `target`: the databases. `load` and `run`: the two phases. `report`: the output;
+//!   `page`: the same as HTML, with the charts of `plot`.
 //!
 //! # Caveats
 //! - The generator and a database on the same machine share its cores. Compare the CPU time per
@@ -26,7 +26,6 @@ mod pace;
 mod page;
 mod plot;
 mod process;
-mod progress;
 mod records;
 mod report;
 mod rng;
@@ -38,10 +37,12 @@ mod transactions;
 mod workload;
 
 use std::path::Path;
+use std::time::Duration;
+
+use indicatif::ProgressBar;
 
 pub(crate) use self::options::Bench;
 use self::options::Settings;
-use self::progress::Progress;
 use self::records::Values;
 use self::report::Report;
 use self::target::Target;
@@ -60,7 +61,9 @@ pub(crate) async fn run(bench: Bench) -> Result<(), Failure> {
 
 async fn measure(settings: &Settings) -> Result<(), Failure> {
     let target = Target::open(settings).await?;
-    let progress = Progress::start();
+    // It is drawn only on a terminal.
+    let progress = ProgressBar::new_spinner();
+    progress.enable_steady_tick(Duration::from_millis(200));
     let values = Values::new(settings.value_bytes as usize);
     let loaded = if settings.load {
         Some(load::load(&target, settings, &values, &progress).await?)
@@ -69,8 +72,8 @@ async fn measure(settings: &Settings) -> Result<(), Failure> {
         None
     };
     let run = run::run(&target, settings, values, &progress).await?;
-    drop(progress);
-    let target_version = target.version().to_owned();
+    progress.finish_and_clear();
+    let target_version = target.version.clone();
     target.close().await;
 
     let report = Report { settings, target_version, loaded, run };

@@ -10,10 +10,10 @@ use super::cost::MeasuredProcesses;
 use super::distribution::Distribution;
 use super::records::Layout;
 use super::shop::{BATCH_ORDERS, ORDERS_PER_CUSTOMER};
-use super::workload::Workload;
+use super::workload::{Workload, name_of};
 use crate::cli::cluster::Record;
 use crate::cli::credentials::Credentials;
-use crate::cli::endpoints::{CLUSTER_DIR, Destination};
+use crate::cli::endpoints::{CLUSTER_DIR, Destination, with_scheme};
 use crate::cli::number;
 use crate::cli::output::{Failure, counted};
 
@@ -161,17 +161,6 @@ pub(super) enum TargetKind {
 }
 
 impl TargetKind {
-    pub(super) const fn name(self) -> &'static str {
-        match self {
-            Self::Grpc => "grpc",
-            Self::Dynamodb => "dynamodb",
-            Self::Embedded => "embedded",
-            Self::Etcd => "etcd",
-            Self::Echo => "echo",
-            Self::EchoHttp => "echo-http",
-        }
-    }
-
     /// Whether the target is a bare server, which stores no records.
     const fn is_echo(self) -> bool {
         matches!(self, Self::Echo | Self::EchoHttp)
@@ -185,7 +174,6 @@ pub(super) struct Settings {
     pub(super) target: TargetKind,
     #[serde(skip)]
     pub(super) workload: Workload,
-    #[serde(serialize_with = "distribution_name")]
     pub(super) distribution: Distribution,
     pub(super) endpoints: Vec<String>,
     #[serde(skip)]
@@ -258,7 +246,7 @@ impl Bench {
             ));
         }
         if self.target.is_echo() && !self.workload.is_plain() {
-            let name = self.target.name();
+            let name = name_of(&self.target);
             let text =
                 format!("--target {name} supports only the workloads put, get and get-eventual");
             return Err(Failure::usage(text));
@@ -321,7 +309,7 @@ impl Bench {
         } else {
             return Ok(());
         };
-        Err(Failure::usage(format!("--workload {} {problem}", self.workload.name())))
+        Err(Failure::usage(format!("--workload {} {problem}", name_of(&self.workload))))
     }
 
     /// Returns the number of partitions, and checks that the workload's transactions fit the table.
@@ -329,7 +317,7 @@ impl Bench {
         if !self.workload.has_transactions() {
             return Ok(self.partitions);
         }
-        let (name, needed) = (self.workload.name(), self.workload.records_per_write());
+        let (name, needed) = (name_of(&self.workload), self.workload.records_per_write());
         if self.records < needed {
             return Err(Failure::usage(format!(
                 "--workload {name} needs --records {needed} or more"
@@ -405,21 +393,9 @@ impl Settings {
     }
 }
 
-fn with_scheme(endpoint: &str) -> String {
-    if endpoint.contains("://") { endpoint.to_owned() } else { format!("http://{endpoint}") }
-}
-
 fn rate(text: &str) -> Result<f64, String> {
     match text.parse::<f64>() {
         Ok(rate) if (0.001..=1e8).contains(&rate) => Ok(rate),
         _ => Err("expected a number from 0.001 to 100000000".to_owned()),
     }
-}
-
-#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes it by reference")]
-fn distribution_name<S: serde::Serializer>(
-    distribution: &Distribution,
-    serializer: S,
-) -> Result<S::Ok, S::Error> {
-    serializer.serialize_str(distribution.name())
 }

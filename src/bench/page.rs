@@ -6,6 +6,7 @@ use clap::ValueEnum as _;
 
 use super::plot::{Axis, Bar, Bars, Chart, Line, STYLE, Scale, escaped, figure};
 use super::report::Report;
+use super::workload::name_of;
 use crate::cli::output::counted;
 
 #[cfg(test)]
@@ -27,7 +28,7 @@ th:first-child,td:first-child,.text td{text-align:left}td{overflow-wrap:anywhere
 /// Creates the page.
 pub(super) fn html(report: &Report<'_>) -> String {
     let settings = report.settings;
-    let title = format!("Workload {} on {}", settings.workload.name(), report.target_version);
+    let title = format!("Workload {} on {}", name_of(&settings.workload), report.target_version);
     let mut out = format!(
         "<!doctype html>\n<html lang=\"en\">\n<meta charset=\"utf-8\">\n\
         <meta name=\"viewport\" content=\"width=device-width,initial-scale=1\">\n<title>{title}</title>\n\
@@ -180,8 +181,8 @@ fn setting_rows(report: &Report<'_>) -> Vec<(String, String)> {
     let settings = report.settings;
     let row = |name: &str, value: &dyn Display| (name.to_owned(), value.to_string());
     let mut entries = vec![
-        row("target", &settings.target.name()),
-        row("distribution", &settings.distribution.name()),
+        row("target", &name_of(&settings.target)),
+        row("distribution", &name_of(&settings.distribution)),
         row("clients per connection", &settings.callers_per_channel),
         row("seed", &settings.seed),
         row("bench", &env!("VERSION_AND_COMMIT")),

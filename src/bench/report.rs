@@ -10,7 +10,7 @@ use super::measure::Latencies;
 use super::options::Settings;
 use super::run::Run;
 use super::timeline::Slice;
-use super::workload::Kind;
+use super::workload::name_of;
 use crate::cli::output::counted;
 
 #[cfg(test)]
@@ -96,8 +96,8 @@ impl Report<'_> {
             .map(|(kind, (count, text))| (kind.clone(), json!({ "count": count, "example": text })))
             .collect();
         let rest = json!({
-            "target": settings.target.name(),
-            "workload": settings.workload.name(),
+            "target": name_of(&settings.target),
+            "workload": name_of(&settings.workload),
             "ops_per_sec": rounded(self.rate()),
             "operations": run.tally.done,
             "errors": run.tally.errors,
@@ -162,8 +162,8 @@ impl Report<'_> {
         let _ = writeln!(
             out,
             "workload {} ({}), {}, {} of {}, {} s",
-            settings.workload.name(),
-            settings.distribution.name(),
+            name_of(&settings.workload),
+            name_of(&settings.distribution),
             counted(settings.clients, "client"),
             counted(settings.records, "record"),
             settings.record_description(),
@@ -183,10 +183,8 @@ impl Report<'_> {
             let _ = writeln!(out, "{:.0} items/s", items * self.rate());
         }
         out += "\nms                     count      p50      p95      p99    p99.9      max\n";
-        for kind in Kind::ALL {
-            if let Some(some) = tally.by_kind().get(&kind) {
-                row(&mut out, kind.name(), some);
-            }
+        for (kind, some) in tally.by_kind() {
+            row(&mut out, kind.name(), some);
         }
         if tally.by_kind().len() != 1 || tally.backlog > 0 {
             row(&mut out, "all", &tally.all());

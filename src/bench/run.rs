@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use indicatif::ProgressBar;
 use stator_model::sync::Mutex;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, sleep_until};
@@ -13,7 +14,6 @@ use super::distribution::Chooser;
 use super::measure::{Tally, Window};
 use super::options::Settings;
 use super::pace::Arrivals;
-use super::progress::Progress;
 use super::records::{Frontier, Values};
 use super::target::{Caller, Target};
 use super::timeline::{Slice, SliceRecorder, Timeline};
@@ -40,7 +40,7 @@ pub(super) async fn run(
     target: &Target,
     settings: &Settings,
     values: Values,
-    progress: &Progress,
+    progress: &ProgressBar,
 ) -> Result<Run, Failure> {
     let frontier = Arc::new(Frontier::new(settings.records));
     let chooser = Chooser::new(settings.distribution, settings.records);
@@ -89,11 +89,11 @@ async fn watch(
     window: Window,
     measured: &MeasuredProcesses,
     ended: &AtomicU64,
-    progress: &Progress,
+    progress: &ProgressBar,
 ) -> Result<ResourceUsage, Failure> {
     // Check that all processes exist before the run, not after it.
     ResourceUsage::until_now(measured).await?;
-    progress.show("warming up".to_owned());
+    progress.set_message("warming up");
     sleep_until(window.start.into()).await;
     let before = ResourceUsage::until_now(measured).await?;
     let mut last = (window.start, ended.load(Ordering::Relaxed));
@@ -106,7 +106,7 @@ async fn watch(
         let rate = (count - last.1) as f64 / (now - last.0).as_secs_f64().max(1e-3);
         last = (now, count);
         let left = (window.end - now).as_secs();
-        progress.show(format!("{rate:.0} operations per second, {left} s left"));
+        progress.set_message(format!("{rate:.0} operations per second, {left} s left"));
         sleep_until((now + Duration::from_secs(1)).min(window.end).into()).await;
     }
     let after = match ResourceUsage::until_now(measured).await {

@@ -21,12 +21,11 @@ use bytes::Bytes;
 use tonic::Status;
 use tonic::transport::{Channel, Endpoint};
 
-use self::dynamodb::{Dynamodb, DynamodbCaller};
-use self::echo::{Echo, EchoCaller};
-use self::echo_http::EchoHttp;
-use self::etcd::{Etcd, EtcdCaller};
+use self::dynamodb::DynamodbCaller;
+use self::echo::{EchoCaller, EchoProcess};
+use self::etcd::EtcdCaller;
 pub(super) use self::stator::key_schema;
-use self::stator::{Stator, StatorCaller};
+use self::stator::{Embedded, StatorCaller};
 use super::cost::MeasuredProcesses;
 use super::options::{Settings, TargetKind};
 use super::records::RecordKey;
@@ -57,65 +56,49 @@ pub(super) struct OperationError {
 }
 
 /// A database to measure.
-pub(super) enum Target {
-    Stator(Stator),
-    Dynamodb(Dynamodb),
-    Etcd(Etcd),
-    Echo(Echo),
-    EchoHttp(EchoHttp),
+pub(super) struct Target {
+    /// The clients get clones of these handles, in turn.
+    callers: Vec<Caller>,
+    /// The version of the database, and other information about it.
+    pub(super) version: String,
+    echo: Option<EchoProcess>,
+    embedded: Option<Embedded>,
 }
 
 impl Target {
+    const fn new(callers: Vec<Caller>, version: String) -> Self {
+        Self { callers, version, echo: None, embedded: None }
+    }
+
     /// Connects to the database or opens it, and creates the table if it does not exist.
     pub(super) async fn open(settings: &Settings) -> Result<Self, Failure> {
         match settings.target {
-            TargetKind::Grpc => Stator::connect(settings).await.map(Self::Stator),
-            TargetKind::Embedded => Stator::open(settings).await.map(Self::Stator),
-            TargetKind::Dynamodb => Dynamodb::connect(settings).await.map(Self::Dynamodb),
-            TargetKind::Etcd => Etcd::connect(settings).await.map(Self::Etcd),
-            TargetKind::Echo => Echo::start(settings).await.map(Self::Echo),
-            TargetKind::EchoHttp => EchoHttp::start(settings).await.map(Self::EchoHttp),
-        }
-    }
-
-    /// The version of the database, and other information about it.
-    pub(super) fn version(&self) -> &str {
-        match self {
-            Self::Stator(stator) => stator.version(),
-            Self::Dynamodb(dynamodb) => dynamodb.version(),
-            Self::Etcd(etcd) => etcd.version(),
-            Self::Echo(echo) => echo.version(),
-            Self::EchoHttp(echo) => echo.version(),
+            TargetKind::Grpc => stator::connect(settings).await,
+            TargetKind::Embedded => stator::open(settings).await,
+            TargetKind::Dynamodb => dynamodb::connect(settings).await,
+            TargetKind::Etcd => etcd::open(settings).await,
+            TargetKind::Echo => echo::start(settings).await,
+            TargetKind::EchoHttp => echo_http::start(settings).await,
         }
     }
 
     /// Returns the processes whose resource usage is measured: the child process for an echo
     /// server, and the configured processes for other targets.
     pub(super) fn measured(&self, settings: &Settings) -> MeasuredProcesses {
-        match self {
-            Self::Stator(_) | Self::Dynamodb(_) | Self::Etcd(_) => settings.measured.clone(),
-            Self::Echo(echo) => echo.process.measured(),
-            Self::EchoHttp(echo) => echo.process.measured(),
-        }
+        self.echo.as_ref().map_or_else(|| settings.measured.clone(), EchoProcess::measured)
     }
 
     /// Returns the handle of the client with this number.
     pub(super) fn caller(&self, number: usize) -> Caller {
-        match self {
-            Self::Stator(stator) => Caller::Stator(stator.caller()),
-            Self::Dynamodb(dynamodb) => Caller::Dynamodb(dynamodb.caller(number)),
-            Self::Etcd(etcd) => Caller::Etcd(etcd.caller(number)),
-            Self::Echo(echo) => Caller::Echo(echo.caller(number)),
-            Self::EchoHttp(echo) => Caller::Dynamodb(echo.caller(number)),
-        }
+        self.callers[number % self.callers.len()].clone()
     }
 
     /// Closes the database. All clients must have been dropped.
     pub(super) async fn close(self) {
-        match self {
-            Self::Stator(stator) => stator.close().await,
-            // An echo server ends when its pipe closes.
-            Self::Dynamodb(_) | Self::Etcd(_) | Self::Echo(_) | Self::EchoHttp(_) => {}
+        // An echo server ends when its pipe closes.
+        drop(self.callers);
+        if let Some(embedded) = self.embedded {
+            embedded.database.close().await;
         }
     }
 }

@@ -30,7 +30,7 @@ pub(super) struct Slice {
 }
 
 impl Slice {
-    const fn new() -> Self {
+    fn new() -> Self {
         Self { done: 0, errors: 0, latencies: Latencies::coarse() }
     }
 

@@ -105,20 +105,6 @@ pub(super) enum Kind {
 }
 
 impl Kind {
-    pub(super) const ALL: [Self; 11] = [
-        Self::Read,
-        Self::Range,
-        Self::Update,
-        Self::Put,
-        Self::Insert,
-        Self::ReadModifyWrite,
-        Self::Delete,
-        Self::Transaction,
-        Self::Scan,
-        Self::BatchRead,
-        Self::BatchPut,
-    ];
-
     pub(super) const fn name(self) -> &'static str {
         match self {
             Self::Read => "read",
@@ -141,35 +127,12 @@ impl Kind {
     }
 }
 
-impl Workload {
-    pub(super) const fn name(self) -> &'static str {
-        match self {
-            Self::Put => "put",
-            Self::Get => "get",
-            Self::GetEventual => "get-eventual",
-            Self::A => "a",
-            Self::B => "b",
-            Self::C => "c",
-            Self::D => "d",
-            Self::E => "e",
-            Self::F => "f",
-            Self::Churn => "churn",
-            Self::TransactLocal => "transact-local",
-            Self::Transfer => "transfer",
-            Self::TransactTen => "transact-ten",
-            Self::ShopGet => "shop-get",
-            Self::ShopQuery => "shop-query",
-            Self::ShopFilter => "shop-filter",
-            Self::ShopScan => "shop-scan",
-            Self::ShopBatchGet => "shop-batch-get",
-            Self::ShopPut => "shop-put",
-            Self::ShopBatchPut => "shop-batch-put",
-            Self::ShopIndexedPut => "shop-indexed-put",
-            Self::ShopHotCounter => "shop-hot-counter",
-            Self::ShopTransfer => "shop-transfer",
-        }
-    }
+/// The name of a value on the command line. Reports use the same one.
+pub(super) fn name_of(value: &impl clap::ValueEnum) -> String {
+    value.to_possible_value().map(|it| it.get_name().to_owned()).unwrap_or_default()
+}
 
+impl Workload {
     /// The default distribution of the workload.
     pub(super) const fn distribution(self) -> Distribution {
         match self {
@@ -186,7 +149,7 @@ impl Workload {
 
     /// Whether the records are the orders of a shop.
     pub(super) fn is_shop(self) -> bool {
-        self.name().starts_with("shop-")
+        name_of(&self).starts_with("shop-")
     }
 
     /// Whether the records must be loaded first.

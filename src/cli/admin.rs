@@ -22,14 +22,8 @@ const CONCURRENCY: usize = 4;
 const PARTITION_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Check that replicas and indexes are correct, or change the cluster's settings
-#[derive(Debug, clap::Args)]
-pub(crate) struct Admin {
-    #[command(subcommand)]
-    command: Command,
-}
-
 #[derive(Debug, clap::Subcommand)]
-enum Command {
+pub(super) enum Command {
     Verify(Verify),
     VerifyIndex(VerifyIndex),
     Copies(ClusterSetting),
@@ -42,7 +36,7 @@ enum Command {
 /// of its log. Prints one line for each partition. The exit code is 0 only if all replicas were
 /// compared and are equal.
 #[derive(Debug, clap::Args)]
-struct Verify {
+pub(super) struct Verify {
     /// Compare only this table [default: all tables, and the catalog]
     table: Option<String>,
 
@@ -52,8 +46,8 @@ struct Verify {
     endpoints: Endpoints,
 }
 
-pub(crate) async fn run(admin: Admin) -> Result<(), Failure> {
-    match admin.command {
+pub(super) async fn run(command: Command) -> Result<(), Failure> {
+    match command {
         Command::Verify(verify) => verify.run().await,
         Command::VerifyIndex(verify) => verify.run().await,
         Command::Throughput(throughput) => throughput.run().await,
@@ -69,7 +63,7 @@ impl Verify {
             None => connection,
         };
         let transport = &connection.transport;
-        let groups = self.groups(&connection, transport).await?;
+        let groups = self.groups(&connection).await?;
         let is_json = self.output.json(Format::Text);
         let count = groups.len();
         let mut compared =
@@ -100,18 +94,13 @@ impl Verify {
     }
 
     /// Finds the partitions to compare.
-    async fn groups(
-        &self,
-        connection: &Connection,
-        transport: &GrpcTransport,
-    ) -> Result<Vec<u64>, Failure> {
+    async fn groups(&self, connection: &Connection) -> Result<Vec<u64>, Failure> {
         let (mut groups, tables) = match &self.table {
             Some(table) => (Vec::new(), vec![table.clone()]),
             None => (vec![CATALOG_GROUP], super::table::names(connection).await?),
         };
         for table in tables {
-            let more = partitions_of(connection, transport, &table).await;
-            match more {
+            match partitions_of(connection, &table).await {
                 Ok(more) => groups.extend(more),
                 // The table was deleted in the meantime.
                 Err(error) if self.table.is_none() && error.is_resource_not_found() => {}
@@ -123,17 +112,13 @@ impl Verify {
 }
 
 /// Finds the partitions of a table and of its global indexes.
-async fn partitions_of(
-    connection: &Connection,
-    transport: &GrpcTransport,
-    table: &str,
-) -> stator_client::Result<Vec<u64>> {
+async fn partitions_of(connection: &Connection, table: &str) -> stator_client::Result<Vec<u64>> {
     let found = connection.client.describe_table().table_name(table).send().await?.table;
-    let mut groups = transport.partitions(table).await?;
+    let mut groups = connection.transport.partitions(table).await?;
     for index in found.global_indexes.iter().filter(|it| it.status != IndexStatus::Deleting) {
         // A global index stores its entries in an internal table named `TABLE:INDEX`.
-        let entries = transport.partitions(&format!("{table}:{}", index.index.name)).await;
-        match entries.map_err(stator_client::Error::from) {
+        let entries = format!("{table}:{}", index.index.name);
+        match connection.transport.partitions(&entries).await.map_err(stator_client::Error::from) {
             Err(error) if error.is_resource_not_found() => {}
             entries => groups.extend(entries?),
         }

@@ -16,15 +16,6 @@ use super::output::{
 /// How often to check whether a backup or a restore is complete.
 pub(super) const POLL_EVERY: Duration = Duration::from_millis(100);
 
-/// Create, list, verify or delete backups
-///
-/// `stator restore` creates a table from one.
-#[derive(Debug, clap::Args)]
-pub(crate) struct Backup {
-    #[command(subcommand)]
-    command: Command,
-}
-
 /// A backup, and the folder of its cluster if that is another one.
 pub(super) struct Located {
     pub(super) backup: BackupDescription,
@@ -38,7 +29,7 @@ impl From<BackupDescription> for Located {
 }
 
 #[derive(Debug, clap::Args)]
-struct Source {
+pub(super) struct Source {
     /// Use other clusters' backups: in the nodes' --backup-store, one of their --restore-stores, or
     /// one cluster's folder there
     #[arg(long, value_name = "URL", value_parser = stored::parse_url)]
@@ -47,7 +38,7 @@ struct Source {
 
 #[derive(Debug, clap::Args)]
 #[group(required = true, multiple = false)]
-struct Selection {
+pub(super) struct Selection {
     /// Name or ARN of the backup
     backup: Option<String>,
     /// With --from: select this table instead of a backup
@@ -58,8 +49,11 @@ struct Selection {
     all: bool,
 }
 
+/// Create, list, verify or delete backups
+///
+/// `stator restore` creates a table from one.
 #[derive(Debug, clap::Subcommand)]
-enum Command {
+pub(super) enum Command {
     /// Back up a table as it is now, and wait until the backup is complete
     Create {
         /// Name of the table
@@ -118,8 +112,8 @@ enum Command {
     },
 }
 
-pub(crate) async fn run(backup: Backup) -> Result<(), Failure> {
-    match backup.command {
+pub(super) async fn run(command: Command) -> Result<(), Failure> {
+    match command {
         Command::Create { table, name, no_wait, output, endpoints } => {
             let connection = endpoints.connect()?.about(&table);
             let mut backup = create(&connection, &table, name).await?;

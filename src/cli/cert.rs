@@ -19,14 +19,8 @@ use super::output::{Failure, Format, Output, note, print, print_columns, time};
 const DIR: &str = "certs";
 
 /// Create, show and revoke certificates, and switch a running cluster to TLS
-#[derive(Debug, clap::Args)]
-pub(crate) struct Cert {
-    #[command(subcommand)]
-    command: Command,
-}
-
 #[derive(Debug, clap::Subcommand)]
-enum Command {
+pub(super) enum Command {
     Create(Create),
     Show(Show),
     Revoke(revoke::Revoke),
@@ -49,7 +43,7 @@ enum Command {
 /// the folder itself gets a certificate for a node on this machine. The first run also creates an
 /// administrator's certificate. Later runs keep the authority, and add certificates.
 #[derive(Debug, clap::Args)]
-struct Create {
+pub(super) struct Create {
     /// Name or IP address of a node; separate several of one node with commas
     #[arg(value_name = "HOST", value_parser = host)]
     hosts: Vec<Host>,
@@ -73,7 +67,7 @@ struct Create {
 }
 
 #[derive(Debug, clap::Args)]
-struct Authorities {
+pub(super) struct Authorities {
     /// Change this folder
     #[arg(long, value_name = "DIR", default_value = DIR, env = "STATOR_CERTS_DIR", hide_env_values = true)]
     certs_dir: PathBuf,
@@ -81,7 +75,7 @@ struct Authorities {
 
 /// Show the certificates in a folder and its subfolders
 #[derive(Debug, clap::Args)]
-struct Show {
+pub(super) struct Show {
     /// Read this folder [default: ./certs, or else that of the cluster in ./stator-data]
     #[arg(long, value_name = "DIR", env = "STATOR_CERTS_DIR", hide_env_values = true)]
     certs_dir: Option<PathBuf>,
@@ -117,8 +111,8 @@ fn name(text: &str) -> Result<String, String> {
     Ok(text.to_owned())
 }
 
-pub(crate) async fn run(cert: Cert) -> Result<(), Failure> {
-    match cert.command {
+pub(super) async fn run(command: Command) -> Result<(), Failure> {
+    match command {
         Command::Create(create) => create.run(),
         Command::Show(show) => show.run(),
         Command::Revoke(revoke) => revoke.run().await,

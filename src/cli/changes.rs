@@ -8,7 +8,7 @@ use stator_client::{ItemChange, Since, WatchFrom};
 
 use super::endpoints::{Connection, Endpoints};
 use super::number;
-use super::output::{Failure, Format, Output, note, print};
+use super::output::{Failure, Format, Output, note, note_if_slow, print};
 use super::table::describe;
 use super::values::Dialect;
 
@@ -74,9 +74,9 @@ pub(crate) async fn run(command: Changes) -> Result<(), Failure> {
         None => connection.client.follow(table, since).await,
     };
     let mut changes = followed.map_err(|error| connection.failure(error))?;
-    let (mut printed, mut quiet) = (0, Quiet::new(table));
+    let (mut printed, mut text) = (0, Some(waiting_note(table)));
     while command.limit.is_none_or(|limit| printed < limit)
-        && let Some(change) = quiet.next(changes.try_next()).await.map_err(|error| match error {
+        && let Some(change) = note_if_slow(changes.try_next(), NOTE_AFTER, &mut text).await.map_err(|error| match error {
             error if error.is_resource_not_found() => Failure::refused(format!(
                 "the stream of the table {table} does not exist any more: the table was deleted, or the stream was disabled and has expired"
             )),
@@ -106,10 +106,11 @@ async fn watch(command: &Changes, connection: Connection) -> Result<(), Failure>
         watching = watching.from_place(position);
     }
     let limit = command.limit.map_or(usize::MAX, |limit| limit as usize);
-    let (mut printed, mut quiet) = (0, Quiet::new(&command.table));
+    let (mut printed, mut text) = (0, Some(waiting_note(&command.table)));
     while printed < limit
-        && let Some(next) =
-            quiet.next(watching.next()).await.map_err(|error| connection.failure(error))?
+        && let Some(next) = note_if_slow(watching.next(), NOTE_AFTER, &mut text)
+            .await
+            .map_err(|error| connection.failure(error))?
     {
         let items = next.items.iter().map(|item| json!({ "item": command.dialect.json(item) }));
         let changes = next.changes.iter().map(|change| as_json(change, command.dialect));
@@ -129,34 +130,9 @@ async fn watch(command: &Changes, connection: Connection) -> Result<(), Failure>
     Ok(())
 }
 
-/// Prints once that there are no changes at the moment, so that the command does not seem to hang.
-struct Quiet<'a> {
-    table: &'a str,
-    is_note_printed: bool,
-}
-
-impl<'a> Quiet<'a> {
-    const fn new(table: &'a str) -> Self {
-        Self { table, is_note_printed: false }
-    }
-
-    async fn next<T>(&mut self, next: impl Future<Output = T>) -> T {
-        let mut next = std::pin::pin!(next);
-        if self.is_note_printed {
-            return next.await;
-        }
-        match tokio::time::timeout(NOTE_AFTER, &mut next).await {
-            Ok(next) => next,
-            Err(_) => {
-                self.is_note_printed = true;
-                note(format_args!(
-                    "Waiting for changes of the table {}. Ctrl-C stops.",
-                    self.table
-                ));
-                next.await
-            }
-        }
-    }
+/// The note that is printed once if there are no changes at the moment.
+fn waiting_note(table: &str) -> String {
+    format!("Waiting for changes of the table {table}. Ctrl-C stops.")
 }
 
 fn as_json(change: &ItemChange, dialect: Dialect) -> Value {

@@ -327,6 +327,11 @@ impl Connection {
     }
 }
 
+/// Adds `http://` to an address without a scheme.
+pub(crate) fn with_scheme(address: &str) -> String {
+    if address.contains("://") { address.to_owned() } else { format!("http://{address}") }
+}
+
 fn missing_table(error: &stator_client::Error, table: Option<&str>) -> Failure {
     let named = table.map(|table| format!("There is no table {table}. ")).unwrap_or_default();
     Failure::refused(format!(

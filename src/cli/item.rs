@@ -10,17 +10,11 @@ use super::output::{Failure, Format, Output, note, print, print_items};
 use super::values::{Dialect, Substitutions};
 
 /// Put, get, update or delete one item
-#[derive(Debug, clap::Args)]
+#[derive(Debug, clap::Subcommand)]
 #[command(
     after_help = "Items, keys and values are JSON. Give them as text, as @FILE to read a file, or as - to read standard input."
 )]
-pub(crate) struct ItemCommand {
-    #[command(subcommand)]
-    command: Command,
-}
-
-#[derive(Debug, clap::Subcommand)]
-enum Command {
+pub(super) enum Command {
     Put(Put),
     Get(Get),
     Update(Update),
@@ -29,7 +23,7 @@ enum Command {
 
 /// Write an item; it replaces the whole item with the same key
 #[derive(Debug, clap::Args)]
-struct Put {
+pub(super) struct Put {
     /// Name of the table
     table: String,
     /// Write this item
@@ -44,7 +38,7 @@ struct Put {
 
 /// Read an item; print null if it does not exist
 #[derive(Debug, clap::Args)]
-struct Get {
+pub(super) struct Get {
     /// Name of the table
     table: String,
     #[command(flatten)]
@@ -68,7 +62,7 @@ struct Get {
 
 /// Change attributes of an item; create the item if it does not exist
 #[derive(Debug, clap::Args)]
-struct Update {
+pub(super) struct Update {
     /// Name of the table
     table: String,
     #[command(flatten)]
@@ -85,7 +79,7 @@ struct Update {
 
 /// Delete an item
 #[derive(Debug, clap::Args)]
-struct Delete {
+pub(super) struct Delete {
     /// Name of the table
     table: String,
     #[command(flatten)]
@@ -157,8 +151,8 @@ impl From<Return> for ReturnValues {
     }
 }
 
-pub(crate) async fn run(item: ItemCommand) -> Result<(), Failure> {
-    match item.command {
+pub(super) async fn run(command: Command) -> Result<(), Failure> {
+    match command {
         Command::Put(put) => put.run().await,
         Command::Get(get) => get.run().await,
         Command::Update(update) => update.run().await,

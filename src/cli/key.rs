@@ -19,14 +19,8 @@ use super::output::{Failure, Format, Output, note};
 ///
 /// One key works for AWS's SDKs, the Rust client and these commands. Each change takes effect
 /// within two seconds, also on open connections.
-#[derive(Debug, clap::Args)]
-pub(crate) struct Key {
-    #[command(subcommand)]
-    command: Command,
-}
-
 #[derive(Debug, clap::Subcommand)]
-enum Command {
+pub(super) enum Command {
     /// Create a key, and print its secret once
     #[command(group = clap::ArgGroup::new("permissions").args(["role", "policy"]).required(true))]
     Create {
@@ -71,7 +65,7 @@ enum Command {
 }
 
 #[derive(Debug, clap::Args)]
-struct Common {
+pub(super) struct Common {
     #[command(flatten)]
     output: Output,
     #[command(flatten)]
@@ -79,7 +73,7 @@ struct Common {
 }
 
 #[derive(Debug, clap::Args)]
-struct Named {
+pub(super) struct Named {
     /// Name of the key
     name: String,
     #[command(flatten)]
@@ -87,15 +81,15 @@ struct Named {
 }
 
 #[derive(Debug, clap::Args)]
-struct Save {
+pub(super) struct Save {
     /// Write the key to this new file instead of printing its secret; the file works as --key-file
     /// and as AWS_SHARED_CREDENTIALS_FILE
     #[arg(long, value_name = "FILE")]
     save: Option<PathBuf>,
 }
 
-pub(crate) async fn run(key: Key) -> Result<(), Failure> {
-    let common = match &key.command {
+pub(super) async fn run(command: Command) -> Result<(), Failure> {
+    let common = match &command {
         Command::List(common) => common,
         Command::Create { key, .. } | Command::Update { key, .. } | Command::Rotate { key, .. } => {
             &key.common
@@ -113,7 +107,7 @@ pub(crate) async fn run(key: Key) -> Result<(), Failure> {
         warn_of_unconfirmed(&answer.unconfirmed_node_ids);
         Ok::<_, Failure>(answer)
     };
-    let (answer, done) = match key.command {
+    let (answer, done) = match command {
         Command::List(_) => return print_keys(&list().await?, is_json),
         Command::Show(Named { name, .. }) => {
             let found = list().await?.into_iter().find(|key| key.name == name);

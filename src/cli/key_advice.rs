@@ -28,11 +28,9 @@ pub(super) async fn failure(
     }
 }
 
-/// The key attributes with their types, in the notation of `stator table create`.
-fn notation(schema: &KeySchema) -> String {
-    let keys = std::iter::once(&schema.partition).chain(&schema.sort);
-    let keys = keys.map(|key| format!("{}:{}", key.name, type_of(key)));
-    keys.collect::<Vec<_>>().join(" and ")
+/// A key attribute with its type, in the notation of `stator table create`.
+pub(super) fn notation(key: &KeyAttribute) -> String {
+    format!("{}:{}", key.name, type_of(key))
 }
 
 fn type_of(key: &KeyAttribute) -> &'static str {
@@ -59,7 +57,8 @@ pub(super) fn explain(table: &str, schema: &KeySchema, flag: &str, given: &Item)
         }
         _ => return None,
     };
-    Some(format!("{why}. The primary key of the table {table} is {}.", notation(schema)))
+    let keys = Vec::from_iter(keys.into_iter().map(notation)).join(" and ");
+    Some(format!("{why}. The primary key of the table {table} is {keys}."))
 }
 
 #[cfg(test)]

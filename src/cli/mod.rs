@@ -64,6 +64,7 @@ use std::process::ExitCode;
 
 use clap::error::ErrorKind;
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
+use futures::future::LocalBoxFuture;
 
 use self::output::{Failure, print_error};
 
@@ -108,9 +109,12 @@ enum Command {
     /// Run the server that `stator bench` measures as the target `echo` or `echo-http`
     #[command(hide = true)]
     Echo(crate::bench::Echo),
-    Table(table::Table),
-    Region(region::Region),
-    Item(item::ItemCommand),
+    #[command(subcommand)]
+    Table(table::Command),
+    #[command(subcommand)]
+    Region(region::Command),
+    #[command(subcommand)]
+    Item(item::Command),
     Transact(transact::Transact),
     Query(query::Query),
     Scan(query::Scan),
@@ -118,15 +122,20 @@ enum Command {
     Changes(changes::Changes),
     Dump(dump::Dump),
     Load(dump::LoadArgs),
-    Backup(backup::Backup),
+    #[command(subcommand)]
+    Backup(backup::Command),
     Restore(restore::Restore),
     Export(bulk::Export),
     Import(bulk::Import),
     Status(status::Status),
-    Node(node::Node),
-    Key(key::Key),
-    Cert(cert::Cert),
-    Admin(admin::Admin),
+    #[command(subcommand)]
+    Node(node::Command),
+    #[command(subcommand)]
+    Key(key::Command),
+    #[command(subcommand)]
+    Cert(cert::Command),
+    #[command(subcommand)]
+    Admin(admin::Command),
     Completions(manual::Completions),
     Manual(manual::Manual),
 }
@@ -178,36 +187,36 @@ fn run(command: Command) -> Result<(), Failure> {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
     let runtime =
         runtime.map_err(|error| Failure::refused(format!("cannot start threads: {error}")))?;
-    let result = runtime.block_on(async {
-        match command {
-            Command::Serve(serve) => serve::run(*serve).await,
-            Command::Cluster(cluster) => cluster::run(cluster).await,
-            Command::Local(local) => local::run(local).await,
-            Command::Bench(bench) => crate::bench::run(bench).await,
-            Command::Echo(echo) => crate::bench::echo(echo).await,
-            Command::Table(table) => table::run(table).await,
-            Command::Region(region) => region::run(region).await,
-            Command::Item(item) => item::run(item).await,
-            Command::Transact(transact) => transact::run(transact).await,
-            Command::Query(query) => query::query(query).await,
-            Command::Scan(scan) => query::scan(scan).await,
-            Command::Sql(sql) => sql::run(sql).await,
-            Command::Changes(changes) => changes::run(changes).await,
-            Command::Dump(dump) => dump::dump(dump).await,
-            Command::Load(load) => dump::load(load).await,
-            Command::Backup(backup) => backup::run(backup).await,
-            Command::Restore(restore) => restore::run(restore).await,
-            Command::Export(export) => export.run().await,
-            Command::Import(import) => import.run().await,
-            Command::Status(status) => status::run(status).await,
-            Command::Node(node) => node::run(node).await,
-            Command::Key(key) => key::run(key).await,
-            Command::Cert(cert) => cert::run(cert).await,
-            Command::Admin(admin) => admin::run(admin).await,
-            Command::Completions(completions) => completions.run(),
-            Command::Manual(manual) => manual.run(),
-        }
-    });
+    // Without the boxes, all commands become one huge function, which takes long to compile.
+    let running: LocalBoxFuture<'_, Result<(), Failure>> = match command {
+        Command::Serve(serve) => Box::pin(serve::run(*serve)),
+        Command::Cluster(cluster) => Box::pin(cluster::run(cluster)),
+        Command::Local(local) => Box::pin(local::run(local)),
+        Command::Bench(bench) => Box::pin(crate::bench::run(bench)),
+        Command::Echo(echo) => Box::pin(crate::bench::echo(echo)),
+        Command::Table(table) => Box::pin(table::run(table)),
+        Command::Region(region) => Box::pin(region::run(region)),
+        Command::Item(item) => Box::pin(item::run(item)),
+        Command::Transact(transact) => Box::pin(transact::run(transact)),
+        Command::Query(query) => Box::pin(query::query(query)),
+        Command::Scan(scan) => Box::pin(query::scan(scan)),
+        Command::Sql(sql) => Box::pin(sql::run(sql)),
+        Command::Changes(changes) => Box::pin(changes::run(changes)),
+        Command::Dump(dump) => Box::pin(dump::dump(dump)),
+        Command::Load(load) => Box::pin(dump::load(load)),
+        Command::Backup(backup) => Box::pin(backup::run(backup)),
+        Command::Restore(restore) => Box::pin(restore::run(restore)),
+        Command::Export(export) => Box::pin(export.run()),
+        Command::Import(import) => Box::pin(import.run()),
+        Command::Status(status) => Box::pin(status::run(status)),
+        Command::Node(node) => Box::pin(node::run(node)),
+        Command::Key(key) => Box::pin(key::run(key)),
+        Command::Cert(cert) => Box::pin(cert::run(cert)),
+        Command::Admin(admin) => Box::pin(admin::run(admin)),
+        Command::Completions(completions) => return completions.run(),
+        Command::Manual(manual) => return manual.run(),
+    };
+    let result = runtime.block_on(running);
     // Do not wait for blocking threads, which may be stuck reading input that is no longer needed.
     runtime.shutdown_background();
     result

@@ -17,14 +17,8 @@ use super::output::{Failure, Format, Output, note, print};
 /// List, drain or remove the nodes of the cluster, or check whether one may stop
 ///
 /// To add a node, start it with `stator serve --join`.
-#[derive(Debug, clap::Args)]
-pub(crate) struct Node {
-    #[command(subcommand)]
-    command: Command,
-}
-
 #[derive(Debug, clap::Subcommand)]
-enum Command {
+pub(super) enum Command {
     List(List),
     MayStop(may_stop::MayStop),
     Drain(Drain),
@@ -35,7 +29,7 @@ enum Command {
 ///
 /// A removed node is listed until its replicas are replaced.
 #[derive(Debug, clap::Args)]
-struct List {
+pub(super) struct List {
     #[command(flatten)]
     output: Output,
     #[command(flatten)]
@@ -47,7 +41,7 @@ struct List {
 /// The node keeps serving, and gets no new replicas until the drain is cancelled. The drain
 /// continues if this command is stopped.
 #[derive(Debug, clap::Args)]
-struct Drain {
+pub(super) struct Drain {
     /// Id or address of the node, as in `stator node list`
     node: String,
 
@@ -69,7 +63,7 @@ struct Drain {
 /// removed at once, and its replicas are replaced from the other copies. This is refused if a
 /// partition has no quorum without the node.
 #[derive(Debug, clap::Args)]
-struct Remove {
+pub(super) struct Remove {
     /// Id or address of the node, as in `stator node list`; several with --lost
     #[arg(required = true, value_name = "NODE")]
     nodes: Vec<String>,
@@ -87,8 +81,8 @@ struct Remove {
     endpoints: Endpoints,
 }
 
-pub(crate) async fn run(node: Node) -> Result<(), Failure> {
-    match node.command {
+pub(super) async fn run(command: Command) -> Result<(), Failure> {
+    match command {
         Command::List(list) => list.run().await,
         Command::MayStop(check) => check.run().await,
         Command::Drain(drain) => drain.run().await,

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::io::{self, BufRead, IsTerminal as _, Write};
 use std::process::ExitCode;
+use std::time::Duration;
 
 use comfy_table::{ContentArrangement, Table};
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
@@ -193,6 +194,21 @@ pub(crate) fn print_error(text: &str) {
 /// Prints a note on standard error, so that it does not mix with the answer.
 pub(crate) fn note(text: impl fmt::Display) {
     let _ = writeln!(io::stderr().lock(), "{text}");
+}
+
+/// Waits for `work`. If that takes longer than `delay`, takes the `text` and prints it as a note,
+/// so that the command does not seem to hang.
+pub(crate) async fn note_if_slow<T>(
+    work: impl Future<Output = T>,
+    delay: Duration,
+    text: &mut Option<String>,
+) -> T {
+    let mut work = std::pin::pin!(work);
+    if let Ok(done) = tokio::time::timeout(delay, &mut work).await {
+        return done;
+    }
+    text.take().into_iter().for_each(note);
+    work.await
 }
 
 /// Prints a line to standard output and ignores errors, so that a closed output does not stop a

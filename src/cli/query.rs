@@ -1,8 +1,7 @@
 //! `stator query` and `stator scan`: many items, printed one per line as they arrive.
 
-use futures::{Stream, TryStreamExt as _};
 use serde_json::json;
-use stator_client::request::read::Page;
+use stator_client::request::read::{Page, QueryBuilder, ScanBuilder};
 use stator_client::{Item, Select};
 use stator_model::limits::SCAN_SEGMENTS_MAX;
 
@@ -111,8 +110,7 @@ macro_rules! with_read {
         let read = &$read;
         let mut request = $request
             .set_expression_attribute_names(read.substitutions.names()?)
-            .set_expression_attribute_values(read.substitutions.values(read.dialect)?)
-            .set_exclusive_start_key(read.start_key()?);
+            .set_expression_attribute_values(read.substitutions.values(read.dialect)?);
         if read.eventual || read.consistent {
             request = request.consistent_read(read.consistent);
         }
@@ -132,34 +130,6 @@ macro_rules! with_read {
     }};
 }
 
-/// Reads pages until the end or the limit.
-macro_rules! pages {
-    ($read:expr, $connection:expr, $request:expr) => {{
-        let (read, request) = ($read, $request);
-        let Some(limit) = read.limit else {
-            return read.all(&$connection, request.into_paginator().send()).await;
-        };
-        let mut counts = Counts::default();
-        let mut start = read.start_key()?;
-        while counts.scanned < u64::from(limit) {
-            let left = u64::from(limit) - counts.scanned;
-            let page = request
-                .clone()
-                .limit(u32::try_from(left).unwrap_or(limit))
-                .set_exclusive_start_key(start.take())
-                .send()
-                .await
-                .map_err(|error| $connection.failure(error))?;
-            read.page(&page, &mut counts)?;
-            start = page.last_evaluated_key;
-            if start.is_none() {
-                break;
-            }
-        }
-        read.end(&counts, start)
-    }};
-}
-
 /// The number of items read so far.
 #[derive(Default)]
 struct Counts {
@@ -171,6 +141,7 @@ pub(crate) async fn query(mut query: Query) -> Result<(), Failure> {
     let connection = query.read.connect(&query.table).await?;
     let request = connection.client.query().table_name(&query.table);
     let mut request = with_read!(query.read, request.scan_index_forward(!query.reverse));
+    let start = query.read.start_key()?;
     let mut parts = Vec::from_iter(query.key_condition);
     if parts.is_empty() {
         let keys = keys::attributes(&connection, &query.table, query.read.index.as_deref()).await?;
@@ -183,7 +154,12 @@ pub(crate) async fn query(mut query: Query) -> Result<(), Failure> {
             request = request.expression_attribute_values(format!(":_key{at}"), value);
         }
     }
-    pages!(&query.read, connection, request.key_condition_expression(parts.join(" AND ")))
+    let request = request.key_condition_expression(parts.join(" AND "));
+    let page = |start: Option<Item>, limit: Option<u32>| {
+        let request = request.clone().set_exclusive_start_key(start);
+        limit.into_iter().fold(request, QueryBuilder::limit).send()
+    };
+    query.read.all(&connection, start, page).await
 }
 
 pub(crate) async fn scan(mut scan: Scan) -> Result<(), Failure> {
@@ -192,7 +168,12 @@ pub(crate) async fn scan(mut scan: Scan) -> Result<(), Failure> {
     if let (Some(segment), Some(segments)) = (scan.segment, scan.segments) {
         request = request.segment(segment).total_segments(segments);
     }
-    pages!(&scan.read, connection, with_read!(scan.read, request))
+    let request = with_read!(scan.read, request);
+    let page = |start: Option<Item>, limit: Option<u32>| {
+        let request = request.clone().set_exclusive_start_key(start);
+        limit.into_iter().fold(request, ScanBuilder::limit).send()
+    };
+    scan.read.all(&connection, scan.read.start_key()?, page).await
 }
 
 impl Read {
@@ -209,17 +190,23 @@ impl Read {
         key.map(|argument| self.dialect.item("--start-key", argument)).transpose()
     }
 
-    /// Prints all pages.
-    async fn all(
+    /// Prints pages until the end or the limit. `read` gets the start key and the limit of a page.
+    async fn all<F: Future<Output = stator_client::Result<Page>>>(
         &self,
         connection: &Connection,
-        mut pages: impl Stream<Item = stator_client::Result<Page>> + Unpin,
+        mut start: Option<Item>,
+        read: impl Fn(Option<Item>, Option<u32>) -> F,
     ) -> Result<(), Failure> {
-        let mut counts = Counts::default();
-        while let Some(page) = pages.try_next().await.map_err(|error| connection.failure(error))? {
+        let (mut counts, mut left) = (Counts::default(), self.limit);
+        loop {
+            let page = read(start, left).await.map_err(|error| connection.failure(error))?;
             self.page(&page, &mut counts)?;
+            left = left.map(|left| left.saturating_sub(page.scanned_count));
+            start = page.last_evaluated_key;
+            if start.is_none() || left == Some(0) {
+                return self.end(&counts, start);
+            }
         }
-        self.end(&counts, None)
     }
 
     fn page(&self, page: &Page, counts: &mut Counts) -> Result<(), Failure> {

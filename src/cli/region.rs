@@ -3,7 +3,7 @@
 use serde_json::json;
 use stator_client::ErrorCode;
 
-use super::endpoints::{Connection, Endpoints};
+use super::endpoints::{Connection, Endpoints, with_scheme};
 use super::output::{Failure, Format, Output, Question, note, print};
 use super::table::names;
 
@@ -12,14 +12,8 @@ use super::table::names;
 /// Each cluster is a region, with the name that its nodes were started with
 /// (`stator serve --region`). After `stator region add`,
 /// `stator table update TABLE --add-region NAME` replicates a table to the other region.
-#[derive(Debug, clap::Args)]
-pub(crate) struct Region {
-    #[command(subcommand)]
-    command: Command,
-}
-
 #[derive(Debug, clap::Subcommand)]
-enum Command {
+pub(super) enum Command {
     Add(Add),
     List(List),
     Remove(Remove),
@@ -27,7 +21,7 @@ enum Command {
 
 /// Connect this cluster and another one
 #[derive(Debug, clap::Args)]
-struct Add {
+pub(super) struct Add {
     /// Name of the other cluster's region
     region: String,
 
@@ -42,7 +36,7 @@ struct Add {
 
 /// List the connected clusters
 #[derive(Debug, clap::Args)]
-struct List {
+pub(super) struct List {
     #[command(flatten)]
     output: Output,
     #[command(flatten)]
@@ -53,7 +47,7 @@ struct List {
 ///
 /// First stop replicating tables to it: `stator table update TABLE --remove-region NAME`.
 #[derive(Debug, clap::Args)]
-struct Remove {
+pub(super) struct Remove {
     /// Name of the region
     region: String,
 
@@ -70,11 +64,11 @@ struct Remove {
     endpoints: Endpoints,
 }
 
-pub(crate) async fn run(region: Region) -> Result<(), Failure> {
-    match region.command {
+pub(super) async fn run(command: Command) -> Result<(), Failure> {
+    match command {
         Command::Add(Add { region, nodes, endpoints }) => {
             let connection = endpoints.connect()?;
-            let nodes: Vec<String> = nodes.iter().map(|node| url(node)).collect();
+            let nodes: Vec<String> = nodes.iter().map(|node| with_scheme(node)).collect();
             let added = connection.transport.add_region(&region, &nodes).await;
             let added = added.map_err(|error| {
                 if error.code() == Some(ErrorCode::RegionUnreachable) {
@@ -134,11 +128,6 @@ fn question(region: &str, tables: &[String]) -> Question {
         what: "to remove the region",
         declined: "nothing was changed",
     }
-}
-
-/// Adds `http://` to an address without a scheme.
-fn url(node: &str) -> String {
-    if node.contains("://") { node.to_owned() } else { format!("http://{node}") }
 }
 
 impl List {

@@ -1,7 +1,7 @@
 //! What stops a running process: Ctrl-C, SIGTERM, or the end of the parent process.
 
 use std::fmt;
-use std::io::{self, Read as _};
+use std::io;
 use std::time::Duration;
 
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -106,15 +106,8 @@ impl Stop {
 fn watch_stdin() -> io::Result<oneshot::Receiver<()>> {
     let (ended, end) = oneshot::channel();
     std::thread::Builder::new().name("parent-pipe".to_owned()).spawn(move || {
-        let mut buffer = [0; 64];
-        let mut stdin = io::stdin().lock();
-        loop {
-            match stdin.read(&mut buffer) {
-                Ok(0) => break,
-                Err(error) if error.kind() != io::ErrorKind::Interrupted => break,
-                _ => {}
-            }
-        }
+        // An error also means that the pipe has ended.
+        let _ = io::copy(&mut io::stdin().lock(), &mut io::sink());
         let _ = ended.send(());
     })?;
     Ok(end)

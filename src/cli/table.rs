@@ -40,14 +40,8 @@ const NOTE_AFTER: Duration = Duration::from_secs(5);
 const DESCRIBED_AT_ONCE: usize = 8;
 
 /// Create, list, describe, update or delete tables
-#[derive(Debug, clap::Args)]
-pub(crate) struct Table {
-    #[command(subcommand)]
-    command: Command,
-}
-
 #[derive(Debug, clap::Subcommand)]
-enum Command {
+pub(super) enum Command {
     Create(Create),
     List(List),
     Describe(Describe),
@@ -59,7 +53,7 @@ enum Command {
 
 /// Create a table
 #[derive(Debug, clap::Args)]
-struct Create {
+pub(super) struct Create {
     /// Name of the table
     table: String,
 
@@ -126,7 +120,7 @@ struct Create {
 
 /// List the names of all tables; --output table adds their keys and sizes
 #[derive(Debug, clap::Args)]
-struct List {
+pub(super) struct List {
     #[command(flatten)]
     output: Output,
     #[command(flatten)]
@@ -135,7 +129,7 @@ struct List {
 
 /// Show a table's schema, status and size
 #[derive(Debug, clap::Args)]
-struct Describe {
+pub(super) struct Describe {
     /// Name of the table
     table: String,
     #[command(flatten)]
@@ -144,8 +138,8 @@ struct Describe {
     endpoints: Endpoints,
 }
 
-pub(crate) async fn run(table: Table) -> Result<(), Failure> {
-    match table.command {
+pub(super) async fn run(command: Command) -> Result<(), Failure> {
+    match command {
         Command::Create(create) => create.run().await,
         Command::List(list) => list.run().await,
         Command::Describe(describe) => describe.run().await,
@@ -256,19 +250,12 @@ pub(super) async fn print_description(
 
 /// Reads the names of all tables.
 pub(crate) async fn names(connection: &Connection) -> Result<Vec<String>, Failure> {
-    let mut names = Vec::new();
-    let mut after: Option<String> = None;
+    let (mut request, mut names) = (connection.client.list_tables(), Vec::new());
     loop {
-        let mut request = connection.client.list_tables();
-        if let Some(after) = after {
-            request = request.exclusive_start_table_name(after);
-        }
-        let page = request.send().await.map_err(|error| connection.failure(error))?;
+        let page = request.clone().send().await.map_err(|error| connection.failure(error))?;
         names.extend(page.table_names);
-        after = page.last_evaluated_table_name;
-        if after.is_none() {
-            return Ok(names);
-        }
+        let Some(last) = page.last_evaluated_table_name else { return Ok(names) };
+        request = request.exclusive_start_table_name(last);
     }
 }
 

@@ -114,15 +114,14 @@ impl VerifyIndex {
         schema: &KeySchema,
         index: &GlobalIndex,
     ) -> Result<Comparison, Failure> {
-        let mut found = self.compare_once(connection, schema, index).await?;
         for _ in 1..ATTEMPTS {
+            let found = self.compare_once(connection, schema, index).await?;
             if found.matches() {
-                break;
+                return Ok(found);
             }
             tokio::time::sleep(PAUSE).await;
-            found = self.compare_once(connection, schema, index).await?;
         }
-        Ok(found)
+        self.compare_once(connection, schema, index).await
     }
 
     async fn compare_once(

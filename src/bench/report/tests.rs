@@ -9,6 +9,7 @@ use crate::bench::measure::{Tally, Window};
 use crate::bench::process::ProcessUsage;
 use crate::bench::target::{OperationError, Success};
 use crate::bench::timeline::Timeline;
+use crate::bench::workload::Kind;
 
 #[derive(Parser)]
 struct Line {

@@ -4,7 +4,6 @@ use stator_proto::json::item_to_dynamodb_json;
 
 use super::*;
 use crate::bench::load;
-use crate::bench::progress::Progress;
 use crate::bench::report::tests::settings;
 use crate::bench::target::Target;
 use crate::bench::workload::Operation;
@@ -77,7 +76,7 @@ async fn check_workloads(flags: &[&str]) {
         assert_eq!(caller.perform(next(workload)).await.unwrap_err().kind, INCOMPLETE);
     }
     assert!(load::check(&target, &plain).await.is_err());
-    load::load(&target, &plain, &values, &Progress::start()).await.unwrap();
+    load::load(&target, &plain, &values, &indicatif::ProgressBar::hidden()).await.unwrap();
     load::check(&target, &plain).await.unwrap();
 
     for (workload, items) in reads.into_iter().chain(writes) {

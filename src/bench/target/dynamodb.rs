@@ -19,7 +19,7 @@ use tonic::codegen::http::uri::{Authority, Uri};
 use self::connection::Connection;
 use self::signature::Signer;
 use super::stator::{self as records, PARTITION_KEY, SORT_KEY, TableKey, VALUE};
-use super::{OperationError, Success, TIMEOUT, missing_index};
+use super::{Caller, OperationError, Success, TIMEOUT, Target, missing_index};
 use crate::bench::options::Settings;
 use crate::bench::records::{Layout, RecordKey};
 use crate::bench::shop::{INDEX, SKU, ScanPosition};
@@ -42,14 +42,8 @@ const HEAD_BYTES: usize = 512;
 /// How long a new table may take to accept requests.
 const ACTIVE_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The endpoints, and the table to measure.
-pub(in crate::bench) struct Dynamodb {
-    shared: Arc<Shared>,
-    version: String,
-}
-
+/// The credentials, and the table to measure.
 struct Shared {
-    endpoints: Vec<Authority>,
     dialer: Dialer,
     key: Option<AccessKey>,
     table_name: String,
@@ -60,83 +54,72 @@ struct Shared {
     eventual: bool,
 }
 
-impl Dynamodb {
-    /// Creates the table, or uses an existing one.
-    pub(super) async fn connect(settings: &Settings) -> Result<Self, Failure> {
-        let target = Self::new(&settings.endpoints, settings)?;
-        target.create_table(settings).await?;
-        Ok(target)
-    }
+/// Creates the table, or uses an existing one.
+pub(super) async fn connect(settings: &Settings) -> Result<Target, Failure> {
+    let callers = callers(&settings.endpoints, settings)?;
+    create_table(callers[0].clone(), settings).await?;
+    let version = format!("DynamoDB API, endpoints: {}", callers.len());
+    Ok(Target::new(callers.into_iter().map(Caller::Dynamodb).collect(), version))
+}
 
-    /// Checks the endpoints, and sends no request.
-    pub(super) fn new(endpoints: &[String], settings: &Settings) -> Result<Self, Failure> {
-        let dialer = settings.credentials.http_dialer(endpoints, false)?;
-        let endpoints = endpoints.iter().map(|given| authority(given));
-        let endpoints: Vec<_> = endpoints.collect::<Result<_, _>>()?;
-        let version = format!("DynamoDB API, endpoints: {}", endpoints.len());
-        let shared = Arc::new(Shared {
-            endpoints,
-            dialer,
-            key: settings.credentials.key()?,
-            table_name: settings.table.clone(),
-            quoted_table_name: json!(settings.table).to_string(),
-            records: settings.records,
-            layout: settings.layout(),
-            eventual: settings.workload.eventual(),
-        });
-        Ok(Self { shared, version })
-    }
+/// Creates a handle for each endpoint, and sends no request.
+pub(super) fn callers(
+    endpoints: &[String],
+    settings: &Settings,
+) -> Result<Vec<DynamodbCaller>, Failure> {
+    let dialer = settings.credentials.http_dialer(endpoints, false)?;
+    let hosts: Vec<_> = endpoints.iter().map(|it| authority(it)).collect::<Result<_, _>>()?;
+    let shared = Arc::new(Shared {
+        dialer,
+        key: settings.credentials.key()?,
+        table_name: settings.table.clone(),
+        quoted_table_name: json!(settings.table).to_string(),
+        records: settings.records,
+        layout: settings.layout(),
+        eventual: settings.workload.eventual(),
+    });
+    Ok(hosts.into_iter().map(|host| DynamodbCaller::new(shared.clone(), host)).collect())
+}
 
-    async fn create_table(&self, settings: &Settings) -> Result<(), Failure> {
-        let mut caller = self.caller(0);
-        let table = &self.shared.table_name;
-        let create = table_definition(settings);
-        let describe = json!({"TableName": table});
-        match caller.call("CreateTable", &create).await {
-            // A key that cannot create tables may use an existing one.
-            Err(error) if error.kind == ErrorKind::AccessDenied.name() => {
-                caller
-                    .call("DescribeTable", &describe)
-                    .await
-                    .map_err(|_| Failure::refused(error.text))?;
-            }
-            Err(error) if error.kind != ErrorKind::ResourceInUse.name() => {
-                return Err(Failure::unavailable(error.text));
-            }
-            _ => {}
+async fn create_table(mut caller: DynamodbCaller, settings: &Settings) -> Result<(), Failure> {
+    let table = &settings.table;
+    let create = table_definition(settings);
+    let describe = json!({"TableName": table});
+    match caller.call("CreateTable", &create).await {
+        // A key that cannot create tables may use an existing one.
+        Err(error) if error.kind == ErrorKind::AccessDenied.name() => {
+            caller
+                .call("DescribeTable", &describe)
+                .await
+                .map_err(|_| Failure::refused(error.text))?;
         }
-        let active = async {
-            loop {
-                let answer = caller.call("DescribeTable", &describe).await;
-                let answer = answer.map_err(|error| Failure::unavailable(error.text))?;
-                let description: Value =
-                    serde_json::from_slice(&answer).map_err(Failure::refused)?;
-                if description["Table"]["KeySchema"] != create["KeySchema"] {
-                    return Err(Failure::refused(format!(
-                        "the table {table} exists with another key; give another name with --table"
-                    )));
-                }
-                let index = &description["Table"]["GlobalSecondaryIndexes"][0];
-                if settings.workload.has_index() && index.is_null() {
-                    return Err(missing_index(table));
-                }
-                if description["Table"]["TableStatus"] == "ACTIVE" {
-                    return Ok(());
-                }
-                tokio::time::sleep(Duration::from_millis(50)).await;
+        Err(error) if error.kind != ErrorKind::ResourceInUse.name() => {
+            return Err(Failure::unavailable(error.text));
+        }
+        _ => {}
+    }
+    let active = async {
+        loop {
+            let answer = caller.call("DescribeTable", &describe).await;
+            let answer = answer.map_err(|error| Failure::unavailable(error.text))?;
+            let description: Value = serde_json::from_slice(&answer).map_err(Failure::refused)?;
+            if description["Table"]["KeySchema"] != create["KeySchema"] {
+                return Err(Failure::refused(format!(
+                    "the table {table} exists with another key; give another name with --table"
+                )));
             }
-        };
-        let late = |_| Failure::unavailable(format!("the table {table} does not become active"));
-        tokio::time::timeout(ACTIVE_TIMEOUT, active).await.map_err(late)?
-    }
-
-    pub(super) fn version(&self) -> &str {
-        &self.version
-    }
-
-    pub(super) fn caller(&self, number: usize) -> DynamodbCaller {
-        DynamodbCaller::new(self.shared.clone(), number)
-    }
+            let index = &description["Table"]["GlobalSecondaryIndexes"][0];
+            if settings.workload.has_index() && index.is_null() {
+                return Err(missing_index(table));
+            }
+            if description["Table"]["TableStatus"] == "ACTIVE" {
+                return Ok(());
+            }
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    };
+    let late = |_| Failure::unavailable(format!("the table {table} does not become active"));
+    tokio::time::timeout(ACTIVE_TIMEOUT, active).await.map_err(late)?
 }
 
 /// Returns the body of CreateTable.
@@ -183,7 +166,7 @@ fn authority(endpoint: &str) -> Result<Authority, Failure> {
 /// One client, with its connection.
 pub(in crate::bench) struct DynamodbCaller {
     shared: Arc<Shared>,
-    number: usize,
+    host: Authority,
     connection: Option<Box<Connection<Socket>>>,
     scan: ScanPosition<Box<RawValue>>,
     signer: Signer,
@@ -191,7 +174,7 @@ pub(in crate::bench) struct DynamodbCaller {
 
 impl Clone for DynamodbCaller {
     fn clone(&self) -> Self {
-        Self::new(self.shared.clone(), self.number)
+        Self::new(self.shared.clone(), self.host.clone())
     }
 }
 
@@ -219,9 +202,9 @@ struct Body<'a> {
 }
 
 impl DynamodbCaller {
-    fn new(shared: Arc<Shared>, number: usize) -> Self {
+    fn new(shared: Arc<Shared>, host: Authority) -> Self {
         let (scan, signer) = (ScanPosition::default(), Signer::default());
-        Self { shared, number, connection: None, scan, signer }
+        Self { shared, host, connection: None, scan, signer }
     }
 
     pub(super) async fn perform(
@@ -354,7 +337,7 @@ impl DynamodbCaller {
     }
 
     async fn send(&mut self, operation: &str, body: &[u8]) -> io::Result<(u16, Bytes)> {
-        let host = self.shared.endpoints[self.number % self.shared.endpoints.len()].as_str();
+        let host = self.host.as_str();
         self.connection.take_if(|connection| connection.has_ended());
         let connection = match &mut self.connection {
             Some(connection) => connection,

@@ -29,7 +29,7 @@ use tonic::{Request, Response, Status};
 use tonic_prost::ProstCodec;
 
 use super::stator::{encoded, get_item, item, put_item};
-use super::{OperationError, Success, TIMEOUT, connect, echo_http, failed};
+use super::{Caller, OperationError, Success, TIMEOUT, Target, connect, echo_http, failed};
 use crate::bench::cost::MeasuredProcesses;
 use crate::bench::options::Settings;
 use crate::bench::records::{Layout, Values};
@@ -85,41 +85,18 @@ impl EchoProcess {
     }
 }
 
-/// The gRPC echo server, and the connections to it.
-pub(in crate::bench) struct Echo {
-    pub(super) process: EchoProcess,
-    channels: Vec<Channel>,
-    table_name: String,
-    eventual: bool,
-    version: String,
-}
-
-impl Echo {
-    /// Starts the server and connects to it.
-    pub(super) async fn start(settings: &Settings) -> Result<Self, Failure> {
-        let (process, endpoint) = EchoProcess::start(settings, &[]).await?;
-        let channels = connect(&[endpoint], settings.channels_per_endpoint()).await?;
-        Ok(Self {
-            process,
-            channels,
-            table_name: settings.table.clone(),
-            eventual: settings.workload.eventual(),
-            version: format!("bare gRPC server of stator {}", env!("CARGO_PKG_VERSION")),
-        })
-    }
-
-    pub(super) fn version(&self) -> &str {
-        &self.version
-    }
-
-    pub(super) fn caller(&self, number: usize) -> EchoCaller {
-        let channel = self.channels[number % self.channels.len()].clone();
-        EchoCaller {
-            client: StatorClient::new(channel),
-            table_name: self.table_name.clone(),
-            eventual: self.eventual,
-        }
-    }
+/// Starts the server and connects to it.
+pub(super) async fn start(settings: &Settings) -> Result<Target, Failure> {
+    let (process, endpoint) = EchoProcess::start(settings, &[]).await?;
+    let channels = connect(&[endpoint], settings.channels_per_endpoint()).await?;
+    let callers = channels.into_iter().map(|channel| EchoCaller {
+        client: StatorClient::new(channel),
+        table_name: settings.table.clone(),
+        eventual: settings.workload.eventual(),
+    });
+    let version = format!("bare gRPC server of stator {}", env!("CARGO_PKG_VERSION"));
+    let target = Target::new(callers.map(Caller::Echo).collect(), version);
+    Ok(Target { echo: Some(process), ..target })
 }
 
 /// One benchmark client's connection to the echo server.

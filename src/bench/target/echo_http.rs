@@ -16,34 +16,18 @@ use stator::Item;
 use stator_proto::json::TypedItem;
 use tokio::net::TcpListener;
 
-use super::dynamodb::{Dynamodb, DynamodbCaller, JSON};
+use super::dynamodb::{self, JSON};
 use super::echo::EchoProcess;
+use super::{Caller, Target};
 use crate::bench::options::Settings;
 use crate::cli::output::Failure;
 
-/// The HTTP echo server, and its client.
-pub(in crate::bench) struct EchoHttp {
-    pub(super) process: EchoProcess,
-    client: Dynamodb,
-    version: String,
-}
-
-impl EchoHttp {
-    /// Starts the server.
-    pub(super) async fn start(settings: &Settings) -> Result<Self, Failure> {
-        let (process, endpoint) = EchoProcess::start(settings, &["--http"]).await?;
-        let client = Dynamodb::new(&[endpoint], settings)?;
-        let version = format!("bare HTTP server of stator {}", env!("CARGO_PKG_VERSION"));
-        Ok(Self { process, client, version })
-    }
-
-    pub(super) fn version(&self) -> &str {
-        &self.version
-    }
-
-    pub(super) fn caller(&self, number: usize) -> DynamodbCaller {
-        self.client.caller(number)
-    }
+/// Starts the server.
+pub(super) async fn start(settings: &Settings) -> Result<Target, Failure> {
+    let (process, endpoint) = EchoProcess::start(settings, &["--http"]).await?;
+    let callers = dynamodb::callers(&[endpoint], settings)?.into_iter().map(Caller::Dynamodb);
+    let version = format!("bare HTTP server of stator {}", env!("CARGO_PKG_VERSION"));
+    Ok(Target { echo: Some(process), ..Target::new(callers.collect(), version) })
 }
 
 /// Answers every request with `item`. Returns only if the listener fails.

@@ -23,7 +23,7 @@ use self::messages::{
     Compare, DeleteRangeRequest, DeleteRangeResponse, PutRequest, PutResponse, RangeRequest,
     RangeResponse, RequestOp, StatusRequest, StatusResponse, TxnRequest, TxnResponse,
 };
-use super::{OperationError, Success, TIMEOUT, connect, failed};
+use super::{Caller, OperationError, Success, TIMEOUT, Target, connect, failed};
 use crate::bench::options::Settings;
 use crate::bench::records::{Layout, RecordKey};
 use crate::bench::workload::Operation;
@@ -36,45 +36,19 @@ const DELETE_RANGE: &str = "/etcdserverpb.KV/DeleteRange";
 const TXN: &str = "/etcdserverpb.KV/Txn";
 const STATUS: &str = "/etcdserverpb.Maintenance/Status";
 
-/// An etcd cluster.
-pub(in crate::bench) struct Etcd {
-    /// The connections, interleaved by endpoint so that consecutive clients use different members.
-    channels: Vec<Channel>,
-    prefix: String,
-    layout: Layout,
-    eventual: bool,
-    version: String,
-}
-
-impl Etcd {
-    /// Connects to all endpoints.
-    pub(super) async fn connect(settings: &Settings) -> Result<Self, Failure> {
-        let channels = connect(&settings.endpoints, settings.channels_per_endpoint()).await?;
-        let mut etcd = Self {
-            channels,
-            prefix: format!("{}/", settings.table),
-            layout: settings.layout(),
-            eventual: settings.workload.eventual(),
-            version: String::new(),
-        };
-        let status = etcd.caller(0).call(STATUS, StatusRequest {}).await;
-        let status: StatusResponse = status.map_err(|failed| Failure::refused(failed.text))?;
-        etcd.version = format!("etcd {}, endpoints: {}", status.version, settings.endpoints.len());
-        Ok(etcd)
-    }
-
-    pub(super) fn version(&self) -> &str {
-        &self.version
-    }
-
-    pub(super) fn caller(&self, number: usize) -> EtcdCaller {
-        EtcdCaller {
-            grpc: Grpc::new(self.channels[number % self.channels.len()].clone()),
-            prefix: self.prefix.clone(),
-            layout: self.layout,
-            eventual: self.eventual,
-        }
-    }
+/// Connects to all endpoints.
+pub(super) async fn open(settings: &Settings) -> Result<Target, Failure> {
+    let channels = connect(&settings.endpoints, settings.channels_per_endpoint()).await?;
+    let caller = |channel: Channel| EtcdCaller {
+        grpc: Grpc::new(channel),
+        prefix: format!("{}/", settings.table),
+        layout: settings.layout(),
+        eventual: settings.workload.eventual(),
+    };
+    let status = caller(channels[0].clone()).call(STATUS, StatusRequest {}).await;
+    let status: StatusResponse = status.map_err(|failed| Failure::refused(failed.text))?;
+    let version = format!("etcd {}, endpoints: {}", status.version, settings.endpoints.len());
+    Ok(Target::new(channels.into_iter().map(caller).map(Caller::Etcd).collect(), version))
 }
 
 /// One benchmark client's connection to etcd.

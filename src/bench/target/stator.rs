@@ -13,7 +13,7 @@ use stator_model::api::{
 use stator_model::schema::{KeyAttribute, KeySchema};
 use tempfile::TempDir;
 
-use super::{OperationError, Success, TIMEOUT, missing_index};
+use super::{Caller, OperationError, Success, TIMEOUT, Target, missing_index};
 use crate::bench::options::{Expires, MEMORY_ENGINE, Settings};
 use crate::bench::records::{Layout, RecordKey};
 use crate::bench::rng::mix64;
@@ -38,164 +38,110 @@ pub(super) const TRANSFER_AMOUNTS: [i32; 2] = [-1, 1];
 /// The attribute with the expiry time, if items expire.
 const EXPIRES: &str = "expires";
 
-/// A cluster or an embedded database.
-pub(in crate::bench) struct Stator {
-    client: Client,
-    table_name: String,
-    layout: Layout,
-    eventual: bool,
-    expires: Option<Expires>,
-    records: u64,
-    version: String,
-    embedded: Option<Embedded>,
-}
-
 /// An embedded database and its temporary directory. The field order drops the database before the
 /// directory is deleted.
-struct Embedded {
-    database: Database,
+pub(super) struct Embedded {
+    pub(super) database: Database,
     _scratch: Option<TempDir>,
 }
 
-impl Stator {
-    /// Connects to a cluster.
-    pub(super) async fn connect(settings: &Settings) -> Result<Self, Failure> {
-        let transport = settings
-            .credentials
-            .transport()?
-            .endpoints(settings.endpoints.iter().cloned())
-            .channels_per_node(settings.channels_per_endpoint())
-            .lanes(!settings.grpc_only)
-            .build()
-            .map_err(Failure::usage)?;
-        let cluster = match transport.describe_cluster().await.map_err(stator::Error::from) {
-            Ok(cluster) => cluster,
-            Err(error) if error.is_access_denied() => {
-                let client = Client::builder(transport).timeout(TIMEOUT).build();
-                return Self::with_table(client, settings, "stator".to_owned(), None).await;
-            }
-            Err(error) if error.is_unrecognized_client() => return Err(Failure::refused(error)),
-            Err(error) => return Err(Failure::unavailable(error)),
-        };
-        // List all distinct versions, because nodes can differ during a rolling upgrade.
-        let versions: BTreeSet<_> =
-            cluster.nodes.iter().map(|node| node.version.as_str()).collect();
-        let versions = versions.into_iter().collect::<Vec<_>>().join(" and ");
-        let version = format!("stator {versions}, nodes: {}", cluster.nodes.len());
-        let client = Client::builder(transport).timeout(TIMEOUT).build();
-        Self::with_table(client, settings, version, None).await
-    }
+/// Connects to a cluster.
+pub(super) async fn connect(settings: &Settings) -> Result<Target, Failure> {
+    let transport = settings
+        .credentials
+        .transport()?
+        .endpoints(settings.endpoints.iter().cloned())
+        .channels_per_node(settings.channels_per_endpoint())
+        .lanes(!settings.grpc_only)
+        .build()
+        .map_err(Failure::usage)?;
+    let version = match transport.describe_cluster().await.map_err(stator::Error::from) {
+        Ok(cluster) => {
+            // List all distinct versions, because nodes can differ during a rolling upgrade.
+            let versions = BTreeSet::from_iter(cluster.nodes.iter().map(|it| it.version.as_str()));
+            let versions = Vec::from_iter(versions).join(" and ");
+            format!("stator {versions}, nodes: {}", cluster.nodes.len())
+        }
+        Err(error) if error.is_access_denied() => "stator".to_owned(),
+        Err(error) if error.is_unrecognized_client() => return Err(Failure::refused(error)),
+        Err(error) => return Err(Failure::unavailable(error)),
+    };
+    with_table(Client::builder(transport).timeout(TIMEOUT).build(), settings, &version).await
+}
 
-    /// Opens an embedded database, in a temporary directory unless one is given.
-    pub(super) async fn open(settings: &Settings) -> Result<Self, Failure> {
-        let mut options = OpenOptions::new();
-        let (database, scratch) = if settings.engine == MEMORY_ENGINE {
-            (options.in_memory().await.map_err(Failure::refused)?, None)
-        } else {
-            options = options.engine(&settings.engine).map_err(Failure::usage)?;
-            let create_temp_dir = || tempfile::Builder::new().prefix("stator-bench-").tempdir();
-            let scratch = settings
-                .dir
-                .is_none()
-                .then(create_temp_dir)
-                .transpose()
-                .map_err(Failure::refused)?;
-            let dir = match (&settings.dir, &scratch) {
-                (Some(dir), _) => dir.as_path(),
-                (None, Some(scratch)) => scratch.path(),
-                (None, None) => return Err(Failure::refused("no data directory is given")),
-            };
-            (options.open(dir).await.map_err(Failure::refused)?, scratch)
-        };
-        let client = database.client();
-        let version = format!("stator {} in process", env!("CARGO_PKG_VERSION"));
-        let embedded = Embedded { database, _scratch: scratch };
-        Self::with_table(client, settings, version, Some(embedded)).await
-    }
+/// Opens an embedded database, in a temporary directory unless one is given.
+pub(super) async fn open(settings: &Settings) -> Result<Target, Failure> {
+    let on_disk = || OpenOptions::new().engine(&settings.engine).map_err(Failure::usage);
+    let (database, scratch) = match &settings.dir {
+        _ if settings.engine == MEMORY_ENGINE => (stator::in_memory().await, None),
+        Some(dir) => (on_disk()?.open(dir.as_path()).await, None),
+        None => {
+            let options = on_disk()?;
+            let scratch = TempDir::with_prefix("stator-bench-").map_err(Failure::refused)?;
+            (options.open(scratch.path()).await, Some(scratch))
+        }
+    };
+    let embedded = Embedded { database: database.map_err(Failure::refused)?, _scratch: scratch };
+    let version = format!("stator {} in process", env!("CARGO_PKG_VERSION"));
+    let target = with_table(embedded.database.client(), settings, &version).await?;
+    Ok(Target { embedded: Some(embedded), ..target })
+}
 
-    /// Creates the table, or checks the key of the existing one.
-    async fn with_table(
-        client: Client,
-        settings: &Settings,
-        version: String,
-        embedded: Option<Embedded>,
-    ) -> Result<Self, Failure> {
-        let table_name = settings.table.clone();
-        let layout = settings.layout();
-        let key = TableKey::of(settings);
-        let mut create =
-            client.create_table().table_name(&table_name).partition_key(key.partition, KeyType::S);
-        if let Some((name, key_type)) = key.sort {
-            create = create.sort_key(name, key_type);
-        }
-        if settings.workload.has_index() {
-            create = create.global_index(GlobalIndex::new(INDEX, SKU, KeyType::S));
-        }
-        if let Some(partitions) = settings.partitions {
-            create = create.partitions(partitions);
-        }
-        match create.send().await {
-            Ok(_) => {}
-            Err(error) if error.is_resource_in_use() => {}
-            // A key that cannot create tables may use an existing one.
-            Err(error) if error.is_access_denied() => {
-                client.wait_until_active(&table_name).await.map_err(|_| Failure::refused(error))?;
-            }
-            Err(error) => return Err(Failure::refused(error)),
-        }
-        client.wait_until_active(&table_name).await.map_err(Failure::refused)?;
-        let described = client.describe_table().table_name(&table_name).send().await;
-        let table = described.map_err(Failure::refused)?.table;
-        if table.key_schema != key.schema() {
-            let text = format!(
-                "the table {table_name} exists with another key; give another name with --table"
-            );
-            return Err(Failure::refused(text));
-        }
-        if settings.workload.has_index() && table.global_indexes.is_empty() {
-            return Err(missing_index(&table_name));
-        }
-        // Transactions choose their records by partition.
-        if settings.workload.has_transactions() && settings.partitions != Some(table.partitions) {
-            let count = table.partitions;
-            return Err(Failure::refused(format!(
-                "the table {table_name} has {}; give --partitions {count}, or \
-                 another name with --table",
-                counted(count, "partition")
-            )));
-        }
-        let version = format!("{version}, partitions: {}", table.partitions);
-        let eventual = settings.workload.eventual();
-        let expires = settings.expires;
-        if expires.is_some() {
-            enable_expiry(&client, &table_name).await.map_err(Failure::refused)?;
-        }
-        let records = settings.records;
-        Ok(Self { client, table_name, layout, eventual, expires, records, version, embedded })
+/// Creates the table, or checks the key of the existing one.
+async fn with_table(client: Client, settings: &Settings, version: &str) -> Result<Target, Failure> {
+    let table_name = settings.table.clone();
+    let layout = settings.layout();
+    let key = TableKey::of(settings);
+    let mut create =
+        client.create_table().table_name(&table_name).partition_key(key.partition, KeyType::S);
+    if let Some((name, key_type)) = key.sort {
+        create = create.sort_key(name, key_type);
     }
-
-    pub(super) fn version(&self) -> &str {
-        &self.version
+    if settings.workload.has_index() {
+        create = create.global_index(GlobalIndex::new(INDEX, SKU, KeyType::S));
     }
-
-    pub(super) fn caller(&self) -> StatorCaller {
-        StatorCaller {
-            client: self.client.clone(),
-            table_name: self.table_name.clone(),
-            layout: self.layout,
-            eventual: self.eventual,
-            expires: self.expires,
-            records: self.records,
-            scan: ScanPosition::default(),
+    if let Some(partitions) = settings.partitions {
+        create = create.partitions(partitions);
+    }
+    match create.send().await {
+        Ok(_) => {}
+        Err(error) if error.is_resource_in_use() => {}
+        // A key that cannot create tables may use an existing one.
+        Err(error) if error.is_access_denied() => {
+            client.wait_until_active(&table_name).await.map_err(|_| Failure::refused(error))?;
         }
+        Err(error) => return Err(Failure::refused(error)),
     }
-
-    pub(super) async fn close(self) {
-        drop(self.client);
-        if let Some(embedded) = self.embedded {
-            embedded.database.close().await;
-        }
+    client.wait_until_active(&table_name).await.map_err(Failure::refused)?;
+    let described = client.describe_table().table_name(&table_name).send().await;
+    let table = described.map_err(Failure::refused)?.table;
+    if table.key_schema != key.schema() {
+        let text = format!(
+            "the table {table_name} exists with another key; give another name with --table"
+        );
+        return Err(Failure::refused(text));
     }
+    if settings.workload.has_index() && table.global_indexes.is_empty() {
+        return Err(missing_index(&table_name));
+    }
+    // Transactions choose their records by partition.
+    if settings.workload.has_transactions() && settings.partitions != Some(table.partitions) {
+        let count = table.partitions;
+        return Err(Failure::refused(format!(
+            "the table {table_name} has {}; give --partitions {count}, or \
+             another name with --table",
+            counted(count, "partition")
+        )));
+    }
+    let version = format!("{version}, partitions: {}", table.partitions);
+    let eventual = settings.workload.eventual();
+    let expires = settings.expires;
+    if expires.is_some() {
+        enable_expiry(&client, &table_name).await.map_err(Failure::refused)?;
+    }
+    let (records, scan) = (settings.records, ScanPosition::default());
+    let caller = StatorCaller { client, table_name, layout, eventual, expires, records, scan };
+    Ok(Target::new(vec![Caller::Stator(caller)], version))
 }
 
 /// The attributes of a table's key. The partition key is a string.
@@ -352,7 +298,8 @@ impl StatorCaller {
 
     async fn range(&self, record: u64, items: u32) -> stator::Result<Success> {
         let RecordKey { partition, position } = self.layout.key(record);
-        let values = [(":p", partition.into()), (":s", position_value(position.unwrap_or(0)))];
+        let values =
+            [(":p", partition.into()), (":s", AttributeValue::from(position.unwrap_or(0)))];
         let request = Query {
             table_name: self.table_name.clone(),
             key_condition_expression: format!("{PARTITION_KEY} = :p AND {SORT_KEY} >= :s"),
@@ -397,13 +344,8 @@ pub(super) fn put_item(table_name: &str, item: EncodedItem) -> PutItem {
 }
 
 pub(super) fn key_item(key: RecordKey) -> Item {
-    let sort = key.position.map(|position| (SORT_KEY.to_owned(), position_value(position)));
+    let sort = key.position.map(|position| (SORT_KEY.to_owned(), AttributeValue::from(position)));
     [(PARTITION_KEY.to_owned(), key.partition.into())].into_iter().chain(sort).collect()
-}
-
-fn position_value(position: u64) -> AttributeValue {
-    // The fallback is unreachable: record counts stay far below `i64::MAX`.
-    i64::try_from(position).unwrap_or(i64::MAX).into()
 }
 
 pub(super) fn item(key: RecordKey, value: Bytes) -> Item {

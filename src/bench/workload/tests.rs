@@ -67,9 +67,8 @@ fn transactions_have_different_records_in_the_defined_partitions() {
 
 #[test]
 fn names_are_those_of_the_command_line() {
-    for workload in Workload::value_variants() {
-        assert_eq!(workload.to_possible_value().unwrap().get_name(), workload.name());
-    }
+    assert_eq!(name_of(&Workload::A), "a");
+    assert_eq!(name_of(&Workload::ShopBatchGet), "shop-batch-get");
 }
 
 #[test]

@@ -15,7 +15,7 @@ use crate::cli::output::{Failure, note, print};
 /// A running node that uses it is shut out at once. The certificate may also be that of a node in
 /// another region. Each region has its own list.
 #[derive(Debug, clap::Args)]
-pub(super) struct Revoke {
+pub(in crate::cli) struct Revoke {
     /// File of the certificate, or its serial number
     #[arg(value_name = "FILE|SERIAL")]
     certificate: String,

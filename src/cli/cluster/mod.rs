@@ -95,7 +95,7 @@ pub(crate) struct Cluster {
     engine: Option<EngineKind>,
 
     /// Limit the memory of each node [default: 512MiB]
-    #[arg(long, value_name = "SIZE", value_parser = size)]
+    #[arg(long, value_name = "SIZE", value_parser = str::parse::<ByteSize>)]
     memory: Option<ByteSize>,
 
     /// Keep backups in this folder or bucket, see `stator serve --help` [default: DIR/backups, on
@@ -150,10 +150,6 @@ fn engine(text: &str) -> Result<EngineKind, String> {
     }
 }
 
-fn size(text: &str) -> Result<ByteSize, String> {
-    text.parse()
-}
-
 /// Runs a cluster until it is asked to end.
 pub(crate) async fn run(cluster: Cluster) -> Result<(), Failure> {
     if let Some(change) = cluster.change {
@@ -163,14 +159,9 @@ pub(crate) async fn run(cluster: Cluster) -> Result<(), Failure> {
     // node fail on them.
     PartialConfig::from_env(super::serve::variables()).map_err(Failure::usage)?;
     let stop = Stop::listen(cluster.parent_pipe).map_err(Failure::refused)?;
-    let scratch = if cluster.temp {
-        let created = tempfile::Builder::new().prefix("stator-cluster-").tempdir();
-        Some(created.map_err(|error| {
-            Failure::refused(format!("cannot create a temporary directory: {error}"))
-        })?)
-    } else {
-        None
-    };
+    let scratch = cluster.temp.then(|| tempfile::TempDir::with_prefix("stator-cluster-"));
+    let failed = |why| Failure::refused(format!("cannot create a temporary directory: {why}"));
+    let scratch = scratch.transpose().map_err(failed)?;
     let dir = match &scratch {
         Some(scratch) => scratch.path().to_owned(),
         None => cluster.dir.clone().unwrap_or_else(|| PathBuf::from("stator-data")),

@@ -1,6 +1,5 @@
 //! The ports of a cluster's nodes.
 
-use std::hash::{BuildHasher as _, RandomState};
 use std::net::{Ipv4Addr, TcpListener};
 
 /// The distance between the ports of two nodes.
@@ -34,11 +33,9 @@ pub(super) fn from_base(base: u16, nodes: u16) -> Result<Vec<u16>, String> {
 /// # Errors
 /// If each of the `ATTEMPTS` candidates has a port in use.
 pub(super) fn free_base(nodes: u16) -> Result<u16, String> {
-    // Use `RandomState` as a source of random numbers: the operating system seeds it.
-    let seed = RandomState::new();
     let width = u64::from(FREE.end - FREE.start);
     (0..ATTEMPTS)
-        .filter_map(|attempt| u16::try_from(seed.hash_one(attempt) % width).ok())
+        .filter_map(|_| u16::try_from(stator_machine::random() % width).ok())
         .map(|offset| FREE.start + offset)
         .find(|base| from_base(*base, nodes).is_ok_and(|ports| ports.iter().all(is_free)))
         .ok_or_else(|| format!("no free ports were found in {ATTEMPTS} attempts"))

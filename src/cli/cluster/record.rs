@@ -121,14 +121,10 @@ impl Record {
     /// If `cluster.json` is unreadable, too large, malformed, or has an unsupported format version.
     pub(crate) fn read(dir: &Path) -> Result<Option<Self>, String> {
         let file = dir.join(FILE);
-        let text = match fs::metadata(&file) {
-            Ok(found) if found.len() > BYTES_MAX => {
-                return Err(format!("{} is longer than {BYTES_MAX} bytes", file.display()));
-            }
-            Ok(_) => fs::read_to_string(&file),
-            Err(error) => Err(error),
-        };
-        let text = match text {
+        if fs::metadata(&file).is_ok_and(|found| found.len() > BYTES_MAX) {
+            return Err(format!("{} is longer than {BYTES_MAX} bytes", file.display()));
+        }
+        let text = match fs::read_to_string(&file) {
             Ok(text) => text,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             Err(error) => return Err(format!("cannot read {}: {error}", file.display())),

@@ -60,7 +60,7 @@ pub(super) async fn keep_running(
                     // Once the node has been ready, its rebuild is complete, so later restarts omit
                     // `--rebuild-engine`.
                     rebuild &= !end.was_ready;
-                    (describe(end.status), end.refusal())
+                    (format!("ended with {}", end.status), end.refusal())
                 }
                 None => return,
             },
@@ -169,11 +169,6 @@ impl Shared {
         self.try_update(|record| record.set_pid(number, None));
         status.map(|status| End { status, was_ready: ready == Some(true), was_removed })
     }
-}
-
-/// Formats an exit status, to follow `node N` in a message.
-fn describe(status: ExitStatus) -> String {
-    format!("ended with {status}")
 }
 
 #[cfg(test)]

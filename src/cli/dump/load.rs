@@ -312,14 +312,7 @@ async fn write_all(
         }
         note(text);
     }
-    match deleted {
-        0 => note(format_args!("{} loaded into {table}", counted(loaded, "item"))),
-        _ => {
-            note(format_args!(
-                "{} loaded into {table}, {deleted} deleted",
-                counted(loaded, "item")
-            ));
-        }
-    }
+    let deleted = if deleted > 0 { format!(", {deleted} deleted") } else { String::new() };
+    note(format_args!("{} loaded into {table}{deleted}", counted(loaded, "item")));
     Ok(())
 }

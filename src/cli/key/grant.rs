@@ -10,7 +10,7 @@ use crate::cli::number;
 use crate::cli::output::Failure;
 
 #[derive(Debug, clap::Args)]
-pub(super) struct Grant {
+pub(in crate::cli) struct Grant {
     /// Allow what these roles allow
     #[arg(long, value_name = "ROLE,...", value_delimiter = ',')]
     role: Vec<Role>,

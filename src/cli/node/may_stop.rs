@@ -22,7 +22,7 @@ const POLLS_MIN: usize = 4;
 /// that are ready. The command reserves nothing: stop one node at a time. The exit code is 0 if the
 /// node may stop, and 5 if it may not.
 #[derive(Debug, clap::Args)]
-pub(super) struct MayStop {
+pub(in crate::cli) struct MayStop {
     /// Id or address of the node, as in `stator node list` [default: any one node]
     node: Option<String>,
 

@@ -4,11 +4,11 @@ use stator_client::{TableDescription, TableStatus};
 
 use super::{NOTE_AFTER, describe, note_regions};
 use crate::cli::endpoints::{Connection, Endpoints};
-use crate::cli::output::{Failure, Question, counted, note};
+use crate::cli::output::{Failure, Question, counted, note_if_slow};
 
 /// Delete a table and its items
 #[derive(Debug, clap::Args)]
-pub(super) struct Delete {
+pub(in crate::cli) struct Delete {
     /// Name of the table
     table: String,
 
@@ -52,17 +52,11 @@ pub(crate) async fn wait_until_deleted(
     connection: &Connection,
     table: &str,
 ) -> Result<(), Failure> {
-    let mut deleted = std::pin::pin!(connection.client.wait_until_deleted(table));
-    let deleted = match tokio::time::timeout(NOTE_AFTER, &mut deleted).await {
-        Ok(deleted) => deleted,
-        Err(_) => {
-            note(format_args!(
-                "Waiting until the table {table} is deleted. `stator status` shows whether all nodes are running."
-            ));
-            deleted.await
-        }
-    };
-    match deleted {
+    let text = format!(
+        "Waiting until the table {table} is deleted. `stator status` shows whether all nodes are running."
+    );
+    let deleted = connection.client.wait_until_deleted(table);
+    match note_if_slow(deleted, NOTE_AFTER, &mut Some(text)).await {
         // The old table is deleted, and another client has already reused its name.
         Err(error) if error.is_resource_in_use() => Ok(()),
         deleted => deleted.map_err(|error| connection.failure(error)),

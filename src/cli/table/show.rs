@@ -2,12 +2,13 @@
 
 use serde_json::{Value, json};
 use stator_client::api::{ContinuousBackupsAnswer, DescribeTimeToLiveAnswer};
-use stator_client::{IndexProjection, IndexStatus, KeyType, TableDescription};
+use stator_client::{IndexProjection, IndexStatus, TableDescription};
 use stator_files::grid::line;
 use stator_model::schema::{ReplicaDescription, ReplicaStatus};
 use stator_proto::v1::TableCopies;
 
 use crate::cli::copies;
+use crate::cli::key_advice::notation;
 use crate::cli::output::{Failure, Format, Output, counted, note, print, print_columns, time};
 
 /// Formats an index projection as on the command line, such as `/KEYS_ONLY`.
@@ -68,21 +69,13 @@ pub(super) fn show_in_full(
 }
 
 fn to_json(table: &TableDescription) -> Value {
-    let key_type = |kind| match kind {
-        KeyType::S => "S",
-        KeyType::N => "N",
-        KeyType::B => "B",
-    };
-    let key = |key: &stator_model::schema::KeyAttribute| {
-        format!("{}:{}", key.name, key_type(key.key_type))
-    };
     let indexes = table.key_schema.local_indexes.iter();
     let indexes: Vec<_> = indexes
-        .map(|index| format!("{}={}{}", index.name, key(&index.sort), has(&index.projection)))
+        .map(|index| format!("{}={}{}", index.name, notation(&index.sort), has(&index.projection)))
         .collect();
     let global = table.global_indexes.iter().map(|described| {
-        let partition: Vec<_> = described.index.partition_keys().map(key).collect();
-        let sorts = described.index.sort_keys().map(|sort| format!(",{}", key(sort)));
+        let partition: Vec<_> = described.index.partition_keys().map(notation).collect();
+        let sorts = described.index.sort_keys().map(|sort| format!(",{}", notation(sort)));
         let status = match described.status {
             IndexStatus::Active => String::new(),
             // Show the entry count as the progress of the backfill.
@@ -102,8 +95,8 @@ fn to_json(table: &TableDescription) -> Value {
         "name": table.table_name,
         "id": table.table_id,
         "status": table.status.name(),
-        "key": key(&table.key_schema.partition),
-        "sort": table.key_schema.sort.as_ref().map(key),
+        "key": notation(&table.key_schema.partition),
+        "sort": table.key_schema.sort.as_ref().map(notation),
         "local_indexes": indexes,
         "global_indexes": global.collect::<Vec<_>>(),
         "partitions": table.partitions,

@@ -7,7 +7,7 @@ use crate::cli::output::{Failure, Format, Output, print, print_fields};
 
 /// Show or change the tags of a table
 #[derive(Debug, clap::Args)]
-pub(super) struct Tags {
+pub(in crate::cli) struct Tags {
     /// Name of the table
     table: String,
     /// Add this tag, or replace its value; can be repeated

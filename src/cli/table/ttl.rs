@@ -8,7 +8,7 @@ use crate::cli::output::{Failure, Format, Output, print, print_fields};
 
 /// Delete items automatically when they expire; without a flag, show the current setting
 #[derive(Debug, clap::Args)]
-pub(super) struct Ttl {
+pub(in crate::cli) struct Ttl {
     /// Name of the table
     table: String,
 

@@ -22,7 +22,7 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);
 /// Change a table's settings
 #[derive(Debug, clap::Args)]
 #[command(group = clap::ArgGroup::new("settings").required(true).multiple(true))]
-pub(super) struct Update {
+pub(in crate::cli) struct Update {
     /// Name of the table
     table: String,
 
