@@ -69,7 +69,7 @@ def parse_options() -> argparse.Namespace:
     add("--short", action="store_true", help="run two rounds with turns of two seconds")
     add("--debug", action="store_true", help="build without optimizations, to try the rows")
     add("--write", action="store_true", help="write the rows into docs/development/benchmarks.md")
-    add("--strict", action="store_true", help="exit with 1 if a bar is missed or a request fails")
+    add("--strict", action="store_true", help="exit with 1 on errors, or a miss in a full run")
     for name, (_, text) in SETTINGS.items():
         add(flag(name), type=positive, metavar="N", help=f"{text} [default: {getattr(Lab, name)}]")
     add("--workloads", default="get,put", help="paired rows: run these [default: %(default)s]")
@@ -159,9 +159,19 @@ def main() -> int:
     figures = [f"{it.row}:\n{it.figures}" for it in reports if it.figures]
     verdicts = table.verdicts([it for report in reports for it in report.verdicts])
     print(f"\n{description}", *figures, verdicts, sep="\n\n")
-    failures = table.NOT_MET if options.strict else (table.FAILED,)
+    failures: tuple[str, ...] = table.NOT_MET if options.strict else (table.FAILED,)
+    if options.quick or options.debug:
+        # The bars apply to an optimized build at the full scale.
+        failures = tuple(it for it in failures if it != table.MISSED)
     return 130 if is_interrupted else int(any(it.has(*failures) for it in reports))
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    try:
+        try:
+            sys.exit(main())
+        finally:
+            sys.stdout.flush()
+    except BrokenPipeError:
+        # The reader, such as `head`, has ended. A normal exit would flush the output again.
+        os._exit(128 + signal.SIGPIPE)

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any, Protocol
 
-from .processes import Command, run
+from .processes import Command, Failure, run
 
 VALUE_BYTES = 400
 # Keys of `Sample.others`.
@@ -91,6 +91,8 @@ class Bench:
             flags += [f"--value-bytes={VALUE_BYTES}", f"--json={file.name}"]
             run([self.program, "bench", *self.target, *flags], env=os.environ | variables)
             result = json.loads(Path(file.name).read_text())
+        if load.workload == "get" and result["missing"]:
+            raise Failure(f"{result['missing']} strongly consistent gets have found no record")
         # An embedded database runs in the benchmark's process.
         is_embedded = result["target"] == "embedded"
         return Sample(

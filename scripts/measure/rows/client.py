@@ -33,9 +33,9 @@ ENGINE_WORKLOADS, MEAN = ("put", "get", "a"), "geometric mean"
 
 
 def beside_etcd(lab: Lab, rows: set[str], folder: Path) -> None:
-    with stator.cluster(lab.program, folder / "stator"), contextlib.ExitStack() as stack:
+    with stator.cluster(lab.program, folder / "stator") as nodes, contextlib.ExitStack() as stack:
         # With the cluster's directory, the benchmark also reports who has written the bytes.
-        databases = {CLIENT: Bench(lab.program, ["--cluster", folder / "stator"])}
+        databases = {CLIENT: nodes.client().with_arguments(f"--cluster={folder}/stator")}
         if ETCD not in lab.missing:
             databases[ETCD] = stack.enter_context(etcd.cluster(lab.program, folder))
         for bench in databases.values():
