@@ -13,7 +13,7 @@ use clap::ValueEnum;
 use stator::GrpcTransport;
 use stator_proto::v1::DescribeClusterResponse;
 use stator_sim::rng::Rng;
-use stator_test_support::process::{PATIENCE, Running, finish, program, runs};
+use stator_test_support::process::{Database, PATIENCE, Running, program, runs};
 use stator_test_support::relay::{Relay, Way};
 use stator_test_support::wait::Wait;
 use stator_test_support::workload::call_log::CallLog;
@@ -200,9 +200,7 @@ impl Cluster<'_> {
     }
 
     fn command(&self, arguments: &[&str]) -> Result<(), String> {
-        let mut command = program(self.dir);
-        command.args(arguments).arg("--endpoints").arg(self.endpoints().join(","));
-        let ended = block_in_place(|| finish(command, ""));
+        let ended = block_in_place(|| Database::at(self.endpoints().join(",")).run(arguments));
         if ended.code == Some(0) { Ok(()) } else { Err(format!("stator {arguments:?}: {ended:?}")) }
     }
 

@@ -26,7 +26,7 @@ const GROWTH_MAX: f64 = 2.0;
 pub(crate) fn run(lab: &mut Lab) -> Outcome {
     let mut outcome = Outcome::default();
     let records = if lab.scale == Scale::Full { 1_000_000 } else { lab.lengths.records };
-    let records_told = records.to_string();
+    let records_text = records.to_string();
     let (client, _) = lab.stator().client();
     let runtime = Runtime::new().expect("a runtime");
     runtime.block_on(async {
@@ -35,7 +35,7 @@ pub(crate) fn run(lab: &mut Lab) -> Outcome {
         create.send().await.expect("the table is made");
         client.wait_until_active(TABLE).await.expect("and becomes active");
     });
-    let table = ["--table", TABLE, "--records", &records_told, "--workload", "put"];
+    let table = ["--table", TABLE, "--records", &records_text, "--workload", "put"];
     let most = lab.bench(&table)["ops_per_sec"].as_f64().expect("a figure");
     let rate = format!("{:.1}", SHARE * most);
     let put = [&table[..], &["--no-load", "--rate", &rate]].concat();

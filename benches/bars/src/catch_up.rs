@@ -63,10 +63,10 @@ pub(crate) async fn run(scale: Scale) -> Outcome {
     outcome.require(found == items, format!("{found} of {items} items are there"));
 
     let peaks = peaks.end().await;
-    let told: Vec<String> = peaks.iter().copied().map(mib).collect();
+    let texts: Vec<String> = peaks.iter().copied().map(mib).collect();
     outcome.figure(
         format!("peaks of the log directories ({budget_mib} MiB allowed)"),
-        told.join(", "),
+        texts.join(", "),
     );
     let is_kept = peaks.iter().all(|peak| *peak <= budget_mib << 20);
     outcome.require(is_kept, "a log directory exceeded its budget");

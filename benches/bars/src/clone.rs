@@ -128,10 +128,10 @@ impl TerminalCommand {
 
     /// Returns the endpoints of the nodes once the command reports that they are ready.
     fn endpoints(&mut self, patience: Duration) -> Vec<String> {
-        let told = lines(self.0.stdout.take().expect("a pipe"));
+        let output = lines(self.0.stdout.take().expect("a pipe"));
         let mut endpoints = Vec::new();
         loop {
-            match told.recv_timeout(patience).as_deref() {
+            match output.recv_timeout(patience).as_deref() {
                 Ok(line) if line.starts_with("Stop the cluster with Ctrl-C") => return endpoints,
                 // `node 1: http://127.0.0.1:7400 (process 4711)`
                 Ok(line) => endpoints.extend(

@@ -12,6 +12,7 @@ use stator::{Client, GrpcTransport, KeyType};
 use stator_proto::v1::DescribeClusterResponse;
 
 use crate::Scale;
+use stator_test_support::cluster::read_record;
 use stator_test_support::process::{PATIENCE, Running, eventually, http_get, program, runs, texts};
 
 /// The settings that `stator_test_support::process::program` sets to small values.
@@ -41,11 +42,8 @@ impl Cluster {
     pub(crate) fn start(dir: &Path, scale: Scale, options: &[&str]) -> Self {
         let mut command = stator(dir, scale);
         command.args(["cluster", "--json", "--base-port", "0", "--dir", "data"]).args(options);
-        Self::of(Running::start(command))
-    }
-
-    fn of(supervisor: Running) -> Self {
-        let endpoints = texts(&supervisor.ready["endpoints"]);
+        let supervisor = Running::start(command);
+        let endpoints = supervisor.endpoints();
         let data = supervisor.ready["dir"].as_str().expect("a directory").into();
         Self { supervisor, endpoints, data }
     }
@@ -71,8 +69,7 @@ impl Cluster {
 
     /// Reads the cluster's record.
     fn record(&self) -> Value {
-        let text = fs::read(self.data.join("cluster.json")).expect("the record is there");
-        serde_json::from_slice(&text).expect("and whole")
+        read_record(&self.data)
     }
 
     /// Returns a client, and the transport that it uses.
@@ -82,8 +79,8 @@ impl Cluster {
 
     /// The process id of the node that leads the most partitions.
     pub(crate) async fn most_leaders(&self, transport: &GrpcTransport) -> u64 {
-        let told = transport.describe_cluster().await.expect("the cluster answers");
-        let most = told.nodes.iter().max_by_key(|node| node.partitions_led).expect("nodes");
+        let described = transport.describe_cluster().await.expect("the cluster answers");
+        let most = described.nodes.iter().max_by_key(|node| node.partitions_led).expect("nodes");
         let at = self.endpoints.iter().position(|endpoint| *endpoint == most.endpoint);
         self.pids()[at.expect("a node of it")].expect("it runs")
     }
@@ -143,17 +140,17 @@ pub(crate) async fn wait_for(
     is: impl Fn(&DescribeClusterResponse) -> bool,
 ) {
     let begun = Instant::now();
-    let mut told = None;
+    let mut described = None;
     while begun.elapsed() < patience {
         if let Ok(cluster) = transport.describe_cluster().await {
             if is(&cluster) {
                 return;
             }
-            told = Some(cluster);
+            described = Some(cluster);
         }
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
-    panic!("the cluster did not reach the expected state: {told:#?}");
+    panic!("the cluster did not reach the expected state: {described:#?}");
 }
 
 /// The largest resident memory that a process has ever had, in bytes.
@@ -164,8 +161,8 @@ pub(crate) fn peak_resident_bytes(pid: u64) -> u64 {
 /// The resident memory of a running process, in bytes, without freed memory that the system can
 /// reclaim.
 pub(crate) fn held_bytes(pid: u64) -> Option<u64> {
-    let told = |name| proc_bytes(pid, "smaps_rollup", name);
-    told("Rss:")?.checked_sub(told("LazyFree:")?)
+    let bytes = |name| proc_bytes(pid, "smaps_rollup", name);
+    bytes("Rss:")?.checked_sub(bytes("LazyFree:")?)
 }
 
 /// Reads a value from a file of a process under `/proc`.

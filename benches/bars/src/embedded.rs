@@ -57,14 +57,14 @@ pub(crate) fn run(lab: &mut Lab) -> Outcome {
         || runtime.block_on(puts(&client, records, time)),
         || bare.puts(records, time),
     );
-    let mut tell = |what: &str, own: f64, parts: f64, most: f64| {
-        let told = format!("{} µs, the bare parts {} µs", figure(own), figure(parts));
-        outcome.figure(format!("a {what}"), told);
+    let mut report = |what: &str, own: f64, parts: f64, most: f64| {
+        let summary = format!("{} µs, the bare parts {} µs", figure(own), figure(parts));
+        outcome.figure(format!("a {what}"), summary);
         let what = format!("{what}, of the bare parts' time");
         judge(&mut outcome, lab.scale, &what, own / parts, "x", Bar::AtMost(most));
     };
-    tell("get", get, bare_get, 1.5);
-    tell("put, with 64 callers", put, bare_put, 2.0);
+    report("get", get, bare_get, 1.5);
+    report("put, with 64 callers", put, bare_put, 2.0);
     drop(client);
     let is_closed = runtime.block_on(database.close());
     outcome.require(
@@ -224,8 +224,8 @@ impl Bare {
             records.push(Record::Truncate { group: GROUP, mark });
         }
         let (done, wait) = sync_channel(1);
-        let told = move |result| done.send(result).expect("waited for");
-        self.log.append(&records, told).expect("taken");
-        wait.recv().expect("told").expect("synced");
+        let on_synced = move |result| done.send(result).expect("waited for");
+        self.log.append(&records, on_synced).expect("taken");
+        wait.recv().expect("a result").expect("synced");
     }
 }

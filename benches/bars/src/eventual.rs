@@ -99,10 +99,10 @@ fn stopped(lab: &mut Lab, outcome: &mut Outcome) {
     let (before, during) = (thirds(0), thirds(1));
     let longest = run["max_ms"].as_f64().unwrap_or_default();
     let errors = run["errors"].as_u64().unwrap_or_default();
-    let told = format!(
+    let summary = format!(
         "{before:.0}/s before, {during:.0}/s meanwhile; errors {errors}, the longest read {longest:.0} ms"
     );
-    outcome.figure("with a node stopped", told);
+    outcome.figure("with a node stopped", summary);
     let share = during / before.max(1.0);
     let name = "throughput with a node stopped, of that before";
     judge(outcome, lab.scale, name, share, "x", Bar::AtLeast(0.9));

@@ -35,8 +35,8 @@ pub(crate) async fn run(scale: Scale) -> Outcome {
         .zip(&after)
         .map(|(before, after)| 100.0 * (*after - *before).as_secs_f64() / time.as_secs_f64());
     let shares: Vec<f64> = shares.collect();
-    let told: Vec<String> = shares.iter().map(|share| format!("{share:.1}%")).collect();
-    outcome.figure("of a core", told.join(", "));
+    let texts: Vec<String> = shares.iter().map(|share| format!("{share:.1}%")).collect();
+    outcome.figure("of a core", texts.join(", "));
     outcome.require(shares.len() == 3, "a node ended");
     let is_low = shares.iter().all(|share| *share < 5.0);
     outcome.require_in_full(scale, is_low, "an idle node used 5% of a core or more");

@@ -28,13 +28,13 @@ pub(crate) fn run(lab: &mut Lab) -> Outcome {
     for (size, kib) in [("6144", 6), ("26624", 26)] {
         let of = |name: &str| micros(&package, size, name);
         let (bare, own, other) = (of("bare"), of("segments_of_64_mib"), of("raft-engine"));
-        let told = format!(
+        let summary = format!(
             "bare {} µs, log {} µs, raft-engine {} µs",
             figure(bare),
             figure(own),
             figure(other)
         );
-        outcome.figure(format!("{kib} KiB"), told);
+        outcome.figure(format!("{kib} KiB"), summary);
         let what = format!("{kib} KiB, of the bare write's time");
         judge(&mut outcome, lab.scale, &what, own / bare, "x", Bar::AtMost(1.3));
         let what = format!("{kib} KiB, of raft-engine's time");

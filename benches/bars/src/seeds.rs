@@ -13,10 +13,10 @@ pub(crate) async fn run(scale: Scale) -> Outcome {
     let mut outcome = Outcome::default();
     let count = scale.of(5_000, 20);
     let begun = Instant::now();
-    let (ended_well, said) = simulator(&["--seeds", &count.to_string()]);
+    let (ended_well, output) = simulator(&["--seeds", &count.to_string()]);
     outcome.figure(format!("{count} seeds took"), seconds(begun.elapsed()));
-    outcome.figure("result", said.lines().last().unwrap_or_default());
-    outcome.require(ended_well, format!("a violation: {said}"));
+    outcome.figure("result", output.lines().last().unwrap_or_default());
+    outcome.require(ended_well, format!("a violation: {output}"));
     for seed in ["1", "77"] {
         let (first, second) = (simulator(&["--seed", seed]), simulator(&["--seed", seed]));
         outcome.require(first.0 && first == second, format!("seed {seed} did not replay"));

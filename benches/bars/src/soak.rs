@@ -136,13 +136,13 @@ fn watch(nodes: &[Node], every: Duration, is_over: impl Fn() -> bool) -> Samples
 
 fn report(lab: &Lab, outcome: &mut Outcome, run: &Value, seen: &Samples) {
     let of = |name: &str| run[name].as_f64().expect("a figure");
-    let told = format!(
+    let summary = format!(
         "{} done, {} due and not begun, errors {}",
         figure(of("operations")),
         figure(of("backlog")),
         figure(of("errors"))
     );
-    outcome.figure("operations", told);
+    outcome.figure("operations", summary);
     let minutes = seen.minutes.last().copied().unwrap_or_default();
     outcome.figure("minutes", figure(minutes));
     outcome.require_in_full(lab.scale, of("errors") == 0.0, "errors");

@@ -35,8 +35,8 @@ pub(crate) async fn run(scale: Scale) -> Outcome {
 
     load(&client, "bars", 0..items).await;
     outcome.figure("items", items);
-    let (code, said) = cluster.supervisor.terminate();
-    outcome.require(code == Some(0), format!("it did not stop in good order: {said}"));
+    let (code, stderr) = cluster.supervisor.terminate();
+    outcome.require(code == Some(0), format!("it did not stop in good order: {stderr}"));
     let (restart, cluster) = restarted(&dir, scale, &keys).await;
     outcome.figure("restart after a stop: all partitions have taken a write", seconds(restart));
     let in_time = restart < Duration::from_secs(3);

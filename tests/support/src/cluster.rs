@@ -1,4 +1,14 @@
 //! A cluster of real processes, as `stator cluster` runs it.
+//!
+//! Use it unless a test needs something that the supervisor does not offer:
+//!
+//! | need | cluster |
+//! |---|---|
+//! | a node's Rust interface | `tests/main/in_process.rs` |
+//! | a node's private parts, which only its crate sees | `server/src/testing.rs` |
+//! | a relay between each pair of nodes | `tests/chaos/cluster.rs` |
+//! | an empty node under the address of a lost one | `tests/chaos/members.rs` |
+//! | virtual time | `tests/nodes/cluster.rs` |
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -15,6 +25,12 @@ pub fn cluster(dir: &Path, arguments: &[&str]) -> Command {
     let mut command = program(dir);
     command.args(["cluster", "--json"]).args(arguments);
     command
+}
+
+/// Reads `cluster.json` in a cluster's directory.
+pub fn read_record(data: &Path) -> Value {
+    let text = fs::read(data.join("cluster.json")).expect("cluster.json exists");
+    serde_json::from_slice(&text).expect("valid JSON")
 }
 
 /// A running cluster. Dropping this kills it, and deletes its directory.
@@ -68,8 +84,7 @@ impl Cluster {
 
     /// Reads `cluster.json`.
     pub fn record(&self) -> Value {
-        let text = fs::read(self.data().join("cluster.json")).expect("cluster.json exists");
-        serde_json::from_slice(&text).expect("valid JSON")
+        read_record(&self.data())
     }
 
     /// Creates the table `music`, with the key `artist`.
