@@ -48,6 +48,8 @@ mod manual;
 #[cfg(feature = "cli")]
 mod nodes;
 #[cfg(feature = "cli")]
+mod own_process;
+#[cfg(feature = "cli")]
 mod reference;
 mod regions;
 #[cfg(feature = "cli")]

@@ -7,10 +7,8 @@ use std::process::Command;
 use std::sync::{LazyLock, MutexGuard};
 
 use stator_model::sync::Mutex;
-use stator_test_support::process::{PATIENCE, finish_within};
 
-/// Set in a test process that has its own network namespace.
-const IN_NAMESPACE: &str = "STATOR_TEST_IN_NAMESPACE";
+use crate::own_process::{is_rerun, rerun};
 
 static PORTS: Mutex<()> = Mutex::new(());
 static HAS_NAMESPACES: LazyLock<bool> =
@@ -25,16 +23,10 @@ impl RecordedPorts {
     /// Reserves the ports for the calling test. Returns `None` if the test has passed in a
     /// namespace instead, and panics if it has failed there.
     pub(super) fn take() -> Option<Self> {
-        if std::env::var_os(IN_NAMESPACE).is_some() || !*HAS_NAMESPACES {
+        if is_rerun() || !*HAS_NAMESPACES {
             return Some(Self { _guard: PORTS.lock() });
         }
-        let thread = std::thread::current();
-        let test = thread.name().expect("a test's thread has its name");
-        let mut command = in_namespace();
-        command.arg(std::env::current_exe().expect("a path"));
-        command.args(["--include-ignored", "--exact", test]).env(IN_NAMESPACE, "1");
-        let ended = finish_within(10 * PATIENCE, command, "");
-        assert!(ended.out.contains("ok. 1 passed"), "{}{}", ended.out, ended.err);
+        rerun(in_namespace());
         None
     }
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::io;
+use std::process::Command;
 use std::time::Duration;
 
 use stator_model::api::GetItem;
@@ -16,6 +17,7 @@ use tokio::time::{Instant, sleep};
 use tonic::transport::Channel;
 
 use crate::in_process::{Cluster, TEST_TIMEOUT, get, put};
+use crate::own_process::{is_rerun, rerun};
 
 /// The captured log output of all nodes.
 static LOG: Mutex<Vec<u8>> = Mutex::new(Vec::new());
@@ -39,8 +41,7 @@ fn capture_log() {
         .flatten_event(true)
         .with_max_level(tracing::Level::WARN)
         .with_writer(|| Writer);
-    // No other test installs a subscriber, unless `STATOR_LOG_FILTER` is set.
-    let _ = subscriber.try_init();
+    subscriber.init();
 }
 
 /// The nodes that have logged a slow request with this id.
@@ -69,6 +70,11 @@ fn with_id<T>(message: T, id: &str) -> tonic::Request<T> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_request_has_the_same_id_on_all_nodes() {
+    // A process has only one subscriber.
+    if !is_rerun() {
+        rerun(Command::new("env"));
+        return;
+    }
     capture_log();
     // Log every request as slow.
     let set_up = |config: &mut stator_server::config::NodeConfig| {

@@ -1,24 +1,28 @@
 //! Checks that a node neither leaks resources nor panics during a test.
 
 use std::sync::Once;
-use std::sync::atomic::{AtomicUsize, Ordering};
 
+use stator_model::sync::Mutex;
 use stator_server::Node;
 use stator_test_support::wait::Wait;
+use tokio::runtime::{Handle, Id};
 
 use crate::in_process::{Cluster, TEST_TIMEOUT};
 
-static PANICS: AtomicUsize = AtomicUsize::new(0);
+/// The panics of all tests, each with its runtime and its message. A node's own threads have no
+/// runtime, so their panics count for every running test.
+static PANICS: Mutex<Vec<(Option<Id>, String)>> = Mutex::new(Vec::new());
 
-/// Installs a hook that counts panics on the threads of nodes and of tokio.
-fn count_panics() {
+/// Installs a hook that records panics on the threads of nodes and of tokio.
+fn record_panics() {
     static HOOK: Once = Once::new();
     HOOK.call_once(|| {
         let former = std::panic::take_hook();
         std::panic::set_hook(Box::new(move |info| {
             let name = std::thread::current().name().unwrap_or_default().to_owned();
-            if name.starts_with("tokio-") || name.starts_with("stator-") {
-                PANICS.fetch_add(1, Ordering::Relaxed);
+            let runtime = Handle::try_current().ok().map(|runtime| runtime.id());
+            if runtime.is_some() || name.starts_with("stator-") {
+                PANICS.lock().push((runtime, format!("{name} {info}")));
             }
             former(info);
         }));
@@ -47,13 +51,13 @@ fn gauges(node: &Node) -> Vec<u64> {
 }
 
 fn tasks() -> usize {
-    tokio::runtime::Handle::current().metrics().num_alive_tasks()
+    Handle::current().metrics().num_alive_tasks()
 }
 
 impl Baseline {
     pub(crate) fn of(node: &Node) -> Self {
-        count_panics();
-        let panics = PANICS.load(Ordering::Relaxed);
+        record_panics();
+        let panics = PANICS.lock().len();
         Self { panics, tasks: tasks(), gauges: gauges(node) }
     }
 
@@ -82,7 +86,9 @@ impl Baseline {
             let before = (&self.gauges, self.tasks);
             wait.again(format!("{GAUGES:?} {gauges:?} {tasks} before {before:?}")).await;
         }
-        assert_eq!(PANICS.load(Ordering::Relaxed), self.panics, "something panicked");
+        let mut panics = PANICS.lock()[self.panics..].to_vec();
+        panics.retain(|(runtime, _)| runtime.is_none_or(|id| id == Handle::current().id()));
+        assert!(panics.is_empty(), "{panics:?}");
         // A node that has not heard its peers for a moment compares its followers again.
         node.wait_ready(TEST_TIMEOUT).await.expect("ready");
     }
