@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
+use futures::future::join_all;
 use stator_client::{
     Client, ErrorCode, ErrorKind, GrpcTransport, GrpcTransportBuilder, ModelError, RetryPolicy,
 };
@@ -15,6 +16,8 @@ use super::cluster::Record;
 use super::credentials::Credentials;
 use super::number;
 use super::output::Failure;
+
+type Described = Result<DescribeClusterResponse, ModelError>;
 
 /// The default endpoint of a node.
 const ENDPOINT_DEFAULT: &str = "http://127.0.0.1:7400";
@@ -142,31 +145,42 @@ impl Connection {
         Ok(Self { client, transport, uses_tls, builder, endpoints, source, timeout, table: None })
     }
 
-    /// Describes the cluster, as the node at one endpoint knows it.
-    pub(crate) async fn describe_cluster_at(
-        &self,
-        endpoint: &str,
-    ) -> Result<DescribeClusterResponse, ModelError> {
-        self.describe_cluster_by(&self.builder.clone().endpoint(endpoint).build()?).await
+    /// Describes the cluster, as the node at each endpoint knows it.
+    pub(crate) async fn describe_cluster_at_each(&self) -> Vec<Described> {
+        let at = |endpoint| self.builder.clone().endpoint(endpoint).build();
+        self.describe_cluster_by(&Vec::from_iter(self.endpoints.iter().map(at))).await
     }
 
     /// Describes the cluster, as one of its nodes knows it.
     pub(crate) async fn describe_cluster(&self) -> Result<DescribeClusterResponse, Failure> {
-        self.describe_cluster_by(&self.transport).await.map_err(|error| self.failure(error))
+        let mut answers = self.describe_cluster_by(&[Ok(self.transport.clone())]).await;
+        answers.remove(0).map_err(|error| self.failure(error))
     }
 
-    /// Describes the cluster through `transport`. The first attempt is short, so that a node that
-    /// hangs costs little time. If the catalog is slow, the second one gets the whole timeout.
+    /// Describes the cluster through each transport. The first attempt is short, so that a node
+    /// that hangs costs little time. A second one gets the whole timeout, if the catalog is slow or
+    /// no node has answered in time.
     async fn describe_cluster_by(
         &self,
-        transport: &GrpcTransport,
-    ) -> Result<DescribeClusterResponse, ModelError> {
-        let first = transport.describe_cluster().await?;
-        let lacks_tables = first.copies.as_ref().is_some_and(|copies| !copies.tables_known);
-        if lacks_tables && first.catalog_leader_node_id.is_some() {
-            return Ok(transport.describe_cluster_within(self.timeout).await.unwrap_or(first));
-        }
-        Ok(first)
+        transports: &[Result<GrpcTransport, ModelError>],
+    ) -> Vec<Described> {
+        let first = transports.iter().map(async |it| it.clone()?.describe_cluster().await);
+        let first = join_all(first).await;
+        let has_answer = first.iter().any(Result::is_ok);
+        join_all(transports.iter().zip(first).map(async |(transport, first)| {
+            let is_slow = match &first {
+                Ok(cluster) => {
+                    cluster.copies.as_ref().is_some_and(|copies| !copies.tables_known)
+                        && cluster.catalog_leader_node_id.is_some()
+                }
+                Err(error) => !has_answer && error.kind() == ErrorKind::DeadlineExceeded,
+            };
+            if is_slow {
+                return transport.clone()?.describe_cluster_within(self.timeout).await.or(first);
+            }
+            first
+        }))
+        .await
     }
 
     /// Converts the error of a request about nodes or copies to a [`Failure`]. The server's

@@ -52,6 +52,18 @@ fn refuses(port: &Port, path: &str, why: &str) {
     assert!(eventually(is_refused), "no {why}: {:?}", port.get(path));
 }
 
+/// Checks that a command never succeeds, and fails with code 5 for this reason. During an election
+/// it gives another reason first.
+#[track_caller]
+fn fails_with(database: &Database, arguments: &[&str], why: &str) {
+    let has_reason = eventually(|| {
+        let result = database.run(arguments);
+        assert!(matches!(result.code, Some(3 | 5)), "{result:?}");
+        result.code == Some(5) && (result.out + &result.err).contains(why)
+    });
+    assert!(has_reason, "no {why}: {:?}", database.run(arguments));
+}
+
 /// The exit code of a command whose reader has closed the output, as `head` does.
 fn code_without_reader(database: &Database, arguments: &[&str]) -> Option<i32> {
     let (_, writer) = std::io::pipe().expect("a pipe");
@@ -69,9 +81,9 @@ fn a_node_without_its_data_is_not_ready_and_keeps_the_others_from_stopping() {
     let (mut nodes, database) = three_nodes(dir.path(), |_, _| {});
     let ([first, console], third) = (ports(&nodes[0]), ports(&nodes[2]));
     let [api, admin] = &third;
-    let refuses_stop = || {
+    let refuses_stop = |why| {
         assert_eq!(console.get("/may-stop").status, 503);
-        database.run(&["node", "may-stop", "2", "--max-wait", "0"]).refused(5)
+        fails_with(&database, &["node", "may-stop", "2", "--max-wait", "0"], why);
     };
     database.run(&["node", "may-stop"]).ok();
     database.run(&["node", "may-stop", "9"]).refused(1);
@@ -79,7 +91,7 @@ fn a_node_without_its_data_is_not_ready_and_keeps_the_others_from_stopping() {
 
     // The node misses a single write.
     nodes[2].kill();
-    refuses_stop();
+    refuses_stop("node 3 does not answer");
     assert_eq!(code_without_reader(&database, &["admin", "verify"]), Some(1));
     let put = ["item", "put", "songs", "--item", r#"{"id":"a"}"#];
     assert!(eventually(|| database.run(&put).code == Some(0)));
@@ -87,16 +99,15 @@ fn a_node_without_its_data_is_not_ready_and_keeps_the_others_from_stopping() {
     console.wait_for("/", &["node 3 has restarted", "node 3 is not ready: the node's replicas"]);
     refuses(admin, "/readyz", "catching up");
     refuses(api, "/", "catching up");
-    refuses_stop();
-    let status = database.run(&["status", "--check"]);
-    assert!(status.code == Some(5) && status.out.contains("2 of 3"), "{status:?}");
+    refuses_stop("node 3 has a full disk");
+    fails_with(&database, &["status", "--check"], "2 of 3");
     drop(behind);
 
     // It returns with an empty directory.
     let join = format!("--join={}", first.0);
     let empty = Unready::start(serve_at(dir.path(), "new", &third, &[&join, NO_SPACE]), admin);
-    console.wait_for("/", &["node 4 is not ready: the replicas of a removed node"]);
-    assert!(refuses_stop().contains("node 3 was removed"));
+    console.wait_for("/", &["is not ready: the replicas of a removed node"]);
+    refuses_stop("node 3 was removed");
     assert_eq!([admin.get("/health").status, api.get("/").status], [503; 2]);
     assert!(!database.run(&["status"]).out.contains("no replica lags"));
 
@@ -114,7 +125,8 @@ fn a_node_without_its_data_is_not_ready_and_keeps_the_others_from_stopping() {
     let status = database.run(&["status", "--output", "json"]).json();
     for partition in status["partitions"].as_array().expect("a list") {
         let replicas = partition["replicas"].as_array().expect("a list");
-        assert!(replicas.iter().any(|replica| replica["node"] == 4), "{partition}");
+        // A join that times out skips an id.
+        assert!(replicas.iter().any(|replica| replica["node"].as_u64() > Some(3)), "{partition}");
     }
     database.run(&["node", "may-stop", &first.0]).ok();
 }
@@ -136,6 +148,21 @@ fn a_node_that_is_removed_before_it_is_ready_exits_with_0() {
     signal(behind.0.id().into(), Signal::CONT);
     assert!(eventually(|| behind.0.try_wait().expect("waited").is_some()));
     assert_eq!(behind.0.wait().expect("it has ended").code(), Some(0));
+}
+
+#[test]
+fn commands_wait_for_a_slow_node_as_long_as_their_timeout_allows() {
+    let node = Node::start();
+    signal(node.process.pid(), Signal::STOP);
+    let commands = [&["status"][..], &["node", "list"]]
+        .map(|command| node.database.start(&[command, &["--timeout=50"]].concat()));
+    // Their first attempt ends after three seconds.
+    std::thread::sleep(std::time::Duration::from_secs(5));
+    signal(node.process.pid(), Signal::CONT);
+    for command in commands {
+        let output = command.wait_with_output().expect("it ends");
+        assert!(output.status.success(), "{output:?}");
+    }
 }
 
 #[test]

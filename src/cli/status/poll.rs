@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use futures::future::join_all;
 use serde_json::json;
 use stator_model::error::Cause;
 use stator_proto::v1::DescribeClusterResponse;
@@ -45,11 +44,10 @@ impl EndpointAnswer {
 
 /// Asks each endpoint separately. Fails only if they belong to different clusters.
 pub(in crate::cli) async fn poll(connection: &Connection) -> Result<Vec<EndpointAnswer>, Failure> {
-    let polled = join_all(connection.endpoints.iter().map(async |endpoint| {
-        let answer = connection.describe_cluster_at(endpoint).await.map_err(Into::into);
-        EndpointAnswer { endpoint: endpoint.clone(), answer }
-    }));
-    let polled = polled.await;
+    let answers = connection.describe_cluster_at_each().await;
+    let polled: Vec<_> = std::iter::zip(connection.endpoints.clone(), answers)
+        .map(|(endpoint, answer)| EndpointAnswer { endpoint, answer: answer.map_err(Into::into) })
+        .collect();
     let mut clusters = BTreeMap::<String, Vec<&str>>::new();
     for EndpointAnswer { endpoint, answer } in &polled {
         if let Some(name) = answer.as_ref().ok().and_then(cluster_name) {
