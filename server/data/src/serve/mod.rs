@@ -66,8 +66,8 @@ pub struct Service {
     /// For work that outlives its request.
     this: Weak<Self>,
     own: NodeId,
-    pub(crate) config: Arc<NodeConfig>,
-    pub(crate) clock: Arc<dyn Clock>,
+    pub config: Arc<NodeConfig>,
+    pub clock: Arc<dyn Clock>,
     time: Arc<ClusterClock>,
     pub(crate) engine: Arc<dyn Engine>,
     log: Arc<stator_storage::log::Log>,
@@ -87,7 +87,7 @@ pub struct Service {
     disk_reads: Arc<DiskReads>,
     router: Arc<Router>,
     pub(crate) admission: Arc<Admission>,
-    pub(crate) metrics: Arc<Metrics>,
+    pub metrics: Arc<Metrics>,
     events: Arc<Events>,
     faults: Faults,
     /// Notified when a read finds damaged data.
