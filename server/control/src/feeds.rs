@@ -15,13 +15,13 @@ use stator_model::{EncodedItem, Error, ErrorKind, Result};
 use stator_proto::v1;
 use stator_replicas::Replica;
 use stator_replicas::feeds::{FeedTransport, ReadDelivery, Target};
-use stator_server_data::admission::ReadPool;
 use stator_server_data::catalog::state::Catalog;
 use stator_server_data::clock::Clock;
 use stator_server_data::context::Freshness;
 use stator_server_data::errors::unavailable;
 use stator_server_data::routing::Attempt;
 use stator_server_data::serve::Service;
+use stator_server_data::throttling::ReadPool;
 use stator_storage::partition::{Delivery, Follower, Merge, Merged, PartitionSpec, TableIndex};
 
 use crate::regions::Regions;

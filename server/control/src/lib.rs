@@ -12,7 +12,7 @@
 //! | the entry of requests | `entry`, `health`, `parts`, `signature`, `request_head` |
 //! | background tasks | `recovery`, `controller`, `upkeep`, `feeds` |
 //! | PartiQL | `statements` |
-//! | access | `access`, `limits` |
+//! | access | `identity`, `throttling` |
 //! | tables and the cluster | `activity`, `cleanup`, `imports`, `exports`, `bulk`, `restores`, `backups`, `indexes`, `insights`, `tags`, `tables`, `regions`, `membership`, `verify`, `jobs`, `status` |
 #![allow(missing_docs, rustdoc::private_intra_doc_links, reason = "the crate is internal")]
 #![cfg_attr(
@@ -20,8 +20,6 @@
     allow(dead_code, unreachable_pub, reason = "only listeners and other nodes use it")
 )]
 
-#[cfg(feature = "server")]
-pub mod access;
 #[cfg(feature = "server")]
 pub mod activity;
 pub mod backups;
@@ -38,13 +36,13 @@ mod exports;
 pub mod feeds;
 pub mod health;
 #[cfg(feature = "server")]
+pub mod identity;
+#[cfg(feature = "server")]
 pub mod imports;
 pub mod indexes;
 #[cfg(feature = "server")]
 pub mod insights;
 pub mod jobs;
-#[cfg(feature = "server")]
-pub mod limits;
 pub mod membership;
 pub mod parts;
 pub mod recovery;
@@ -63,5 +61,7 @@ pub mod statements;
 pub mod status;
 pub mod tables;
 pub mod tags;
+#[cfg(feature = "server")]
+pub mod throttling;
 pub mod upkeep;
 pub mod verify;

@@ -6,7 +6,6 @@ use stator_consensus::NodeId;
 use stator_replicas::Resources;
 use stator_replicas::lifecycle::Lifecycle;
 use stator_replicas::wiring::LoopHandles;
-use stator_server_data::admission::Admission;
 use stator_server_data::catalog::state::Catalog;
 use stator_server_data::clock::Clock;
 use stator_server_data::clock::cluster::ClusterClock;
@@ -19,6 +18,7 @@ use stator_server_data::serve::Service;
 use stator_server_data::snapshots::ReceivedSnapshots;
 use stator_server_data::state::NodeState;
 use stator_server_data::telemetry::{RequestIds, SlowLog};
+use stator_server_data::throttling::Admission;
 use tokio::sync::Notify;
 
 use crate::backups::Backups;
@@ -35,11 +35,11 @@ pub struct NodeParts {
     #[cfg(feature = "server")]
     pub verifier: Arc<crate::signature::Verifier>,
     #[cfg(feature = "server")]
-    pub access: Arc<crate::access::AccessControl>,
+    pub access: Arc<crate::identity::AccessControl>,
     #[cfg(not(feature = "server"))]
-    pub access: stator_server_data::security::NoAccessControl,
+    pub access: stator_server_data::identity::NoAccessControl,
     #[cfg(feature = "server")]
-    pub limits: Arc<crate::limits::Limits>,
+    pub limits: Arc<crate::throttling::Limits>,
     #[cfg(feature = "server")]
     pub activity: Arc<crate::activity::Activity>,
     pub clock: Arc<dyn Clock>,

@@ -9,8 +9,8 @@
 //!
 //! | layer | modules |
 //! |---|---|
-//! | items | `serve`, `routing`, `admission` |
-//! | knowledge of the cluster | `snapshots`, `peers`, `catalog`, `liveness`, `events`, `disk_pace`, `security`, `audit`, `context`, `wire` |
+//! | items | `serve`, `routing`, `throttling` |
+//! | knowledge of the cluster | `snapshots`, `peers`, `catalog`, `liveness`, `events`, `disk_pace`, `identity`, `audit`, `context`, `wire` |
 //! | the process | `runtime`, `state`, `traces`, `telemetry`, `metrics`, `faults`, `clock`, `dir`, `config` |
 //! | definitions | `advice`, `errors`, `formats`, `planted`, `text` |
 #![allow(missing_docs, rustdoc::private_intra_doc_links, reason = "the crate is internal")]
@@ -19,7 +19,6 @@
     allow(dead_code, unreachable_pub, reason = "only listeners and other nodes use it")
 )]
 
-pub mod admission;
 #[doc(hidden)]
 pub mod advice;
 #[cfg(feature = "server")]
@@ -38,22 +37,23 @@ pub mod faults;
 #[path = "faults/no_faults.rs"]
 pub mod faults;
 pub mod formats;
+#[cfg(feature = "server")]
+pub mod identity;
+#[cfg(not(feature = "server"))]
+#[path = "identity/no_server.rs"]
+pub mod identity;
 pub mod liveness;
 pub mod metrics;
 pub mod peers;
 pub mod planted;
 pub mod routing;
 pub mod runtime;
-#[cfg(feature = "server")]
-pub mod security;
-#[cfg(not(feature = "server"))]
-#[path = "security/no_server.rs"]
-pub mod security;
 pub mod serve;
 pub mod snapshots;
 pub mod state;
 pub mod telemetry;
 pub mod text;
+pub mod throttling;
 #[cfg(feature = "otlp")]
 pub mod traces;
 #[cfg(not(feature = "otlp"))]

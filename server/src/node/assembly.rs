@@ -21,30 +21,32 @@ use stator_replicas::{Replicas, Resources};
 use stator_server_control::backups::{Backups, archives};
 use stator_server_control::entry::Entry;
 use stator_server_control::membership::Membership;
-use stator_server_control::membership::identity::NodeIdentity;
+use stator_server_control::membership::own_id::NodeIdentity;
 use stator_server_control::parts::NodeParts;
 use stator_server_control::regions::Regions;
 use stator_server_control::status::StatusReader;
 use stator_server_control::tables::TableOperations;
 use stator_server_control::verify::Verify;
 #[cfg(feature = "server")]
-use stator_server_control::{access, activity, limits, regions::links::Links, signature};
-use stator_server_data::admission::{Admission, AdmissionContext};
+use stator_server_control::{
+    activity, identity::AccessControl, regions::links::Links, signature, throttling::Limits,
+};
 use stator_server_data::catalog::state::Catalog;
 use stator_server_data::clock::Clock;
 use stator_server_data::disk_pace::DiskPace;
 use stator_server_data::errors::{StartError, refused};
 use stator_server_data::events::Events;
+use stator_server_data::identity::Security;
 use stator_server_data::liveness::NodeLiveness;
 use stator_server_data::peers::introduction::OwnIdentity;
 use stator_server_data::peers::{PeerContext, Peers};
 use stator_server_data::routing::{Router, RoutingState};
 use stator_server_data::runtime::TokioExecutor;
-use stator_server_data::security::Security;
 use stator_server_data::serve::{Service, ServiceContext};
 use stator_server_data::snapshots::ReceivedSnapshots;
 use stator_server_data::state::NodeState;
 use stator_server_data::telemetry::{RequestIds, SlowLog};
+use stator_server_data::throttling::{Admission, AdmissionContext};
 use stator_storage::engine::noted_damage;
 use stator_storage::partition::{KnownItems, PartitionSpec};
 use tokio::sync::mpsc::UnboundedReceiver;
@@ -182,13 +184,13 @@ pub(super) fn assemble_node(
         Backups::new(storage.backup_store, storage.source_stores, time.clone(), tables.clone());
     let inner = Arc::new(NodeParts {
         #[cfg(not(feature = "server"))]
-        access: stator_server_data::security::NoAccessControl,
+        access: stator_server_data::identity::NoAccessControl,
         #[cfg(feature = "server")]
-        access: access::AccessControl::new(&membership, backups.clone(), storage.audit),
+        access: AccessControl::new(&membership, backups.clone(), storage.audit),
         #[cfg(feature = "server")]
         verifier: Arc::new(signature::Verifier::new(&config, metrics.clone())),
         #[cfg(feature = "server")]
-        limits: limits::Limits::new(router.clone(), service.clone()),
+        limits: Limits::new(router.clone(), service.clone()),
         #[cfg(feature = "server")]
         activity: activity::Activity::new(catalog.clone(), status.clone()),
         verify: Verify::new(&handles, state.clone(), status.clone(), service.clone(), dir.clone()),

@@ -7,7 +7,7 @@ use stator_machine::random;
 use stator_replicas::inventory::Inventory;
 use stator_server_control::backups::sources::SourceStore;
 use stator_server_control::backups::store::BackupStore;
-use stator_server_control::membership::identity::NodeIdentity;
+use stator_server_control::membership::own_id::NodeIdentity;
 use stator_server_control::status::stored_logs::StoredLogs;
 use stator_server_data::clock::Clock;
 use stator_server_data::clock::cluster::ClusterClock;

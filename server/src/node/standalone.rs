@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use stator_consensus::NodeId;
-use stator_server_control::membership::identity::NodeIdentity;
+use stator_server_control::membership::own_id::NodeIdentity;
 use stator_server_control::recovery::rebuild;
 use stator_server_data::config::{ByteSize, EngineKind, LOG_SEGMENT_MIN, NodeConfig};
 use stator_server_data::dir::{COMPRESSION_FORMAT, CatalogMember, DataDir, DirError, Mode};

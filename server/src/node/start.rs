@@ -3,14 +3,14 @@
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
-use stator_server_control::membership::identity::{self, NodeIdentity};
 use stator_server_control::membership::join_check;
+use stator_server_control::membership::own_id::{self, NodeIdentity};
 use stator_server_control::recovery::{data_loss, rebuild, stale};
 use stator_server_data::config::NodeConfig;
 use stator_server_data::dir::runs::StaleMarker;
 use stator_server_data::dir::{DataDir, Mode};
 use stator_server_data::errors::{StartError, refused};
-use stator_server_data::security::Security;
+use stator_server_data::identity::Security;
 
 use super::Node;
 use super::assembly::{assemble_node, start_replication};
@@ -55,7 +55,7 @@ impl Node {
         let accepted_loss = stale::check_marker(&config, &dir)?;
         join_check::refuse_other_cluster(&config, &dir, &address, dialer).await?;
         let is_rebuilt = rebuild::is_needed(&config, &dir, dialer).await?;
-        let identity = identity::determine(&config, &dir, &address, dialer).await?;
+        let identity = own_id::determine(&config, &dir, &address, dialer).await?;
         if config.lacks_address() && identity.has_other_nodes() {
             return Err(refused(config.needs_advertise()));
         }

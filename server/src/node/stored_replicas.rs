@@ -3,7 +3,7 @@
 use stator_catalog::records::CATALOG_GROUP;
 use stator_consensus::NodeId;
 use stator_replicas::inventory::Inventory;
-use stator_server_control::membership::identity::NodeIdentity;
+use stator_server_control::membership::own_id::NodeIdentity;
 use stator_server_control::parts::NodeParts;
 
 /// Starts the replicas, continues interrupted deletions, loads the other nodes, and creates the

@@ -2,7 +2,7 @@
 
 use axum::extract::Request;
 use stator_server_data::config::NodeConfig;
-use stator_server_data::security::Transport;
+use stator_server_data::identity::Transport;
 use stator_server_protocols::admin::Remote;
 use stator_server_protocols::console::Console;
 

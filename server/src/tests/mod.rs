@@ -1,6 +1,5 @@
 //! The unit tests of the inner crates that need a whole node. Each file is named after its module.
 
-mod admission_writes;
 mod backups_run;
 mod console;
 mod controller_moves;
@@ -35,6 +34,7 @@ mod snapshots_send;
 mod tables;
 mod tables_completion;
 mod tables_copies;
+mod throttling_writes;
 mod upkeep_balance;
 mod upkeep_compression;
 mod verify_background;

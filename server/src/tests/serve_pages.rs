@@ -10,8 +10,8 @@ use stator_model::api::{
 use stator_model::key::Key;
 use stator_model::schema::{KeyAttribute, KeySchema, KeyType, TableStatus};
 use stator_model::{Answer, AttributeValue, EncodedItem, Item, Request};
-use stator_server_data::admission::AnswerSpace;
 use stator_server_data::config::NodeConfig;
+use stator_server_data::throttling::AnswerSpace;
 
 use crate::node::Node;
 

@@ -1,5 +1,5 @@
 //! The object with a cluster's settings, revocations, keys and policies. `run` uploads it, and
-//! `access::restore` restores it.
+//! `identity::restore` restores it.
 //!
 //! It has no secret: that of a key follows from its id and from `cluster.secret`, which only signs
 //! the object.

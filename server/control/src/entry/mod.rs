@@ -26,13 +26,13 @@ use futures::future::BoxFuture;
 use stator_consensus::NodeId;
 use stator_model::api::{Access, Memory};
 use stator_model::{Answer, Error, Request, Result};
-use stator_server_data::admission::Permit;
 use stator_server_data::clock::Clock;
 use stator_server_data::config::NodeConfig;
 use stator_server_data::context::{CallContext, Caller, REQUEST_TIME_MAX};
 use stator_server_data::metrics::{Metrics, Outcome};
 use stator_server_data::state::NodeState;
 use stator_server_data::telemetry::{EndedRequest, RequestIds, logs_requests, shortened};
+use stator_server_data::throttling::Permit;
 
 pub use self::action::Action;
 #[cfg(feature = "server")]
@@ -298,7 +298,7 @@ impl Entry {
     /// Recognizes callers.
     #[cfg(feature = "server")]
     #[inline]
-    pub fn access(&self) -> &crate::access::AccessControl {
+    pub fn access(&self) -> &crate::identity::AccessControl {
         &self.node.access
     }
 

@@ -4,16 +4,16 @@
 use stator_model::api::{Access, OperationKind};
 use stator_model::policy::Resource;
 use stator_model::{Error, ErrorKind, Result};
-use stator_server_data::admission::Permit;
 use stator_server_data::audit::detail::{self, shortened};
 use stator_server_data::audit::{Event, Line};
 use stator_server_data::context::{CallContext, Caller, Identity};
 use stator_server_data::metrics::Outcome;
+use stator_server_data::throttling::Permit;
 
 use super::action::{Action, Scope};
 use super::permissions::{Pending, authorize};
-use crate::limits::{delay_refusal, is_over_limit};
 use crate::parts::NodeParts;
+use crate::throttling::{delay_refusal, is_over_limit};
 
 /// A line names at most so many tables, and so many bytes of each text. Valid requests have less.
 const TABLES_MAX: usize = 100;

@@ -15,7 +15,7 @@ use stator_server_data::context::{CallContext, Identity};
 
 use super::action::{Action, Scope};
 use super::regions::{authorize_region, is_only_for_regions};
-use crate::access::{Key, denied, invalid_key, missing_key};
+use crate::identity::{Key, denied, invalid_key, missing_key};
 use crate::parts::NodeParts;
 
 /// A decision that depends on tables.

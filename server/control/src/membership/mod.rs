@@ -1,7 +1,7 @@
 //! Which nodes belong to the cluster.
 //!
 //! ```text
-//! founding     creates a cluster                    identity      determines a node's id at its start
+//! founding     creates a cluster                    own_id        determines a node's id at its start
 //! joining      adds nodes                           join_check    refuses `--join` for another cluster
 //! operations   drains and removes nodes             rounds        keeps a node a member
 //! roster       tracks all nodes and the catalog     addresses     finds nodes that have moved
@@ -14,10 +14,10 @@ mod clocks;
 pub mod description;
 mod format;
 pub mod founding;
-pub mod identity;
 pub mod join_check;
 pub mod joining;
 pub mod operations;
+pub mod own_id;
 pub(crate) mod roster;
 pub(crate) mod rounds;
 

@@ -11,12 +11,12 @@ use stator_model::partiql::Plan;
 use stator_model::policy::Need;
 use stator_model::schema::KeySchema;
 use stator_model::{EncodedItem, Error, ErrorKind, Result};
-use stator_server_data::admission::{Admission, AnswerSpace, overloaded};
 use stator_server_data::context::CallContext;
 use stator_server_data::serve::Service;
+use stator_server_data::throttling::{Admission, AnswerSpace, overloaded};
 
 use super::{ExecuteStatement, StatementInput, Statements, items};
-use crate::limits::throughput_exceeded;
+use crate::throttling::throughput_exceeded;
 
 /// The statements of a batch. An invalid one does not keep the others from running.
 #[derive(Debug)]

@@ -15,9 +15,9 @@ mod transaction;
 use stator_model::api::OperationKind;
 use stator_model::policy::Need;
 use stator_model::{AttributeValue, Result};
-use stator_server_data::admission::Admission;
 use stator_server_data::context::CallContext;
 use stator_server_data::serve::Service;
+use stator_server_data::throttling::Admission;
 
 pub use self::batch::{BatchExecuteStatement, StatementOutcome};
 pub use self::operations::{ExecuteStatement, StatementPage};

@@ -7,10 +7,10 @@ use stator_model::limits::PAGE_BYTES_MAX;
 use stator_model::partiql::{Plan, ReadOptions, Statement};
 use stator_model::policy::{Need, Resource};
 use stator_model::{EncodedItem, Item, Result};
-use stator_server_data::admission::Admission;
 use stator_server_data::catalog::table::Table;
 use stator_server_data::context::CallContext;
 use stator_server_data::serve::Service;
+use stator_server_data::throttling::Admission;
 
 use super::{StatementInput, Statements, items, token};
 

@@ -7,10 +7,10 @@ use stator_model::error::{CancellationCode, CancellationReason};
 use stator_model::partiql::{TransactPlan, TransactStatement};
 use stator_model::policy::Need;
 use stator_model::{EncodedItem, Error, ErrorKind, Result};
-use stator_server_data::admission::Admission;
 use stator_server_data::catalog::table::Table;
 use stator_server_data::context::CallContext;
 use stator_server_data::serve::Service;
+use stator_server_data::throttling::Admission;
 
 use super::{StatementInput, Statements, items};
 

@@ -10,10 +10,10 @@ use stator_proto::peer::v1 as wire;
 use stator_proto::v1;
 use stator_replicas::Replica;
 use stator_replicas::comparison::masked;
-use stator_server_data::admission::Limit;
 use stator_server_data::context::CallContext;
 use stator_server_data::errors::unavailable;
 use stator_server_data::routing::Attempt;
+use stator_server_data::throttling::Limit;
 use stator_storage::partition::{PartitionApplier, PartitionOutcome, PartitionRequest};
 
 use super::sum::from_wire;

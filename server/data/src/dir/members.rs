@@ -12,7 +12,7 @@ use stator_catalog::nodes::NodeState;
 use stator_catalog::records::NodeRecord;
 use stator_consensus::Configuration;
 
-use super::identity::{from_hex, to_hex};
+use super::node_file::{from_hex, to_hex};
 use super::{DirError, read_toml, write_toml};
 
 const FILE: &str = "members.toml";

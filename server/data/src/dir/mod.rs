@@ -39,20 +39,20 @@ use stator_model::sync::Mutex;
 pub use stator_replicas::disk_space::free_bytes;
 
 pub use self::error::DirError;
-#[doc(hidden)]
-pub use self::identity::{COMPRESSION_FORMAT, MEMBER_CHANGES_FORMAT, TLS_AND_TRANSACTIONS_FORMAT};
-pub use self::identity::{CatalogMember, FORMAT, Identity, Lengths, Mode, TlsMode};
-use self::identity::{one_line, read_small};
 use self::lock::DirLock;
+#[doc(hidden)]
+pub use self::node_file::{COMPRESSION_FORMAT, MEMBER_CHANGES_FORMAT, TLS_AND_TRANSACTIONS_FORMAT};
+pub use self::node_file::{CatalogMember, FORMAT, Identity, Lengths, Mode, TlsMode};
+use self::node_file::{one_line, read_small};
 #[doc(hidden)]
 pub use self::rebuild::ASIDE;
 use crate::config::EngineKind;
 
 mod error;
-mod identity;
 mod lock;
 #[doc(hidden)]
 pub mod members;
+mod node_file;
 mod rebuild;
 #[doc(hidden)]
 pub mod runs;
@@ -89,7 +89,7 @@ impl DataDir {
         make(path)?;
         refuse_foreign(path)?;
         let mut lock = DirLock::take(path)?;
-        let identity = match identity::read(&path.join(IDENTITY))? {
+        let identity = match node_file::read(&path.join(IDENTITY))? {
             Some(found) => {
                 check_engine_and_mode(path, &found, engine, mode)?;
                 found

@@ -13,7 +13,7 @@ use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
-use super::identity::{from_hex, to_hex};
+use super::node_file::{from_hex, to_hex};
 use super::{DirError, read_toml, sync_directory, write_toml};
 
 const RUNS: &str = "runs.toml";

@@ -233,7 +233,7 @@ fn all_bits_of_an_incarnation_survive() {
         let dir = tempfile::tempdir().expect("tempdir");
         let identity = Identity::new(Sled, Mode::Embedded, incarnation);
         super::store(dir.path(), &identity).expect("stored");
-        let read = super::identity::read(&dir.path().join("node.toml")).expect("read");
+        let read = super::node_file::read(&dir.path().join("node.toml")).expect("read");
         assert_eq!(read, Some(identity));
     }
 }

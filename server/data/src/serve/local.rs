@@ -21,12 +21,12 @@ use stator_storage::partition::transactions::Step;
 use stator_storage::partition::{PartitionOutcome, PartitionRequest, WriteError, WriteOutcome};
 use tokio::sync::oneshot;
 
-use crate::admission::{Limit, RETRY_AFTER, overloaded};
 use crate::context::{CallContext, Freshness};
 use crate::routing::{Attempt, not_here};
 use crate::runtime::may_block;
 use crate::serve::stages::TracedStages;
 use crate::serve::{Service, one_turn};
+use crate::throttling::{Limit, RETRY_AFTER, overloaded};
 
 /// How long a read waits before it checks whether a full disk keeps the engine from applying
 /// entries. If so, the read fails.

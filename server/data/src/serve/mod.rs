@@ -50,7 +50,6 @@ use self::recent_writes::RecentWrites;
 use self::records::Mirror;
 use self::remote_clocks::RemoteClocks;
 use self::transactions::RecentTokens;
-use crate::admission::Admission;
 use crate::catalog::state::Catalog;
 use crate::clock::Clock;
 use crate::clock::cluster::ClusterClock;
@@ -60,6 +59,7 @@ use crate::events::Events;
 use crate::faults::Faults;
 use crate::metrics::Metrics;
 use crate::routing::Router;
+use crate::throttling::Admission;
 
 /// Reads and writes items, streams and the catalog's records, on whichever node they are.
 pub struct Service {

@@ -18,12 +18,12 @@ use stator_storage::partition::{PartitionSpec, Stop, fill_query, scan};
 use tokio::task::JoinSet;
 
 use super::disk_reads::DiskReads;
-use crate::admission::ReadPool;
 use crate::context::{CallContext, Freshness};
 use crate::routing::Attempt;
 use crate::runtime::{give_way, giving_way, is_small, run_blocking};
 use crate::serve::Service;
 use crate::serve::local::Items;
+use crate::throttling::ReadPool;
 
 /// A small read has items of at most this total size.
 pub const SMALL_READ_BYTES: usize = 128 << 10;

@@ -13,7 +13,7 @@ use axum::http::{HeaderName, HeaderValue, Method, header};
 use axum::response::Response;
 use stator_model::{Error, Result};
 use stator_server_control::entry::Entry;
-use stator_server_data::security::{Origin, Transport};
+use stator_server_data::identity::{Origin, Transport};
 
 use crate::admin::{KnownHosts, Remote};
 

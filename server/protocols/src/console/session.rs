@@ -14,9 +14,9 @@ use maud::html;
 use stator_model::sync::Mutex;
 use stator_model::{Error, Result};
 use stator_proto::access::Token;
-use stator_server_control::access::{SIGN_IN, invalid_key};
+use stator_server_control::identity::{SIGN_IN, invalid_key};
 use stator_server_data::context::Identity;
-use stator_server_data::security::{Origin, Transport};
+use stator_server_data::identity::{Origin, Transport};
 use stator_tls::{ClusterSecret, are_equal};
 
 use super::layout::{Page, Section, error_box};

@@ -13,9 +13,9 @@ use stator_model::error::ErrorCode;
 use stator_model::schema::TableDescription;
 use stator_model::{Error, ErrorKind, Request, Result};
 use stator_server_control::entry::{Action, Entry, Scope, Subject};
-use stator_server_data::admission::Permit;
 use stator_server_data::context::{CallContext, Caller, Identity};
 use stator_server_data::routing::answer_of;
+use stator_server_data::throttling::Permit;
 
 use super::notices::Notice;
 use super::snapshot::Snapshot;

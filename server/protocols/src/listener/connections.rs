@@ -17,8 +17,8 @@ use std::time::Duration;
 use futures::task::AtomicWaker;
 use stator_model::sync::Mutex;
 use stator_server_control::membership::joining::NODES_MAX;
+use stator_server_data::identity::{Origin, Transport};
 use stator_server_data::metrics::Metrics;
-use stator_server_data::security::{Origin, Transport};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 

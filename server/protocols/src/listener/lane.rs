@@ -26,8 +26,8 @@ use stator_proto::lane::{self, ALIVE_EVERY, CALLS_MAX, Call, KEY_HELLO, Kind, Ne
 use stator_proto::operation::{Effect, decode_request};
 use stator_proto::peer::v1::Operation;
 use stator_server_control::entry::Entry;
-use stator_server_data::admission::{Limit, overloaded};
 use stator_server_data::context::Caller;
+use stator_server_data::throttling::{Limit, overloaded};
 use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::time::{Instant, interval_at, sleep, timeout};
 

@@ -25,10 +25,10 @@ use stator_server_control::verify::{Comparison, VERIFY_TIME_MAX, sum_to_wire};
 use stator_server_data::audit::{Event, Line};
 use stator_server_data::context::Identity;
 use stator_server_data::dir::runs::RUNS_MAX;
+use stator_server_data::identity::Transport;
 use stator_server_data::peers::PEER_FORMAT;
 use stator_server_data::peers::grpc::sign;
 use stator_server_data::peers::introduction::{CallerIdentity, Rejection};
-use stator_server_data::security::Transport;
 use stator_server_data::wire::{
     from_member_change, from_replica_spec, from_suspects, from_table_settings, to_configurations,
 };

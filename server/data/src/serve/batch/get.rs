@@ -22,7 +22,6 @@ use stator_storage::partition::get;
 use stator_storage::partition::read::ReadError;
 
 use super::{Share, is_temporary};
-use crate::admission::{AnswerSpace, Limit};
 use crate::clock::Clock as _;
 use crate::context::{CallContext, Freshness};
 use crate::routing::{Located, PartitionCall, Retries, answer_of};
@@ -32,6 +31,7 @@ use crate::serve::item::stored_size;
 use crate::serve::local::Items;
 use crate::serve::page_reads::SMALL_READ_BYTES;
 use crate::serve::pages::bytes_of;
+use crate::throttling::{AnswerSpace, Limit};
 
 /// Up to this many items are read directly on the caller's task. Larger reads use a blocking
 /// thread.

@@ -10,8 +10,8 @@ use stator_storage::partition::{WriteAnswer, WriteError};
 
 use super::get::{Left, ShareItems};
 use super::write::{KEY_BYTES_MAX, all_done};
-use crate::admission::Capacity;
 use crate::routing::Attempt;
+use crate::throttling::Capacity;
 
 fn refused() -> WriteError {
     WriteError::Refused(Error::new(ErrorKind::Throttling, "no room"))

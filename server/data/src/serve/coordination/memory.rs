@@ -10,8 +10,8 @@ use stator_model::api::Memory;
 use stator_model::{EncodedItem, Result};
 use stator_replicas::transactions::{Reply, Results, Verdict};
 
-use crate::admission::Permit;
 use crate::serve::Service;
+use crate::throttling::Permit;
 
 /// Items up to this size in total need no reservation of their own.
 const FREE_BYTES: usize = 16 << 10;

@@ -23,13 +23,13 @@ use stator_replicas::transactions::{
 use stator_storage::partition::transactions::{Place, Step, StepOutcome, tokens};
 use stator_storage::partition::{PartitionOutcome, PartitionRequest};
 
-use crate::admission::RETRY_AFTER;
 use crate::catalog::table::Table;
 use crate::clock::Clock as _;
 use crate::context::{CallContext, Caller, Freshness};
 use crate::formats::WITH_CHECKED_BACKUPS;
 use crate::routing::{Attempt, Forwarded, Located, PartitionCall, not_here};
 use crate::serve::Service;
+use crate::throttling::RETRY_AFTER;
 
 /// A reply, and for a replay the read units of its actions, in the order of the shares.
 type ReplyWithUnits = (Option<Reply>, Bytes);

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use stator_server_control::access::Key;
 use stator_server_control::entry::Entry;
+use stator_server_control::identity::Key;
 use stator_server_control::request_head::RequestHead;
 use stator_server_control::signature::{self, Denial, Opened, Session};
-use stator_server_data::admission::Limit;
 use stator_server_data::context::{Caller, Identity};
-use stator_server_data::security::{Origin, Transport};
+use stator_server_data::identity::{Origin, Transport};
+use stator_server_data::throttling::Limit;
 
 use crate::dynamodb::Refusal;
 use crate::listener::connections::ConnectionState;

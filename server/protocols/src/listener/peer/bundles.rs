@@ -10,9 +10,9 @@ use stator_model::Error;
 use stator_proto::error::to_detail;
 use stator_proto::peer::v1::forward_response::Result as Answered;
 use stator_proto::peer::v1::{ForwardRequest, ForwardResponse, NotHere, Operation};
-use stator_server_data::admission::AnswerSpace;
 use stator_server_data::routing::bundles::{bundle_for, decode_parts, encode_parts};
 use stator_server_data::serve::in_one_turn;
+use stator_server_data::throttling::AnswerSpace;
 use tokio::time::timeout;
 
 use super::PeerService;

@@ -28,8 +28,8 @@ use stator_server_data::audit::{AuditLog, Event, Line};
 use stator_server_data::context::Identity;
 use stator_server_data::dir::DataDir;
 use stator_server_data::errors::unavailable;
+use stator_server_data::identity::{Origin, Security, Transport};
 use stator_server_data::peers::Peers;
-use stator_server_data::security::{Origin, Security, Transport};
 use stator_server_data::serve::Service;
 
 pub use self::keyring::Key;

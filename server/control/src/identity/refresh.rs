@@ -11,8 +11,8 @@ use stator_catalog::security::{AccessChange, AccessSettings};
 use stator_model::{Error, Result};
 use stator_server_data::context::CallContext;
 use stator_server_data::dir::{self, Identity, TlsMode};
+use stator_server_data::identity::{Problem, Security};
 use stator_server_data::runtime::run_blocking;
-use stator_server_data::security::{Problem, Security};
 use tokio::time::Instant;
 
 use super::AccessControl;

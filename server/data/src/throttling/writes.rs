@@ -10,8 +10,8 @@ use stator_replicas::Replica;
 use stator_replicas::disk_space::Full;
 use stator_storage::partition::PartitionRequest;
 
-use crate::admission::{Admission, Limit};
 use crate::peers::BlockedQuorum;
+use crate::throttling::{Admission, Limit};
 
 /// How long a client should wait before it retries a request that was refused because of a full
 /// disk or log.

@@ -1,9 +1,9 @@
-//! Tests of `admission::writes` that need a whole node.
+//! Tests of `throttling::writes` that need a whole node.
 
 use stator_catalog::records::CATALOG_GROUP;
 use stator_model::error::{ErrorCode, Retry};
-use stator_server_data::admission::writes::RETRY_AFTER;
 use stator_server_data::config::NodeConfig;
+use stator_server_data::throttling::writes::RETRY_AFTER;
 use stator_storage::partition::PartitionRequest;
 
 use crate::node::Node;
