@@ -65,7 +65,7 @@ pub struct Writer {
     /// The bytes that compression has saved.
     saved_bytes: usize,
     /// The size of the largest block, as it is stored.
-    stored_bytes_max: usize,
+    block_bytes_max: usize,
     /// The plain size of the largest compressed block.
     decompressed_bytes_max: usize,
 }
@@ -75,6 +75,15 @@ pub struct Encoded {
     pub bytes: Bytes,
     /// The checksum for its name.
     pub sum: u64,
+    /// The size of its largest block.
+    pub block_bytes_max: usize,
+}
+
+/// An encoded run, with the sizes that compression hides.
+#[doc(hidden)]
+#[non_exhaustive]
+pub struct Measured {
+    pub encoded: Encoded,
     /// Its size without compression.
     pub plain_bytes: usize,
     /// The memory that a reader needs for it.
@@ -87,9 +96,15 @@ impl Writer {
         Self { out: Vec::with_capacity(capacity), compression, ..Self::default() }
     }
 
+    /// A writer that does not compress.
+    #[must_use]
+    pub fn with_capacity(bytes: usize) -> Self {
+        Self::new(BlockCompression::Off, bytes)
+    }
+
     /// The size of the run so far, without compression.
     #[must_use]
-    pub const fn plain_bytes(&self) -> usize {
+    pub const fn bytes(&self) -> usize {
         self.out.len() + self.saved_bytes
     }
 
@@ -136,22 +151,31 @@ impl Writer {
             header.put_u32(u32::try_from(records.len()).unwrap_or(u32::MAX));
             header.put_u32(crc32fast::hash(records));
         }
-        self.stored_bytes_max = self.stored_bytes_max.max(self.out.len() - self.block);
+        self.block_bytes_max = self.block_bytes_max.max(self.out.len() - self.block);
         self.block = self.out.len();
     }
 
     /// Ends the run. `seed` is 0 for items, and the sum of the first mark for changes.
     #[must_use]
-    pub fn finish(mut self, seed: u64) -> Encoded {
+    pub fn finish(self, seed: u64) -> Encoded {
+        self.finish_measured(seed).encoded
+    }
+
+    /// Ends the run like [`Writer::finish`], and also returns its sizes.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn finish_measured(mut self, seed: u64) -> Measured {
         self.end_block();
         let sum = xxh3_64_with_seed(&self.out, seed);
         // A reader keeps the bytes of its last request beside the block that it has decompressed.
-        let request_bytes = self.stored_bytes_max.max(BLOCK_BYTES).min(self.out.len());
+        let request_bytes = self.block_bytes_max.max(BLOCK_BYTES).min(self.out.len());
         let reader_bytes = request_bytes + self.decompressed_bytes_max;
-        let plain_bytes = self.plain_bytes();
+        let plain_bytes = self.bytes();
         // A store in memory would keep the unused capacity.
         self.out.shrink_to_fit();
-        Encoded { bytes: self.out.into(), sum, plain_bytes, reader_bytes }
+        let encoded =
+            Encoded { bytes: self.out.into(), sum, block_bytes_max: self.block_bytes_max };
+        Measured { encoded, plain_bytes, reader_bytes }
     }
 }
 

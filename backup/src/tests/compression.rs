@@ -5,7 +5,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::*;
 use crate::Error;
-use crate::run::{Encoded, Reader};
+use crate::run::{Measured, Reader};
 
 fn record(number: u8, item: Vec<u8>) -> Record {
     Record { key: key(number), time: None, item: Some(item.into()), old: Old::NotNeeded }
@@ -17,10 +17,10 @@ fn noise(bytes: usize) -> Vec<u8> {
         .collect()
 }
 
-fn encode(compression: BlockCompression, records: &[Record]) -> Encoded {
+fn encode(compression: BlockCompression, records: &[Record]) -> Measured {
     let mut writer = Writer::new(compression, 0);
     records.iter().for_each(|record| writer.push(record));
-    writer.finish(0)
+    writer.finish_measured(0)
 }
 
 /// Reads a run in the smallest requests. Its name has the right checksum.
@@ -39,7 +39,7 @@ fn the_compressed_format_is_stable() {
         \x50\x61\x61\x61\x61\x61";
     let records = vec![record(1, vec![b'a'; 100])];
     // Encoders may choose other matches, so only the version and the plain length must be equal.
-    assert_eq!(encode(BlockCompression::Lz4, &records).bytes[8..13], stored[8..13]);
+    assert_eq!(encode(BlockCompression::Lz4, &records).encoded.bytes[8..13], stored[8..13]);
     assert_eq!(decode(stored), Ok(records));
 }
 
@@ -47,21 +47,21 @@ fn the_compressed_format_is_stable() {
 fn an_incompressible_run_keeps_its_plain_form() {
     let records = [record(1, noise(20_000)), record(2, noise(1000))];
     assert!(
-        encode(BlockCompression::Lz4, &records).bytes
-            == encode(BlockCompression::Off, &records).bytes
+        encode(BlockCompression::Lz4, &records).encoded.bytes
+            == encode(BlockCompression::Off, &records).encoded.bytes
     );
 }
 
 #[test]
 fn a_reader_needs_memory_for_both_forms_of_a_block() {
     let run = encode(BlockCompression::Lz4, &[record(1, vec![0; 400_000])]);
-    assert!(run.bytes.len() < 4000 && run.reader_bytes > 400_000 + run.bytes.len());
+    assert!(run.encoded.bytes.len() < 4000 && run.reader_bytes > 400_000 + run.encoded.bytes.len());
 }
 
 #[test]
 fn a_block_that_expands_beyond_the_limit_is_refused() {
     let run = encode(BlockCompression::Lz4, &[record(1, vec![0; 8 << 20])]);
-    let error = decode(&run.bytes).map(drop).expect_err("too long");
+    let error = decode(&run.encoded.bytes).map(drop).expect_err("too long");
     assert!(error.to_string().ends_with("a compressed block is invalid"), "{error}");
 }
 
@@ -77,12 +77,12 @@ proptest! {
             record(number, if is_noise { noise(bytes) } else { vec![number; bytes] })
         }));
         let [plain, run] = [BlockCompression::Off, BlockCompression::Lz4].map(|it| encode(it, &records));
-        prop_assert_eq!(run.plain_bytes, plain.bytes.len());
-        prop_assert!(run.bytes.len() <= run.plain_bytes);
-        prop_assert_eq!(decode(&plain.bytes), Ok(records.clone()));
-        prop_assert_eq!(decode(&run.bytes), Ok(records));
-        let mut damaged = run.bytes.to_vec();
-        damaged[at.index(run.bytes.len())] ^= 0x40;
+        prop_assert_eq!(run.plain_bytes, plain.encoded.bytes.len());
+        prop_assert!(run.encoded.bytes.len() <= run.plain_bytes);
+        prop_assert_eq!(decode(&plain.encoded.bytes), Ok(records.clone()));
+        prop_assert_eq!(decode(&run.encoded.bytes), Ok(records));
+        let mut damaged = run.encoded.bytes.to_vec();
+        damaged[at.index(run.encoded.bytes.len())] ^= 0x40;
         prop_assert!(matches!(decode(&damaged), Err(Error::Damaged(..))));
     }
 }

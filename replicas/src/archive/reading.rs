@@ -4,7 +4,7 @@ use std::ops::ControlFlow;
 
 use bytes::Bytes;
 use stator_backup::Mark;
-use stator_backup::run::{Encoded, Old, Record, Writer};
+use stator_backup::run::{Measured, Old, Record, Writer};
 use stator_model::EncodedItem;
 use stator_storage::Result;
 use stator_storage::compression::BlockCompression;
@@ -26,7 +26,7 @@ pub(super) enum NextChanges {
     None,
     /// Those up to the end of an entry.
     Run {
-        run: Encoded,
+        run: Measured,
         index: u64,
     },
 }
@@ -69,7 +69,7 @@ pub(super) fn changes(
     let mut writer = Writer::new(compression, 0);
     records.iter().for_each(|record| writer.push(record));
     // Even a run without records moves the mark, so that the change log can be trimmed.
-    Ok(NextChanges::Run { run: writer.finish(from.sum), index })
+    Ok(NextChanges::Run { run: writer.finish_measured(from.sum), index })
 }
 
 /// `None` if the change only concerns a stream or another region.
@@ -86,7 +86,7 @@ fn record_of(change: ItemChange) -> Option<Record> {
 
 /// A run of a base.
 pub(super) struct Items {
-    pub(super) run: Encoded,
+    pub(super) run: Measured,
     pub(super) count: u64,
     pub(super) last_key: Bytes,
     /// The engine keys that are left, if there may be more items.
@@ -103,7 +103,7 @@ pub(super) fn items(
     let (mut writer, mut count) = (Writer::new(compression, bytes + bytes / 8), 0);
     let (mut last_key, mut rest) = (Bytes::new(), None);
     reader.scan(range, Direction::Forward, &mut |key, value| {
-        if writer.plain_bytes() >= bytes {
+        if writer.bytes() >= bytes {
             rest = Some(KeyRange { start: key, end: range.end.clone() });
             return Ok(ControlFlow::Break(()));
         }
@@ -114,5 +114,5 @@ pub(super) fn items(
         (count, last_key) = (count + 1, record.key);
         Ok(ControlFlow::Continue(()))
     })?;
-    Ok(Items { run: writer.finish(0), count, last_key, rest })
+    Ok(Items { run: writer.finish_measured(0), count, last_key, rest })
 }

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use stator_backup::names::{self, Name};
-use stator_backup::run::Encoded;
+use stator_backup::run::Measured;
 use stator_backup::{Base, Chunk, Error, History, Mark, Object, document};
 use stator_model::backoff::Backoff;
 use stator_model::sync::Mutex;
@@ -166,7 +166,7 @@ impl Uploader {
                 }
                 NextChanges::Run { run, index } => {
                     is_complete = index >= closed.index;
-                    after.mark = Mark { index, sum: run.sum };
+                    after.mark = Mark { index, sum: run.encoded.sum };
                     after.closed_ms = if is_complete { closed_ms } else { archive.closed_ms };
                     let least = options.rebase_bytes / RUNS_PER_BASE;
                     after.backlog.bytes += least.max(run.plain_bytes as u64);
@@ -221,7 +221,7 @@ impl Uploader {
         if items.count > 0 {
             let plain_bytes = items.run.plain_bytes;
             leader.await_pace(&leader.archives.copy_pace, plain_bytes, Duration::MAX).await;
-            let name = Name::Items { index: copy.from.index, sum: items.run.sum };
+            let name = Name::Items { index: copy.from.index, sum: items.run.encoded.sum };
             let object = leader.put_run(name, &folder, items.run).await?;
             copy.plain_bytes += plain_bytes as u64;
             let last_hash = Chunk::hash_of(&items.last_key);
@@ -330,9 +330,9 @@ impl Leader {
         Ok(Object { name: name.to_string(), bytes })
     }
 
-    async fn put_run(&self, name: Name, folder: &str, run: Encoded) -> Result<Object, Error> {
-        let saved_bytes = run.plain_bytes - run.bytes.len();
-        let object = self.put(name, folder, run.bytes).await?;
+    async fn put_run(&self, name: Name, folder: &str, run: Measured) -> Result<Object, Error> {
+        let saved_bytes = run.plain_bytes - run.encoded.bytes.len();
+        let object = self.put(name, folder, run.encoded.bytes).await?;
         self.upkeep.node.recorder.archive_compressed(saved_bytes);
         Ok(object)
     }
