@@ -19,6 +19,8 @@
 //!   `node::fuzz` its types. Without the feature `server`, a node is a cluster of its own.
 //! - Only this crate, the protocols and the entry know the whole node (`parts`). Other modules get
 //!   the parts that they need.
+//! - Large functions on cold paths between crates return a `BoxFuture`, because each crate that
+//!   awaits an `async fn` compiles it again.
 #![cfg_attr(
     not(feature = "server"),
     allow(dead_code, reason = "only listeners and other nodes use it")

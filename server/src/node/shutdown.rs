@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use stator_consensus::Event;
 use stator_server_data::runtime::run_blocking;
 
@@ -27,38 +28,42 @@ impl Node {
         self.stop().await;
     }
 
-    async fn leave(&self) {
-        self.inner.state.leave();
-        self.inner.service.await_all_indexes().await;
-        if !self.inner.state.has_failed() {
-            Box::pin(self.inner.backups.upload_last_changes()).await;
-        }
+    fn leave(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            self.inner.state.leave();
+            self.inner.service.await_all_indexes().await;
+            if !self.inner.state.has_failed() {
+                self.inner.backups.upload_last_changes().await;
+            }
+        })
     }
 
-    async fn stop(mut self) {
-        // Listeners accept no more connections, finish their requests, and end. So do the tasks.
-        self.inner.state.stop();
-        for mut task in self.tasks.drain(..) {
-            if tokio::time::timeout(TASK_TIMEOUT, &mut task).await.is_err() {
-                tracing::warn!("a background task did not stop in time: cancelling it");
-                task.abort();
+    fn stop(mut self) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            // Listeners accept no more connections, finish their requests, and end. Tasks end too.
+            self.inner.state.stop();
+            for mut task in self.tasks.drain(..) {
+                if tokio::time::timeout(TASK_TIMEOUT, &mut task).await.is_err() {
+                    tracing::warn!("a background task did not stop in time: cancelling it");
+                    task.abort();
+                }
             }
-        }
-        stator_server_control::recovery::stale::store_runs(&self.inner.membership).await;
-        let resources = self.inner.resources.clone();
-        loops::join(self.close_mailboxes(), resources.clone()).await;
-        if tokio::time::timeout(TASK_TIMEOUT, self.inner.state.tasks_ended()).await.is_err() {
-            tracing::warn!(
-                "a background task did not stop in time: the data directory stays locked until it ends"
-            );
-        }
-        let flushed = run_blocking(move || resources.engine.flush()).await;
-        if let Ok(Err(error)) = flushed {
-            tracing::error!(%error, "cannot flush the engine at shutdown");
-        }
-        if let Some(tracer) = self.inner.status.tracer.clone() {
-            let _ = run_blocking(move || tracer.close()).await;
-        }
+            stator_server_control::recovery::stale::store_runs(&self.inner.membership).await;
+            let resources = self.inner.resources.clone();
+            loops::join(self.close_mailboxes(), resources.clone()).await;
+            if tokio::time::timeout(TASK_TIMEOUT, self.inner.state.tasks_ended()).await.is_err() {
+                tracing::warn!(
+                    "a background task did not stop in time: the data directory stays locked until it ends"
+                );
+            }
+            let flushed = run_blocking(move || resources.engine.flush()).await;
+            if let Ok(Err(error)) = flushed {
+                tracing::error!(%error, "cannot flush the engine at shutdown");
+            }
+            if let Some(tracer) = self.inner.status.tracer.clone() {
+                let _ = run_blocking(move || tracer.close()).await;
+            }
+        })
     }
 
     /// Hands over the leadership of every group, if there are other nodes.

@@ -46,25 +46,35 @@ impl Node {
         config: NodeConfig,
         sockets: Sockets,
     ) -> Result<Self, StartError> {
-        config.validate().map_err(refused)?;
-        let listening = sockets.address()?;
-        let address = config.advertised(listening);
-        let dir = DataDir::open(&config.data_dir, config.engine, Mode::Cluster).map_err(refused)?;
-        let security = Security::open(&config, &dir.identity())?;
-        let dialer = &Security::dialer(security.as_ref(), None);
-        let accepted_loss = stale::check_marker(&config, &dir)?;
-        join_check::refuse_other_cluster(&config, &dir, &address, dialer).await?;
-        let is_rebuilt = rebuild::is_needed(&config, &dir, dialer).await?;
-        let identity = own_id::determine(&config, &dir, &address, dialer).await?;
-        if config.lacks_address() && identity.has_other_nodes() {
-            return Err(refused(config.needs_advertise()));
-        }
-        let network = Network { sockets: Some(sockets), has_peers: true, security };
-        let data = (storage, Some(dir));
-        Self::start(config, data, (is_rebuilt, accepted_loss), identity, address, network).await
+        Self::start_in_cluster(storage, config, sockets).await
     }
 
-    /// The future is boxed, so that crates which start a node do not compile it again.
+    fn start_in_cluster(
+        storage: Arc<dyn Storage>,
+        config: NodeConfig,
+        sockets: Sockets,
+    ) -> BoxFuture<'static, Result<Self, StartError>> {
+        Box::pin(async move {
+            config.validate().map_err(refused)?;
+            let listening = sockets.address()?;
+            let address = config.advertised(listening);
+            let dir =
+                DataDir::open(&config.data_dir, config.engine, Mode::Cluster).map_err(refused)?;
+            let security = Security::open(&config, &dir.identity())?;
+            let dialer = &Security::dialer(security.as_ref(), None);
+            let accepted_loss = stale::check_marker(&config, &dir)?;
+            join_check::refuse_other_cluster(&config, &dir, &address, dialer).await?;
+            let is_rebuilt = rebuild::is_needed(&config, &dir, dialer).await?;
+            let identity = own_id::determine(&config, &dir, &address, dialer).await?;
+            if config.lacks_address() && identity.has_other_nodes() {
+                return Err(refused(config.needs_advertise()));
+            }
+            let network = Network { sockets: Some(sockets), has_peers: true, security };
+            let data = (storage, Some(dir));
+            Self::start(config, data, (is_rebuilt, accepted_loss), identity, address, network).await
+        })
+    }
+
     pub(super) fn start(
         config: NodeConfig,
         (storage, dir): (Arc<dyn Storage>, Option<DataDir>),

@@ -25,13 +25,12 @@ impl NodeParts {
                 Request::GetItem(get) => self.service.get_item(get, cx).await.map(Answer::GetItem),
                 #[cfg(feature = "server")]
                 Request::BatchGetItem(batch) if cx.is_charged() => {
-                    let answer = Box::pin(crate::throttling::get_allowed(&self.service, batch, cx));
+                    let answer = crate::throttling::get_allowed(&self.service, batch, cx);
                     answer.await.map(Answer::BatchGetItem)
                 }
                 #[cfg(feature = "server")]
                 Request::BatchWriteItem(batch) if cx.is_charged() => {
-                    let answer =
-                        Box::pin(crate::throttling::write_allowed(&self.service, batch, cx));
+                    let answer = crate::throttling::write_allowed(&self.service, batch, cx);
                     answer.await.map(Answer::BatchWriteItem)
                 }
                 _ => boxed(self, request, cx).await,

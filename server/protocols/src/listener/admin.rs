@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use stator_server_control::entry::Entry;
 use stator_server_control::parts::NodeParts;
 use stator_server_control::status::copies::count_copies;
@@ -59,19 +60,25 @@ impl AdminSource for Source {
 }
 
 /// Serves the admin port until the node stops.
-pub async fn serve_admin(node: Arc<NodeParts>, entry: Arc<Entry>, listener: TcpListener) {
-    let routes = crate::console::router(entry).merge(super::may_stop::router(node.clone()));
-    let parts = Some((node.access.clone(), routes));
-    let hosts = KnownHosts::of(&node.config);
-    let (stopping, metrics) = (node.clone(), node.metrics.clone());
-    let shutdown = async move { stopping.state.stopping().await };
-    let source = Arc::new(Source { node, scraped: Notify::new() });
-    let served = tokio::select! {
-        biased;
-        served = run_with(parts, hosts, listener, source.clone(), metrics, shutdown) => served,
-        () = source.count_copies_after_scrapes() => Ok(()),
-    };
-    if let Err(error) = served {
-        tracing::error!(%error, "the admin port failed");
-    }
+pub fn serve_admin(
+    node: Arc<NodeParts>,
+    entry: Arc<Entry>,
+    listener: TcpListener,
+) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let routes = crate::console::router(entry).merge(super::may_stop::router(node.clone()));
+        let parts = Some((node.access.clone(), routes));
+        let hosts = KnownHosts::of(&node.config);
+        let (stopping, metrics) = (node.clone(), node.metrics.clone());
+        let shutdown = async move { stopping.state.stopping().await };
+        let source = Arc::new(Source { node, scraped: Notify::new() });
+        let served = tokio::select! {
+            biased;
+            served = run_with(parts, hosts, listener, source.clone(), metrics, shutdown) => served,
+            () = source.count_copies_after_scrapes() => Ok(()),
+        };
+        if let Err(error) = served {
+            tracing::error!(%error, "the admin port failed");
+        }
+    })
 }

@@ -22,6 +22,7 @@ mod region;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use stator_machine::net::TcpListener;
 use stator_proto::FILE_DESCRIPTOR_SET;
 use stator_proto::metadata::MESSAGE_BYTES_MAX;
@@ -67,54 +68,59 @@ pub struct HttpOptions {
 
 /// Serves clients and other nodes until the node stops. The listener `http`, if there is one, only
 /// serves DynamoDB's API.
-pub async fn serve(
+pub fn serve(
     node: Arc<NodeParts>,
     entry: Arc<Entry>,
     listener: TcpListener,
     http: Option<TcpListener>,
     options: HttpOptions,
-) {
-    let (routes, reporter) = match routes(&node, &entry, options).await {
-        Ok(routes) => routes,
-        Err(why) => return node.state.fail(&why),
-    };
-    let shared = shared(&node);
-    let stopping = node.clone();
-    let (connections, others_ended) =
-        incoming::connections(node.clone(), entry.clone(), listener, shared.clone(), options);
-    let http_ended =
-        http.map(|http| incoming::serve_http(entry.clone(), http, shared.clone(), options));
-    drop(shared);
-    let served = Server::builder()
-        .max_concurrent_streams(STREAMS_PER_CONNECTION)
-        .initial_stream_window_size(STREAM_WINDOW)
-        .initial_connection_window_size(CONNECTION_WINDOW)
-        .http2_max_header_list_size(HEADERS_MAX)
-        .http2_max_pending_accept_reset_streams(Some(PENDING_RESETS_MAX))
-        .http2_keepalive_interval(Some(Duration::from_secs(20)))
-        .add_routes(routes)
-        .serve_with_incoming_shutdown(connections, async move { stopping.state.stopping().await });
-    tokio::spawn(health::report(node.clone(), reporter));
-    // Open connections must not prevent a stopping node from ending.
-    let all_served = async {
-        let result = served.await;
-        // An error means that the task that accepts connections has ended, so there is nothing to
-        // wait for.
-        let _ = others_ended.await;
-        if let Some(http_ended) = http_ended {
-            let _ = http_ended.await;
-        }
-        result
-    };
-    tokio::select! {
-        biased;
-        result = all_served => {
-            if let Err(error) = result {
-                node.state.fail(&format!("the server for clients and nodes failed: {error}"));
+) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let (routes, reporter) = match routes(&node, &entry, options).await {
+            Ok(routes) => routes,
+            Err(why) => return node.state.fail(&why),
+        };
+        let shared = shared(&node);
+        let stopping = node.clone();
+        let (connections, others_ended) =
+            incoming::connections(node.clone(), entry.clone(), listener, shared.clone(), options);
+        let http_ended =
+            http.map(|http| incoming::serve_http(entry.clone(), http, shared.clone(), options));
+        drop(shared);
+        let served = Server::builder()
+            .max_concurrent_streams(STREAMS_PER_CONNECTION)
+            .initial_stream_window_size(STREAM_WINDOW)
+            .initial_connection_window_size(CONNECTION_WINDOW)
+            .http2_max_header_list_size(HEADERS_MAX)
+            .http2_max_pending_accept_reset_streams(Some(PENDING_RESETS_MAX))
+            .http2_keepalive_interval(Some(Duration::from_secs(20)))
+            .add_routes(routes)
+            .serve_with_incoming_shutdown(
+                connections,
+                async move { stopping.state.stopping().await },
+            );
+        tokio::spawn(health::report(node.clone(), reporter));
+        // Open connections must not prevent a stopping node from ending.
+        let all_served = async {
+            let result = served.await;
+            // An error means that the task that accepts connections has ended, so there is nothing to
+            // wait for.
+            let _ = others_ended.await;
+            if let Some(http_ended) = http_ended {
+                let _ = http_ended.await;
             }
+            result
+        };
+        tokio::select! {
+            biased;
+            result = all_served => {
+                if let Err(error) = result {
+                    node.state.fail(&format!("the server for clients and nodes failed: {error}"));
+                }
+            }
+            () = async { node.state.stopping().await; tokio::time::sleep(Duration::from_secs(2)).await } => {}
         }
-        () = async { node.state.stopping().await; tokio::time::sleep(Duration::from_secs(2)).await } => {}
-    }
+    })
 }
 
 /// The limits that all connections share.
