@@ -107,7 +107,7 @@ impl GrpcTransport {
         timeout: Duration,
     ) -> Result<v1::VerifyPartitionResponse> {
         let request = v1::VerifyPartitionRequest { group };
-        self.shared.rpc("verify_partition", &request, timeout).send().await
+        self.shared.rpc(timeout).send(request).await
     }
 }
 
@@ -304,8 +304,7 @@ impl Shared {
         node_timeout: Duration,
     ) -> Result<v1::DescribeRoutesResponse> {
         let request = v1::DescribeRoutesRequest { table_name: table_name.to_owned() };
-        let rpc = self.rpc("describe_routes", &request, node_timeout);
-        Rpc { request_timeout: None, ..rpc }.send().await
+        Rpc { request_timeout: None, ..self.rpc(node_timeout) }.send(request).await
     }
 }
 

@@ -4,14 +4,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::{BoxFuture, FutureExt as _};
-use prost::Message;
 use stator_model::error::{Applied, ErrorKind, Result};
 use stator_proto::operation::Effect;
 use stator_proto::status::{from_status, is_unanswered, never_served};
 use tokio::time::{Instant, sleep, timeout};
 
+use super::method::{self, MethodRequest};
 use super::nodes::Nodes;
-use super::{Reasons, Shared, Unreachable, method, no_answer};
+use super::{Reasons, Shared, Unreachable, no_answer};
 
 /// How often all nodes are tried if each connection fails, and the pause in between.
 const ROUNDS: u32 = 3;
@@ -20,8 +20,6 @@ const PAUSE: Duration = Duration::from_millis(50);
 /// A call that any node can serve.
 pub(super) struct Rpc<'a> {
     pub(super) nodes: &'a Nodes,
-    pub(super) method: &'static str,
-    pub(super) message: Bytes,
     /// `Write` marks a call that cannot be repeated. Others go to the next node after a timeout.
     pub(super) effect: Effect,
     /// How long to wait for each node's answer.
@@ -34,16 +32,9 @@ pub(super) struct Rpc<'a> {
 
 impl Shared {
     /// Prepares a call that can be repeated.
-    pub(super) fn rpc(
-        &self,
-        method: &'static str,
-        message: &impl Message,
-        timeout: Duration,
-    ) -> Rpc<'_> {
+    pub(super) fn rpc(&self, timeout: Duration) -> Rpc<'_> {
         Rpc {
             nodes: &self.nodes,
-            method,
-            message: message.encode_to_vec().into(),
             effect: Effect::Read,
             node_timeout: timeout,
             request_timeout: Some(timeout),
@@ -54,25 +45,25 @@ impl Shared {
 
 impl Rpc<'_> {
     /// Sends the request to one node after another until one answers, but does not repeat a write
-    /// that may have been applied. `T` is the method's response, or `()` to ignore it.
-    pub(super) async fn send<T: Message + Default>(self) -> Result<T> {
-        let response = self.boxed_response().await?;
+    /// that may have been applied.
+    pub(super) async fn send<R: MethodRequest>(self, request: R) -> Result<R::Response> {
+        let response = self.boxed_response(R::METHOD, request.encode_to_vec().into()).await?;
         method::decode(response).map_err(|status| from_status(&status, self.effect).error)
     }
 
     /// Without the box, each crate that sends a call would compile the future again.
-    fn boxed_response(&self) -> BoxFuture<'_, Result<Bytes>> {
-        self.response().boxed()
+    fn boxed_response(&self, name: &'static str, message: Bytes) -> BoxFuture<'_, Result<Bytes>> {
+        self.response(name, message).boxed()
     }
 
-    async fn response(&self) -> Result<Bytes> {
+    async fn response(&self, name: &'static str, message: Bytes) -> Result<Bytes> {
         let Self { effect, node_timeout, connecting_max, .. } = *self;
         let send = |channel| {
-            let mut request = tonic::Request::new(self.message.clone());
+            let mut request = tonic::Request::new(message.clone());
             if let Some(timeout) = self.request_timeout {
                 request.set_timeout(timeout);
             }
-            let answer = timeout(node_timeout, method::call(channel, self.method, request));
+            let answer = timeout(node_timeout, method::call(channel, name, request));
             async move {
                 match answer.await {
                     Ok(Err(status)) if never_served(&status) => {

@@ -23,7 +23,7 @@ impl GrpcTransport {
         &self,
         timeout: Duration,
     ) -> Result<v1::DescribeClusterResponse> {
-        self.shared.rpc("describe_cluster", &v1::DescribeClusterRequest {}, timeout).send().await
+        self.shared.rpc(timeout).send(v1::DescribeClusterRequest {}).await
     }
 
     /// Describes a table's keys and partitions. Unlike `DescribeTable`, this works without a quorum
@@ -34,7 +34,7 @@ impl GrpcTransport {
     /// knows it.
     pub async fn describe_routes(&self, table_name: &str) -> Result<v1::DescribeRoutesResponse> {
         let request = v1::DescribeRoutesRequest { table_name: table_name.to_owned() };
-        self.shared.rpc("describe_routes", &request, TIMEOUT).send().await
+        self.shared.rpc(TIMEOUT).send(request).await
     }
 
     /// Drains a node, cancels its drain with [`Active`](v1::NodeState::Active), or removes it for
@@ -46,7 +46,7 @@ impl GrpcTransport {
     /// without which a partition has no quorum.
     pub async fn set_node_state(&self, node_id: u64, state: v1::NodeState) -> Result<()> {
         let request = v1::SetNodeStateRequest { node_id, state: state.into() };
-        self.shared.rpc("set_node_state", &request, TIMEOUT).send().await
+        self.shared.rpc(TIMEOUT).send(request).await.map(drop)
     }
 
     /// Lists the partitions that have no quorum without these nodes. If you pass that list as
@@ -66,8 +66,7 @@ impl GrpcTransport {
             is_confirmed: accepted_losses.is_some(),
             accepted_losses: accepted_losses.unwrap_or_default().to_vec(),
         };
-        let rpc = self.shared.rpc("remove_lost_nodes", &request, LOST_TIMEOUT);
-        Ok(rpc.send::<v1::RemoveLostNodesResponse>().await?.partitions)
+        Ok(self.shared.rpc(LOST_TIMEOUT).send(request).await?.partitions)
     }
 
     /// Sets the number of copies for all tables without a setting of their own: 1, 3 or 5.
@@ -77,7 +76,7 @@ impl GrpcTransport {
     /// older version.
     pub async fn set_cluster_copies(&self, copies: u32) -> Result<()> {
         let request = v1::SetClusterCopiesRequest { copies };
-        self.shared.rpc("set_cluster_copies", &request, TIMEOUT).send().await
+        self.shared.rpc(TIMEOUT).send(request).await.map(drop)
     }
 
     /// Sets the number of copies of a table and its global indexes. With `None`, the table follows
@@ -88,14 +87,13 @@ impl GrpcTransport {
     /// [`set_cluster_copies`](Self::set_cluster_copies).
     pub async fn set_table_copies(&self, table_name: &str, copies: Option<u32>) -> Result<()> {
         let request = v1::SetTableCopiesRequest { table_name: table_name.to_owned(), copies };
-        self.shared.rpc("set_table_copies", &request, TIMEOUT).send().await
+        self.shared.rpc(TIMEOUT).send(request).await.map(drop)
     }
 
     /// Returns the position of a table in a chain of exports, after storing a new one if it is given.
     #[doc(hidden)]
     pub async fn track_exports(&self, table: &str, position: Option<String>) -> Result<String> {
         let request = v1::TrackExportsRequest { table_name: table.to_owned(), position };
-        let rpc = self.shared.rpc("track_exports", &request, TIMEOUT);
-        Ok(rpc.send::<v1::TrackExportsResponse>().await?.position)
+        Ok(self.shared.rpc(TIMEOUT).send(request).await?.position)
     }
 }

@@ -27,8 +27,7 @@ impl GrpcTransport {
         let region_name = region_name.to_owned();
         let endpoints = endpoints.iter().flat_map(|given| parse_endpoints(given)).collect();
         let request = v1::AddRegionRequest { region_name, endpoints };
-        let rpc = self.shared.rpc("add_region", &request, TIMEOUT);
-        Ok(rpc.send::<v1::AddRegionResponse>().await?.region.unwrap_or_default())
+        Ok(self.shared.rpc(TIMEOUT).send(request).await?.region.unwrap_or_default())
     }
 
     /// Removes a region from this cluster. If `is_lost` is true, the region is lost for good:
@@ -39,7 +38,7 @@ impl GrpcTransport {
     /// `ResourceInUseException` if tables are in the region and `is_lost` is false.
     pub async fn remove_region(&self, region_name: &str, is_lost: bool) -> Result<()> {
         let request = v1::RemoveRegionRequest { region_name: region_name.to_owned(), is_lost };
-        self.shared.rpc("remove_region", &request, TIMEOUT).send().await
+        self.shared.rpc(TIMEOUT).send(request).await.map(drop)
     }
 
     /// Lists the known regions. The cluster's own region is included if there are others.
@@ -47,7 +46,6 @@ impl GrpcTransport {
     /// # Errors
     /// `UnavailableException` if no node answers.
     pub async fn regions(&self) -> Result<Vec<v1::RegionDescription>> {
-        let rpc = self.shared.rpc("list_regions", &v1::ListRegionsRequest {}, TIMEOUT);
-        Ok(rpc.send::<v1::ListRegionsResponse>().await?.regions)
+        Ok(self.shared.rpc(TIMEOUT).send(v1::ListRegionsRequest {}).await?.regions)
     }
 }

@@ -23,8 +23,7 @@ impl GrpcTransport {
     /// the key exists.
     pub async fn create_key(&self, name: &str, policy: &str, rate: u32) -> Result<KeyResponse> {
         let request = v1::CreateKeyRequest { name: name.into(), policy: policy.into(), rate };
-        let rpc = self.shared.rpc("create_key", &request, TIMEOUT);
-        Rpc { effect: Effect::Write, ..rpc }.send().await
+        Rpc { effect: Effect::Write, ..self.shared.rpc(TIMEOUT) }.send(request).await
     }
 
     /// Lists the access keys, without their secrets.
@@ -32,8 +31,7 @@ impl GrpcTransport {
     /// # Errors
     /// `ValidationException` if the cluster has no certificates.
     pub async fn list_keys(&self) -> Result<Vec<v1::KeyDescription>> {
-        let rpc = self.shared.rpc("list_keys", &v1::ListKeysRequest {}, TIMEOUT);
-        Ok(rpc.send::<v1::ListKeysResponse>().await?.keys)
+        Ok(self.shared.rpc(TIMEOUT).send(v1::ListKeysRequest {}).await?.keys)
     }
 
     /// Gives a key a new id and secret. The old ones stay valid for `grace`, 90 days at most.
@@ -82,7 +80,7 @@ impl GrpcTransport {
         let is_once = matches!(change, Change::RotateWithinMs(_) | Change::Delete(_));
         let request = v1::ChangeKeyRequest { name: name.into(), change: Some(change) };
         let effect = if is_once { Effect::Write } else { Effect::Read };
-        Rpc { effect, ..self.shared.rpc("change_key", &request, TIMEOUT) }.send().await
+        Rpc { effect, ..self.shared.rpc(TIMEOUT) }.send(request).await
     }
 
     /// Makes the cluster refuse the certificate with this hexadecimal serial number, for good.
@@ -92,7 +90,7 @@ impl GrpcTransport {
     /// `UnavailableException` if only such nodes are reached.
     pub async fn revoke_certificate(&self, serial: &str) -> Result<AdoptionResponse> {
         let request = v1::RevokeCertificateRequest { serial: serial.into(), is_forced: false };
-        self.shared.rpc("revoke_certificate", &request, TIMEOUT).send().await
+        self.shared.rpc(TIMEOUT).send(request).await
     }
 
     /// Like [`revoke_certificate`](Self::revoke_certificate), even if partitions lose their quorum.
@@ -102,7 +100,7 @@ impl GrpcTransport {
     /// `UnavailableException` if no node is reachable, or the catalog has no quorum.
     pub async fn force_revoke_certificate(&self, serial: &str) -> Result<AdoptionResponse> {
         let request = v1::RevokeCertificateRequest { serial: serial.into(), is_forced: true };
-        self.shared.rpc("revoke_certificate", &request, TIMEOUT).send().await
+        self.shared.rpc(TIMEOUT).send(request).await
     }
 
     /// Makes the cluster refuse connections without TLS and anonymous callers, for good.
@@ -110,7 +108,7 @@ impl GrpcTransport {
     /// # Errors
     /// `ResourceInUseException` that names the nodes which are not ready for it.
     pub async fn require_tls(&self) -> Result<AdoptionResponse> {
-        self.shared.rpc("require_tls", &v1::RequireTlsRequest {}, TIMEOUT).send().await
+        self.shared.rpc(TIMEOUT).send(v1::RequireTlsRequest {}).await
     }
 
     /// Sets whether tables are limited to their provisioned throughput.
@@ -119,6 +117,6 @@ impl GrpcTransport {
     /// `UnavailableException` if no node is reachable.
     pub async fn set_throughput_enforcement(&self, is_enforced: bool) -> Result<AdoptionResponse> {
         let request = v1::SetThroughputEnforcementRequest { is_enforced };
-        self.shared.rpc("set_throughput_enforcement", &request, TIMEOUT).send().await
+        self.shared.rpc(TIMEOUT).send(request).await
     }
 }

@@ -26,7 +26,7 @@ impl GrpcTransport {
     ) -> Result<StatementResponse> {
         let is_read = Statement::parse(&request.statement, &[]).is_ok_and(|it| it.is_read());
         let effect = if is_read { Effect::Read } else { Effect::Write };
-        Rpc { effect, ..self.shared.rpc("execute_statement", &request, timeout) }.send().await
+        Rpc { effect, ..self.shared.rpc(timeout) }.send(request).await
     }
 
     /// Runs statements of PartiQL as one transaction. The request gets a token unless it has one.
@@ -40,8 +40,8 @@ impl GrpcTransport {
         timeout: Duration,
     ) -> Result<StatementResponse> {
         let send = |request: ExecuteTransactionRequest, left| {
-            let rpc = self.shared.rpc("execute_transaction", &request, left);
-            Rpc { effect: Effect::Write, connecting_max: None, ..rpc }.send::<StatementResponse>()
+            let rpc = self.shared.rpc(left);
+            Rpc { effect: Effect::Write, connecting_max: None, ..rpc }.send(request)
         };
         send_with_token(request, timeout, send).await
     }

@@ -238,10 +238,10 @@ async fn a_call_to_any_node_passes_over_a_frozen_one() {
     let frozen = format!("http://{}", frozen.local_addr().unwrap());
     let transport = transport(&[&frozen, &node.endpoint]);
     let request = v1::DescribeClusterRequest {};
-    let mut rpc = transport.shared.rpc("describe_cluster", &request, Duration::from_secs(60));
+    let mut rpc = transport.shared.rpc(Duration::from_secs(60));
     // The request's own timeout comes first.
     rpc.request_timeout = Some(Duration::from_secs(2));
-    let cluster = rpc.send::<v1::DescribeClusterResponse>().await;
+    let cluster = rpc.send(request).await;
     assert_eq!(cluster.unwrap().cluster_id, "c");
 }
 
