@@ -74,14 +74,17 @@ pub(crate) async fn run(command: Changes) -> Result<(), Failure> {
         None => connection.client.follow(table, since).await,
     };
     let mut changes = followed.map_err(|error| connection.failure(error))?;
-    let (mut printed, mut text) = (0, Some(waiting_note(table)));
+    let failure = |error: stator_client::Error| match error {
+        error if error.is_resource_not_found() => Failure::refused(format!(
+            "the stream of the table {table} does not exist any more: the table was deleted, or the stream was disabled and has expired"
+        )),
+        error => connection.failure(error),
+    };
+    let (mut printed, mut pending_note) = (0, Some(waiting_note(table)));
     while command.limit.is_none_or(|limit| printed < limit)
-        && let Some(change) = note_if_slow(changes.try_next(), NOTE_AFTER, &mut text).await.map_err(|error| match error {
-            error if error.is_resource_not_found() => Failure::refused(format!(
-                "the stream of the table {table} does not exist any more: the table was deleted, or the stream was disabled and has expired"
-            )),
-            error => connection.failure(error),
-        })?
+        && let Some(change) = note_if_slow(changes.try_next(), NOTE_AFTER, &mut pending_note)
+            .await
+            .map_err(failure)?
     {
         if printed > 0 && !command.output.json(Format::Json) {
             print("")?;
@@ -106,9 +109,9 @@ async fn watch(command: &Changes, connection: Connection) -> Result<(), Failure>
         watching = watching.from_place(position);
     }
     let limit = command.limit.map_or(usize::MAX, |limit| limit as usize);
-    let (mut printed, mut text) = (0, Some(waiting_note(&command.table)));
+    let (mut printed, mut pending_note) = (0, Some(waiting_note(&command.table)));
     while printed < limit
-        && let Some(next) = note_if_slow(watching.next(), NOTE_AFTER, &mut text)
+        && let Some(next) = note_if_slow(watching.next(), NOTE_AFTER, &mut pending_note)
             .await
             .map_err(|error| connection.failure(error))?
     {

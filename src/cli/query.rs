@@ -1,7 +1,7 @@
 //! `stator query` and `stator scan`: many items, printed one per line as they arrive.
 
 use serde_json::json;
-use stator_client::request::read::{Page, QueryBuilder, ScanBuilder};
+use stator_client::request::read::Page;
 use stator_client::{Item, Select};
 use stator_model::limits::SCAN_SEGMENTS_MAX;
 
@@ -156,8 +156,11 @@ pub(crate) async fn query(mut query: Query) -> Result<(), Failure> {
     }
     let request = request.key_condition_expression(parts.join(" AND "));
     let page = |start: Option<Item>, limit: Option<u32>| {
-        let request = request.clone().set_exclusive_start_key(start);
-        limit.into_iter().fold(request, QueryBuilder::limit).send()
+        let mut request = request.clone().set_exclusive_start_key(start);
+        if let Some(limit) = limit {
+            request = request.limit(limit);
+        }
+        request.send()
     };
     query.read.all(&connection, start, page).await
 }
@@ -170,8 +173,11 @@ pub(crate) async fn scan(mut scan: Scan) -> Result<(), Failure> {
     }
     let request = with_read!(scan.read, request);
     let page = |start: Option<Item>, limit: Option<u32>| {
-        let request = request.clone().set_exclusive_start_key(start);
-        limit.into_iter().fold(request, ScanBuilder::limit).send()
+        let mut request = request.clone().set_exclusive_start_key(start);
+        if let Some(limit) = limit {
+            request = request.limit(limit);
+        }
+        request.send()
     };
     scan.read.all(&connection, scan.read.start_key()?, page).await
 }

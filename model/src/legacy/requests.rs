@@ -131,8 +131,11 @@ impl Query {
         let values = &mut self.expression_attribute_values;
         let mut placeholders =
             placeholders(filter || has_key_condition, projection, names, values)?;
-        let expressions = [&mut self.filter_expression, &mut self.projection_expression];
-        legacy.filter_and_projection(expressions, &mut placeholders)?;
+        legacy.filter_and_projection(
+            &mut self.filter_expression,
+            &mut self.projection_expression,
+            &mut placeholders,
+        )?;
         if let Some(key) = &legacy.key_conditions {
             self.key_condition_expression = legacy_key_condition(key, &mut placeholders)?;
         }
@@ -159,8 +162,11 @@ impl Scan {
         // Scan reports duplicates in `AttributesToGet` before errors in the filter. Query uses the
         // opposite order.
         legacy.attributes_to_get.as_deref().map_or(Ok(()), refuse_duplicates)?;
-        let expressions = [&mut self.filter_expression, &mut self.projection_expression];
-        legacy.filter_and_projection(expressions, &mut placeholders)?;
+        legacy.filter_and_projection(
+            &mut self.filter_expression,
+            &mut self.projection_expression,
+            &mut placeholders,
+        )?;
         Ok(())
     }
 }
@@ -211,7 +217,8 @@ impl LegacyParameters {
     /// projection expressions.
     fn filter_and_projection(
         &self,
-        [filter_text, projection_text]: [&mut Option<String>; 2],
+        filter_text: &mut Option<String>,
+        projection_text: &mut Option<String>,
         placeholders: &mut Placeholders<'_>,
     ) -> Result<()> {
         let filter = self.filter.iter().flatten();

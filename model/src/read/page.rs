@@ -57,7 +57,8 @@ impl Selection {
 
 /// Parses the filter and the projection of a read, and refuses unused placeholders.
 pub(super) fn parse_expressions(
-    [filter, projection]: [Option<&str>; 2],
+    filter: Option<&str>,
+    projection: Option<&str>,
     mut with: Substitutions<'_>,
 ) -> Result<(Option<Condition>, Option<Projection>)> {
     let parse_filter = |text| Condition::parse(ExpressionKind::Filter, text, &mut with);

@@ -44,8 +44,11 @@ impl Query {
         let order = schema.ordered_by(index);
         let condition =
             KeyCondition::parse(&self.key_condition_expression, &mut substitutions, &order)?;
-        let texts = [self.filter_expression.as_deref(), self.projection_expression.as_deref()];
-        let (filter, projection) = parse_expressions(texts, substitutions)?;
+        let (filter, projection) = parse_expressions(
+            self.filter_expression.as_deref(),
+            self.projection_expression.as_deref(),
+            substitutions,
+        )?;
         let prefix = partition_prefix(schema, &condition.partition)?;
         let mut range = sort_range(&order, &prefix, &condition.equal, condition.sort.as_ref())?;
         // The keys of an index are not unique.

@@ -68,8 +68,11 @@ impl Scan {
             &self.expression_attribute_names,
             &self.expression_attribute_values,
         )?;
-        let texts = [self.filter_expression.as_deref(), self.projection_expression.as_deref()];
-        let (filter, projection) = parse_expressions(texts, substitutions)?;
+        let (filter, projection) = parse_expressions(
+            self.filter_expression.as_deref(),
+            self.projection_expression.as_deref(),
+            substitutions,
+        )?;
         let (number, index) = named_index(schema, self.index_name.as_deref())?.unzip();
         let (segment, total) = match self.segment {
             Some(Segment { segment: Some(segment), total_segments: Some(total) }) => {

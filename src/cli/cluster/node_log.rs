@@ -18,7 +18,7 @@ pub(super) struct ExitReason {
 }
 
 /// Appends to `why` the last line that the node logged after offset `log_start`. Also appends
-/// rebuild instructions if the log mentions `--rebuild-engine`.
+/// instructions if the log advises rebuilding the node's engine.
 pub(super) fn with_last_line(why: &str, node: &NodePlan, dir: &Path, log_start: u64) -> ExitReason {
     let log = log_end(&node.log_file, log_start).unwrap_or_default();
     // The last line most likely says why the node ended.
