@@ -47,6 +47,12 @@ class Sample:
     items: float = 0
     # Further measures, by their titles. The output shows those that a target names.
     others: Mapping[str, float] = field(default_factory=dict)
+    # Quantiles from 0 to 1, each with its latency in ms.
+    quantiles: tuple[tuple[float, float], ...] = ()
+    # The operations that were due each second, if the load had a fixed rate.
+    due_rate: int | None = None
+    # The contender has failed, and the experiment has continued without this measurement.
+    has_failed: bool = False
 
     def value(self, measure: str) -> float:
         """Returns an attribute or a further measure, or NaN if it was not measured."""
@@ -104,6 +110,8 @@ class Bench:
             messages=tuple(kind["example"] for kind in result["error_kinds"].values()),
             items=result.get("items_per_op", 0),
             others=_other_measures(result),
+            quantiles=tuple((share, ms) for share, ms in result.get("distribution", [])),
+            due_rate=load.rate,
         )
 
 

@@ -37,6 +37,8 @@ class Experiment:
     targets: Sequence[table.Target] = ()
     # The settings that differ from those of `Lab`, unless the command line has them.
     defaults: Mapping[str, int] = field(default_factory=dict)
+    # The rows with charts. Each function takes the row, and returns its `Report.plots`.
+    plots: Mapping[str, Callable[[Lab, str], Mapping[str, str]]] = field(default_factory=dict)
 
     def run(self, lab: Lab, rows: list[str]) -> list[Report]:
         """Measures those rows that this machine can. A failure keeps the results so far."""
@@ -63,4 +65,6 @@ class Experiment:
         targets = [each for it in self.targets if it.row == row for each in it.expand(lab)]
         verdicts = [it.judge(lab) for it in targets]
         verdicts += [table.Verdict(row, "the experiment ends", result=ending)] if ending else []
-        return Report(row, self.rows[row], verdicts, table.figures(lab, targets))
+        figures = table.figures(lab, targets)
+        plots = self.plots[row](lab, row) if figures and row in self.plots else {}
+        return Report(row, self.rows[row], verdicts, figures, plots)

@@ -82,6 +82,8 @@ class Target:
         values = [sample.value(self.measure) for sample in samples]
         if self.baseline:
             baseline = lab.results.get((self.load, self.baseline), [])
+            if any(sample.has_failed for sample in baseline):
+                return "", "", f"{self.baseline} {FAILED}"
             divisors = [sample.value(self.measure) or math.nan for sample in baseline]
             values = [value / divisor for value, divisor in zip(values, divisors, strict=False)]
             samples = samples + baseline
@@ -125,6 +127,7 @@ def figures(lab: Lab, targets: Sequence[Target]) -> str:
     for series, samples in lab.results.items():
         if any(it.load == series[0] for it in targets):
             errors = str(sum(it.errors for it in samples) or "")
+            errors = FAILED if any(it.has_failed for it in samples) else errors
             lines.append([*series, *(_figure(lab.median(series, it)) for it in measures), errors])
     titles = [MEASURES.get(it, it) for it in measures]
     return markdown(["load", "contender", *titles, "errors"], lines)

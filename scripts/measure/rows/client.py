@@ -5,7 +5,7 @@ import statistics
 from dataclasses import replace
 from pathlib import Path
 
-from .. import etcd, stator
+from .. import charts, etcd, stator
 from ..bench import BENCH_CPU, P999, SWITCHES, WRITTEN, Bench, Sample
 from ..experiment import Experiment
 from ..lab import CLIENT, ETCD, LONG_TURNS, Lab
@@ -77,6 +77,28 @@ def _latency_by_rate(lab: Lab, name: str, bench: Bench) -> None:
             lab.record((BELOW_PEAK, SHARE.format(name, share)), put_at(share * peak))
 
 
+def _plot_speed(lab: Lab, row: str) -> dict[str, str]:
+    """Draws the rates of all rounds, and the latencies of the round with the median rate."""
+    rates, latencies = {}, {}
+    for (load, name), samples in lab.results.items():
+        if load == row:
+            rates[name] = [it.rate for it in samples]
+            latencies[name] = sorted(samples, key=lambda it: it.rate)[len(samples) // 2].quantiles
+    return {
+        f"{row}-throughput": charts.bars(f"{row}: operations a second", rates),
+        f"{row}-latency": charts.by_quantile(f"{row}: latencies", latencies),
+    }
+
+
+def _plot_latency_by_rate(lab: Lab, _row: str) -> dict[str, str]:
+    lines: dict[str, list[charts.Point]] = {}
+    for name in (CLIENT, ETCD):
+        for (_, contender), (sample, *_) in lab.results.items():
+            if contender.startswith(name) and sample.due_rate:
+                lines.setdefault(name, []).append((sample.due_rate, sample.p99_ms))
+    return {"latency-by-rate": charts.by_rate("put: p99 by rate", lines, P99_MS_MAX)}
+
+
 def followed(lab: Lab, _rows: set[str], folder: Path) -> None:
     with stator.cluster(lab.program, folder / "stator") as nodes:
         tables = {}
@@ -142,6 +164,7 @@ EXPERIMENTS = [
             ),
         ],
         LONG_TURNS,
+        {"put": _plot_speed, "get": _plot_speed, "latency": _plot_latency_by_rate},
     ),
     Experiment(
         followed,

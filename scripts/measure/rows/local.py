@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Any
 
 from .. import emulators, stator
-from ..bench import Sample, remote
+from ..bench import Bench, Load, Sample, remote
 from ..experiment import Experiment
 from ..lab import GRPC, HTTP, Lab
 from ..processes import ROOT, Command, Failure, exact_cpu_seconds, proc_number, run
@@ -141,6 +141,16 @@ def for_tests(lab: Lab, _rows: set[str], folder: Path) -> None:
             lab.record_figure((CREATION.format(kind), name), CPU_SECONDS, statistics.median(times))
 
 
+def _emulator_turn(bench: Bench | None, load: Load) -> Sample:
+    """An emulator that fails, or could not be prepared, does not fail the row."""
+    try:
+        if bench:
+            return bench.measure(load)
+    except Failure as failure:
+        print(f"warning: {failure}", file=sys.stderr)
+    return Sample(has_failed=True)
+
+
 def under_load(lab: Lab, _rows: set[str], folder: Path) -> None:
     loads = [lab.load(it, None) for it in ("get", "put")]
     with contextlib.ExitStack() as stack:
@@ -150,14 +160,20 @@ def under_load(lab: Lab, _rows: set[str], folder: Path) -> None:
             lab.compare(load.workload, load, {GRPC: node.grpc(), HTTP: node.http()})
         extra = lab.median(("put", HTTP), "cpu_us") - lab.median(("put", GRPC), "cpu_us")
         lab.record_figure((EXTRA, HTTP), OF_GET, extra / lab.median(("get", GRPC), "cpu_us"))
-        databases = {HTTP: node.http()}
-        for name in (it for it in emulators.NAMES if it not in lab.missing):
+        installed, ready = [it for it in emulators.NAMES if it not in lab.missing], {}
+        for name in installed:
             command = emulators.command(name, is_on_disk=True)
-            server = stack.enter_context(emulators.started(command, folder))
-            databases[name] = remote(lab.program, "dynamodb", [server.endpoint], [server.pid])
-            databases[name].fill(lab.records, clients=16)
-        for load in loads:
-            lab.compare(BY_16.format(load.workload), replace(load, clients=16), databases)
+            try:
+                server = stack.enter_context(emulators.started(command, folder))
+                bench = remote(lab.program, "dynamodb", [server.endpoint], [server.pid])
+                bench.fill(lab.records, clients=16)
+                ready[name] = bench
+            except Failure as failure:
+                print(f"warning: {failure}", file=sys.stderr)
+        for load in (replace(it, clients=16) for it in loads):
+            turns = {HTTP: partial(node.http().measure, load)}
+            turns |= {it: partial(_emulator_turn, ready.get(it), load) for it in installed}
+            lab.take_turns(BY_16.format(load.workload), turns)
 
 
 EXPERIMENTS = [

@@ -1,0 +1,95 @@
+"""Draws charts as SVG files, which follow the reader's light or dark mode."""
+
+import html
+import math
+import statistics
+from collections.abc import Mapping, Sequence
+
+Point = tuple[float, float]
+# The points of each contender. Their second values are latencies in ms.
+Lines = Mapping[str, Sequence[Point]]
+
+LEFT, RIGHT, TOP, BOTTOM = 64, 720, 48, 236
+STYLE = (
+    "svg{font:12px system-ui,sans-serif;fill:var(--ink);"
+    "--ink:#1f2328;--rule:#d8dee4;--paper:#fff;--c0:#0969da;--c1:#bc4c00;--c2:#1a7f37}"
+    "@media(prefers-color-scheme:dark){svg{"
+    "--ink:#e6edf3;--rule:#30363d;--paper:#0d1117;--c0:#58a6ff;--c1:#f0883e;--c2:#3fb950}}"
+)
+
+
+def bars(title: str, rounds: Mapping[str, Sequence[float]]) -> str:
+    """Draws each contender's median as a bar, and the range of its rounds as a line."""
+    left, scale, parts = 130, 540 / (max(map(max, rounds.values())) or 1), []
+    for number, (name, values) in enumerate(rounds.items()):
+        y, median = TOP + 26 * number, statistics.median(values)
+        low, end, high = (left + it * scale for it in (min(values), median, max(values)))
+        parts += [_text(left - 8, y, name, "end"), _line([(left, y), (end, y)], f"c{number}", 16)]
+        parts += [_line([(low, y), (high, y)], "ink"), _text(high + 8, y, f"{median:,.0f}")]
+    return _svg(title, TOP + 26 * len(rounds), parts)
+
+
+def by_quantile(title: str, lines: Lines) -> str:
+    """Draws latencies on an axis where 90%, 99% and 99.9% are evenly spaced."""
+    nines = {name: [(-math.log10(1 - x), ms) for x, ms in it] for name, it in lines.items()}
+    ticks = [f"{100 - 100 / 10**it:.10g}%" for it in range(math.ceil(_x_max(nines)) + 1)]
+    return _latencies(title, "share of operations that are at least as fast", nines, 1, ticks)
+
+
+def by_rate(title: str, lines: Lines, limit_ms: float) -> str:
+    step = math.ceil(float(f"{_x_max(lines) / 6:.1g}"))
+    ticks = [f"{it * step:,}" for it in range(math.ceil(_x_max(lines) / step) + 1)]
+    return _latencies(title, "operations due a second", lines, step, ticks, limit_ms)
+
+
+def _x_max(lines: Lines) -> float:
+    return max([1, *(x for points in lines.values() for x, _ in points)])
+
+
+def _latencies(
+    title: str, x_name: str, lines: Lines, step: int, ticks: list[str], limit_ms: float = 0
+) -> str:
+    """Draws a line chart. `ticks` are the labels of the x axis, from 0 and `step` apart."""
+    values = [limit_ms, *(ms for points in lines.values() for _, ms in points)]
+    powers = [math.floor(math.log10(it)) for it in values if it > 0] or [0]
+    low, high = min(powers), max(powers) + 1
+
+    def across(x: float) -> float:
+        return LEFT + (RIGHT - LEFT) * x / (step * (len(ticks) - 1))
+
+    def up(ms: float) -> float:
+        return BOTTOM - (BOTTOM - TOP) * (math.log10(ms) - low) / (high - low)
+
+    parts = [_text(LEFT, 34, "ms, logarithmic"), _text(RIGHT, BOTTOM + 32, x_name, "end")]
+    parts += [_text(across(n * step), BOTTOM + 14, it, "middle") for n, it in enumerate(ticks)]
+    for ms in (10**it for it in range(low, high + 1)):
+        y = up(ms)
+        parts += [_line([(LEFT, y), (RIGHT, y)], "rule"), _text(LEFT - 8, y, f"{ms:g}", "end")]
+    if limit_ms:
+        y = up(limit_ms)
+        parts += [_line([(LEFT, y), (RIGHT, y)], "ink"), _text(RIGHT + 4, y, "limit")]
+    for number, (name, points) in enumerate(lines.items()):
+        colour, legend = f"c{number}", RIGHT - 120 * (len(lines) - number)
+        parts += [_line([(across(x), up(ms)) for x, ms in sorted(points) if ms > 0], colour, 2)]
+        parts += [_line([(legend, 14), (legend + 12, 14)], colour, 3), _text(legend + 18, 14, name)]
+    return _svg(title, BOTTOM + 44, parts)
+
+
+def _text(x: float, y: float, text: str, anchor: str = "start") -> str:
+    return f'<text x="{x:.1f}" y="{y + 4:.1f}" text-anchor="{anchor}">{html.escape(text)}</text>'
+
+
+def _line(points: Sequence[Point], colour: str, width: int = 1) -> str:
+    path = " ".join(f"{x:.1f},{y:.1f}" for x, y in points)
+    stroke = f'stroke="var(--{colour})" stroke-width="{width}"'
+    return f'<polyline points="{path}" fill="none" {stroke}/>'
+
+
+def _svg(title: str, height: int, parts: list[str]) -> str:
+    head = (
+        f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 760 {height}" role="img"'
+        f' aria-label="{html.escape(title)}"><style>{STYLE}</style>'
+        '<rect width="100%" height="100%" fill="var(--paper)"/>'
+        f'<g font-weight="600">{_text(LEFT, 14, title)}</g>'
+    )
+    return "\n".join([head, *parts, "</svg>\n"])
