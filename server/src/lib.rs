@@ -15,7 +15,7 @@
 //! - A simulation can run them in virtual time. So the time, random numbers, sockets and threads
 //!   come from [`stator_machine`], [`clock`], `runtime` and `node::loops`, and each `select!` polls
 //!   its branches in order.
-//! - Only `listener`, `peers::grpc`, `regions::links` and `snapshots::receive` use gRPC, and
+//! - Only `listener`, `peers::{grpc, methods}`, `regions::links` and `snapshots::receive` use gRPC, and
 //!   `node::fuzz` its types. Without the feature `server`, a node is a cluster of its own.
 //! - Only this crate, the protocols and the entry know the whole node (`parts`). Other modules get
 //!   the parts that they need.

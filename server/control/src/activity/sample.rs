@@ -137,10 +137,10 @@ mod tests {
                     weight,
                 }]);
             }
-            assert!(sample.lock().current.len() < 4000);
+            assert!(sample.samples.lock().current.len() < 4000);
             sample.end_interval(REQUESTS);
         }
-        assert!(sample.lock().ended.iter().flatten().count() < 1500);
+        assert!(sample.samples.lock().ended.iter().flatten().count() < 1500);
         let (partitions, keys) = sample.rates();
         assert!((450_000.0..550_000.0).contains(&partitions[&7]), "{partitions:?}");
         assert!(

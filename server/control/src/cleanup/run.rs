@@ -23,6 +23,8 @@ use crate::status::damage::DamageRecord;
 /// How long `stator status` shows a failure.
 const FAILURE_LIFE: Duration = Duration::from_secs(24 * 3600);
 const DELETIONS_AT_ONCE: usize = 8;
+/// The folder with the manifests of running restores.
+const RESTORES: &str = "jobs";
 
 pub struct CleanupJob(pub Arc<Backups>);
 
@@ -78,6 +80,7 @@ impl Job for CleanupJob {
         }
         users.backups = self.end_backups(store, &users, &mut failures).await?;
         cleaned.retain(|folder, _| archives.iter().any(|it| it.0.folder == *folder));
+        let mut are_restores_due = failures.shown.iter().any(|it| it.id == failure_id(RESTORES));
         for archive in &archives {
             let folder = &archive.0.folder;
             let last = cleaned.get(folder).map(|(at, needs)| (at.elapsed(), needs));
@@ -86,6 +89,7 @@ impl Job for CleanupJob {
             let Some(sweep) = users.sweep(archive, current.map(|it| it.1), &needs) else {
                 continue;
             };
+            are_restores_due = true;
             let swept = self.sweep(store, &archive.0, sweep).await;
             self.report(folder, &archive.0.table.name, swept.as_ref().err(), &mut failures).await?;
             match swept {
@@ -94,8 +98,17 @@ impl Job for CleanupJob {
                 Err(_) => {}
             }
         }
+        if are_restores_due {
+            let cluster = backups.cluster_folder(&self.0.context()).await?;
+            let error = self.sweep_restores(store, &cluster).await.err();
+            self.report(RESTORES, "restored tables", error.as_ref(), &mut failures).await?;
+        }
         failures.outage.map_or(Ok(true), Err)
     }
+}
+
+fn failure_id(place: &str) -> String {
+    format!("cleanup/{place}")
 }
 
 impl CleanupJob {
@@ -107,7 +120,7 @@ impl CleanupJob {
         error: Option<&StoreError>,
         failures: &mut Failures,
     ) -> Result<()> {
-        let (id, cx) = (format!("cleanup/{place}"), self.0.context());
+        let (id, cx) = (failure_id(place), self.0.context());
         let shown = failures.shown.iter().find(|failure| failure.id == id);
         let Some(error) = error else {
             let Some(_) = shown else { return Ok(()) };
@@ -204,14 +217,13 @@ impl CleanupJob {
                 .try_collect::<()>()
                 .await?;
         }
-        self.sweep_restores(store, archive.cluster()).await?;
         Ok(sweep.leaves_nothing())
     }
 
     /// Deletes the manifests that ended restores have failed to delete. A table exists before its
     /// manifest, so the tables are read after the listing.
     async fn sweep_restores(&self, store: &BackupStore, cluster: &str) -> Result<(), StoreError> {
-        for manifest in store.list(&format!("{cluster}/jobs")).await? {
+        for manifest in store.list(&format!("{cluster}/{RESTORES}")).await? {
             let running =
                 jobs::list_tables(&self.0.service, |it| RestoreRecord::of(it).map(|_| it.id)).await;
             let running = running.map_err(|it| StoreError::Unavailable(it.message().to_owned()))?;

@@ -40,7 +40,9 @@ impl Job for SettingsJob {
     type Memory = Option<(Summary, Instant)>;
     const INTERVAL: Duration = Duration::from_secs(1);
     const RECHECK_INTERVAL: Duration = Duration::from_secs(2);
-    const RETRY_PAUSE: Duration = Duration::from_secs(2);
+    /// The caller of a revocation waits for the upload, so the first retries are quick.
+    const RETRY_PAUSE: Duration = Duration::from_millis(200);
+    const RETRY_PAUSE_MAX: Duration = Duration::from_secs(2);
     const IS_URGENT: bool = true;
 
     async fn list(&self) -> Result<Vec<(String, ())>> {
