@@ -26,23 +26,19 @@ pub enum Scope<'a> {
     Request(&'a Request),
     /// Statements of PartiQL, or a request with options that need permissions of their own.
     Needs(Vec<Need<'a>>),
-    Other(Subject<'a>),
+    /// An operation without a typed request. `sender` is the region that it claims to come from.
+    Other {
+        table: Option<&'a str>,
+        sender: Option<&'a str>,
+    },
 }
 
 impl<'a> Scope<'a> {
     /// A whole table, or the cluster.
     #[inline]
     pub const fn of_table(table: Option<&'a str>) -> Self {
-        Self::Other(Subject { table, sender: None })
+        Self::Other { table, sender: None }
     }
-}
-
-/// What an operation without a typed request is about.
-#[derive(Clone, Copy, Default)]
-pub struct Subject<'a> {
-    pub table: Option<&'a str>,
-    /// The region that the request claims to come from.
-    pub sender: Option<&'a str>,
 }
 
 impl<'a> Action<'a> {
@@ -80,7 +76,7 @@ impl<'a> Action<'a> {
             Scope::Needs(needs) => {
                 needs.iter().filter_map(|need| need.resource.table_name()).collect()
             }
-            Scope::Other(subject) => Vec::from_iter(subject.table),
+            Scope::Other { table, .. } => Vec::from_iter(*table),
         }
     }
 
@@ -89,7 +85,7 @@ impl<'a> Action<'a> {
         match &self.scope {
             Scope::Request(request) => request.needs(),
             Scope::Needs(needs) => needs.clone(),
-            Scope::Other(subject) => vec![self.kind.need(subject.table)],
+            Scope::Other { table, .. } => vec![self.kind.need(*table)],
         }
     }
 
@@ -97,7 +93,7 @@ impl<'a> Action<'a> {
     pub(crate) fn sender(&self) -> Option<&'a str> {
         match &self.scope {
             Scope::Request(Request::MergeItems(merge)) => Some(&merge.region_name),
-            Scope::Other(subject) => subject.sender,
+            Scope::Other { sender, .. } => *sender,
             _ => None,
         }
     }

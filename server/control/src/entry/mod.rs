@@ -36,7 +36,7 @@ use stator_server_data::throttling::Permit;
 
 pub use self::action::Action;
 #[cfg(feature = "server")]
-pub use self::action::{Scope, Subject};
+pub use self::action::Scope;
 #[cfg(feature = "server")]
 use self::passage::Passage;
 use crate::parts::NodeParts;

@@ -21,7 +21,6 @@
 //! once; a further one replaces the oldest. Only the console reads request bodies. Only one request
 //! gathers metrics at a time.
 
-use std::future::Future;
 use std::io;
 use std::sync::Arc;
 
@@ -95,24 +94,16 @@ pub(crate) async fn run_with(
     let hosts = listener.local_addr()?.ip().is_loopback().then(|| hosts.with_machine());
     let security = access.as_ref().and_then(|access| access.security.clone());
     let admin = Admin { source, metrics, gathering: Arc::default(), hosts, access };
-    connections::serve(
-        listener,
-        router(Arc::new(admin)).merge(console.unwrap_or_default()),
-        security,
-        shutdown,
-    )
-    .await;
-    Ok(())
-}
-
-fn router(admin: Arc<Admin>) -> Router {
-    Router::new()
+    let router = Router::new()
         .route("/livez", get(async || "ok\n"))
         .route("/readyz", get(readyz))
         .route("/health", get(readyz))
         .route("/healthz", get(readyz))
-        .route("/metrics", get(metrics))
-        .with_state(admin)
+        .route("/metrics", get(scrape))
+        .with_state(Arc::new(admin));
+    connections::serve(listener, router.merge(console.unwrap_or_default()), security, shutdown)
+        .await;
+    Ok(())
 }
 
 async fn readyz(State(admin): State<Arc<Admin>>) -> Response {
@@ -130,7 +121,7 @@ pub(crate) fn check_response(result: Result<(), Vec<String>>) -> Response {
     (status, [(header::CONTENT_TYPE, "application/json")], body + "\n").into_response()
 }
 
-async fn metrics(
+async fn scrape(
     State(admin): State<Arc<Admin>>,
     Extension(Remote(address, transport)): Extension<Remote>,
     headers: HeaderMap,

@@ -89,11 +89,8 @@ impl Console {
             return StatusCode::INTERNAL_SERVER_ERROR.into_response();
         };
         // A gRPC client with the wrong port would take any body for a message.
-        if head
-            .headers
-            .get(header::CONTENT_TYPE)
-            .is_some_and(|it| it.as_bytes().starts_with(b"application/grpc"))
-        {
+        let content_type = head.headers.get(header::CONTENT_TYPE);
+        if content_type.is_some_and(|it| it.as_bytes().starts_with(b"application/grpc")) {
             return StatusCode::NOT_FOUND.into_response();
         }
         if let Err(error) = guard::check(&self.entry, remote, &head) {
@@ -114,20 +111,17 @@ impl Console {
             Ok(permit) => permit,
             Err(error) => return Page::of_error(&error).respond(visit.key_name()),
         };
-        match route(&visit, &head).await {
-            Ok(Reply::Page(page)) => {
-                page.with_notice(visit.take_notice()).respond(visit.key_name())
-            }
+        let page = match route(&visit, &head).await {
+            Ok(Reply::Page(page)) => page,
             Ok(Reply::Redirect(path)) => {
                 if head.method == Method::POST {
                     self.snapshots.invalidate();
                 }
-                Redirect::to(&path).into_response()
+                return Redirect::to(&path).into_response();
             }
-            Err(error) => {
-                Page::of_error(&error).with_notice(visit.take_notice()).respond(visit.key_name())
-            }
-        }
+            Err(error) => Page::of_error(&error),
+        };
+        page.with_notice(visit.take_notice()).respond(visit.key_name())
     }
 }
 

@@ -4,7 +4,6 @@
 //! host. Sessions live in one node's memory. Each visit checks that its key has stayed valid.
 
 use std::collections::VecDeque;
-use std::sync::MutexGuard;
 
 use axum::body::{Body, to_bytes};
 use axum::http::request::Parts;
@@ -45,12 +44,8 @@ struct Session {
 pub struct Sessions(Mutex<VecDeque<Session>>);
 
 impl Sessions {
-    fn lock(&self) -> MutexGuard<'_, VecDeque<Session>> {
-        self.0.lock()
-    }
-
     fn add(&self, session: Session) {
-        let mut sessions = self.lock();
+        let mut sessions = self.0.lock();
         let own: Vec<_> =
             (0..sessions.len()).filter(|at| sessions[*at].key_id == session.key_id).collect();
         if own.len() >= SESSIONS_PER_KEY {
@@ -82,7 +77,7 @@ pub(super) fn identify(
 ) -> Option<Identity> {
     let (access, now_ns) = (console.entry.access(), console.entry.clock().monotonic_ns());
     let key = token(head).and_then(|token| {
-        let sessions = console.sessions.lock();
+        let sessions = console.sessions.0.lock();
         let session = sessions.iter().find(|session| are_equal(&session.token, token))?;
         access
             .valid_key(&session.key_id)
@@ -136,7 +131,7 @@ fn begin(console: &Console, Remote(address, transport): &Remote, given: &Form) -
 
 pub(super) fn sign_out(console: &Console, head: &Parts) -> Response {
     let token = token(head).unwrap_or_default();
-    console.sessions.lock().retain(|session| !are_equal(&session.token, token));
+    console.sessions.0.lock().retain(|session| !are_equal(&session.token, token));
     let cookie = format!("{}=; Max-Age=0; {ATTRIBUTES}", cookie_name(head));
     ([(header::SET_COOKIE, cookie)], Redirect::to("/")).into_response()
 }

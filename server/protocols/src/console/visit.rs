@@ -12,7 +12,7 @@ use stator_model::api::{Access, DescribeTable, Operation, OperationKind};
 use stator_model::error::ErrorCode;
 use stator_model::schema::TableDescription;
 use stator_model::{Error, ErrorKind, Request, Result};
-use stator_server_control::entry::{Action, Entry, Scope, Subject};
+use stator_server_control::entry::{Action, Entry, Scope};
 use stator_server_data::context::{CallContext, Caller, Identity};
 use stator_server_data::routing::answer_of;
 use stator_server_data::throttling::Permit;
@@ -173,7 +173,7 @@ impl<'a> Visit<'a> {
         if !self.may(KIND, None) {
             return Ok(None);
         }
-        let (action, cx) = (Action::new(KIND, Scope::Other(Subject::default()), 0), self.context());
+        let (action, cx) = (Action::new(KIND, Scope::of_table(None), 0), self.context());
         let read = async |node| Ok(Some(self.console.snapshots.get(node, &cx).await));
         self.entry().enter(action, &cx, read).await
     }

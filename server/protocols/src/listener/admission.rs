@@ -1,7 +1,6 @@
 //! Admission control: checks each call before its body is read.
 
 use std::convert::Infallible;
-use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -39,6 +38,11 @@ pub(super) trait Admission: Clone + Send + Sync + 'static {
     /// # Errors
     /// The call is refused. The client receives this status, and the service is not called.
     fn admit(&self, call: &mut Request<Body>) -> Result<(), Status>;
+
+    /// Puts this check in front of a service.
+    fn guard<S>(self, service: S) -> WithAdmission<S, Self> {
+        WithAdmission { service, admission: self }
+    }
 }
 
 type Answered = Result<Response<Body>, Infallible>;
@@ -48,12 +52,6 @@ type Answered = Result<Response<Body>, Infallible>;
 pub(super) struct WithAdmission<S, K> {
     service: S,
     admission: K,
-}
-
-impl<S, K> WithAdmission<S, K> {
-    pub(super) const fn new(service: S, admission: K) -> Self {
-        Self { service, admission }
-    }
 }
 
 impl<S: NamedService, K> NamedService for WithAdmission<S, K> {
@@ -280,8 +278,7 @@ fn connection_of(call: &Request<Body>) -> Result<Arc<ConnectionState>, Status> {
     if call.headers().contains_key(ORIGIN) {
         return Err(refusal(&Error::validation("Requests from web pages are refused")));
     }
-    let conn = call.extensions().get::<Arc<ConnectionState>>();
-    conn.cloned().ok_or_else(|| Status::internal("the request belongs to no connection"))
+    ConnectionState::of_call(call.extensions()).cloned()
 }
 
 /// Refuses this node if the caller knows a run that its data directory lacks (R34). The caller need

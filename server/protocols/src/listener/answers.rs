@@ -35,6 +35,7 @@ use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::http::Response;
 
+use super::budget::add_within;
 use super::connections::ConnectionState;
 
 /// Answers up to this size are not counted: an HTTP/2 stream alone uses as much.
@@ -181,14 +182,11 @@ impl ConnectionAnswers {
         if bytes == 0 {
             return true;
         }
-        let order = Ordering::Relaxed;
-        let within =
-            |max: usize| move |held: usize| held.checked_add(bytes).filter(|held| *held <= max);
-        if self.held.fetch_update(order, order, within(own_max)).is_err() {
+        if !add_within(&self.held, bytes, own_max) {
             return false;
         }
-        if self.global.held.fetch_update(order, order, within(global_max)).is_err() {
-            self.held.fetch_sub(bytes, order);
+        if !add_within(&self.global.held, bytes, global_max) {
+            self.held.fetch_sub(bytes, Ordering::Relaxed);
             return false;
         }
         self.global.metrics.answer_waits(bytes);
@@ -215,9 +213,9 @@ impl ConnectionAnswers {
     }
 
     fn is_stuck_at(&self, now_ms: u64) -> bool {
-        let record_progress = Duration::from_millis(self.progress_ms.load(Ordering::Relaxed));
+        let progress = Duration::from_millis(self.progress_ms.load(Ordering::Relaxed));
         self.unread.load(Ordering::Relaxed) > 0
-            && Duration::from_millis(now_ms).saturating_sub(record_progress) >= STALL_TIME
+            && Duration::from_millis(now_ms).saturating_sub(progress) >= STALL_TIME
     }
 
     fn record_progress(&self) {
@@ -310,6 +308,11 @@ pub(super) struct Outgoing {
 }
 
 impl Outgoing {
+    /// Holds the reservation of a single answer.
+    pub(super) fn answer(held: Reservation) -> Arc<Self> {
+        Arc::new(Self { held: Mutex::new(Some(held)), ..Self::default() })
+    }
+
     /// Holds a stream's permits and its request's reservation until the last byte is sent or the
     /// connection closes.
     pub(super) fn stream(permits: Vec<OwnedSemaphorePermit>, request: Option<Reservation>) -> Self {
@@ -373,13 +376,13 @@ struct CountedBody {
 }
 
 /// A piece of a response, with its reserved space.
-struct Piece {
+struct ReservedBytes {
     bytes: Bytes,
     _held: Option<Reservation>,
     _outgoing: Arc<Outgoing>,
 }
 
-impl AsRef<[u8]> for Piece {
+impl AsRef<[u8]> for ReservedBytes {
     fn as_ref(&self) -> &[u8] {
         &self.bytes
     }
@@ -405,7 +408,7 @@ impl http_body::Body for CountedBody {
         let bytes = PIECE.min(self.left.len());
         let bytes = self.left.split_to(bytes);
         let held = self.outgoing.piece(bytes.len(), self.left.is_empty());
-        let piece = Piece { bytes, _held: held, _outgoing: self.outgoing.clone() };
+        let piece = ReservedBytes { bytes, _held: held, _outgoing: self.outgoing.clone() };
         Poll::Ready(Some(Ok(Frame::data(Bytes::from_owner(piece)))))
     }
 

@@ -13,7 +13,7 @@ use std::collections::VecDeque;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -45,8 +45,8 @@ pub struct RequestBudget {
     held: AtomicUsize,
     max: usize,
     /// The requests that did not arrive at once, oldest first. Some may have ended.
-    slow: Mutex<VecDeque<Weak<Call>>>,
-    metrics: Arc<Metrics>,
+    slow: Mutex<VecDeque<Weak<ArrivingCall>>>,
+    pub(super) metrics: Arc<Metrics>,
 }
 
 impl RequestBudget {
@@ -57,7 +57,7 @@ impl RequestBudget {
     }
 
     /// Adds a request that did not arrive at once.
-    fn register_slow(&self, call: &Arc<Call>) {
+    fn register_slow(&self, call: &Arc<ArrivingCall>) {
         let mut slow = self.slow.lock();
         // Remove ended requests before the queue has to grow.
         if slow.len() == slow.capacity() {
@@ -88,7 +88,7 @@ impl RequestBudget {
 
 /// A request that is being received.
 #[derive(Debug)]
-struct Call {
+pub(super) struct ArrivingCall {
     budget: Arc<ConnectionBudget>,
     started: Instant,
     /// The bytes reserved for the request so far.
@@ -98,8 +98,8 @@ struct Call {
     reader: AtomicWaker,
 }
 
-impl Call {
-    fn begin(budget: Arc<ConnectionBudget>) -> Arc<Self> {
+impl ArrivingCall {
+    pub(super) fn begin(budget: Arc<ConnectionBudget>) -> Arc<Self> {
         Arc::new(Self {
             budget,
             started: Instant::now(),
@@ -109,9 +109,27 @@ impl Call {
         })
     }
 
+    /// Reserves the full length of a partly received call on a lane. Returns `None` if there is not
+    /// enough space.
+    pub(super) fn with_length(budget: &Arc<ConnectionBudget>, bytes: usize) -> Option<Arc<Self>> {
+        let call = Self::begin(budget.clone());
+        if !call.take(bytes) {
+            Limit::Receiving.count(&budget.global.metrics);
+            return None;
+        }
+        budget.global.register_slow(&call);
+        Some(call)
+    }
+
+    /// Whether the call was refused to make space for others. A later refusal wakes the task.
+    pub(super) fn is_ended(&self, cx: &Context<'_>) -> bool {
+        self.reader.register(cx.waker());
+        self.is_ended.load(Ordering::Acquire)
+    }
+
     /// Counts more bytes, unless this would exceed a limit. Only the reader of the request calls
     /// this.
-    fn take(&self, bytes: usize) -> bool {
+    pub(super) fn take(&self, bytes: usize) -> bool {
         let taken = self.budget.take(bytes, self.bytes.load(Ordering::Relaxed));
         if taken {
             self.bytes.fetch_add(bytes, Ordering::AcqRel);
@@ -132,7 +150,7 @@ impl Call {
     }
 }
 
-impl Drop for Call {
+impl Drop for ArrivingCall {
     fn drop(&mut self) {
         self.release();
     }
@@ -140,7 +158,7 @@ impl Drop for Call {
 
 /// The bytes that are being received on one connection.
 #[derive(Debug)]
-pub struct ConnectionBudget {
+pub(super) struct ConnectionBudget {
     held: AtomicUsize,
     global: Arc<RequestBudget>,
 }
@@ -148,7 +166,7 @@ pub struct ConnectionBudget {
 impl ConnectionBudget {
     /// Creates the budget of a connection, which fits one request of the maximum size or many small
     /// ones.
-    pub fn of_connection(global: &Arc<RequestBudget>) -> Self {
+    pub(super) fn of_connection(global: &Arc<RequestBudget>) -> Self {
         Self { held: AtomicUsize::new(0), global: global.clone() }
     }
 
@@ -156,27 +174,23 @@ impl ConnectionBudget {
     /// would exceed a limit. At the node's limit, it first tries to free space by ending slow
     /// requests.
     fn take(&self, bytes: usize, before: usize) -> bool {
-        let (global, order) = (&self.global, Ordering::Relaxed);
+        let global = &self.global;
         let (own_max, global_max) = if before.saturating_add(bytes) > SMALL {
             (LARGEST, global.max - global.max / 4)
         } else {
             (global.max / 8, global.max)
         };
-        let within =
-            |max: usize| move |held: usize| held.checked_add(bytes).filter(|held| *held <= max);
-        if self.held.fetch_update(order, order, within(own_max)).is_err() {
+        if !add_within(&self.held, bytes, own_max) {
             return false;
         }
-        let mut taken = global.held.fetch_update(order, order, within(global_max)).is_ok();
-        while !taken && global.end_slowest() {
-            taken = global.held.fetch_update(order, order, within(global_max)).is_ok();
+        while !add_within(&global.held, bytes, global_max) {
+            if !global.end_slowest() {
+                self.held.fetch_sub(bytes, Ordering::Relaxed);
+                return false;
+            }
         }
-        if taken {
-            global.metrics.reading(bytes);
-        } else {
-            self.held.fetch_sub(bytes, order);
-        }
-        taken
+        global.metrics.reading(bytes);
+        true
     }
 
     fn release(&self, bytes: usize) {
@@ -186,48 +200,17 @@ impl ConnectionBudget {
     }
 }
 
-/// The reservation for a partly received call on a lane. It covers the call's full length from the
-/// start.
-#[derive(Debug)]
-pub(super) struct ArrivingCall(Arc<Call>);
-
-impl ArrivingCall {
-    /// Reserves `bytes` for a call. Returns `None` if there is not enough space.
-    pub(super) fn begin(budget: &Arc<ConnectionBudget>, bytes: usize) -> Option<Self> {
-        let call = Call::begin(budget.clone());
-        if !call.take(bytes) {
-            Limit::Receiving.count(&budget.global.metrics);
-            return None;
-        }
-        budget.global.register_slow(&call);
-        Some(Self(call))
-    }
-
-    /// Whether the call was refused to make space for others.
-    pub(super) fn is_ended(&self, cx: &Context<'_>) -> bool {
-        self.0.reader.register(cx.waker());
-        self.0.is_ended.load(Ordering::Acquire)
-    }
-}
-
-/// The reservation for a buffer that grows as a request arrives, and that is given up soon.
-pub(super) struct GrowingBuffer(Arc<Call>);
-
-impl GrowingBuffer {
-    pub(super) fn new(budget: &Arc<ConnectionBudget>) -> Self {
-        Self(Call::begin(budget.clone()))
-    }
-
-    /// Reserves more bytes. Returns false if there is not enough space.
-    pub(super) fn grow(&self, bytes: usize) -> bool {
-        self.0.take(bytes)
-    }
+/// Adds `bytes` to a counter. Returns false instead if the sum would exceed `max`.
+pub(super) fn add_within(held: &AtomicUsize, bytes: usize, max: usize) -> bool {
+    let add = |held: usize| held.checked_add(bytes).filter(|sum| *sum <= max);
+    held.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add).is_ok()
 }
 
 /// Counts the bytes of a request until it is read or dropped.
 pub(super) fn count(call: &mut Request<Body>, budget: Arc<ConnectionBudget>) {
     let body = std::mem::take(call.body_mut());
-    *call.body_mut() = Body::new(CountedBody { body, call: Call::begin(budget), end: None });
+    *call.body_mut() =
+        Body::new(CountedBody { body, call: ArrivingCall::begin(budget), end: None });
 }
 
 /// Converts an error to a gRPC status whose details are small enough for every client.
@@ -237,7 +220,7 @@ pub(super) fn refusal(error: &Error) -> Status {
 
 struct CountedBody {
     body: Body,
-    call: Arc<Call>,
+    call: Arc<ArrivingCall>,
     /// The deadline for the rest of the body. It is only set if the body does not arrive at once.
     end: Option<Pin<Box<Sleep>>>,
 }
@@ -250,44 +233,35 @@ impl http_body::Body for CountedBody {
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
-        if self.call.is_ended.load(Ordering::Acquire) {
-            return Poll::Ready(Some(Err(self.over_budget())));
+        let Self { body, call, end } = &mut *self;
+        let refused = |error: Error| Poll::Ready(Some(Err(refusal(&error))));
+        let over_budget = || refused(Limit::Receiving.refuse(&call.budget.global.metrics));
+        if call.is_ended.load(Ordering::Acquire) {
+            return over_budget();
         }
-        let Poll::Ready(frame) = Pin::new(&mut self.body).poll_frame(cx) else {
-            if self.end.is_none() {
-                self.end = Some(Box::pin(tokio::time::sleep(TIME_MAX)));
-                self.call.budget.global.register_slow(&self.call);
+        let Poll::Ready(frame) = Pin::new(body).poll_frame(cx) else {
+            let end = end.get_or_insert_with(|| {
+                call.budget.global.register_slow(call);
+                Box::pin(tokio::time::sleep(TIME_MAX))
+            });
+            if call.is_ended(cx) {
+                return over_budget();
             }
-            self.call.reader.register(cx.waker());
-            if self.call.is_ended.load(Ordering::Acquire) {
-                return Poll::Ready(Some(Err(self.over_budget())));
-            }
-            let Some(end) = &mut self.end else { return Poll::Pending };
-            return match end.as_mut().poll(cx) {
-                Poll::Ready(()) => {
-                    let what = "The request did not arrive completely in time";
-                    Poll::Ready(Some(Err(refusal(&Error::new(ErrorKind::DeadlineExceeded, what)))))
-                }
-                Poll::Pending => Poll::Pending,
-            };
+            ready!(end.as_mut().poll(cx));
+            let what = "The request did not arrive completely in time";
+            return refused(Error::new(ErrorKind::DeadlineExceeded, what));
         };
         if let Some(Ok(frame)) = &frame
             && let Some(data) = frame.data_ref()
-            && !self.call.take(data.len())
+            && !call.take(data.len())
         {
-            return Poll::Ready(Some(Err(self.over_budget())));
+            return over_budget();
         }
         Poll::Ready(frame)
     }
 
     fn is_end_stream(&self) -> bool {
         self.body.is_end_stream()
-    }
-}
-
-impl CountedBody {
-    fn over_budget(&self) -> Status {
-        refusal(&Limit::Receiving.refuse(&self.call.budget.global.metrics))
     }
 }
 
@@ -320,23 +294,24 @@ mod tests {
     fn the_slowest_requests_are_refused_first() {
         let global = global();
         let begin = |ago: Duration| {
-            let mut call = Call::begin(Arc::new(ConnectionBudget::of_connection(&global)));
+            let mut call = ArrivingCall::begin(Arc::new(ConnectionBudget::of_connection(&global)));
             Arc::get_mut(&mut call).expect("it is new").started -= ago;
             global.register_slow(&call);
             assert!(call.take(SMALL));
             call
         };
-        let is_ended = |call: &Call| call.is_ended.load(Ordering::Relaxed);
-        let held = |calls: &[Arc<Call>]| calls.iter().filter(|call| !is_ended(call)).count();
+        let is_ended = |call: &ArrivingCall| call.is_ended.load(Ordering::Relaxed);
+        let held =
+            |calls: &[Arc<ArrivingCall>]| calls.iter().filter(|call| !is_ended(call)).count();
         let count = global.max / SMALL;
         let mut slow: Vec<_> = (0..2).map(|_| begin(2 * GRACE_TIME)).collect();
         slow.extend((2..count).map(|_| begin(Duration::ZERO)));
-        let late = Call::begin(Arc::new(ConnectionBudget::of_connection(&global)));
+        let late = ArrivingCall::begin(Arc::new(ConnectionBudget::of_connection(&global)));
         assert!(late.take(SMALL), "the first one is refused");
         assert_eq!((is_ended(&slow[0]), held(&slow)), (true, count - 1));
-        let later = Call::begin(Arc::new(ConnectionBudget::of_connection(&global)));
+        let later = ArrivingCall::begin(Arc::new(ConnectionBudget::of_connection(&global)));
         assert!(later.take(SMALL) && is_ended(&slow[1]), "and then the second one");
-        let other = Call::begin(Arc::new(ConnectionBudget::of_connection(&global)));
+        let other = ArrivingCall::begin(Arc::new(ConnectionBudget::of_connection(&global)));
         assert!(!other.take(2 * SMALL), "the others are too recent");
         drop(slow);
         assert_eq!(global.held.load(Ordering::Relaxed), 2 * SMALL);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use stator_model::api::{Operation, OperationKind};
+use stator_model::api::OperationKind;
 use stator_model::{Error, Request, Result};
 use stator_proto::capacity::{CapacityRequest as _, CapacityResponse as _};
 use stator_proto::metadata::{
@@ -14,12 +14,13 @@ use stator_proto::metadata::{
 use stator_proto::operation::{Effect, WireOperation};
 use stator_proto::status::to_status;
 use stator_proto::v1::StatementResponse;
-use stator_server_control::entry::{Action, Entry, Scope, Subject};
+use stator_server_control::entry::{Action, Entry, Scope};
 use stator_server_control::parts::NodeParts;
 use stator_server_control::statements::Statements;
 use stator_server_data::context::{CallContext, Caller};
+use stator_server_data::routing::answer_of;
 use stator_server_data::throttling::Limit;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::{Semaphore, SemaphorePermit};
 use tonic::metadata::MetadataMap;
 use tonic::{Extensions, Response, Status};
 
@@ -69,7 +70,7 @@ pub struct ClientService {
     /// Permits to read a page, for all streams.
     page_reads: Arc<Semaphore>,
     /// Permits to describe the cluster.
-    descriptions: Arc<Semaphore>,
+    descriptions: Semaphore,
 }
 
 impl ClientService {
@@ -77,12 +78,7 @@ impl ClientService {
         let page_reads =
             Arc::new(Semaphore::new(PAGE_READS_PER_THREAD * entry.config().query_threads));
         let page_streams = Arc::new(Semaphore::new(PAGE_STREAMS_MAX));
-        Self {
-            entry,
-            page_streams,
-            page_reads,
-            descriptions: Arc::new(Semaphore::new(DESCRIPTIONS_MAX)),
-        }
+        Self { entry, page_streams, page_reads, descriptions: Semaphore::new(DESCRIPTIONS_MAX) }
     }
 
     /// Processes a typed request.
@@ -96,26 +92,21 @@ impl ClientService {
             Ok(level) => cx.with_capacity(level),
             Err(error) => return Err(refusal(&error, &cx, &metadata)),
         };
-        let conn = extensions.get::<Arc<ConnectionState>>();
+        let conn = ConnectionState::of_call(&extensions)?;
         let answer = async {
             let bytes = O::request_bytes(&message);
-            let request = O::try_from(message)?.into();
+            let request: Request = O::try_from(message)?.into();
             let mut answer: O::ResponseMessage =
-                call::<O>(&self.entry, &request, bytes, &cx).await?.into();
+                answer_of::<O>(self.entry.answer(&request, bytes, &cx).await?)?.into();
             answer.set_consumed_capacity(cx.consumed_capacity());
             let held =
                 reserve_answer(&self.entry, conn, Effect::of(&request), O::answer_bytes(&answer))?;
-            Ok((answer, held))
+            Ok::<_, Error>(response(answer, held))
         };
-        match answer.await {
-            Ok((answer, held)) => {
-                let mut response = response(answer, held);
-                add_request_id(response.metadata_mut(), &cx);
-                self.add_route(&cx, response.metadata_mut());
-                Ok(response)
-            }
-            Err(error) => Err(refusal(&error, &cx, &metadata)),
-        }
+        let mut response = answer.await.map_err(|error| refusal(&error, &cx, &metadata))?;
+        add_request_id(response.metadata_mut(), &cx);
+        self.add_route(&cx, response.metadata_mut());
+        Ok(response)
     }
 
     /// Processes a request that has no typed form, such as `DescribeCluster`.
@@ -130,20 +121,21 @@ impl ClientService {
             let time = time(&metadata).unwrap_or(max).min(max);
             cx = self.entry.long_context(cx.caller, cx.request_id, time);
         }
-        let cx = self.traced(cx, &metadata);
+        let (cx, conn) = (&self.traced(cx, &metadata), ConnectionState::of_call(&extensions)?);
         let [table, sender] =
             [message.table_name(), message.sender()].map(|it| it.map(str::to_owned));
         let detail = &message.detail();
-        let subject = Subject { table: table.as_deref(), sender: sender.as_deref() };
-        let action =
-            Action { detail, ..Action::new(Q::KIND, Scope::Other(subject), message.encoded_len()) };
-        let result = async {
-            let answer = self.entry.enter(action, &cx, |node| work(node, message, &cx)).await?;
+        let scope = Scope::Other { table: table.as_deref(), sender: sender.as_deref() };
+        let action = Action { detail, ..Action::new(Q::KIND, scope, message.encoded_len()) };
+        let entered = self.entry.enter(action, cx, |node| async move {
+            let _permit = self.description_permit(Q::KIND)?;
+            work(node, message, cx).await
+        });
+        let result = entered.await.and_then(|answer| {
             let (effect, bytes) = (Effect::of_access(Q::KIND.access()), answer.encoded_len());
-            Ok((answer, reserve_answer(&self.entry, extensions.get(), effect, bytes)?))
-        };
-        let (answer, held) = result.await.map_err(|error| refusal(&error, &cx, &metadata))?;
-        Ok(response(answer, held))
+            Ok(response(answer, reserve_answer(&self.entry, conn, effect, bytes)?))
+        });
+        result.map_err(|error| refusal(&error, cx, &metadata))
     }
 
     /// Processes statements of PartiQL.
@@ -153,6 +145,7 @@ impl ClientService {
     ) -> Result<Response<StatementResponse>, Status> {
         let (metadata, extensions, message) = request.into_parts();
         let cx = self.traced(self.context(&extensions, &metadata)?, &metadata);
+        let conn = ConnectionState::of_call(&extensions)?;
         let result = async {
             let bytes = message.encoded_len();
             let request =
@@ -160,7 +153,7 @@ impl ClientService {
             let answer: StatementResponse = self.entry.execute(&request, bytes, &cx).await?.into();
             let effect = if request.is_read() { Effect::Read } else { Effect::Write };
             let bytes = prost::Message::encoded_len(&answer);
-            Ok(response(answer, reserve_answer(&self.entry, extensions.get(), effect, bytes)?))
+            Ok(response(answer, reserve_answer(&self.entry, conn, effect, bytes)?))
         };
         result.await.map_err(|error| refusal(&error, &cx, &metadata))
     }
@@ -169,17 +162,12 @@ impl ClientService {
         self.entry.traced(cx, |name| metadata.get(name)?.to_str().ok())
     }
 
-    /// Returns a function that reserves capacity for a request that asks all nodes for their
-    /// replicas.
-    fn description_permit(
-        &self,
-    ) -> impl FnOnce(&NodeParts) -> Result<OwnedSemaphorePermit> + use<> {
-        let permits = self.descriptions.clone();
-        |node| {
-            permits
-                .try_acquire_owned()
-                .map_err(|_| Limit::ClusterDescriptions.refuse(&node.metrics))
-        }
+    /// Reserves capacity for an operation, if it asks all nodes for their replicas.
+    fn description_permit(&self, kind: OperationKind) -> Result<Option<SemaphorePermit<'_>>> {
+        use OperationKind::{DescribeCluster, RemoveLostNodes, SetNodeState};
+        let asks_all = matches!(kind, DescribeCluster | SetNodeState | RemoveLostNodes);
+        let permit = asks_all.then(|| self.descriptions.try_acquire()).transpose();
+        permit.map_err(|_| Limit::ClusterDescriptions.refuse(self.entry.metrics()))
     }
 
     /// Adds the endpoint of the node that served the request, so that the client uses it the next
@@ -201,23 +189,16 @@ impl ClientService {
         let caller = extensions.get::<Caller>().cloned();
         let caller = caller.ok_or_else(|| Status::internal("the request has no caller"))?;
         let given = metadata.get(REQUEST_ID).and_then(|id| id.to_str().ok());
-        let cx = self.entry.context(
-            caller,
-            self.entry.request_ids().given_or_made(given),
-            time(metadata),
-        );
+        let request_id = self.entry.request_ids().given_or_made(given);
+        let cx = self.entry.context(caller, request_id, time(metadata));
         Ok(cx.with_message_bytes_max(answer_bytes_max(metadata)))
     }
 }
 
 /// Creates a response that holds the answer's reservation until it is sent.
-pub(super) fn response<A>(answer: A, held: Option<Reservation>) -> Response<A> {
+pub(super) fn response<A>(answer: A, held: Reservation) -> Response<A> {
     let mut response = Response::new(answer);
-    if let Some(held) = held {
-        let outgoing = Outgoing::default();
-        outgoing.add(held);
-        response.extensions_mut().insert(Arc::new(outgoing));
-    }
+    response.extensions_mut().insert(Outgoing::answer(held));
     response
 }
 
@@ -235,30 +216,18 @@ fn add_request_id(metadata: &mut MetadataMap, cx: &CallContext) {
     }
 }
 
-/// Executes a request on the node. `bytes` is its encoded size, for admission control.
-async fn call<O: Operation>(
-    entry: &Entry,
-    request: &Request,
-    bytes: usize,
-    cx: &CallContext,
-) -> Result<O::Answer> {
-    let answer = entry.answer(request, bytes, cx).await?;
-    O::answer(answer).ok_or_else(|| Error::uncertain("the answer belongs to another operation"))
-}
-
 /// Reserves space for an answer until the client has read it.
 ///
 /// # Errors
 /// There is no space for the answer of a request that only reads.
 pub(super) fn reserve_answer(
     entry: &Entry,
-    conn: Option<&Arc<ConnectionState>>,
+    conn: &ConnectionState,
     effect: Effect,
     bytes: usize,
-) -> Result<Option<Reservation>> {
-    let Some(conn) = conn else { return Ok(None) };
+) -> Result<Reservation> {
     if let Some(held) = conn.answers.take(bytes) {
-        return Ok(Some(held));
+        return Ok(held);
     }
     let refusal = Limit::UnreadAnswers.refuse(entry.metrics());
     if effect == Effect::Read {
@@ -268,7 +237,7 @@ pub(super) fn reserve_answer(
     if conn.answers.is_far_over_share() {
         conn.cut_off();
     }
-    Ok(Some(held))
+    Ok(held)
 }
 
 /// Returns the time allowed for processing. It is a little less than the client's timeout, so that

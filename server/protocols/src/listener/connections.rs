@@ -21,9 +21,10 @@ use stator_server_data::identity::{Origin, Transport};
 use stator_server_data::metrics::Metrics;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
+use tonic::{Extensions, Status};
 
-use super::answers::{self, ConnectionAnswers};
-use super::budget::ConnectionBudget;
+use super::answers::{AnswerBudget, ConnectionAnswers};
+use super::budget::{ConnectionBudget, RequestBudget};
 
 /// The maximum number of connections of other nodes. Each node has one for its stream of messages,
 /// two for lanes, one for calls, and one for each snapshot.
@@ -46,7 +47,8 @@ pub struct ConnectionLimits {
     peers: Arc<Semaphore>,
     /// Connections without a call, oldest first. Some may have ended or made their first call.
     waiting: Mutex<VecDeque<Weak<ConnectionState>>>,
-    answers: Arc<answers::AnswerBudget>,
+    requests: Arc<RequestBudget>,
+    answers: Arc<AnswerBudget>,
     metrics: Arc<Metrics>,
 }
 
@@ -57,7 +59,8 @@ pub struct ConnectionState {
     /// Set once the node knows it, if the node has certificates.
     pub(super) transport: OnceLock<Transport>,
     started: Instant,
-    kind: Mutex<Option<ConnectionKind>>,
+    /// One of the permits for clients, or of those for nodes.
+    permit: Mutex<Option<OwnedSemaphorePermit>>,
     cut: AtomicBool,
     /// Wakes the task that reads from and writes to the connection when it is closed.
     driver: AtomicWaker,
@@ -71,49 +74,40 @@ pub struct ConnectionState {
     pub(super) standard_streams: Arc<Semaphore>,
 }
 
-/// Whether a client or a node has connected, with the connection's permit.
-enum ConnectionKind {
-    Client { _permit: OwnedSemaphorePermit },
-    Peer { _permit: OwnedSemaphorePermit },
-}
-
 impl ConnectionLimits {
     pub fn new(
         clients_max: usize,
-        metrics: Arc<Metrics>,
-        answers: Arc<answers::AnswerBudget>,
+        requests: Arc<RequestBudget>,
+        answers: Arc<AnswerBudget>,
     ) -> Arc<Self> {
         Arc::new(Self {
             clients: Arc::new(Semaphore::new(clients_max)),
             peers: Arc::new(Semaphore::new(PEERS_MAX)),
             waiting: Mutex::default(),
+            metrics: requests.metrics.clone(),
+            requests,
             answers,
-            metrics,
         })
     }
 
     /// Adds a connection. If too many are waiting, one is closed.
-    pub fn enter(
-        self: &Arc<Self>,
-        budget: ConnectionBudget,
-        address: IpAddr,
-    ) -> Arc<ConnectionState> {
+    pub fn enter(self: &Arc<Self>, address: IpAddr) -> Arc<ConnectionState> {
         let conn = Arc::new(ConnectionState {
             limits: self.clone(),
             address,
             transport: OnceLock::new(),
             started: Instant::now(),
-            kind: Mutex::new(None),
+            permit: Mutex::new(None),
             cut: AtomicBool::new(false),
             driver: AtomicWaker::new(),
-            budget: Arc::new(budget),
+            budget: Arc::new(ConnectionBudget::of_connection(&self.requests)),
             answers: ConnectionAnswers::of_connection(&self.answers),
             page_streams: Arc::new(Semaphore::new(PAGE_STREAMS_MAX)),
             standard_streams: Arc::new(Semaphore::new(STANDARD_STREAMS_MAX)),
         });
         self.answers.enter(&conn);
         self.metrics.connection_opened();
-        let mut waiting = self.lock();
+        let mut waiting = self.waiting.lock();
         waiting.retain(|conn| conn.upgrade().is_some_and(|conn| conn.waits()));
         if waiting.len() >= WAITING_MAX {
             let conns: Vec<_> = waiting.iter().filter_map(Weak::upgrade).collect();
@@ -131,7 +125,7 @@ impl ConnectionLimits {
     /// Closes connections that have waited too long, or whose clients do not read their answers.
     pub(super) fn sweep(&self) {
         self.answers.sweep();
-        let mut waiting = self.lock();
+        let mut waiting = self.waiting.lock();
         while let Some(next) = waiting.front() {
             match next.upgrade().filter(|conn| conn.waits()) {
                 Some(conn) if conn.started.elapsed() < WAITING_TIME => return,
@@ -141,54 +135,47 @@ impl ConnectionLimits {
             waiting.pop_front();
         }
     }
-
-    fn lock(&self) -> std::sync::MutexGuard<'_, VecDeque<Weak<ConnectionState>>> {
-        self.waiting.lock()
-    }
 }
 
 impl ConnectionState {
+    /// The connection on which a call has arrived.
+    pub(super) fn of_call(extensions: &Extensions) -> Result<&Arc<Self>, Status> {
+        extensions.get().ok_or_else(|| Status::internal("the request belongs to no connection"))
+    }
+
     pub(super) fn origin(&self) -> Origin<'_> {
         Origin::new(self.address, self.transport.get().unwrap_or(&Transport::Plain))
     }
 
     /// Counts this as a client's connection. Returns false if there are too many.
     pub(super) fn admit_as_client(&self) -> bool {
-        self.acquire(&self.limits.clients, |permit| ConnectionKind::Client { _permit: permit })
+        self.acquire(&self.limits.clients)
     }
 
     /// Counts the connection as another node's, and releases its client permit if it has one.
     /// Returns false if nodes have too many connections; the connection then counts as waiting.
     pub(super) fn admit_as_peer(self: &Arc<Self>) -> bool {
-        let mut kind = self.lock();
-        let was_client = matches!(*kind, Some(ConnectionKind::Client { .. }));
-        if was_client {
-            *kind = None;
-        }
-        drop(kind);
-        let has_capacity =
-            self.acquire(&self.limits.peers, |permit| ConnectionKind::Peer { _permit: permit });
+        let is_client =
+            |it: &mut OwnedSemaphorePermit| Arc::ptr_eq(it.semaphore(), &self.limits.clients);
+        let was_client = self.permit.lock().take_if(is_client).is_some();
+        let has_capacity = self.acquire(&self.limits.peers);
         if was_client && !has_capacity {
-            self.limits.lock().push_back(Arc::downgrade(self));
+            self.limits.waiting.lock().push_back(Arc::downgrade(self));
         }
         has_capacity
     }
 
-    fn acquire(
-        &self,
-        permits: &Arc<Semaphore>,
-        kind: impl FnOnce(OwnedSemaphorePermit) -> ConnectionKind,
-    ) -> bool {
-        let mut own = self.lock();
+    fn acquire(&self, permits: &Arc<Semaphore>) -> bool {
+        let mut own = self.permit.lock();
         if own.is_none() {
-            *own = permits.clone().try_acquire_owned().ok().map(kind);
+            *own = permits.clone().try_acquire_owned().ok();
         }
         own.is_some()
     }
 
     /// Whether the connection is open, and has no permit.
     pub(super) fn waits(&self) -> bool {
-        self.lock().is_none() && !self.cut.load(Ordering::Acquire)
+        self.permit.lock().is_none() && !self.is_cut()
     }
 
     pub(super) fn cut_off(&self) {
@@ -196,28 +183,17 @@ impl ConnectionState {
         self.driver.wake();
     }
 
-    #[cfg(test)]
     pub(super) fn is_cut(&self) -> bool {
         self.cut.load(Ordering::Acquire)
     }
 
     /// Ready once the connection is closed.
     pub(super) fn poll_cut(&self, cx: &mut Context<'_>) -> Poll<()> {
-        if self.cut.load(Ordering::Acquire) {
+        if self.is_cut() {
             return Poll::Ready(());
         }
         self.driver.register(cx.waker());
-        if self.cut.load(Ordering::Acquire) { Poll::Ready(()) } else { Poll::Pending }
-    }
-
-    fn lock(&self) -> std::sync::MutexGuard<'_, Option<ConnectionKind>> {
-        self.kind.lock()
-    }
-}
-
-impl std::fmt::Debug for ConnectionState {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("ConnectionState").field("started", &self.started).finish_non_exhaustive()
+        if self.is_cut() { Poll::Ready(()) } else { Poll::Pending }
     }
 }
 
@@ -229,20 +205,16 @@ impl Drop for ConnectionState {
 
 #[cfg(test)]
 mod tests {
-    use super::super::budget::RequestBudget;
     use super::*;
 
     fn limits(clients_max: usize) -> Arc<ConnectionLimits> {
         let metrics = Arc::new(Metrics::new(1, 0));
-        let answers = answers::AnswerBudget::new(0, metrics.clone());
-        ConnectionLimits::new(clients_max, metrics, answers)
+        let answers = AnswerBudget::new(0, metrics.clone());
+        ConnectionLimits::new(clients_max, RequestBudget::new(0, metrics), answers)
     }
 
     fn enter(limits: &Arc<ConnectionLimits>) -> Arc<ConnectionState> {
-        limits.enter(
-            ConnectionBudget::of_connection(&RequestBudget::new(0, limits.metrics.clone())),
-            [10, 0, 0, 1].into(),
-        )
+        limits.enter([10, 0, 0, 1].into())
     }
 
     #[test]
@@ -293,15 +265,13 @@ mod tests {
         drop((client, silent, next));
         assert_eq!(open(), Some(0));
         limits.sweep();
-        assert!(limits.lock().is_empty());
+        assert!(limits.waiting.lock().is_empty());
     }
 
     #[tokio::test]
     async fn a_flood_from_one_address_closes_only_its_own_connections() {
         let limits = limits(1);
-        let budget =
-            ConnectionBudget::of_connection(&RequestBudget::new(0, limits.metrics.clone()));
-        let other = limits.enter(budget, [10, 0, 0, 2].into());
+        let other = limits.enter([10, 0, 0, 2].into());
         let flood: Vec<_> = (0..3 * WAITING_MAX).map(|_| enter(&limits)).collect();
         assert!(!other.is_cut());
         assert_eq!(flood.iter().filter(|conn| !conn.is_cut()).count(), WAITING_MAX - 1);

@@ -12,9 +12,8 @@ use tonic::codegen::Service;
 use tonic::codegen::http::Request;
 use tonic::service::Routes;
 
-use super::budget::ConnectionBudget;
 use super::connections::ConnectionState;
-use super::{incoming, routes, shared};
+use super::{connection_limits, incoming, routes};
 
 /// A connection to a node, for the calls of clients and of other nodes.
 #[derive(Clone)]
@@ -28,14 +27,13 @@ impl FuzzConnection {
     pub async fn connect(node: &Arc<NodeParts>, entry: &Arc<Entry>) -> Result<Self, String> {
         let options = super::HttpOptions::default();
         let (routes, _) = routes(node, entry, options).await?;
-        let shared = shared(node);
+        let limits = connection_limits(node);
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0).into()).await;
         let listener = listener.map_err(|error| error.to_string())?;
         let lanes = listener.local_addr().map_err(|error| error.to_string())?;
         // This listener serves lanes only.
-        drop(incoming::connections(node.clone(), entry.clone(), listener, shared.clone(), options));
-        let conn = shared.limits.enter(ConnectionBudget::of_connection(&shared.global), lanes.ip());
-        Ok(Self { routes, conn, lanes })
+        drop(incoming::connections(node.clone(), entry.clone(), listener, limits.clone(), options));
+        Ok(Self { routes, conn: limits.enter(lanes.ip()), lanes })
     }
 
     /// Passes a call to the services.

@@ -91,7 +91,10 @@ async fn respond(
     let admitted = clients.admit_unknown(&mut request, is_open(entry));
     let (parts, body) = request.into_parts();
     let head = RequestHead::of(&parts);
-    let conn = parts.extensions.get();
+    let conn = match ConnectionState::of_call(&parts.extensions) {
+        Ok(conn) => conn,
+        Err(status) => return status.into_http(),
+    };
     let exchange = Exchange { entry, conn, head: &head, id: &id, json: json_type(&head) };
     let answer = match admitted {
         Ok(()) => answer(&exchange, &clients.entry, options, &parts, body, page.is_some()).await,
@@ -122,9 +125,7 @@ fn response(answer: Answer, id: &str) -> Response<Body> {
     }
     add_simulated_date(&mut response);
     if let Some(held) = answer.held {
-        let outgoing = Outgoing::default();
-        outgoing.add(held);
-        response.extensions_mut().insert(Arc::new(outgoing));
+        response.extensions_mut().insert(Outgoing::answer(held));
     }
     answers::counted(response.map(|()| Body::new(axum::body::Body::from(answer.body))))
 }
@@ -149,7 +150,6 @@ async fn answer(
         Method::OPTIONS if is_from_page => return Ok(Answer::ok(TEXT, "")),
         _ => return Ok(not_found()),
     }
-    let conn = conn.ok_or_else(|| Error::internal("The request belongs to no connection"))?;
     let signer = Signer::of(entry, conn, head)?;
     let body = read(head, body).await?;
     // Only a non-empty body needs a JSON content type.

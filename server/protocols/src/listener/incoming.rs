@@ -17,14 +17,13 @@ use stator_proto::lane::{FORWARD_HELLO, HELLO, KEY_HELLO, PEER_HELLO};
 use stator_server_control::entry::Entry;
 use stator_server_control::parts::NodeParts;
 use stator_server_data::runtime::fatal_on_panic;
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
-use tokio::sync::{mpsc, oneshot};
-use tokio::task::JoinSet;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf};
+use tokio::sync::mpsc;
+use tokio::task::{JoinHandle, JoinSet};
 use tokio_stream::Stream;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::server::Connected;
 
-use super::budget::{ConnectionBudget, RequestBudget};
 use super::connections::{ConnectionLimits, ConnectionState};
 use super::peer::PeerService;
 use super::{HttpOptions, lane, messages};
@@ -43,42 +42,34 @@ const SWEEP_EVERY: Duration = Duration::from_secs(1);
 
 pub(super) struct Connection {
     stream: Socket,
-    conn: Arc<ConnectionState>,
+    pub(super) conn: Arc<ConnectionState>,
     /// Bytes that were read and put back.
     unread: Bytes,
 }
 
-/// The limits that all listeners of a node share.
-#[derive(Clone)]
-pub(super) struct Shared {
-    pub(super) limits: Arc<ConnectionLimits>,
-    pub(super) global: Arc<RequestBudget>,
-}
-
 /// Accepts connections until the node stops. Returns a stream of the HTTP/2 connections, for tonic,
-/// and a receiver that is notified once all lanes and HTTP/1.1 connections have ended.
+/// and a task that ends once all lanes and HTTP/1.1 connections have ended.
 pub(super) fn connections(
     node: Arc<NodeParts>,
     entry: Arc<Entry>,
     listener: TcpListener,
-    shared: Shared,
+    limits: Arc<ConnectionLimits>,
     options: HttpOptions,
-) -> (impl Stream<Item = io::Result<Connection>>, oneshot::Receiver<()>) {
+) -> (impl Stream<Item = io::Result<Connection>>, JoinHandle<()>) {
     let (taken, stream) = mpsc::channel(1);
     let serve = move |entry, stream, conn| {
         receive(node.clone(), entry, stream, conn, taken.clone(), options)
     };
-    (ReceiverStream::new(stream), accept(entry, listener, shared, serve))
+    (ReceiverStream::new(stream), accept(entry, listener, limits, serve))
 }
 
-/// Serves only DynamoDB's API on a listener. The returned receiver gets a message once all
-/// connections have ended.
+/// Serves only DynamoDB's API on a listener. The returned task ends after its last connection.
 pub(super) fn serve_http(
     entry: Arc<Entry>,
     listener: TcpListener,
-    shared: Shared,
+    limits: Arc<ConnectionLimits>,
     options: HttpOptions,
-) -> oneshot::Receiver<()> {
+) -> JoinHandle<()> {
     let is_local = listener.local_addr().is_ok_and(|it| it.ip().to_canonical().is_loopback());
     let serve = move |entry: Arc<Entry>, stream, conn: Arc<ConnectionState>| async move {
         if let Some(Ok(socket)) =
@@ -87,18 +78,17 @@ pub(super) fn serve_http(
             super::http::serve(entry, Connection::new(socket, conn), options).await;
         }
     };
-    accept(entry, listener, shared, serve)
+    accept(entry, listener, limits, serve)
 }
 
-/// Accepts connections until the node stops, and serves each in its own task. The returned receiver
-/// gets a message once all of them have ended.
+/// Accepts connections until the node stops, and serves each in its own task. The returned task
+/// ends once all of them have ended.
 fn accept<F: Future<Output = ()> + Send + 'static>(
     entry: Arc<Entry>,
     listener: TcpListener,
-    shared: Shared,
+    limits: Arc<ConnectionLimits>,
     serve: impl Fn(Arc<Entry>, TcpStream, Arc<ConnectionState>) -> F + Send + 'static,
-) -> oneshot::Receiver<()> {
-    let (ended, all_ended) = oneshot::channel();
+) -> JoinHandle<()> {
     let fatal = entry.state().fatal();
     tokio::spawn(fatal_on_panic(fatal, "taking connections", async move {
         let mut sweep = tokio::time::interval(SWEEP_EVERY);
@@ -109,7 +99,7 @@ fn accept<F: Future<Output = ()> + Send + 'static>(
                 biased;
                 () = entry.state().stopping() => break,
                 _ = sweep.tick() => {
-                    shared.limits.sweep();
+                    limits.sweep();
                     while conns.try_join_next().is_some() {}
                     continue;
                 }
@@ -121,8 +111,7 @@ fn accept<F: Future<Output = ()> + Send + 'static>(
                         tracing::debug!(%error, "a client closed its connection at once");
                         continue;
                     }
-                    let budget = ConnectionBudget::of_connection(&shared.global);
-                    let conn = shared.limits.enter(budget, address.ip().to_canonical());
+                    let conn = limits.enter(address.ip().to_canonical());
                     conns.spawn(serve(entry.clone(), stream, conn));
                 }
                 Err(error) => {
@@ -133,12 +122,9 @@ fn accept<F: Future<Output = ()> + Send + 'static>(
         }
         // Close the listener now: new connections must be refused instead of waiting, and a node
         // that restarts needs the port.
-        drop((listener, serve, shared, entry));
+        drop((listener, serve, limits, entry));
         while conns.join_next().await.is_some() {}
-        // The receiver may already be dropped.
-        let _ = ended.send(());
-    }));
-    all_ended
+    }))
 }
 
 /// Performs the TLS handshake, if the node has certificates and the caller begins with one.
@@ -169,6 +155,17 @@ pub(super) async fn unless_ended<T>(
         () = poll_fn(|cx| conn.poll_cut(cx)) => None,
         () = entry.state().stopping() => None,
     }
+}
+
+/// Ends the output, and drains the input for at most `time`. Closing a socket with unread input
+/// resets the connection, and the client could lose answers.
+pub(super) async fn hang_up(mut stream: impl AsyncRead + AsyncWrite + Unpin, time: Duration) {
+    let drain = async {
+        stream.shutdown().await?;
+        tokio::io::copy(&mut stream, &mut tokio::io::sink()).await
+    };
+    // Ignore errors and the timeout: the connection is closed either way.
+    let _ = tokio::time::timeout(time, drain).await;
 }
 
 /// The protocol of a connection.
@@ -246,10 +243,6 @@ impl Connected for Connection {
 impl Connection {
     const fn new(stream: Socket, conn: Arc<ConnectionState>) -> Self {
         Self { stream, conn, unread: Bytes::new() }
-    }
-
-    pub(super) fn conn(&self) -> Arc<ConnectionState> {
-        self.conn.clone()
     }
 
     /// Puts back the bytes that were read last.

@@ -28,14 +28,14 @@ use stator_proto::peer::v1::Operation;
 use stator_server_control::entry::Entry;
 use stator_server_data::context::Caller;
 use stator_server_data::throttling::{Limit, overloaded};
-use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
-use tokio::time::{Instant, interval_at, sleep, timeout};
+use tokio::io::{AsyncReadExt, AsyncWrite};
+use tokio::time::{Instant, interval_at, sleep};
 
 use super::answers::Reservation;
 use super::budget::ArrivingCall;
 use super::client::{processing_time, reserve_answer};
 use super::connections::ConnectionState;
-use super::incoming::unless_ended;
+use super::incoming::{hang_up, unless_ended};
 
 /// No more calls are read while this many bytes of answers wait.
 const UNSENT_MAX: usize = lane::FRAME_BYTES_MAX;
@@ -111,9 +111,7 @@ pub(super) async fn serve<S: LaneService>(
     // Allow the node to be dropped.
     drop(service);
     if lane_conn.sent_goodbye {
-        // Drain the input first: closing a socket with unread input resets the connection, and the
-        // client could lose answers.
-        let _ = timeout(HANG_UP_TIME, lane_conn.drain()).await;
+        hang_up(&mut lane_conn.stream, HANG_UP_TIME).await;
     }
 }
 
@@ -241,7 +239,7 @@ struct LaneConnection {
     /// Received bytes that are not a complete call yet.
     input: BytesMut,
     /// The call that is being received, if it does not arrive at once.
-    arriving: Option<ArrivingCall>,
+    arriving: Option<Arc<ArrivingCall>>,
     /// How many bytes of a refused call must still be skipped.
     skipping: usize,
     /// Answers that wait until `writing` is written.
@@ -314,7 +312,7 @@ impl LaneConnection {
             Some(arriving) => !arriving.is_ended(cx),
             None if !self.is_of_client => true,
             None => {
-                self.arriving = ArrivingCall::begin(&self.conn.budget, frame_bytes);
+                self.arriving = ArrivingCall::with_length(&self.conn.budget, frame_bytes);
                 self.arriving.is_some()
             }
         }
@@ -331,8 +329,8 @@ impl LaneConnection {
         let (number, effect, answer) = answered;
         let start = self.unsent.bytes.len();
         let bytes = S::put(&mut self.unsent.bytes, number, answer);
-        match reserve_answer(entry, Some(&self.conn), effect, bytes) {
-            Ok(held) => self.unsent.held.extend(held),
+        match reserve_answer(entry, &self.conn, effect, bytes) {
+            Ok(held) => self.unsent.held.push(held),
             Err(error) => {
                 self.unsent.bytes.truncate(start);
                 lane::put_reply(&mut self.unsent.bytes, number, false, Err(error));
@@ -359,13 +357,5 @@ impl LaneConnection {
             let written = ready!(stream.poll_write(cx, &self.writing.bytes))?;
             self.writing.bytes.advance(written);
         }
-    }
-
-    /// Reads until the client has closed the connection.
-    async fn drain(&mut self) -> io::Result<()> {
-        self.stream.shutdown().await?;
-        let mut bytes = [0; 1024];
-        while self.stream.read(&mut bytes).await? > 0 {}
-        Ok(())
     }
 }

@@ -39,7 +39,7 @@ use tonic::transport::Server;
 use tonic_health::server::HealthReporter;
 
 pub use self::admin::serve_admin;
-use self::admission::{ClientAdmission, PeerAdmission, StreamAdmission, WithAdmission};
+use self::admission::{Admission as _, ClientAdmission, PeerAdmission, StreamAdmission};
 use self::budget::RequestBudget;
 use self::connections::ConnectionLimits;
 pub use self::fuzz::FuzzConnection;
@@ -80,13 +80,12 @@ pub fn serve(
             Ok(routes) => routes,
             Err(why) => return node.state.fail(&why),
         };
-        let shared = shared(&node);
+        let limits = connection_limits(&node);
         let stopping = node.clone();
         let (connections, others_ended) =
-            incoming::connections(node.clone(), entry.clone(), listener, shared.clone(), options);
+            incoming::connections(node.clone(), entry.clone(), listener, limits.clone(), options);
         let http_ended =
-            http.map(|http| incoming::serve_http(entry.clone(), http, shared.clone(), options));
-        drop(shared);
+            http.map(|http| incoming::serve_http(entry.clone(), http, limits, options));
         let served = Server::builder()
             .max_concurrent_streams(STREAMS_PER_CONNECTION)
             .initial_stream_window_size(STREAM_WINDOW)
@@ -124,12 +123,12 @@ pub fn serve(
 }
 
 /// The limits that all connections share.
-fn shared(node: &NodeParts) -> incoming::Shared {
+fn connection_limits(node: &NodeParts) -> Arc<ConnectionLimits> {
     let being_read = node.config.memory_plan().in_flight_requests / 2;
     let global_max = usize::try_from(being_read).unwrap_or(usize::MAX);
     let waiting = answers::AnswerBudget::new(global_max, node.metrics.clone());
-    let limits = ConnectionLimits::new(node.config.max_connections, node.metrics.clone(), waiting);
-    incoming::Shared { limits, global: RequestBudget::new(global_max, node.metrics.clone()) }
+    let arriving = RequestBudget::new(global_max, node.metrics.clone());
+    ConnectionLimits::new(node.config.max_connections, arriving, waiting)
 }
 
 /// Creates the services with their admission control, and the reporter of the node's health.
@@ -159,20 +158,10 @@ async fn routes(
         .max_encoding_message_size(PEER_MESSAGE_BYTES_MAX);
     let of_peers = RequestBudget::new(0, node.metrics.clone());
     let clients = ClientAdmission { entry: entry.clone() };
-    let routes = Routes::new(WithAdmission::new(client, clients.clone()))
-        .add_service(WithAdmission::new(region, clients.clone()))
-        .add_service(WithAdmission::new(
-            peer,
-            PeerAdmission { node: node.clone(), global: of_peers },
-        ))
-        .add_service(WithAdmission::new(
-            health_service,
-            StreamAdmission::of_health(clients.clone()),
-        ))
-        .add_service(WithAdmission::new(
-            reflection,
-            StreamAdmission::of_reflection(clients.clone()),
-        ));
-    let routes = http::add_to(routes, clients, options);
-    Ok((routes, reporter))
+    let routes = Routes::new(clients.clone().guard(client))
+        .add_service(clients.clone().guard(region))
+        .add_service(PeerAdmission { node: node.clone(), global: of_peers }.guard(peer))
+        .add_service(StreamAdmission::of_health(clients.clone()).guard(health_service))
+        .add_service(StreamAdmission::of_reflection(clients.clone()).guard(reflection));
+    Ok((http::add_to(routes, clients, options), reporter))
 }

@@ -16,6 +16,7 @@ use stator_proto::error::to_detail;
 use stator_proto::metadata::{PEER_FORWARD_LANE, PEER_LANE};
 use stator_proto::operation::Effect;
 use stator_proto::peer::v1 as wire;
+use stator_proto::peer::v1::forward_response::Result as Answered;
 use stator_proto::peer::v1::peer_server::Peer;
 use stator_replicas::lifecycle::{NewReplica, ReplicaName};
 use stator_server_control::entry::Entry;
@@ -68,8 +69,7 @@ impl Peer for PeerService {
         &self,
         request: tonic::Request<Streaming<wire::PeerFrame>>,
     ) -> Result<Response<Self::MessagesStream>, Status> {
-        let conn = request.extensions().get::<Arc<ConnectionState>>();
-        let transport = conn.and_then(|conn| conn.transport.get().cloned());
+        let transport = ConnectionState::of_call(request.extensions())?.transport.get().cloned();
         let mut frames = request.into_inner();
         let Some(peers) = &self.node.peers else {
             return Err(Status::failed_precondition("this node has no peers"));
@@ -139,25 +139,17 @@ impl Peer for PeerService {
     ) -> Result<Response<wire::ForwardResponse>, Status> {
         let from = CallerIdentity::of_call(request.metadata().as_ref())?.node;
         let (_, extensions, message) = request.into_parts();
-        let operation = message.operation();
+        let conn = ConnectionState::of_call(&extensions)?;
+        let effect = Effect::of_operation(message.operation());
         let mut answer = self.answer_forwarded(from, message).await;
-        let mut held = None;
-        if let Some(wire::forward_response::Result::Answer(bytes)) = &answer.result {
+        if let Some(Answered::Answer(bytes)) = &answer.result {
             // A node that does not read its answers is limited like a client.
-            match reserve_answer(
-                &self.entry,
-                extensions.get(),
-                Effect::of_operation(operation),
-                bytes.len(),
-            ) {
-                Ok(counted) => held = counted,
-                Err(error) => {
-                    let error = wire::forward_response::Result::Error(to_detail(&error, None));
-                    answer.result = Some(error);
-                }
+            match reserve_answer(&self.entry, conn, effect, bytes.len()) {
+                Ok(held) => return Ok(response(answer, held)),
+                Err(error) => answer.result = Some(Answered::Error(to_detail(&error, None))),
             }
         }
-        Ok(response(answer, held))
+        Ok(Response::new(answer))
     }
 
     async fn ensure_replicas(
@@ -242,12 +234,8 @@ impl Peer for PeerService {
             if let Some(node) = ReplicaId(name.replica_id).node() {
                 return node != self.node.id();
             }
-            let own = self
-                .node
-                .resources
-                .replicas
-                .get(GroupId(name.group))
-                .map(|it| ReplicaId(it.spec.replica));
+            let own = self.node.resources.replicas.get(GroupId(name.group));
+            let own = own.map(|it| ReplicaId(it.spec.replica));
             own.is_some_and(|own| own.0 != name.replica_id && own.added_at() == 0)
         };
         if named.iter().any(is_another) {
@@ -360,11 +348,8 @@ impl Peer for PeerService {
     ) -> Result<Response<wire::ComparePartitionResponse>, Status> {
         let wire::ComparePartitionRequest { group, deadline_ms } = request.into_inner();
         let time = Duration::from_millis(deadline_ms.into()).min(VERIFY_TIME_MAX);
-        let compared = self
-            .node
-            .verify
-            .verify_here(GroupId(group), &self.node.service.background_context(time))
-            .await;
+        let cx = self.node.service.background_context(time);
+        let compared = self.node.verify.verify_here(GroupId(group), &cx).await;
         Ok(Response::new(wire::ComparePartitionResponse { compared }))
     }
 

@@ -41,11 +41,9 @@ fn writes_are_answered_up_to_twice_the_share() {
 
 /// Creates `N` connections that are registered with `global`, so that its sweep can close them.
 fn conns<const N: usize>(global: &Arc<AnswerBudget>) -> [Arc<ConnectionState>; N] {
-    let limits = ConnectionLimits::new(N, global.metrics.clone(), global.clone());
     let read = budget::RequestBudget::new(0, global.metrics.clone());
-    [(); N].map(|()| {
-        limits.enter(budget::ConnectionBudget::of_connection(&read), [127, 0, 0, 1].into())
-    })
+    let limits = ConnectionLimits::new(N, read, global.clone());
+    [(); N].map(|()| limits.enter([127, 0, 0, 1].into()))
 }
 
 #[test]

@@ -53,11 +53,10 @@ macro_rules! methods {
                 &self,
                 request: tonic::Request<v1::QueryRequest>,
             ) -> Result<Response<Self::QueryPagesStream>, Status> {
-                let next = |request: &mut api::Query, answer: &api::QueryAnswer| {
+                self.pages::<api::Query>(request, |request, answer| {
                     request.exclusive_start_key = answer.last_evaluated_key.clone();
                     if request.exclusive_start_key.is_some() { Next::Page } else { Next::End }
-                };
-                self.pages(request, next)
+                })
             }
 
             type ScanPagesStream = Pages<v1::ScanResponse>;
@@ -66,11 +65,10 @@ macro_rules! methods {
                 &self,
                 request: tonic::Request<v1::ScanRequest>,
             ) -> Result<Response<Self::ScanPagesStream>, Status> {
-                let next = |request: &mut api::Scan, answer: &api::ScanAnswer| {
+                self.pages::<api::Scan>(request, |request, answer| {
                     request.exclusive_start_key = answer.last_evaluated_key.clone();
                     if request.exclusive_start_key.is_some() { Next::Page } else { Next::End }
-                };
-                self.pages(request, next)
+                })
             }
 
             type WatchStream = Pages<v1::WatchResponse>;
@@ -79,7 +77,7 @@ macro_rules! methods {
                 &self,
                 request: tonic::Request<v1::WatchRequest>,
             ) -> Result<Response<Self::WatchStream>, Status> {
-                let next = |request: &mut api::Watch, answer: &api::WatchAnswer| {
+                self.pages::<api::Watch>(request, |request, answer| {
                     let is_first = request.place.is_none();
                     request.place = answer.place.clone();
                     match answer.is_all && answer.items.is_empty() && answer.records.is_empty() {
@@ -87,8 +85,7 @@ macro_rules! methods {
                         true if !is_first => Next::Later,
                         _ => Next::Page,
                     }
-                };
-                self.pages(request, next)
+                })
             }
 
             async fn execute_statement(
@@ -104,48 +101,6 @@ macro_rules! methods {
             ) -> Result<Response<v1::StatementResponse>, Status> {
                 self.answer_statements::<ExecuteTransaction>(request).await
             }
-
-            async fn describe_cluster(
-                &self,
-                request: tonic::Request<v1::DescribeClusterRequest>,
-            ) -> Result<Response<v1::DescribeClusterResponse>, Status> {
-                let permit = self.description_permit();
-                self.answer_other(request, |node, _, cx| {
-                    Box::pin(async move {
-                        let _permit = permit(node)?;
-                        Ok(describe_cluster(&node.membership, cx).await)
-                    })
-                })
-                .await
-            }
-
-            async fn set_node_state(
-                &self,
-                request: tonic::Request<v1::SetNodeStateRequest>,
-            ) -> Result<Response<v1::SetNodeStateResponse>, Status> {
-                let permit = self.description_permit();
-                self.answer_other(request, |node, message, cx| {
-                    Box::pin(async move {
-                        let _permit = permit(node)?;
-                        set_node_state(&node.membership, message, cx).await
-                    })
-                })
-                .await
-            }
-
-            async fn remove_lost_nodes(
-                &self,
-                request: tonic::Request<v1::RemoveLostNodesRequest>,
-            ) -> Result<Response<v1::RemoveLostNodesResponse>, Status> {
-                let permit = self.description_permit();
-                self.answer_other(request, |node, message, _| {
-                    Box::pin(async move {
-                        let _permit = permit(node)?;
-                        node.membership.remove_lost_nodes(message).await
-                    })
-                })
-                .await
-            }
         }
     };
 }
@@ -153,6 +108,12 @@ macro_rules! methods {
 /// Adds the methods whose handlers take and return protobuf messages.
 macro_rules! all_methods {
     ($($table:tt)*) => { methods! { $($table)* untyped {
+        describe_cluster: DescribeClusterRequest -> DescribeClusterResponse,
+            |node, _, cx| async move { Ok(describe_cluster(&node.membership, cx).await) };
+        set_node_state: SetNodeStateRequest -> SetNodeStateResponse,
+            |node, message, cx| set_node_state(&node.membership, message, cx);
+        remove_lost_nodes: RemoveLostNodesRequest -> RemoveLostNodesResponse,
+            |node, message, _| node.membership.remove_lost_nodes(message);
         describe_routes: DescribeRoutesRequest -> DescribeRoutesResponse,
             |node, it, cx| async move { describe_routes(&node.membership, &it.table_name, cx).await };
         add_region: AddRegionRequest -> AddRegionResponse,

@@ -4,6 +4,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use stator_model::api::ReturnConsumedCapacity;
 use stator_model::backoff::Backoff;
 use stator_model::error::Retry;
 use stator_model::limits::{ITEM_BYTES_MAX, PAGE_BYTES_MAX};
@@ -13,14 +14,16 @@ use stator_proto::metadata::answer_bytes_max;
 use stator_proto::operation::WireOperation;
 use stator_server_control::entry::Entry;
 use stator_server_control::throttling::{delay_refusal, is_over_limit};
-use stator_server_data::context::CallContext;
+use stator_server_data::context::{CallContext, Caller};
+use stator_server_data::routing::answer_of;
 use stator_server_data::throttling::{Limit, overloaded};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio_stream::Stream;
+use tonic::metadata::MetadataMap;
 use tonic::{Response, Status};
 
-use super::{ClientService, add_request_id, call, refusal, timeout};
+use super::{ClientService, add_request_id, refusal, timeout};
 use crate::listener::answers::{Outgoing, Reservation};
 use crate::listener::connections::ConnectionState;
 
@@ -54,10 +57,21 @@ pub(super) enum Next {
     Later,
 }
 
-/// How far a stream has got.
-struct Position<O> {
+/// The state of a stream between two pages.
+struct PageReader<O: WireOperation> {
+    entry: Arc<Entry>,
+    page_reads: Arc<Semaphore>,
+    conn: Arc<ConnectionState>,
+    outgoing: Arc<Outgoing>,
+    metadata: MetadataMap,
+    caller: Caller,
+    request_id: Arc<str>,
+    level: ReturnConsumedCapacity,
     /// The request for the next page.
     request: O,
+    /// The size of the request's message.
+    bytes: usize,
+    next: fn(&mut O, &O::Answer) -> Next,
     /// Whether an attempt has passed the caller's limits.
     has_begun: bool,
 }
@@ -70,7 +84,7 @@ impl ClientService {
     pub(super) fn pages<O>(
         &self,
         request: tonic::Request<O::RequestMessage>,
-        next: impl Fn(&mut O, &O::Answer) -> Next + Clone + Send + Sync + 'static,
+        next: fn(&mut O, &O::Answer) -> Next,
     ) -> Result<Response<Pages<O::ResponseMessage>>, Status>
     where
         O: WireOperation + Clone + Sync,
@@ -78,80 +92,52 @@ impl ClientService {
         O::ResponseMessage: Send,
     {
         let (metadata, extensions, message) = request.into_parts();
-        let conn = extensions.get::<Arc<ConnectionState>>().cloned();
-        let timeout = timeout(&metadata);
         let cx = self.context(&extensions, &metadata)?;
+        let conn = ConnectionState::of_call(&extensions)?;
+        let refused = |error: Error| refusal(&error, &cx, &metadata);
+        let exceeded = |limit: Limit| refused(limit.refuse(self.entry.metrics()));
         let bytes = O::request_bytes(&message);
-        let level = message.capacity_level();
-        let level = level.map_err(|error| refusal(&error, &cx, &metadata))?;
-        let request = O::try_from(message).map_err(|error| refusal(&error, &cx, &metadata))?;
-        let all_streams = [Some(&self.page_streams), conn.as_ref().map(|conn| &conn.page_streams)];
-        let permits = all_streams.into_iter().flatten().map(|all| all.clone().try_acquire_owned());
-        let Ok(permits) = permits.collect::<Result<Vec<_>, _>>() else {
-            return Err(refusal(&Limit::PageStreams.refuse(self.entry.metrics()), &cx, &metadata));
+        let level = message.capacity_level().map_err(refused)?;
+        let request = O::try_from(message).map_err(refused)?;
+        let permit = |of: &Arc<Semaphore>| {
+            of.clone().try_acquire_owned().map_err(|_| exceeded(Limit::PageStreams))
         };
-        let kept = conn.as_ref().map(|conn| conn.answers.take_request(bytes));
-        if let Some(None) = kept {
-            return Err(refusal(
-                &Limit::UnreadAnswers.refuse(self.entry.metrics()),
-                &cx,
-                &metadata,
-            ));
-        }
+        let permits = vec![permit(&self.page_streams)?, permit(&conn.page_streams)?];
+        let kept =
+            conn.answers.take_request(bytes).ok_or_else(|| exceeded(Limit::UnreadAnswers))?;
+        let outgoing = Arc::new(Outgoing::stream(permits, Some(kept)));
+        let reader = PageReader {
+            entry: self.entry.clone(),
+            page_reads: self.page_reads.clone(),
+            conn: conn.clone(),
+            outgoing: outgoing.clone(),
+            metadata,
+            caller: cx.caller.clone(),
+            request_id: cx.request_id.clone(),
+            level,
+            request,
+            bytes,
+            next,
+            has_begun: false,
+        };
         // Pages are read when the client asks for them, so nothing is read for a client that is
         // gone or does not read.
-        let (entry, page_reads) = (self.entry.clone(), self.page_reads.clone());
-        let (metadata, request_id) = (Arc::new(metadata), cx.request_id.clone());
-        let caller = cx.caller.clone();
-        let outgoing = Arc::new(Outgoing::stream(permits, kept.flatten()));
-        let pages = outgoing.clone();
-        let stream =
-            futures::stream::unfold(Some(Position { request, has_begun: false }), move |left| {
-                let (entry, page_reads) = (entry.clone(), page_reads.clone());
-                let (next, request_id, caller) = (next.clone(), request_id.clone(), caller.clone());
-                let (metadata, conn, pages) = (metadata.clone(), conn.clone(), pages.clone());
-                let progress = pages.clone();
-                async move {
-                    let mut position = left?;
-                    // Read the page in a separate task, because HTTP/2 stops polling this stream until
-                    // the client has taken the previous page. A suspended read would hold a permit that
-                    // other streams need.
-                    let mut task = JoinSet::new();
-                    task.spawn(async move {
-                        progress.set_unread(false);
-                        let conn = conn.as_deref();
-                        let mut backoff = Backoff::new(WATCH_PAUSE, WATCH_PAUSE_MAX);
-                        let page = loop {
-                            let cx = entry.context(caller.clone(), request_id.clone(), timeout);
-                            let cx = cx.with_message_bytes_max(answer_bytes_max(&metadata));
-                            let cx = cx.with_capacity(level);
-                            match page(&entry, &page_reads, conn, &mut position, &next, bytes, &cx)
-                                .await
-                            {
-                                Ok((_, _, Next::Later)) if !entry.state().is_stopping() => {}
-                                page => {
-                                    break page.map_err(|error| refusal(&error, &cx, &metadata));
-                                }
-                            }
-                            tokio::time::sleep(backoff.next_pause()).await;
-                        };
-                        progress.set_unread(true);
-                        page.map(|(page, held, next)| {
-                            (page, held, (next == Next::Page).then_some(position))
-                        })
-                    });
-                    Some(match task.join_next().await {
-                        Some(Ok(Ok((page, held, position)))) => {
-                            held.into_iter().for_each(|held| pages.add(held));
-                            (Ok(page), position)
-                        }
-                        Some(Ok(Err(status))) => (Err(status), None),
-                        None | Some(Err(_)) => {
-                            (Err(Status::internal("reading a page failed")), None)
-                        }
-                    })
+        let stream = futures::stream::unfold(Some(reader), |reader| async move {
+            let mut reader = reader?;
+            // Read the page in a separate task, because HTTP/2 stops polling this stream until the
+            // client has taken the previous page. A suspended read would hold a permit that other
+            // streams need.
+            let mut task = JoinSet::new();
+            task.spawn(async move { (wait_for_page(&mut reader).await, reader) });
+            Some(match task.join_next().await {
+                Some(Ok((Ok((page, held, next)), reader))) => {
+                    reader.outgoing.add(held);
+                    (Ok(page), (next == Next::Page).then_some(reader))
                 }
-            });
+                Some(Ok((Err(status), _))) => (Err(status), None),
+                None | Some(Err(_)) => (Err(Status::internal("reading a page failed")), None),
+            })
+        });
         let mut response: Response<Pages<O::ResponseMessage>> = Response::new(Box::pin(stream));
         response.extensions_mut().insert(outgoing);
         add_request_id(response.metadata_mut(), &cx);
@@ -159,8 +145,29 @@ impl ClientService {
     }
 }
 
+/// Polls until there is a page to send.
+async fn wait_for_page<O: WireOperation + Clone>(
+    reader: &mut PageReader<O>,
+) -> Result<(O::ResponseMessage, Reservation, Next), Status> {
+    reader.outgoing.set_unread(false);
+    let mut backoff = Backoff::new(WATCH_PAUSE, WATCH_PAUSE_MAX);
+    loop {
+        let PageReader { entry, caller, request_id, metadata, level, .. } = &*reader;
+        let cx = entry.context(caller.clone(), request_id.clone(), timeout(metadata));
+        let cx = cx.with_message_bytes_max(answer_bytes_max(metadata)).with_capacity(*level);
+        match page(reader, &cx).await {
+            Ok((_, _, Next::Later)) if !reader.entry.state().is_stopping() => {}
+            page => {
+                reader.outgoing.set_unread(true);
+                return page.map_err(|error| refusal(&error, &cx, &reader.metadata));
+            }
+        }
+        tokio::time::sleep(backoff.next_pause()).await;
+    }
+}
+
 /// Reads a page once there is a permit and space for it. Returns the page, its reservation and the
-/// stream's next step. The position moves to the next page.
+/// stream's next step. The reader moves to the next page.
 ///
 /// Permits are given in the order of requests. If there is no space, the node refuses the request,
 /// or the partition has no leader, the stream returns its permit, pauses, and queues for another
@@ -172,14 +179,9 @@ impl ClientService {
 /// the client has stopped reading. A caller over its limit is refused its first page, because
 /// waiting streams would hold permits that other callers need.
 async fn page<O: WireOperation + Clone>(
-    entry: &Entry,
-    page_reads: &Semaphore,
-    conn: Option<&ConnectionState>,
-    Position { request, has_begun }: &mut Position<O>,
-    next: impl Fn(&mut O, &O::Answer) -> Next,
-    bytes: usize,
+    PageReader { entry, page_reads, conn, request, bytes, next, has_begun, .. }: &mut PageReader<O>,
     cx: &CallContext,
-) -> Result<(O::ResponseMessage, Option<Reservation>, Next)> {
+) -> Result<(O::ResponseMessage, Reservation, Next)> {
     let now = || entry.clock().monotonic_ns();
     let left = || cx.left(now());
     let (mut space, mut time) = (PAGE_SPACE, ATTEMPT_TIME);
@@ -190,13 +192,12 @@ async fn page<O: WireOperation + Clone>(
             let Ok(_permit) = tokio::time::timeout(left(), page_reads.acquire()).await else {
                 break 'attempt (Limit::PageStreams, overloaded());
             };
-            let held = conn.map(|conn| conn.answers.reserve(space));
-            if let Some(None) = held {
+            let Some(held) = conn.answers.reserve(space) else {
                 break 'attempt (Limit::UnreadAnswers, overloaded());
-            }
+            };
             let began = now();
             let (typed, attempt) = (request.clone().into(), cx.for_an_attempt(time, began));
-            match call::<O>(entry, &typed, bytes, &attempt).await {
+            match entry.answer(&typed, *bytes, &attempt).await.and_then(answer_of::<O>) {
                 Ok(answer) => {
                     let mut next_request = request.clone();
                     let more = next(&mut next_request, &answer);
@@ -205,10 +206,9 @@ async fn page<O: WireOperation + Clone>(
                     // A page with many values of one or two bytes is larger than expected. Read it
                     // again once there is space for its real size.
                     space = O::answer_bytes(&page);
-                    let held = held.flatten().map(|held| held.complete(space));
-                    if !matches!(held, Some(None)) {
+                    if let Some(held) = held.complete(space) {
                         (*request, *has_begun) = (next_request, true);
-                        return Ok((page, held.flatten(), more));
+                        return Ok((page, held, more));
                     }
                     (Limit::UnreadAnswers, overloaded())
                 }
@@ -235,8 +235,7 @@ async fn page<O: WireOperation + Clone>(
             delay_refusal(left()).await;
             return Err(refused);
         }
-        let is_stuck = conn.is_some_and(|conn| conn.answers.is_stuck());
-        if left() <= pause || entry.state().is_stopping() || is_stuck {
+        if left() <= pause || entry.state().is_stopping() || conn.answers.is_stuck() {
             if refused.kind() == ErrorKind::Throttling && !is_over_limit(&refused) {
                 limit.count(entry.metrics());
             }

@@ -49,7 +49,7 @@ impl Answer {
 /// A request whose head has arrived.
 pub(super) struct Exchange<'a> {
     pub(super) entry: &'a Entry,
-    pub(super) conn: Option<&'a Arc<ConnectionState>>,
+    pub(super) conn: &'a Arc<ConnectionState>,
     pub(super) head: &'a RequestHead<'a>,
     pub(super) id: &'a Arc<str>,
     /// The result of [`json_type`].
@@ -86,7 +86,7 @@ impl Exchange<'_> {
         let client = ClientInfo { host: self.head.host(), region };
         let body = call.answer(self.entry, client, *body_bytes, &cx).await?;
         let held = reserve_answer(self.entry, self.conn, call.effect(), body.len())?;
-        Ok(Answer { held, ..self.json_answer(body) })
+        Ok(Answer { held: Some(held), ..self.json_answer(body) })
     }
 
     /// Builds an error response. It can contain an item, so it counts against the answer budget.
@@ -98,7 +98,7 @@ impl Exchange<'_> {
         };
         let first = answer(refusal);
         match reserve_answer(self.entry, self.conn, Effect::Read, first.body.len()) {
-            Ok(held) => Answer { held, ..first },
+            Ok(held) => Answer { held: Some(held), ..first },
             Err(error) => answer(&error.into()),
         }
     }

@@ -19,16 +19,15 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use stator_server_control::entry::Entry;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::task::unconstrained;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 use tonic::body::Body;
 use tonic::codegen::http::{Request, Version, header};
 
 use super::plain::{self, Stop};
 use super::respond;
 use crate::listener::admission::ClientAdmission;
-use crate::listener::incoming::Connection;
+use crate::listener::incoming::{Connection, hang_up};
 use crate::listener::{HEADERS_MAX, HttpOptions};
 
 /// The interval between idle checks. A connection is idle if it had no request during a whole
@@ -52,18 +51,16 @@ pub(in crate::listener) async fn serve(
 ) {
     while has_request(&entry, &mut connection).await {
         // Box the futures, so that their memory is freed while the connection is idle.
-        let served = match Box::pin(serve_plain(&entry, &mut connection)).await {
-            Stop::Idle => Served::Idle(connection),
-            Stop::Ended => Served::Ended(connection),
-            Stop::NotPlain => Box::pin(serve_requests(&entry, connection, options)).await,
-        };
-        match served {
-            Served::Idle(idle) => connection = idle,
-            Served::Ended(_) if entry.state().is_stopping() => return,
-            Served::Ended(ended) => {
+        let mut stop = Box::pin(serve_plain(&entry, &mut connection)).await;
+        if stop == Stop::NotPlain {
+            (stop, connection) = Box::pin(serve_requests(&entry, connection, options)).await;
+        }
+        if stop == Stop::Ended {
+            if !entry.state().is_stopping() {
                 drop(entry);
-                return hang_up(ended).await;
+                Box::pin(hang_up(connection, REST_TIME)).await;
             }
+            return;
         }
     }
 }
@@ -91,12 +88,6 @@ async fn serve_plain(entry: &Entry, connection: &mut Connection) -> Stop {
     }
 }
 
-/// Why serving a connection has stopped.
-enum Served {
-    Idle(Connection),
-    Ended(Connection),
-}
-
 /// The requests of a connection.
 #[derive(Default)]
 struct Requests {
@@ -122,9 +113,9 @@ async fn serve_requests(
     entry: &Arc<Entry>,
     connection: Connection,
     options: HttpOptions,
-) -> Served {
+) -> (Stop, Connection) {
     let requests = Arc::new(Requests::default());
-    let (clients, conn) = (ClientAdmission { entry: entry.clone() }, connection.conn());
+    let (clients, conn) = (ClientAdmission { entry: entry.clone() }, connection.conn.clone());
     let counted = requests.clone();
     let service = service_fn(move |request: Request<Incoming>| {
         let (clients, conn, counted) = (clients.clone(), conn.clone(), counted.clone());
@@ -156,9 +147,9 @@ async fn serve_requests(
                 let mut connection = parts.io.into_inner();
                 return if is_idle && ended.is_ok() && !requests.is_last.load(Ordering::Relaxed) {
                     connection.put_back(parts.read_buf);
-                    Served::Idle(connection)
+                    (Stop::Idle, connection)
                 } else {
-                    Served::Ended(connection)
+                    (Stop::Ended, connection)
                 };
             }
             () = sleep(IDLE_AFTER), if !is_idle && !is_stopping => {
@@ -178,21 +169,8 @@ async fn serve_requests(
                 std::pin::Pin::new(&mut served).graceful_shutdown();
             }
             () = unconstrained(sleep(STOPPING_MAX)), if is_stopping => {
-                return Served::Ended(served.into_parts().io.into_inner());
+                return (Stop::Ended, served.into_parts().io.into_inner());
             }
         }
     }
-}
-
-/// Closes a connection. It first reads what the client still sends: otherwise the client could lose
-/// the end of the answer.
-async fn hang_up(mut connection: Connection) {
-    let rest = async {
-        connection.shutdown().await?;
-        let mut rest = [0; 4096];
-        while connection.read(&mut rest).await? > 0 {}
-        Ok::<_, std::io::Error>(())
-    };
-    // Ignore errors and the timeout: the connection is closed either way.
-    let _ = timeout(REST_TIME, Box::pin(rest)).await;
 }

@@ -25,7 +25,7 @@ use super::QUICK_MAX;
 use super::call::{Answer, Exchange, json_type};
 use super::connection::IDLE_AFTER;
 use super::signer::{LastSigner, is_open};
-use crate::listener::budget::GrowingBuffer;
+use crate::listener::budget::ArrivingCall;
 use crate::listener::connections::ConnectionState;
 use crate::listener::date::DateCache;
 use crate::listener::incoming::Connection;
@@ -41,7 +41,7 @@ const COPIED_MAX: usize = 8 << 10;
 /// A request with one of these headers is not plain.
 const UNUSUAL: [&str; 5] = ["transfer-encoding", "content-encoding", "expect", "origin", "upgrade"];
 
-/// Why [`serve`] has returned.
+/// Why serving a connection has stopped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Stop {
     Idle,
@@ -111,7 +111,7 @@ fn body_length(headers: &[Header<'_>]) -> Option<usize> {
 /// Serves plain requests. The caller must wake the task when the node begins to stop.
 pub(super) async fn serve(entry: &Entry, connection: &mut Connection) -> Stop {
     let mut input = Vec::with_capacity(BUFFER_BYTES);
-    let conn = connection.conn();
+    let conn = connection.conn.clone();
     let (output, date, signer) = Default::default();
     let mut served = Served { entry, connection, conn, output, date, signer };
     let stop = served.requests(&mut input).await.unwrap_or_else(|error| {
@@ -176,8 +176,9 @@ impl Served<'_> {
             if input.len() == input.capacity() {
                 // Grow by what has arrived at most, so that a stated length alone reserves nothing.
                 let more = input.len().min(needed - input.len());
-                if !reserved.get_or_insert_with(|| GrowingBuffer::new(&self.conn.budget)).grow(more)
-                {
+                let call =
+                    reserved.get_or_insert_with(|| ArrivingCall::begin(self.conn.budget.clone()));
+                if !call.take(more) {
                     return Ok(Stop::NotPlain);
                 }
                 input.reserve_exact(more);
@@ -225,13 +226,12 @@ impl Served<'_> {
 
     /// Runs a request. The head of the answer is in `output` afterwards, except for its end.
     async fn answer(&mut self, plain: &Plain<'_>, body: &[u8]) -> Answer {
-        let (entry, head) = (self.entry, &plain.head);
+        let (entry, conn, head) = (self.entry, &self.conn, &plain.head);
         let (id, now_ms) = (entry.request_ids().make_long(), entry.clock().wall_ms());
-        let conn = Some(&self.conn);
         let exchange = Exchange { entry, conn, head, id: &id, json: Some(plain.json) };
         let decoded = self
             .signer
-            .verify(entry, &self.conn, head, body)
+            .verify(entry, conn, head, body)
             .and_then(|it| exchange.decode(it.caller, it.joined.as_deref().unwrap_or(body)));
         let mut answer = match &decoded {
             Ok(decoded) => exchange.run(decoded).await.unwrap_or_else(|it| exchange.refused(&it)),
