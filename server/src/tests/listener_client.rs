@@ -15,6 +15,7 @@ use stator_proto::v1;
 use stator_proto::v1::stator_server::Stator as _;
 use stator_server_data::config::NodeConfig;
 use stator_server_data::context::Caller;
+use stator_server_data::metrics::Metrics;
 use stator_server_protocols::listener::client::pages::{PAGE_READS_PER_THREAD, PAGE_SPACE};
 use stator_server_protocols::listener::client::{ClientService, DESCRIPTIONS_MAX, ERROR_TIME};
 use stator_server_protocols::listener::connections::{ConnectionLimits, ConnectionState};
@@ -31,11 +32,18 @@ const CLIENT: Caller = Caller::Remote(
     std::net::IpAddr::V4(std::net::Ipv4Addr::LOCALHOST),
 );
 
-/// A call as admission control passes it on.
+/// A call as admission control passes it on, on a connection of its own.
 fn of_client<T>(message: T) -> tonic::Request<T> {
     let mut request = tonic::Request::new(message);
     request.extensions_mut().insert(CLIENT);
+    let limits = connection_limits(&Arc::new(Metrics::new(1, 0)));
+    request.extensions_mut().insert(limits.enter([127, 0, 0, 1].into()));
     request
+}
+
+fn connection_limits(metrics: &Arc<Metrics>) -> Arc<ConnectionLimits> {
+    let requests = budget::RequestBudget::new(0, metrics.clone());
+    ConnectionLimits::new(9, requests, answers::AnswerBudget::new(0, metrics.clone()))
 }
 
 #[tokio::test]
@@ -209,15 +217,8 @@ fn count(node: &Node, name: &str) -> u64 {
 async fn streams_leave_space_for_other_answers_and_all_progress() {
     let node = songs().await;
     let service = ClientService::new(node.entry.clone());
-    let metrics = &node.inner.metrics;
-    let limits =
-        ConnectionLimits::new(9, metrics.clone(), answers::AnswerBudget::new(0, metrics.clone()));
-    let read = budget::RequestBudget::new(0, metrics.clone());
-    let conns: Vec<_> = (0..3)
-        .map(|_| {
-            limits.enter(budget::ConnectionBudget::of_connection(&read), [127, 0, 0, 1].into())
-        })
-        .collect();
+    let limits = connection_limits(&node.inner.metrics);
+    let conns: Vec<_> = (0..3).map(|_| limits.enter([127, 0, 0, 1].into())).collect();
 
     // Block all query threads: the streams reserve space for their pages, or wait for it.
     let threads = u32::try_from(node.inner.config.query_threads).expect("a few");
