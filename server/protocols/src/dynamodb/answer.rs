@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde::{Serialize, Serializer};
+use serde_json::Value;
 use stator_model::api::{
     BatchGetItemAnswer, BatchWriteItemAnswer, ConsumedCapacity, GetItemAnswer,
     ItemCollectionMetrics, KeysAndAttributes, Names, Request, Select, WriteRequest,
@@ -25,6 +26,14 @@ fn to_json_with<'a>(
     let bytes: usize = items.into_iter().map(|item| item.as_bytes().len() * 11 / 8 + 8).sum();
     let mut json = Vec::with_capacity(128 + bytes);
     write_answer(&mut json, answer).map(|()| json)
+}
+
+/// Removes the null members of an object. DynamoDB leaves out a member that has no value.
+pub(super) fn without_nulls(mut object: Value) -> Value {
+    if let Value::Object(members) = &mut object {
+        members.retain(|_, value| !value.is_null());
+    }
+    object
 }
 
 /// Writes the answer of GetItem.

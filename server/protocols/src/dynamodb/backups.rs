@@ -13,6 +13,7 @@ use stator_server_control::backups::Backups;
 use stator_server_control::backups::record::{BackupRecord, BackupState};
 use stator_server_data::context::CallContext;
 
+use super::answer::without_nulls;
 use super::capacity::seconds;
 use super::error::Refusal;
 use super::fields::Fields;
@@ -164,18 +165,15 @@ fn details(backup: &BackupRecord, region: Region<'_>) -> Value {
         // DynamoDB has no status for a failure or for damage.
         BackupState::Failed(_) | BackupState::Damaged(_) | BackupState::Deleted => "DELETED",
     };
-    let mut details = json!({
+    without_nulls(json!({
         "BackupArn": region.own_arn(&backup.arn()),
         "BackupName": backup.name,
         "BackupSizeBytes": backup.size_bytes,
         "BackupStatus": status,
         "BackupType": if backup.expires_ms.is_some() { "SYSTEM" } else { "USER" },
         "BackupCreationDateTime": seconds(backup.created_ms),
-    });
-    if let Some(expires_ms) = backup.expires_ms {
-        details["BackupExpiryDateTime"] = seconds(expires_ms);
-    }
-    details
+        "BackupExpiryDateTime": backup.expires_ms.map(seconds),
+    }))
 }
 
 /// The members of an object that have one of these names.
@@ -240,10 +238,8 @@ fn list(backups: &[BackupRecord], last: Option<&str>, region: Region<'_>) -> Res
         }
         Ok(summary)
     };
-    let mut page =
-        json!({"BackupSummaries": backups.iter().map(summary).collect::<Result<Value>>()?});
-    if let Some(arn) = last {
-        page["LastEvaluatedBackupArn"] = region.own_arn(arn).into();
-    }
-    Ok(page)
+    Ok(without_nulls(json!({
+        "BackupSummaries": backups.iter().map(summary).collect::<Result<Value>>()?,
+        "LastEvaluatedBackupArn": last.map(|arn| region.own_arn(arn)),
+    })))
 }

@@ -3,6 +3,7 @@
 use serde_json::{Map, Value, json};
 use stator_catalog::options::capacity::{Capacity, CapacityChange, ON_DEMAND, PROVISIONED, WARM};
 
+use super::answer::without_nulls;
 use super::fields::Fields;
 
 /// Removes and parses the provisioned, on-demand and warm throughput parameters of a table or
@@ -32,21 +33,13 @@ pub(super) fn take_of_index(fields: &mut Fields<'_>) -> (CapacityChange, bool) {
 /// Adds the capacity to the description of a table or index.
 pub(super) fn describe(capacity: &Capacity, written: &mut Value, now_ms: u64) {
     let [read, write] = capacity.provisioned.unwrap_or_default();
-    let mut provisioned = json!({
+    written["ProvisionedThroughput"] = without_nulls(json!({
         "NumberOfDecreasesToday": capacity.decreases_today(now_ms),
         "ReadCapacityUnits": read,
         "WriteCapacityUnits": write,
-    });
-    let times = [
-        ("LastIncreaseDateTime", capacity.increased_ms),
-        ("LastDecreaseDateTime", capacity.decreased_ms),
-    ];
-    for (name, ms) in times {
-        if let Some(ms) = ms {
-            provisioned[name] = seconds(ms);
-        }
-    }
-    written["ProvisionedThroughput"] = provisioned;
+        "LastIncreaseDateTime": capacity.increased_ms.map(seconds),
+        "LastDecreaseDateTime": capacity.decreased_ms.map(seconds),
+    }));
     let max = ON_DEMAND.into_iter().zip(capacity.on_demand_max);
     let max = max.filter_map(|(name, max)| Some((name.to_owned(), max?.into())));
     let max: Map<String, Value> = max.collect();

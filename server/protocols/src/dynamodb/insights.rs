@@ -9,6 +9,7 @@ use stator_server_control::insights::operations::{InsightsTarget, ListInsights, 
 use stator_server_control::tables::TableOperations;
 use stator_server_data::context::CallContext;
 
+use super::answer::without_nulls;
 use super::capacity::seconds;
 use super::fields::Fields;
 
@@ -89,11 +90,9 @@ impl InsightsCall {
             Self::List(request) => {
                 let (page, next_token) = tables.list_insights(request, cx).await?;
                 let page: Value = page.iter().map(|target| summary(target, true)).collect();
-                let mut answer = json!({"ContributorInsightsSummaries": page});
-                if let Some(token) = next_token {
-                    answer["NextToken"] = token.into();
-                }
-                answer
+                without_nulls(
+                    json!({"ContributorInsightsSummaries": page, "NextToken": next_token}),
+                )
             }
         };
         Ok(answer.to_string().into_bytes())
@@ -101,14 +100,10 @@ impl InsightsCall {
 }
 
 fn summary(target: &InsightsTarget, is_enabled: bool) -> Value {
-    let (table, index) = (&target.table_name, target.index_name.as_str());
-    let status = if is_enabled { "ENABLED" } else { "DISABLED" };
-    let mut summary = json!({"TableName": table, "ContributorInsightsStatus": status});
-    if !index.is_empty() {
-        summary["IndexName"] = index.into();
-    }
-    if is_enabled {
-        summary["ContributorInsightsMode"] = MODE.into();
-    }
-    summary
+    without_nulls(json!({
+        "TableName": target.table_name,
+        "ContributorInsightsStatus": if is_enabled { "ENABLED" } else { "DISABLED" },
+        "IndexName": Some(&target.index_name).filter(|name| !name.is_empty()),
+        "ContributorInsightsMode": is_enabled.then_some(MODE),
+    }))
 }

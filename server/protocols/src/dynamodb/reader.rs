@@ -13,6 +13,7 @@ use std::borrow::Cow;
 use std::cell::{Cell, RefCell};
 use std::fmt;
 
+use serde::Deserialize;
 use serde::de::{DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde_json::value::RawValue;
 use stator_model::AttributeValue;
@@ -177,7 +178,7 @@ impl Seed<'_> {
                 "false" | "no" | "0" => Ok(Document::Boolean(false)),
                 _ => self.state.raise("Unexpected token received from parser"),
             },
-            _ => self.unexpected(Token::Text),
+            _ => self.unexpected(Token::Scalar("STRING_VALUE")),
         }
     }
 
@@ -212,7 +213,7 @@ impl<'de> Visitor<'de> for Seed<'_> {
     fn visit_bool<E: serde::de::Error>(self, value: bool) -> Result<Document<'de>, E> {
         match self.shape.kind {
             Kind::Boolean => Ok(Document::Boolean(value)),
-            _ => self.unexpected(if value { Token::True } else { Token::False }),
+            _ => self.unexpected(Token::Scalar(if value { "TRUE_VALUE" } else { "FALSE_VALUE" })),
         }
     }
 
@@ -248,7 +249,7 @@ impl<'de> Visitor<'de> for Seed<'_> {
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut json: A) -> Result<Document<'de>, A::Error> {
-        let first = json.next_key_seed(NameSeed)?;
+        let first = json.next_key::<Name<'de>>()?.map(|name| name.0);
         if first.as_deref() == Some(NUMBER) {
             return self.number(&json.next_value::<String>()?);
         }
@@ -320,34 +321,12 @@ impl<'de, A: MapAccess<'de>> Members<'de, A> {
     pub(super) fn next_name(&mut self) -> Result<Option<Cow<'de, str>>, A::Error> {
         match self.first.take() {
             Some(name) => Ok(Some(name)),
-            None => self.json.next_key_seed(NameSeed),
+            None => Ok(self.json.next_key::<Name<'de>>()?.map(|name| name.0)),
         }
     }
 }
 
-/// Reads the name of a member, without a copy if it has no escapes.
-struct NameSeed;
-
-impl<'de> DeserializeSeed<'de> for NameSeed {
-    type Value = Cow<'de, str>;
-
-    fn deserialize<D: Deserializer<'de>>(self, json: D) -> Result<Cow<'de, str>, D::Error> {
-        json.deserialize_str(self)
-    }
-}
-
-impl<'de> Visitor<'de> for NameSeed {
-    type Value = Cow<'de, str>;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a name")
-    }
-
-    fn visit_str<E: serde::de::Error>(self, text: &str) -> Result<Cow<'de, str>, E> {
-        Ok(Cow::Owned(text.to_owned()))
-    }
-
-    fn visit_borrowed_str<E: serde::de::Error>(self, text: &'de str) -> Result<Cow<'de, str>, E> {
-        Ok(Cow::Borrowed(text))
-    }
-}
+/// The name of a member, without a copy if it has no escapes.
+#[derive(Deserialize)]
+#[serde(transparent)]
+struct Name<'a>(#[serde(borrow)] Cow<'a, str>);

@@ -8,6 +8,7 @@ use stator_model::error::invalid_request;
 use stator_model::{Error, Result};
 use stator_server_control::jobs::records::restore::RestoreRecord;
 
+use super::answer::without_nulls;
 use super::capacity::{self, seconds};
 use super::fields::Fields;
 use super::{Region, options};
@@ -43,15 +44,12 @@ pub(super) fn to_point_in_time(fields: &mut Fields<'_>) -> Result<RestoreTableTo
 /// Adds `RestoreSummary` to the description of a table, while it is being restored.
 pub(super) fn add_summary(table: &TableRecord, region: Region<'_>, written: &mut Value) {
     let Some(job) = RestoreRecord::of(table) else { return };
-    let mut summary = json!({
+    written["RestoreSummary"] = without_nulls(json!({
         "SourceTableArn": region.table_arn(&job.source_name),
         "RestoreDateTime": seconds(job.moment_ms),
         "RestoreInProgress": true,
-    });
-    if let Some(arn) = job.backup_arn {
-        summary["SourceBackupArn"] = region.own_arn(&arn).into();
-    }
-    written["RestoreSummary"] = summary;
+        "SourceBackupArn": job.backup_arn.map(|arn| region.own_arn(&arn)),
+    }));
 }
 
 pub(super) fn take_overrides(fields: &mut Fields<'_>) -> Result<Overrides> {

@@ -14,7 +14,7 @@ use stator_model::schema::StreamView;
 use stator_model::shape::{Document, Field};
 use stator_model::stream::{ShardId, StartTime, StreamArn};
 
-use super::answer::{Stored, to_json};
+use super::answer::{Stored, to_json, without_nulls};
 use super::description::key_schema;
 use super::fields::Fields;
 use super::schema::invalid;
@@ -124,16 +124,15 @@ pub(super) fn write_list(answer: &ListStreamsAnswer) -> Value {
             "StreamLabel": stream.stream_label,
         })
     });
-    let mut written = json!({"Streams": streams.collect::<Value>()});
-    if let Some(last) = &answer.last_evaluated_stream_arn {
-        written["LastEvaluatedStreamArn"] = last.as_str().into();
-    }
-    written
+    without_nulls(json!({
+        "Streams": streams.collect::<Value>(),
+        "LastEvaluatedStreamArn": answer.last_evaluated_stream_arn,
+    }))
 }
 
 pub(super) fn write_description(stream: &StreamDescription) -> Value {
     let schema = &stream.key_schema;
-    let mut written = json!({
+    let written = json!({
         "StreamArn": stream.stream_arn,
         "StreamLabel": stream.stream_label,
         "StreamStatus": stream.status.name(),
@@ -142,11 +141,9 @@ pub(super) fn write_description(stream: &StreamDescription) -> Value {
         "TableName": stream.table_name,
         "KeySchema": key_schema(schema.partition_keys(), schema.sort_keys()),
         "Shards": stream.shards.iter().map(shard).collect::<Value>(),
+        "LastEvaluatedShardId": stream.last_evaluated_shard_id,
     });
-    if let Some(last) = &stream.last_evaluated_shard_id {
-        written["LastEvaluatedShardId"] = last.as_str().into();
-    }
-    json!({"StreamDescription": written})
+    json!({"StreamDescription": without_nulls(written)})
 }
 
 fn shard(shard: &Shard) -> Value {

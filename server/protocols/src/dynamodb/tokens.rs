@@ -19,31 +19,16 @@ pub(super) enum Parent {
 /// The type of an unexpected JSON token.
 #[derive(Clone, Copy)]
 pub(super) enum Token {
-    True,
-    False,
-    Number,
-    Decimal,
-    Text,
+    /// Contains DynamoDB's name for the token.
+    Scalar(&'static str),
     Array,
     Object,
 }
 
 impl Token {
-    /// DynamoDB's name for the token. Arrays and objects have none.
-    const fn name(self) -> &'static str {
-        match self {
-            Self::True => "TRUE_VALUE",
-            Self::False => "FALSE_VALUE",
-            Self::Number => "NUMBER_VALUE",
-            Self::Decimal => "DECIMAL_VALUE",
-            Self::Text => "STRING_VALUE",
-            Self::Array | Self::Object => "",
-        }
-    }
-
     /// The token for the text of a number.
     pub(super) fn of_number(text: &str) -> Self {
-        if text.contains(['.', 'e', 'E']) { Self::Decimal } else { Self::Number }
+        Self::Scalar(if text.contains(['.', 'e', 'E']) { "DECIMAL_VALUE" } else { "NUMBER_VALUE" })
     }
 
     /// The error for this token if the shape expects another type.
@@ -62,8 +47,8 @@ impl Token {
             _ if matches!(expected, Kind::Binary) => {
                 "only base-64-encoded strings are convertible to bytes".into()
             }
-            (token, _) if !scalar.is_empty() => {
-                format!("{} cannot be converted to {scalar}", token.name()).into()
+            (Self::Scalar(name), _) if !scalar.is_empty() => {
+                format!("{name} cannot be converted to {scalar}").into()
             }
             (_, Parent::Structure) => "Unexpected field type".into(),
             // Inside a list or map, DynamoDB sends a message if it expected a structure, but not if

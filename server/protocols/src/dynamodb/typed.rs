@@ -8,7 +8,7 @@ use stator_model::api::{
 };
 
 use super::answer::{
-    to_json, write_batch_get, write_batch_write, write_got, write_item, write_page,
+    to_json, without_nulls, write_batch_get, write_batch_write, write_got, write_item, write_page,
 };
 use super::fields::Fields;
 use super::transactions::{self, TransactionBody};
@@ -85,13 +85,10 @@ pub(super) fn write(
         Answer::ListStreams(it) => streams::write_list(it),
         Answer::DescribeStream(it) => streams::write_description(&it.stream),
         Answer::GetShardIterator(it) => json!({"ShardIterator": it.shard_iterator}),
-        Answer::ListTables(it) => {
-            let mut body = json!({"TableNames": it.table_names});
-            if let Some(name) = &it.last_evaluated_table_name {
-                body["LastEvaluatedTableName"] = name.as_str().into();
-            }
-            body
-        }
+        Answer::ListTables(it) => without_nulls(json!({
+            "TableNames": it.table_names,
+            "LastEvaluatedTableName": it.last_evaluated_table_name,
+        })),
         Answer::TagResource(_) | Answer::UntagResource(_) => return Ok(Vec::new()),
         Answer::ListTagsOfResource(it) => {
             let tags = it.tags.iter().map(|(key, value)| json!({"Key": key, "Value": value}));
@@ -101,11 +98,9 @@ pub(super) fn write(
             "TimeToLiveSpecification": {"AttributeName": it.attribute_name, "Enabled": it.enabled},
         }),
         Answer::DescribeTimeToLive(it) => {
-            let mut description = json!({"TimeToLiveStatus": it.status.name()});
-            if let Some(name) = &it.attribute_name {
-                description["AttributeName"] = name.as_str().into();
-            }
-            json!({"TimeToLiveDescription": description})
+            let ttl =
+                json!({"TimeToLiveStatus": it.status.name(), "AttributeName": it.attribute_name});
+            json!({"TimeToLiveDescription": without_nulls(ttl)})
         }
         _ => {
             let operation = request.operation();

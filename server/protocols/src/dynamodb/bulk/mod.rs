@@ -16,6 +16,7 @@ use stator_server_control::imports::StartBulkPutItems;
 use stator_server_data::context::CallContext;
 
 use super::Region;
+use super::answer::without_nulls;
 use super::error::Refusal;
 use super::fields::Fields;
 
@@ -68,13 +69,9 @@ impl Kind {
         (fields.text("TableArn"), fields.number(self.limit), fields.text("NextToken"))
     }
 
-    fn write_page(&self, page: JobPage) -> Value {
+    fn write_page(&self, page: &JobPage) -> Value {
         let summaries = page.records.iter().map(|it| describe::summary(self, it));
-        let mut answer = json!({self.list: summaries.collect::<Value>()});
-        if let Some(token) = page.next_token {
-            answer["NextToken"] = token.into();
-        }
-        answer
+        without_nulls(json!({self.list: Value::from_iter(summaries), "NextToken": page.next_token}))
     }
 }
 
@@ -216,10 +213,10 @@ impl BulkCall {
                 Request::DescribeExport(it) => backups.describe_export(it, cx).await?,
                 Request::DescribeImport(it) => backups.describe_import(it, cx).await?,
                 Request::ListExports(it) => {
-                    return Ok(kind.write_page(backups.list_exports(it, cx).await?));
+                    return Ok(kind.write_page(&backups.list_exports(it, cx).await?));
                 }
                 Request::ListImports(it) => {
-                    return Ok(kind.write_page(backups.list_imports(it, cx).await?));
+                    return Ok(kind.write_page(&backups.list_imports(it, cx).await?));
                 }
                 other => return Err(super::operations::refused(other.operation())),
             },
@@ -233,7 +230,7 @@ impl BulkCall {
             Action::ListPuts { table_name, limit, next_token } => {
                 let (table_name, next_token) = (table_name.as_deref(), next_token.as_deref());
                 let query = JobQuery { table_name, limit: *limit, next_token };
-                return Ok(kind.write_page(backups.list_bulk_jobs(kind.job, query, cx).await?));
+                return Ok(kind.write_page(&backups.list_bulk_jobs(kind.job, query, cx).await?));
             }
         };
         Ok(json!({kind.description: describe::whole(kind, &record)}))
