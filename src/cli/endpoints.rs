@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::path::Path;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures::future::join_all;
 use stator_client::{
@@ -158,14 +158,16 @@ impl Connection {
     }
 
     /// Describes the cluster through each transport. The first attempt is short, so that a node
-    /// that hangs costs little time. A second one gets the whole timeout, if the catalog is slow or
+    /// that hangs costs little time. A second one gets the remaining time, if the catalog is slow or
     /// no node has answered in time.
     async fn describe_cluster_by(
         &self,
         transports: &[Result<GrpcTransport, ModelError>],
     ) -> Vec<Described> {
+        let begun = Instant::now();
         let first = transports.iter().map(async |it| it.clone()?.describe_cluster().await);
         let first = join_all(first).await;
+        let left = self.timeout.saturating_sub(begun.elapsed());
         let has_answer = first.iter().any(Result::is_ok);
         join_all(transports.iter().zip(first).map(async |(transport, first)| {
             let is_slow = match &first {
@@ -175,8 +177,8 @@ impl Connection {
                 }
                 Err(error) => !has_answer && error.kind() == ErrorKind::DeadlineExceeded,
             };
-            if is_slow {
-                return transport.clone()?.describe_cluster_within(self.timeout).await.or(first);
+            if is_slow && !left.is_zero() {
+                return transport.clone()?.describe_cluster_within(left).await.or(first);
             }
             first
         }))

@@ -110,7 +110,7 @@ pub(crate) async fn run(run: Run, dir: &Path) -> Result<(), String> {
     create.partitions(PARTITIONS).timeout(PATIENCE).send().await.map_err(|it| it.to_string())?;
     client.wait_until_active(TABLE).await.map_err(|error| error.to_string())?;
     let items = (run.disk_mib << 20) / DISK_PART / (WRITERS * ITEM_BYTES) as u64;
-    let load = Load::start(&cluster.endpoints(), items);
+    let load = Traffic::start(&cluster.endpoints(), items);
     let (begun, mut longest) = (Instant::now(), Duration::ZERO);
     let mut count = 0;
     for step in run.steps() {
@@ -232,13 +232,13 @@ async fn serves(endpoint: &str, node: usize, keys: &[String]) -> Result<(), Stri
 }
 
 /// Writers that overwrite their items until they are stopped.
-struct Load {
+struct Traffic {
     stop: Arc<AtomicBool>,
     written: Arc<AtomicU64>,
     tasks: Vec<tokio::task::JoinHandle<()>>,
 }
 
-impl Load {
+impl Traffic {
     fn start(endpoints: &[String], items: u64) -> Self {
         let (stop, written) = (Arc::<AtomicBool>::default(), Arc::<AtomicU64>::default());
         let client = Client::connect(endpoints.to_vec()).expect("endpoints");

@@ -12,7 +12,7 @@
 //! | the entry of requests | `entry`, `health`, `parts`, `signature`, `request_head` |
 //! | background tasks | `recovery`, `controller`, `upkeep`, `feeds` |
 //! | PartiQL | `statements` |
-//! | access | `identity`, `throttling` |
+//! | who may call, and how much | `identity`, `throttling` |
 //! | tables and the cluster | `activity`, `cleanup`, `imports`, `exports`, `bulk`, `restores`, `backups`, `indexes`, `insights`, `tags`, `tables`, `regions`, `membership`, `verify`, `jobs`, `status` |
 #![allow(missing_docs, rustdoc::private_intra_doc_links, reason = "the crate is internal")]
 #![cfg_attr(

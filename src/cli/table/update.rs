@@ -43,7 +43,7 @@ pub(in crate::cli) struct Update {
 
     /// Enable point-in-time recovery for 1 to 35 days; `off` disables it and deletes its history
     #[arg(long, value_name = "DAYS|off", value_parser = recovery, group = "settings")]
-    recovery: Option<Recovery>,
+    recovery: Option<PitrDays>,
 
     /// Add a global index, written as in `stator table create --help`
     ///
@@ -80,12 +80,12 @@ pub(in crate::cli) struct Update {
 
 /// The days of point-in-time recovery, if it is enabled.
 #[derive(Clone, Copy, Debug)]
-struct Recovery(Option<u32>);
+struct PitrDays(Option<u32>);
 
-fn recovery(text: &str) -> Result<Recovery, String> {
+fn recovery(text: &str) -> Result<PitrDays, String> {
     let days = text.parse().ok().filter(|days| (1..=RECOVERY_DAYS_MAX).contains(days));
     match days.is_some() || text == "off" {
-        true => Ok(Recovery(days)),
+        true => Ok(PitrDays(days)),
         false => Err(format!("expected 1 to {RECOVERY_DAYS_MAX} days, or off")),
     }
 }
@@ -97,7 +97,7 @@ impl Update {
         if let Some(setting) = &self.consistent_index {
             consistent::set(&connection, &table, setting).await?;
         }
-        if let Some(Recovery(days)) = self.recovery {
+        if let Some(PitrDays(days)) = self.recovery {
             self.update_recovery(&connection, days).await?;
         }
         if let Some(TableSetting(copies)) = self.copies {

@@ -81,6 +81,7 @@ impl Job for CleanupJob {
         users.backups = self.end_backups(store, &users, &mut failures).await?;
         cleaned.retain(|folder, _| archives.iter().any(|it| it.0.folder == *folder));
         let mut are_restores_due = failures.shown.iter().any(|it| it.id == failure_id(RESTORES));
+        let mut emptied = Vec::new();
         for archive in &archives {
             let folder = &archive.0.folder;
             let last = cleaned.get(folder).map(|(at, needs)| (at.elapsed(), needs));
@@ -93,7 +94,7 @@ impl Job for CleanupJob {
             let swept = self.sweep(store, &archive.0, sweep).await;
             self.report(folder, &archive.0.table.name, swept.as_ref().err(), &mut failures).await?;
             match swept {
-                Ok(true) => _ = backups.remove(archive, &self.0.context()).await?,
+                Ok(true) => emptied.push(archive),
                 Ok(false) => _ = cleaned.insert(folder.clone(), (Instant::now(), needs)),
                 Err(_) => {}
             }
@@ -102,6 +103,10 @@ impl Job for CleanupJob {
             let cluster = backups.cluster_folder(&self.0.context()).await?;
             let error = self.sweep_restores(store, &cluster).await.err();
             self.report(RESTORES, "restored tables", error.as_ref(), &mut failures).await?;
+        }
+        // Until its record is gone, an archive makes a cancelled step run again.
+        for archive in emptied {
+            backups.remove(archive, &self.0.context()).await?;
         }
         failures.outage.map_or(Ok(true), Err)
     }

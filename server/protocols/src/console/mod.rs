@@ -36,7 +36,7 @@ use stator_server_control::entry::Entry;
 
 use self::layout::Page;
 use self::notices::Notices;
-use self::pages::{backups, changes, cluster, item, items, recovery, settings, sql, table, tables};
+use self::pages::{backups, changes, cluster, item, items, pitr, settings, sql, table, tables};
 use self::session::Sessions;
 use self::snapshot::Snapshots;
 use self::visit::Visit;
@@ -148,9 +148,9 @@ async fn route(visit: &Visit<'_>, head: &Parts) -> Result<Reply> {
         (POST, ["tables", name, "index"]) => page!(settings::create_index(visit, name)),
         (POST, ["tables", name, "index", "delete"]) => page!(settings::delete_index(visit, name)),
         (POST, ["tables", name, "expiry"]) => page!(settings::set_expiry(visit, name)),
-        (GET, ["tables", name, "backups"]) => page!(recovery::show(visit, name)),
-        (POST, ["tables", name, "recovery"]) => page!(recovery::set_period(visit, name)),
-        (POST, ["tables", name, "recovery", "disable"]) => page!(recovery::disable(visit, name)),
+        (GET, ["tables", name, "backups"]) => page!(pitr::show(visit, name)),
+        (POST, ["tables", name, "recovery"]) => page!(pitr::set_period(visit, name)),
+        (POST, ["tables", name, "recovery", "disable"]) => page!(pitr::disable(visit, name)),
         (POST, ["tables", name, "insights"]) => page!(table::switch_insights(visit, name)),
         (GET, ["tables", name, "items"]) => page!(items::list(visit, name)),
         (GET, ["tables", name, "item"]) => page!(item::show(visit, name)),
@@ -163,7 +163,7 @@ async fn route(visit: &Visit<'_>, head: &Parts) -> Result<Reply> {
         (GET, ["backups"]) => page!(backups::list(visit)),
         (POST, ["backups"]) => page!(backups::create(visit)),
         (POST, ["backups", "restore"]) => page!(backups::restore(visit)),
-        (POST, ["backups", "restore-to-time"]) => page!(recovery::restore(visit)),
+        (POST, ["backups", "restore-to-time"]) => page!(pitr::restore(visit)),
         (GET, ["backups", "delete"]) => page!(backups::confirm_deletion(visit, None)),
         (POST, ["backups", "delete"]) => page!(backups::delete(visit)),
         _ => Err(Error::new(ErrorKind::ResourceNotFound, "The console has no such page")),

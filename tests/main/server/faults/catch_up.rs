@@ -120,7 +120,7 @@ fn files(cluster: &Cluster, number: usize, suffix: &str) -> (Vec<PathBuf>, u64) 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_transfer_is_resumed_where_the_receiver_crashed() {
+async fn a_snapshot_is_resumed_where_the_receiver_crashed() {
     let mut cluster = start_with_lagging_node(|config| {
         small_log(config);
         config.snapshot_rate = ByteSize::mib(4);

@@ -7,7 +7,7 @@ use stator_model::api::{
 };
 use stator_model::{Error, Result};
 
-use super::recovery;
+use super::pitr;
 use crate::console::Reply;
 use crate::console::format::{bytes, count, link, moment};
 use crate::console::forms::{Panel, required};
@@ -41,7 +41,7 @@ pub(in crate::console) async fn list(visit: &Visit<'_>) -> Result<Page> {
             }
         }
         (creation_form(&visit.form, None).card(None))
-        (recovery::restore_form(&visit.form, None).card(None))
+        (pitr::restore_form(&visit.form, None).card(None))
     };
     Ok(Page::new("Backups", Section::Backups, body))
 }

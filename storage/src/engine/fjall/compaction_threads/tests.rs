@@ -66,8 +66,7 @@ impl Fixture {
 }
 
 pub(in super::super) fn until(what: &str, is_done: impl Fn() -> bool) {
-    let waits = (0..6000).take_while(|_| !is_done());
-    assert!(waits.map(|_| thread::sleep(Duration::from_millis(5))).count() < 6000, "{what}");
+    assert!(stator_test_support::wait::eventually(is_done), "{what}");
 }
 
 #[test]

@@ -95,16 +95,13 @@ fn pass_by(log: &Log, mut last: u64, bytes: usize) -> u64 {
     last
 }
 
-/// Waits up to about 30 seconds until the log's statistics satisfy `is_so`.
+/// Waits until the log's statistics satisfy `is_so`.
 fn wait_for(log: &Log, is_so: impl Fn(&LogStats) -> bool) {
-    for _ in 0..30_000 {
-        if is_so(&log.stats()) {
-            return;
-        }
+    let is_met = stator_test_support::wait::Wait::start().every_ms(1).eventually(|| {
         assert!(log.shared.state().core.failure().is_none(), "the log should keep running");
-        std::thread::sleep(Duration::from_millis(1));
-    }
-    panic!("the log is stuck at {:?}", log.stats());
+        is_so(&log.stats())
+    });
+    assert!(is_met, "the log is stuck at {:?}", log.stats());
 }
 
 /// The writer copies old entries with at most 256 reads between two writes. It finishes even if no
