@@ -136,8 +136,7 @@ impl List {
         let regions = connection.transport.regions().await;
         let regions = regions.map_err(|error| connection.failure(error))?;
         // A key may lack the permission for this.
-        let nodes =
-            connection.transport.describe_cluster().await.map(|it| it.nodes).unwrap_or_default();
+        let nodes = connection.describe_cluster().await.map(|it| it.nodes).unwrap_or_default();
         let error = |name: &str| nodes.iter().find_map(|node| node.unreachable_regions.get(name));
         if self.output.json(Format::Text) {
             let regions = regions.iter().map(|region| {
