@@ -4,13 +4,12 @@ use rustix::process::Signal;
 use serde_json::{Value, json};
 
 use stator_test_support::cluster::cluster;
-use stator_test_support::process::{Database, Running, directory, eventually, signal, texts};
+use stator_test_support::process::{Database, Running, eventually, signal, texts};
 
-/// Starts the clusters. Returns them with their region names. Their working directory is deleted
-/// at that moment, which a node must survive.
+/// Starts the clusters. Returns them with their region names.
 pub(crate) fn start(regions: &str) -> (Running, Vec<(Value, Database)>) {
-    let dir = directory();
-    let mut command = cluster(dir.path(), &["--temp", "--base-port", "0", "--nodes", "1"]);
+    let mut command =
+        cluster(&std::env::temp_dir(), &["--temp", "--base-port", "0", "--nodes", "1"]);
     command.args(["--regions", regions]);
     let running = Running::start(command);
     let announced = running.ready["regions"].as_array().expect("regions").clone();

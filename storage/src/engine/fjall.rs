@@ -71,6 +71,7 @@ mod slow_removal;
 mod slow_scans;
 mod stored_options;
 mod versions;
+mod working_directory;
 mod write_rate;
 
 use std::collections::BTreeSet;
@@ -88,6 +89,7 @@ use self::database::OpenDatabase;
 use self::faults::{fault, read_fault};
 use self::reclaim::Reclaim;
 use self::slow_scans::thread_cpu_time;
+use self::working_directory::with_working_directory;
 use super::open::{DAMAGED, remove, write_file};
 use super::slot::Slot;
 use super::{
@@ -140,7 +142,8 @@ impl FjallEngine {
 
     fn new(dir: &Path, options: &EngineOptions) -> Result<(Self, u64)> {
         let switch = CompressionSwitch::new(dir);
-        let (open, cut_bytes) = compression::open_and_switch(dir, options)?;
+        let (open, cut_bytes) =
+            with_working_directory(dir, || compression::open_and_switch(dir, options))?;
         let mut tables = FileCounter::default();
         tables.count_new(&open);
         // Files from before the engine was opened do not count as written.
@@ -274,7 +277,7 @@ impl Engine for FjallEngine {
     }
 
     fn start_compression(&self) -> Result<bool> {
-        self.try_switch()
+        with_working_directory(&self.dir, || self.try_switch())
     }
 
     fn bytes_to_merge(&self) -> u64 {
@@ -314,9 +317,11 @@ impl Engine for FjallEngine {
 
     fn reopen(&self) -> Result<()> {
         let paused = self.merge_pauses();
-        self.slot.reopen(|| {
-            *self.earlier_pauses.lock() = paused;
-            Ok(OpenDatabase::new(&self.dir, &self.options)?.0)
+        with_working_directory(&self.dir, || {
+            self.slot.reopen(|| {
+                *self.earlier_pauses.lock() = paused;
+                Ok(OpenDatabase::new(&self.dir, &self.options)?.0)
+            })
         })
     }
 }

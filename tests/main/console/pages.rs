@@ -7,8 +7,7 @@ use super::Port;
 
 /// `stator local`, with the table `music`.
 pub(super) fn music(arguments: &[&str]) -> (Running, Port, Database) {
-    let dir = directory();
-    let mut command = program(dir.path());
+    let mut command = program(&std::env::temp_dir());
     command.args(["local", "--json", "--port", "0"]).args(arguments);
     let server = Running::start(command);
     let (console, database) = (Port::of(&server, "admin"), server.database());

@@ -80,11 +80,6 @@ impl FjallEngine {
         if open.is_compressed {
             return Ok(true);
         }
-        // fjall panics if it creates options while the working directory is deleted.
-        if std::env::current_dir().is_err() {
-            attempts.store(ATTEMPTS_QUIET + 1, Ordering::Relaxed);
-            return Ok(true);
-        }
         if attempts.load(Ordering::Relaxed) == 0 {
             replace(&open.keyspace, &compressed())?;
         }
