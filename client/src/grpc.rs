@@ -33,6 +33,7 @@ mod statements;
 mod tests;
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures::future::{BoxFuture, FutureExt as _, TryFutureExt as _};
@@ -62,6 +63,7 @@ struct Shared {
     nodes: Nodes,
     routes: RouteCache,
     direct: bool,
+    forwarded: AtomicU64,
     /// How long a call about the cluster waits for connections. The default is its timeout.
     connecting_max: Option<Duration>,
 }
@@ -74,6 +76,13 @@ impl GrpcTransport {
     /// is reachable.
     pub async fn load_routes(&self, table_name: &str) -> Result<()> {
         self.shared.load_routes(table_name).await
+    }
+
+    /// How many answers came from a node that had forwarded the request. The nodes' metric also
+    /// counts their own requests to the catalog.
+    #[doc(hidden)]
+    pub fn forwarded_answers(&self) -> u64 {
+        self.shared.forwarded.load(Ordering::Relaxed)
     }
 
     /// Describes the state of the cluster, as one of its nodes knows it.
@@ -220,6 +229,9 @@ impl Shared {
         preference: &Preference<'_>,
         node: &Node,
     ) -> Result<Answered> {
+        if response.forwarded {
+            self.forwarded.fetch_add(1, Ordering::Relaxed);
+        }
         match response.result {
             Ok(answer) => {
                 node.report_success();

@@ -18,6 +18,7 @@
 //! cargo test --workspace --profile sim --test nodes -- trace 7 FILE
 //! cargo test --workspace --profile sim --test nodes -- mutations
 //! cargo test --workspace --profile sim --test nodes -- losses 0 300
+//! cargo test --workspace --profile sim --test nodes -- routes
 //! cargo test --workspace --profile sim --test nodes -- jobs [FROM TO]
 //! cargo test --workspace --profile sim --test nodes -- jobs calls [NUMBER]   # each store call fails in a run of its own
 //! cargo test --workspace --profile sim --test nodes -- jobs mutations
@@ -30,7 +31,8 @@
 //! callers, which send requests as SDKs do.
 //! [`losses`]: scenarios in which nodes are lost for good, beside full disks and rebuilds.
 //! [`jobs`]: backups, exports and other jobs, while nodes crash or the backup store fails.
-//! [`scenario`] runs both.
+//! [`routes`]: the share of forwarded gets on nine nodes.
+//! [`scenario`] runs these three.
 
 #![allow(clippy::print_stdout)]
 
@@ -43,6 +45,7 @@ mod machine;
 mod mutations;
 mod network;
 mod round;
+mod routes;
 mod scenario;
 mod storage;
 
@@ -203,7 +206,9 @@ fn main() -> ExitCode {
                 & replay(SEEDS.end)
                 & losses::run_seeds(losses::SEEDS)
                 & jobs::run_seeds(jobs::SEEDS)
+                & routes::run()
         }
+        ["routes"] => routes::run(),
         ["jobs"] => jobs::run_seeds(jobs::SEEDS),
         ["jobs", "mutations"] => jobs::find_bugs(),
         ["jobs", "calls"] => jobs::fail_each_call(0..usize::MAX),

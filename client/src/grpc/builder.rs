@@ -137,7 +137,8 @@ impl GrpcTransportBuilder {
         let nodes = Nodes::new(&endpoints, connections)?;
         let routes = RouteCache::default();
         let Self { direct, connecting_max, .. } = *self;
-        Ok(GrpcTransport { shared: Arc::new(Shared { nodes, routes, direct, connecting_max }) })
+        let shared = Shared { nodes, routes, direct, forwarded: 0_u64.into(), connecting_max };
+        Ok(GrpcTransport { shared: Arc::new(shared) })
     }
 
     /// Reads the certificates.

@@ -37,12 +37,13 @@ pub async fn describe_routes(
     cx: &CallContext,
 ) -> Result<v1::DescribeRoutesResponse> {
     let table = membership.service.table(name, cx).await?;
+    membership.refresh_leaders(&table.record).await;
     let mut nodes = BTreeMap::new();
     let mut partitions = Vec::new();
     // A client keeps its own endpoint if the node does not know the address that reaches it.
     let has_endpoints = membership.peers.is_some() && !membership.config.lacks_address();
     for partition in table.partitions() {
-        let leader = membership.router.leader_of(partition.group);
+        let leader = membership.route_leader(partition);
         for member in partition.members.iter().filter(|_| has_endpoints) {
             if let Some(endpoint) = membership.endpoint_of(member.node) {
                 nodes.insert(member.node, endpoint);

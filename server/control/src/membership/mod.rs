@@ -7,6 +7,7 @@
 //! roster       tracks all nodes and the catalog     addresses     finds nodes that have moved
 //! format       raises the cluster's format          clocks        warns about wrong clocks
 //! description  describes the cluster and its routes
+//! leaders      finds the leaders for routes
 //! ```
 
 mod addresses;
@@ -16,6 +17,7 @@ mod format;
 pub mod founding;
 pub mod join_check;
 pub mod joining;
+mod leaders;
 pub mod operations;
 pub mod own_id;
 pub(crate) mod roster;
