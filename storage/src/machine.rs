@@ -132,6 +132,25 @@ pub trait Evaluator: Send + 'static {
 
     /// This replica stops leading, so the overlay is dropped.
     fn stop_leading(&mut self);
+
+    /// Whether these are the bytes of a split entry. Even busy hosts send its commit and apply it
+    /// at once, because writes wait until a majority has started the children.
+    #[doc(hidden)]
+    fn is_split_entry(&self, _data: &[u8]) -> bool {
+        false
+    }
+
+    /// Whether a split entry is evaluated, and neither applied nor lost. Meanwhile the leader
+    /// evaluates no request and changes no members (R63).
+    #[doc(hidden)]
+    fn is_splitting(&self) -> bool {
+        false
+    }
+
+    /// Receives the configuration in effect, before the requests of a turn are evaluated. `None`
+    /// while the log contains a later one.
+    #[doc(hidden)]
+    fn set_members(&mut self, _configuration: Option<&Arc<Configuration>>) {}
 }
 
 /// A committed entry for the engine.

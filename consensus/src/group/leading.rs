@@ -172,7 +172,8 @@ impl<E: Evaluator, T> Group<E, T> {
             self.refuse_waiting(cx.effects, &Refusal::NotLeader(target));
             return Ok(());
         }
-        while leading.ready && !self.waiting.is_empty() {
+        self.evaluator.set_members((!self.members.has_pending()).then(|| self.members.current()));
+        while leading.ready && !self.waiting.is_empty() && !self.evaluator.is_splitting() {
             let Some(ticket) = self.lease.view().begin_unleased() else { break };
             let index = self.node.raft.raft_log.last_index() + 1;
             let mut draft = Draft::new(index, leading.term, cx.wall_ms);
@@ -197,7 +198,9 @@ impl<E: Evaluator, T> Group<E, T> {
         ticket: ReadTicket,
     ) -> Result<FillResult, Fault> {
         let (mut reserved, mut outcome_bytes) = (0usize, 0usize);
-        while let Some(weight) = self.waiting.next_weight() {
+        while let Some(weight) = self.waiting.next_weight()
+            && !self.evaluator.is_splitting()
+        {
             // Use the entry's actual size if it exceeds the estimates: the item images of an update
             // can be larger than estimated.
             let with_next = reserved.max(draft.payload.len()).saturating_add(weight);

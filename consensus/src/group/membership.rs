@@ -102,6 +102,7 @@ impl<E: Evaluator, T> Group<E, T> {
             && raft.state == StateRole::Leader
             && self.transfer.is_none()
             && !self.members.has_pending()
+            && !self.evaluator.is_splitting()
             && cx.log_full_since.is_none()
     }
 

@@ -115,6 +115,9 @@ pub(crate) struct Group<E: Evaluator, T> {
     leading: Option<Leading>,
     /// The last commit index that this leader has broadcast, or that all followers already knew.
     last_broadcast_commit: u64,
+    /// The index of the last split entry that was appended, or 0. It only affects timing, so it may
+    /// be outdated.
+    split_index: u64,
     /// The term and leader last reported in the effects.
     reported_leader: (u64, Option<NodeId>),
     lease: Lease,
@@ -187,6 +190,7 @@ impl<E: Evaluator, T> Group<E, T> {
             evaluator,
             leading: None,
             last_broadcast_commit: 0,
+            split_index: 0,
             lease: Lease::new(view, nanos(cx.config.usable_lease()), cx.config.leases),
             promise: Promise::none(timeout_ns),
             reads: ReadIndexQueue::new(cx.config.read_retry_ticks, Waiter::bytes),
@@ -282,11 +286,13 @@ impl<E: Evaluator, T> Group<E, T> {
 
     /// Sends the commit index to the followers once the whole log is committed, unless the host has
     /// used up its broadcasts for this tick. This replaces raft-rs's broadcast after every commit,
-    /// which would double the number of messages.
+    /// which would double the number of messages. The commit of a split is always sent.
     fn broadcast_commit(&mut self, cx: &mut Context<'_, E, T>) {
         let log = &self.node.raft.raft_log;
         let committed = log.committed;
-        let is_new = committed == log.last_index() && committed > self.last_broadcast_commit;
+        let has_split = (self.last_broadcast_commit + 1..=committed).contains(&self.split_index);
+        let is_new =
+            has_split || committed == log.last_index() && committed > self.last_broadcast_commit;
         // Skip the broadcast if all followers already know the commit index, for example from a
         // heartbeat.
         let raft = &self.node.raft;
@@ -298,7 +304,7 @@ impl<E: Evaluator, T> Group<E, T> {
             self.last_broadcast_commit = committed;
         } else if self.leading.is_some()
             && is_new
-            && cx.effects.commit_broadcasts < cx.commit_broadcasts_left
+            && (has_split || cx.effects.commit_broadcasts < cx.commit_broadcasts_left)
         {
             cx.effects.commit_broadcasts += 1;
             self.last_broadcast_commit = committed;

@@ -128,6 +128,9 @@ impl<E: Evaluator, T> Group<E, T> {
         if first.index <= self.node.store().last() {
             self.outbox.overwrite(first.index, cx.turn);
         }
+        if let Some(split) = entries.iter().rfind(|it| self.evaluator.is_split_entry(&it.data)) {
+            self.split_index = split.index;
+        }
         let group = self.spec.group;
         let records = entries.iter().map(|entry| Record::Entry { group, entry: to_log(entry) });
         cx.effects.log.extend(records);
@@ -169,6 +172,7 @@ impl<E: Evaluator, T> Group<E, T> {
             false => cx.config.apply_backlog_bytes_max,
         };
         if cx.defers_applying
+            && self.split_index <= self.apply_queue.queued()
             && self.node.raft.state == StateRole::Follower
             && self.apply_queue.defer()
         {

@@ -55,6 +55,16 @@ impl Recovered {
         Self { term, commit: index, mark: FIRST_MARK, applied: FIRST_MARK, ..Self::default() }
     }
 
+    /// A replica whose data and log start at the index of `configuration`: the child of a split, or
+    /// a restored group.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn starting_at(term: u64, configuration: Arc<Configuration>) -> Self {
+        let mark = (configuration.index, term);
+        let configuration = Some(configuration);
+        Self { term, commit: mark.0, mark, applied: mark, configuration, ..Self::default() }
+    }
+
     /// Whether the state still equals [`Recovered::fresh`], in which case the log may have no
     /// record of the group yet.
     pub(crate) fn is_new(&self) -> bool {

@@ -31,6 +31,14 @@ pub enum Event<E: Evaluator, T> {
     Tick,
     /// A peer's message arrived.
     Message(PeerMessage),
+    /// A message arrived for a group that may be about to start.
+    #[doc(hidden)]
+    EarlyMessage {
+        /// The sending node. The host checks that the sending replica is on it.
+        from: NodeId,
+        /// The message.
+        message: PeerMessage,
+    },
     /// A node sent a ping.
     Ping(NodeId),
     /// A client's request.

@@ -36,6 +36,7 @@ impl<E: Evaluator, T> Host<E, T> {
             return;
         }
         let first_records = first_records(&start);
+        let early_votes = start.fresh.then(|| self.early_votes.take(id, start.recovered.mark));
         let reader = self.reader.clone();
         let mut cx = turn.context(&self.config, self.claim, self.footprint, effects);
         let group = catch_unwind(AssertUnwindSafe(|| {
@@ -50,6 +51,9 @@ impl<E: Evaluator, T> Host<E, T> {
                 self.update_peers(id);
                 self.awake.insert(id);
                 turn.dirty.push(id);
+                for vote in early_votes.into_iter().flatten() {
+                    self.message(turn, effects, &vote.message, vote.unchecked_sender);
+                }
             }
             Err(reason) => effects.faults.push((id, reason)),
         }

@@ -13,6 +13,7 @@
 //! clients are answered. Its records in the turn's log write are then a prefix of the intended
 //! ones, as after a crash.
 
+mod early_votes;
 mod effects;
 mod event;
 mod lifecycle;
@@ -25,6 +26,7 @@ use std::sync::Arc;
 use stator_storage::log::Record;
 use stator_storage::machine::Evaluator;
 
+use self::early_votes::EarlyVotes;
 pub use self::effects::{Answer, ApplyJob, Effects, InstallJob, LeaderChange};
 pub use self::event::{Event, StartGroup};
 use self::lifecycle::Removed;
@@ -70,6 +72,7 @@ pub struct Host<E: Evaluator, T> {
     awake: BTreeSet<GroupId>,
     /// The last removed replica of each group that has none here.
     removed: BTreeMap<GroupId, Removed>,
+    early_votes: EarlyVotes,
     peers: Peers,
     /// Turns that the log has not synced yet, with the groups that have records in them.
     unsynced: VecDeque<(u64, Vec<GroupId>)>,
@@ -98,6 +101,7 @@ impl<E: Evaluator, T> Host<E, T> {
             groups: BTreeMap::new(),
             awake: BTreeSet::new(),
             removed: BTreeMap::new(),
+            early_votes: EarlyVotes::default(),
             peers: Peers::default(),
             unsynced: VecDeque::new(),
             footprint: Footprint::default(),
@@ -227,7 +231,10 @@ impl<E: Evaluator, T> Host<E, T> {
     fn handle(&mut self, turn: &mut Turn, effects: &mut Effects<E, T>, event: Event<E, T>) {
         match event {
             Event::Tick => self.tick(turn, effects),
-            Event::Message(message) => self.message(turn, effects, &message),
+            Event::Message(message) => self.message(turn, effects, &message, None),
+            Event::EarlyMessage { from, message } => {
+                self.message(turn, effects, &message, Some(from));
+            }
             Event::Ping(node) => self.peers.record_contact(node, self.tick),
             Event::Submit { group, token, .. } | Event::Read { group, token, .. }
                 if !self.groups.contains_key(&group) =>
@@ -334,6 +341,7 @@ impl<E: Evaluator, T> Host<E, T> {
         self.tick += 1;
         turn.tick = self.tick;
         self.load.tick(&self.config);
+        self.early_votes.expire(self.tick.saturating_sub(self.config.election_ticks as u64));
         turn.commit_broadcasts_left = self.load.commit_broadcasts_left(&self.config);
         if self.tick.is_multiple_of(self.config.heartbeat_ticks as u64) {
             effects.ping.extend(self.peers.nodes());
@@ -368,10 +376,22 @@ impl<E: Evaluator, T> Host<E, T> {
         }
     }
 
-    fn message(&mut self, turn: &mut Turn, effects: &mut Effects<E, T>, message: &PeerMessage) {
+    fn message(
+        &mut self,
+        turn: &mut Turn,
+        effects: &mut Effects<E, T>,
+        message: &PeerMessage,
+        unchecked_sender: Option<NodeId>,
+    ) {
         let id = message.group;
-        let Some(group) = self.groups.get(&id) else { return };
-        if let Some(node) = group.node_of(message.from) {
+        let Some(group) = self.groups.get(&id) else {
+            return self.early_votes.keep(message, unchecked_sender, self.tick);
+        };
+        let sender = group.node_of(message.from);
+        if unchecked_sender.is_some() && unchecked_sender != sender {
+            return;
+        }
+        if let Some(node) = sender {
             self.peers.record_contact(node, self.tick);
         }
         turn.dirty.push(id);

@@ -7,7 +7,7 @@
 //! - `helpers`: steps that the tests share.
 //! - `requests`, `failures`, `replica_faults`, `transfers`, `limits`, `snapshots`, `log_space`,
 //!   `sleeping`, `busy`, `crowded`, `hostile`, `configurations`, `member_changes`, `random`,
-//!   `golden`: the tests.
+//!   `splits`, `golden`: the tests.
 
 mod busy;
 mod configurations;
@@ -28,6 +28,7 @@ mod replica_faults;
 mod requests;
 mod sleeping;
 mod snapshots;
+mod splits;
 mod toy;
 mod transfers;
 mod world;

@@ -83,7 +83,10 @@ impl Node {
 
     /// Creates a replica of a new group.
     pub(crate) fn create(&mut self, spec: &GroupSpec) {
-        let fresh = Recovered::fresh();
+        self.create_at(spec, Recovered::fresh());
+    }
+
+    pub(crate) fn create_at(&mut self, spec: &GroupSpec, fresh: Recovered) {
         self.engines.insert(spec.group, Engine::starting_from(fresh.applied));
         self.specs.insert(spec.group, spec.clone());
         self.start_group(spec.clone(), fresh, true);

@@ -9,6 +9,9 @@ use stator_model::sync::Mutex;
 use stator_storage::machine::{Committed, Draft, Evaluated, Evaluator};
 use stator_storage::{Error, Result};
 
+/// An entry that starts with a write of this register counts as a split.
+pub(crate) const SPLIT_KEY: u8 = 251;
+
 /// Requests of clients.
 #[derive(Clone, Debug)]
 pub(crate) enum Request {
@@ -257,6 +260,14 @@ impl Evaluator for ToyEvaluator {
 
     fn refused(&mut self, index: u64) {
         self.drop_images(|of| of != index);
+    }
+
+    fn is_split_entry(&self, data: &[u8]) -> bool {
+        data.get(16..24) == Some(&u64::from(SPLIT_KEY).to_be_bytes())
+    }
+
+    fn is_splitting(&self) -> bool {
+        self.overlay.contains_key(&SPLIT_KEY)
     }
 
     fn stop_leading(&mut self) {

@@ -39,15 +39,8 @@ pub const fn index_after_loss(last: u64) -> u64 {
 /// ends at `last_logged`. `None` for all others.
 pub(crate) fn restored_start(mark: &AppliedMark, last_logged: u64) -> Option<Recovered> {
     let configuration = mark.configuration.clone().filter(|it| it.index == mark.index)?;
-    let position = (mark.index, mark.term);
-    (mark.index.is_multiple_of(INDEX_STEP) && last_logged < mark.index).then(|| Recovered {
-        term: mark.term,
-        commit: mark.index,
-        mark: position,
-        applied: position,
-        configuration: Some(configuration),
-        ..Recovered::default()
-    })
+    (mark.index.is_multiple_of(INDEX_STEP) && last_logged < mark.index)
+        .then(|| Recovered::starting_at(mark.term, configuration))
 }
 
 impl Lifecycle {

@@ -177,7 +177,13 @@ fn join(mut earlier: wire::MessageBatch, later: wire::MessageBatch) -> wire::Mes
 /// to the node `from`.
 fn take(node: &NodeParts, from: NodeId, message: wire::GroupMessage) {
     let Some(message) = peer_message(message) else { return };
-    let Some(replica) = node.resources.replicas.get(message.group) else { return };
+    let Some(replica) = node.resources.replicas.get(message.group) else {
+        if message.may_precede_start() {
+            let event = || Event::EarlyMessage { from, message: message.clone() };
+            node.resources.replicas.send_to_hosts(event);
+        }
+        return;
+    };
     if replica.is_on(message.from, from) {
         replica.host.leave(Event::Message(message));
     } else {
