@@ -275,5 +275,6 @@ fn spec() -> wire::ReplicaSpec {
         ],
         learners: Vec::new(),
         version: 0,
+        is_split: false,
     }
 }

@@ -11,6 +11,7 @@ use stator_model::limits::KEY_ATTRIBUTE_NAME_BYTES_MAX;
 use stator_model::schema::{GlobalIndex, KeySchema, TableStatus};
 use stator_proto::convert::{replica_status, stream_view};
 use stator_proto::peer::v1 as wire;
+use stator_proto::peer::v1::split_partition_response::Result as SplitResult;
 use stator_proto::v1;
 use stator_proto::v1::StreamView;
 use stator_replicas::comparison::masked;
@@ -19,6 +20,9 @@ use stator_storage::item::Region;
 use stator_storage::partition::archive::TEXT_BYTES_MAX;
 use stator_storage::partition::regions::OTHERS_MAX;
 use stator_storage::partition::spec::MEMBERS_MAX;
+use stator_storage::partition::split::{
+    ANCESTORS_MAX, Split, SplitAnswer, SplitOrder, SplitRefusal,
+};
 use stator_storage::partition::{OtherRegion, Regions, TableIndex, TableSettings, TableStream};
 
 /// Describes a replica for the node that must create it.
@@ -48,6 +52,7 @@ pub fn to_replica_spec(
         members: ranked(&partition.members),
         learners: ranked(&partition.learners),
         version: partition.version,
+        is_split: false,
     }
 }
 
@@ -137,6 +142,51 @@ pub fn from_configurations(
         .iter()
         .map(|(group, it)| Some((GroupId(*group), Configuration::decode(it)?.into())));
     decoded.flatten().collect()
+}
+
+/// Encodes the order for a split, or its cancellation.
+pub const fn to_split_order(order: SplitOrder, cancels: bool) -> wire::SplitPartitionRequest {
+    let SplitOrder { parent: GroupId(parent), at, children: [GroupId(lower), GroupId(upper)] } =
+        order;
+    wire::SplitPartitionRequest { parent, at, lower, upper, cancels }
+}
+
+/// Decodes the order for a split. The partition's leader validates it.
+pub const fn from_split_order(request: &wire::SplitPartitionRequest) -> SplitOrder {
+    let children = [GroupId(request.lower), GroupId(request.upper)];
+    SplitOrder { parent: GroupId(request.parent), at: request.at, children }
+}
+
+/// Encodes the answer to an order for a split.
+pub fn to_split_answer(answer: &SplitAnswer) -> wire::SplitPartitionResponse {
+    let result = match answer {
+        SplitAnswer::Split(split) => Some(SplitResult::Split(split.encode())),
+        SplitAnswer::Cancelled => Some(SplitResult::Cancelled(true)),
+        SplitAnswer::InProgress => None,
+        SplitAnswer::Refused(refusal) => Some(SplitResult::Refusal(*refusal as u32)),
+    };
+    wire::SplitPartitionResponse { result }
+}
+
+/// Decodes the answer to an order for a split. `None` if it is invalid or unknown.
+pub fn from_split_answer(response: &wire::SplitPartitionResponse) -> Option<SplitAnswer> {
+    match &response.result {
+        Some(SplitResult::Split(split)) => {
+            Split::decode(split).map(Box::new).map(SplitAnswer::Split)
+        }
+        Some(SplitResult::Cancelled(is_cancelled)) => {
+            is_cancelled.then_some(SplitAnswer::Cancelled)
+        }
+        Some(SplitResult::Refusal(number)) => {
+            SplitRefusal::of_number(*number).map(SplitAnswer::Refused)
+        }
+        None => Some(SplitAnswer::InProgress),
+    }
+}
+
+/// Decodes the splits that a replica reports, without invalid ones.
+pub fn reported_splits(status: &wire::GroupStatus) -> Vec<Split> {
+    status.splits.iter().take(ANCESTORS_MAX + 1).filter_map(Split::decode).collect()
 }
 
 /// Decodes the suspects of a comparison. Nodes of version 0.1.0 send only `mask`, with a bit for
@@ -267,6 +317,31 @@ mod tests {
     use stator_catalog::regions::RegionsRecord;
 
     use super::*;
+
+    #[test]
+    fn orders_for_splits_and_their_answers_round_trip() {
+        let order = SplitOrder { parent: GroupId(1), at: 50, children: [2, 3].map(GroupId) };
+        assert_eq!(from_split_order(&to_split_order(order, false)), order);
+        let split = Split {
+            order,
+            first_hash: 4,
+            last_hash: 99,
+            generation: 1,
+            index: 20,
+            term: 6,
+            members: vec![Member { replica: ReplicaId(1), node: NodeId(7) }],
+            last_change: 18,
+            streams: vec![5],
+        };
+        for answer in [
+            SplitAnswer::Split(Box::new(split)),
+            SplitAnswer::Cancelled,
+            SplitAnswer::InProgress,
+            SplitAnswer::Refused(SplitRefusal::Locked),
+        ] {
+            assert_eq!(from_split_answer(&to_split_answer(&answer)), Some(answer));
+        }
+    }
 
     #[test]
     fn the_regions_of_a_table_round_trip() {

@@ -52,6 +52,8 @@ mod write_path;
 
 pub use changes::{change, change_log, stream};
 pub use feeds::{feed, regions, source, tombstone};
+#[doc(hidden)]
+pub use replica::split;
 pub use replica::{archive, generation, lifecycle, record, settings, spec};
 pub use snapshots::{install, snapshot};
 pub use write_path::{applier, collection, entry, evaluator, expiry, known, overlay};

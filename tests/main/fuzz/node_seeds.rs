@@ -254,6 +254,7 @@ fn ensure() -> wire::EnsureReplicasRequest {
         members: vec![wire::Member { replica_id: 1, node_id: 1, rank: 0 }],
         learners: Vec::new(),
         version: 0,
+        is_split: false,
     };
     wire::EnsureReplicasRequest { specs: vec![spec] }
 }

@@ -6,3 +6,5 @@ pub mod lifecycle;
 pub mod record;
 pub mod settings;
 pub mod spec;
+#[doc(hidden)]
+pub mod split;
