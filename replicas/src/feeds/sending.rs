@@ -26,6 +26,7 @@ use stator_model::{Error, ErrorKind, Result};
 use stator_storage::engine::Reader;
 use stator_storage::item::Region;
 use stator_storage::mutation::{Mutation, planted};
+use stator_storage::partition::source::era;
 use stator_storage::partition::{
     Delivery, Feed, FeedPlace, Follower, Merge, Source, SourceName, Version,
 };
@@ -111,7 +112,13 @@ impl Feeder {
         let (runtime, signals) = (&self.node.runtime, &self.replica.feeds);
         // Query the receiver's position by sending an empty delivery with an impossible sequence
         // number.
-        let question = Source { epoch: self.to.epoch, deliveries: u64::MAX, ..Source::default() };
+        let question = Source {
+            epoch: self.to.epoch,
+            deliveries: u64::MAX,
+            first_hash: self.replica.spec.hash_start,
+            last_hash: self.replica.spec.hash_end,
+            ..Source::default()
+        };
         let mut known = self.deliver(&mut target, question, Vec::new()).await?.0;
         let mut place = position_of(&known);
         // `progress` is a deferred position update without items. `seen` is the applied index at
@@ -158,7 +165,7 @@ impl Feeder {
                     lags = delivery.lags;
                     self.update_status(&target, &known, oldest_ms, is_all && versions.is_empty());
                     seen = if is_all { applied } else { 0 };
-                    let is_begun = known.deliveries > 0;
+                    let is_begun = !known.place.is_empty();
                     if is_begun && versions.is_empty() && source.is_whole == known.is_whole {
                         // There is nothing to send. Advance the read position locally, and report
                         // it to the receiver later.
@@ -299,12 +306,17 @@ impl Feeder {
             versions.iter_mut().for_each(|version| version.stamp.region = region);
         }
         let from = SourceName { region: self.to.own, group: spec.group.0 };
+        let sent_era = era(&source);
         let merge = Merge { from, source, versions };
         let answer = self.transport.deliver(spec, to, target, merge).await?;
         let source = answer.source.ok_or_else(|| {
             let what = "the partition does not accept data from this region yet";
             Error::new(ErrorKind::Unavailable, what)
         })?;
+        if ![0, sent_era].contains(&era(&source)) {
+            // Only a read after this answer proves that the partition still owns its hashes (R68).
+            self.shared.lock().await.take();
+        }
         self.has_advanced.fetch_or(answer.taken > 0, Ordering::Relaxed);
         Ok((source, answer.taken))
     }

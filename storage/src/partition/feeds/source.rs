@@ -9,12 +9,16 @@
 //! format 1 · epoch 8 · deliveries 8 · heard until 8 · knows until 8 · first hash 8 · last hash 8 · is whole 1 · length 4 · place · crc32 of the key and all before
 //! ```
 
+mod succession;
+
 use std::collections::BTreeMap;
-use std::ops::ControlFlow;
+use std::ops::{ControlFlow, RangeInclusive};
 
 use bytes::{BufMut, Bytes};
 use stator_model::limits::PLACE_BYTES_MAX;
 
+pub use self::succession::era;
+pub(crate) use self::succession::{replaced, state_for};
 use super::regions::{self, OtherRegion};
 use crate::engine::{Direction, Reader};
 use crate::error::{Error, Result};
@@ -120,29 +124,47 @@ pub fn read(reader: &dyn Reader, spec: &PartitionSpec) -> Result<Sources> {
 }
 
 /// The progress of replication from a region into a partition. It is zero until sources cover the
-/// whole range. A partition of a global index receives from all partitions of its table.
+/// whole range. Where a parent and a child overlap, both count.
 #[must_use]
 pub fn heard(sources: &Sources, from: &OtherRegion, spec: &PartitionSpec) -> Heard {
-    let known = sources.iter().filter(|(name, _)| name.region == from.name);
-    let mut known: Vec<&Source> =
-        known.map(|(_, source)| source).filter(|source| source.epoch == from.epoch).collect();
-    known.sort_unstable_by_key(|source| source.first_hash);
-    let mut heard = Heard { until: u64::MAX, knows: u64::MAX, is_whole: true };
-    let (first, last) =
-        if spec.is_index() { (0, u64::MAX) } else { (spec.hash_start, spec.hash_end) };
-    // The first hash that no source has covered yet; `None` once the whole range is covered.
-    let mut next = Some(first);
-    for source in known {
-        let is_before = next.is_none_or(|next| source.last_hash < next);
-        if is_before || next.is_some_and(|next| source.first_hash > next) {
-            continue;
-        }
-        heard.until = heard.until.min(source.heard_until);
-        heard.knows = heard.knows.min(source.knows_until);
-        heard.is_whole &= source.is_whole;
-        next = source.last_hash.checked_add(1).filter(|next| *next <= last);
+    let hashes = received_hashes(spec);
+    let known = sources.iter().filter(|(name, _)| name.region == from.name).map(|(_, it)| it);
+    let known = known.filter(|it| it.epoch == from.epoch && !overlap(it, &hashes).is_empty());
+    if !covers(known.clone(), &hashes) {
+        return Heard::default();
     }
-    if next.is_none() { heard } else { Heard::default() }
+    known.fold(Heard { until: u64::MAX, knows: u64::MAX, is_whole: true }, |heard, source| Heard {
+        until: heard.until.min(source.heard_until),
+        knows: heard.knows.min(source.knows_until),
+        is_whole: heard.is_whole && source.is_whole,
+    })
+}
+
+/// The hashes for which a partition needs sources. An index receives from its whole table.
+fn received_hashes(spec: &PartitionSpec) -> RangeInclusive<u64> {
+    if spec.is_index() { 0..=u64::MAX } else { spec.hash_start..=spec.hash_end }
+}
+
+/// The part of `hashes` that a source sends. It may be empty.
+fn overlap(source: &Source, hashes: &RangeInclusive<u64>) -> RangeInclusive<u64> {
+    source.first_hash.max(*hashes.start())..=source.last_hash.min(*hashes.end())
+}
+
+/// Whether each of the hashes belongs to one of the sources.
+fn covers<'a>(sources: impl Iterator<Item = &'a Source>, hashes: &RangeInclusive<u64>) -> bool {
+    let mut ranges: Vec<_> = sources.map(|it| (it.first_hash, it.last_hash)).collect();
+    ranges.sort_unstable();
+    let mut next = *hashes.start();
+    for (first, last) in ranges {
+        if first > next {
+            break;
+        }
+        if last >= *hashes.end() {
+            return true;
+        }
+        next = next.max(last + 1);
+    }
+    false
 }
 
 /// For fuzzing. Decodes any bytes, once as they are and once with a correct checksum, and checks

@@ -2,6 +2,8 @@
 //! Deliveries may arrive in any order, repeatedly or late, from new leaders, and after changes were
 //! trimmed.
 
+mod succession;
+
 use std::collections::BTreeMap;
 
 use proptest::prelude::*;

@@ -58,3 +58,17 @@ fn the_state_of_a_source_can_be_decoded_only_under_its_key() {
     assert!(decode(&name.key(GroupId(8)), &value).is_err());
     assert!(fuzz_decode(&value[..value.len() - 4]).is_some());
 }
+
+#[test]
+fn a_source_is_replaced_once_the_hashes_of_the_receiver_are_covered() {
+    let spec = PartitionSpec { hash_start: 100, hash_end: 200, ..spec() };
+    let eu = |group| SourceName { region: Region::new("eu").unwrap(), group };
+    let mut sources = Sources::from([(eu(1), source(1, 0, 50, 9)), (eu(2), source(1, 51, 900, 9))]);
+    let child = source(1, 51, 300, 5);
+    let begun = state_for(&sources, eu(3), &child, &spec);
+    sources.insert(eu(3), begun.clone());
+    assert_eq!(replaced(&sources, eu(3), &spec), [eu(1)], "the child has no position");
+    sources.insert(eu(3), Source { deliveries: begun.deliveries + 1, ..child });
+    assert_eq!(heard(&sources, &other(1), &spec).until, 5);
+    assert_eq!(replaced(&sources, eu(3), &spec), [eu(1), eu(2)]);
+}

@@ -104,13 +104,13 @@ impl PartitionEvaluator {
         let Some(regions) = &settings.regions else { return Ok(Merged::default()) };
         let is_other = regions.other(from.region).is_some_and(|other| other.epoch == source.epoch);
         let are_in_range = versions.iter().all(|version| self.spec.owns(version.key.hash()));
-        let known = self.state.sources.get(&from);
-        let exceeds_limit = known.is_none() && self.state.sources.len() >= SOURCES_MAX;
+        let (sources, is_question) = (&self.state.sources, source.deliveries == u64::MAX);
+        let exceeds_limit =
+            !is_question && sources.len() >= SOURCES_MAX && !sources.contains_key(&from);
         if !is_other || !are_in_range || exceeds_limit {
             return Ok(Merged::default());
         }
-        let known = known.filter(|known| known.epoch == source.epoch).cloned();
-        let known = known.unwrap_or_else(|| Source { epoch: source.epoch, ..Source::default() });
+        let known = source::state_for(sources, from, &source, &self.spec);
         let mut merged = Merged { source: Some(known.clone()), ..Merged::default() };
         let is_repeated =
             planted(Mutation::DeliveredAgain) && source.deliveries <= known.deliveries;
@@ -159,14 +159,20 @@ impl PartitionEvaluator {
         Merged { source: Some(source), ..merged }
     }
 
-    /// Stores the state of a source.
+    /// Stores the state of a source, and drops those that it replaces (R68).
     fn store_source(&mut self, from: SourceName, source: Source, draft: &mut Draft) {
         let key = from.key(self.spec.group);
         entry::push(&mut draft.payload, &key, Some(&source::encode(&source, &key)));
         let mut sources = Sources::clone(&self.state.sources);
         sources.insert(from, source);
+        let mut writes = 1;
+        for name in source::replaced(&sources, from, &self.spec) {
+            entry::push(&mut draft.payload, &name.key(self.spec.group), None);
+            sources.remove(&name);
+            writes += 1;
+        }
         let state = PartitionState { sources: Arc::new(sources), ..self.state.clone() };
-        self.count(draft.index, 1, state);
+        self.count(draft.index, writes, state);
     }
 
     /// Stores a version if it is later than the current one, and returns whether it conflicts with
