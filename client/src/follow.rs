@@ -2,6 +2,7 @@
 
 mod lineage;
 mod shard;
+mod starts;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -17,7 +18,8 @@ use tokio::time::{Instant, sleep};
 
 use self::lineage::{Event, Lineage};
 pub(crate) use self::shard::ShardReader;
-use self::shard::{END, PAUSE_MIN};
+use self::shard::{END, OLDEST, PAUSE_MIN};
+pub(crate) use self::starts::ShardStart;
 use crate::Client;
 use crate::error::{Error, Result};
 use crate::request::stream::ItemChange;
@@ -70,13 +72,16 @@ impl Client {
         let table_name = table_name.into();
         let stream_arn = self.latest_stream(&table_name).await?;
         let mut readers = Vec::new();
-        for shard in self.shards(&stream_arn).await? {
+        let shards = self.shards(&stream_arn).await?;
+        let starts = self.shard_starts(&stream_arn, &shards, &BTreeSet::new(), since).await?;
+        for (shard, start) in shards.into_iter().zip(starts) {
             let mut reader = ShardReader::new(self, &stream_arn, &shard.shard_id);
             // Fix the start position here, so that `since` refers to the time of this call and not
             // to the time of the first read.
-            match since {
-                Since::Now => reader.begin_now().await?,
-                Since::Oldest => reader.begin_oldest().await?,
+            match start {
+                Some(ShardStart::Now) => reader.begin_now().await?,
+                Some(ShardStart::Oldest) => reader.begin_oldest().await?,
+                _ => reader.begin_at(first_position(&shard, start)),
             }
             readers.push((shard, reader));
         }
@@ -103,9 +108,13 @@ impl Client {
             parts.map(|part| part.split_once('=')).collect();
         let mut positions = positions.ok_or_else(invalid_token)?;
         let mut readers = Vec::new();
-        for shard in self.shards(stream_arn).await? {
+        let (shards, positioned) =
+            (self.shards(stream_arn).await?, positions.keys().copied().collect());
+        let starts = self.shard_starts(stream_arn, &shards, &positioned, Since::Oldest).await?;
+        for (shard, start) in shards.into_iter().zip(starts) {
             let mut reader = ShardReader::new(self, stream_arn, &shard.shard_id);
-            reader.begin_at(positions.remove(&*shard.shard_id).map(ToOwned::to_owned));
+            let position = positions.remove(&*shard.shard_id).map(ToOwned::to_owned);
+            reader.begin_at(position.or_else(|| first_position(&shard, start)));
             readers.push((shard, reader));
         }
         // A shard that was read to its end may have expired.
@@ -173,11 +182,20 @@ impl Client {
     }
 }
 
+/// The position of a shard that was not read yet. A token must name even the oldest one, because a
+/// skipped parent looks like one that was read.
+fn first_position(shard: &Shard, start: Option<ShardStart>) -> Option<String> {
+    match start {
+        Some(ShardStart::Skip) => Some(END.to_string()),
+        Some(ShardStart::AfterParent) => shard.starting_sequence_number.clone(),
+        _ => Some(OLDEST.to_string()),
+    }
+}
+
 /// The changes of a table, in the order of arrival. See [`Client::follow`].
 pub struct Changes {
     stream_arn: String,
-    /// The sequence number at which to continue, by shard. Without one, it is the oldest available
-    /// change.
+    /// The sequence number at which to continue, by shard. A child without one follows its parent.
     positions: BTreeMap<String, Option<String>>,
     events: BoxStream<'static, Result<Event>>,
 }

@@ -1,5 +1,6 @@
 //! The names of metadata in calls and answers, and limits that clients and nodes share.
 
+use stator_model::Request;
 use tonic::metadata::{Ascii, MetadataMap, MetadataValue};
 
 use crate::status::DETAIL_BYTES_DEFAULT;
@@ -14,6 +15,9 @@ pub const REQUEST_ID: &str = "stator-request-id";
 pub const DETAIL_BYTES_MAX: &str = "stator-detail-bytes-max";
 /// In a call: the maximum length of an answer that the client accepts, in bytes.
 pub const ANSWER_BYTES_MAX: &str = "stator-answer-bytes-max";
+/// In a call that reads a stream: `1` if the client lists the shards again when one ends, and reads
+/// a parent before its children.
+pub const FOLLOWS_CHILDREN: &str = "stator-follows-children";
 /// In an error: the name of the exception.
 pub const EXCEPTION: &str = "stator-exception";
 /// In an answer: the endpoint of the node that served the request, if it was forwarded.
@@ -81,6 +85,23 @@ pub fn answer_bytes_max(metadata: &MetadataMap) -> usize {
         None if is_rust_client() => MESSAGE_BYTES_MAX,
         None => ANSWER_BYTES_DEFAULT,
     }
+}
+
+/// Whether [`FOLLOWS_CHILDREN`] applies to a request. Lanes have no metadata, and carry none of these.
+#[doc(hidden)]
+#[must_use]
+pub const fn is_about_shards(request: &Request) -> bool {
+    matches!(
+        request,
+        Request::DescribeStream(_) | Request::GetShardIterator(_) | Request::GetRecords(_)
+    )
+}
+
+/// Whether a request is about shards, and its client does not announce [`FOLLOWS_CHILDREN`].
+#[doc(hidden)]
+#[must_use]
+pub fn lists_shards_once(request: &Request, metadata: &MetadataMap) -> bool {
+    is_about_shards(request) && metadata.get(FOLLOWS_CHILDREN).is_none_or(|value| value != "1")
 }
 
 /// Converts a request id to the value for [`REQUEST_ID`]. `None` if it is not a valid header value.

@@ -12,12 +12,15 @@ use stator::{
     Answer, CallOptions, Client, ItemChange, KeyType, ModelError, Request, Since, StreamView,
     Transport,
 };
-use stator_model::stream::ShardIterator;
+use stator_model::ErrorKind;
+use stator_model::stream::{SequenceNumber, ShardIterator};
 use stator_model::sync::Mutex;
 
 const ITEMS: i64 = 40;
 /// The parent of each shard.
 const PARENTS: [Option<usize>; 4] = [None, Some(0), Some(0), Some(1)];
+/// The first sequence number of each child. It precedes all real changes.
+const FIRST: SequenceNumber = SequenceNumber { index: 1, ordinal: 0 };
 
 struct Splitting {
     client: Client,
@@ -26,6 +29,8 @@ struct Splitting {
     ended: Mutex<BTreeSet<usize>>,
     /// Whether all shards are listed from the start.
     has_split: bool,
+    /// The shard whose first changes are trimmed.
+    trimmed: Mutex<Option<usize>>,
 }
 
 impl Splitting {
@@ -37,6 +42,12 @@ impl Splitting {
                     other => panic!("{other:?}"),
                 }
             };
+        }
+        if let Request::GetShardIterator(request) = request
+            && request.sequence_number == Some(FIRST.to_string())
+            && self.trimmed.lock().is_some_and(|at| self.shards[at].0 == request.shard_id)
+        {
+            return Err(ModelError::new(ErrorKind::TrimmedDataAccess, "trimmed").into());
         }
         let mut answer = send!(
             CreateTable DescribeTable DescribeTimeToLive UpdateTimeToLive GetItem PutItem Query
@@ -56,6 +67,9 @@ impl Splitting {
                 let shards = std::mem::take(&mut answer.stream.shards).into_iter().zip(PARENTS);
                 for (at, (mut shard, parent)) in shards.enumerate() {
                     shard.parent_shard_id = parent.map(|parent| self.shards[parent].0.clone());
+                    if parent.is_some() {
+                        shard.starting_sequence_number = Some(FIRST.to_string());
+                    }
                     shard.ending_sequence_number.take_if(|_| !has_ended(at));
                     answer.stream.shards.extend(parent.is_none_or(has_ended).then_some(shard));
                 }
@@ -105,7 +119,13 @@ async fn splitting(database: &stator::Database, has_split: bool) -> (Client, Arc
             page.send().await.expect("read").records.iter().map(id_of).collect(),
         ));
     }
-    let script = Arc::new(Splitting { client, shards, ended: Mutex::default(), has_split });
+    let script = Arc::new(Splitting {
+        client,
+        shards,
+        ended: Mutex::default(),
+        has_split,
+        trimmed: Mutex::default(),
+    });
     (Client::new(Scripted(script.clone())), script)
 }
 
@@ -152,5 +172,23 @@ async fn a_consumer_reads_a_parent_before_its_children() {
             .await
             .expect("reads to the end");
         assert_all_in_order(&script, &ids.lock());
+    }
+}
+
+#[tokio::test]
+async fn a_trimmed_child_fails_the_readers_of_its_parent_but_not_new_readers() {
+    for (has_split, is_consumer) in [(false, false), (false, true), (true, false), (true, true)] {
+        let database = stator::in_memory().await.expect("opens");
+        let (client, script) = splitting(&database, has_split).await;
+        *script.trimmed.lock() = Some(1);
+        let result = if is_consumer {
+            let handler = |_: Vec<ItemChange>| std::future::ready(Ok::<(), ()>(()));
+            Consumer::new(&client, "orders", "app").run(handler).await
+        } else {
+            let changes = client.follow("orders", Since::Oldest).await.expect("follows");
+            changes.try_collect::<Vec<_>>().await.map(drop)
+        };
+        let expected = (!has_split).then_some(ErrorKind::TrimmedDataAccess);
+        assert_eq!(result.err().map(|error| error.kind()), expected);
     }
 }

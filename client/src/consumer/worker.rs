@@ -3,9 +3,8 @@
 //! Each shard has a task of its own, which alone writes the shard's lease: to renew it, to store
 //! the position, and to release it. The worker itself decides which shards to take or to request.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::future::Future;
-use std::iter::successors;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,7 +19,7 @@ use super::Consumer;
 use super::leases::{Lease, LeaseObserver, Step};
 use super::table::Leases;
 use crate::error::{Error, Result};
-use crate::follow::{ShardReader, Since, is_temporary};
+use crate::follow::{ShardReader, ShardStart, Since, is_temporary};
 use crate::request::stream::ItemChange;
 
 /// The initial pause after an empty read or a failed batch. It doubles with each repetition.
@@ -124,24 +123,24 @@ where
     async fn make_leases(&self, since: Since) -> Result<BTreeSet<String>> {
         let (client, leases) = (&self.consumer.client, self.leases.all().await?);
         let (known, ended): (BTreeSet<_>, _) =
-            (leases.iter().map(|it| &it.shard_id).collect(), ended(&leases));
+            (leases.iter().map(|it| &*it.shard_id).collect(), ended(&leases));
         let shards = client.shards_after(&self.stream_arn, &ended).await?;
-        let parents: BTreeMap<_, _> =
-            shards.iter().map(|it| (&it.shard_id, it.parent_shard_id.as_ref())).collect();
-        for shard in shards.iter().filter(|shard| !known.contains(&shard.shard_id)) {
-            let parent = shard.parent_shard_id.as_ref();
-            let ancestors = successors(parent, |id| parents.get(id).copied().flatten());
-            let starts_now =
-                since == Since::Now && !ancestors.take(shards.len()).any(|it| known.contains(it));
-            let is_open = |id: &String| !ended.contains(id) && parents.contains_key(id);
-            let mut next = None;
-            if starts_now {
-                let mut reader = ShardReader::new(client, &self.stream_arn, &shard.shard_id);
-                reader.begin_now().await?;
-                next = reader.position();
-            } else if parent.is_some_and(is_open) {
-                continue;
-            }
+        let starts = client.shard_starts(&self.stream_arn, &shards, &known, since).await?;
+        for (shard, start) in shards.iter().zip(starts) {
+            let has_parent_ended =
+                shard.parent_shard_id.as_ref().is_some_and(|id| ended.contains(id));
+            let next = match start {
+                Some(ShardStart::Oldest) => None,
+                Some(ShardStart::Now) => {
+                    let mut reader = ShardReader::new(client, &self.stream_arn, &shard.shard_id);
+                    reader.begin_now().await?;
+                    reader.position()
+                }
+                Some(ShardStart::AfterParent) if has_parent_ended => {
+                    shard.starting_sequence_number.clone()
+                }
+                Some(ShardStart::AfterParent | ShardStart::Skip) | None => continue,
+            };
             self.leases.create_lease(&shard.shard_id, next.as_deref()).await?;
         }
         Ok(ended)

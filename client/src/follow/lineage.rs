@@ -82,7 +82,7 @@ impl Lineage {
                 }
             };
             for shard in &shards {
-                self.add(shard, ShardReader::new(&self.client, &self.stream_arn, &shard.shard_id));
+                self.add(shard, ShardReader::after_parent(&self.client, &self.stream_arn, shard));
             }
             self.shards = shards;
         }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures::stream::{self, Stream, TryStreamExt as _};
-use stator_model::api::ShardIteratorType;
+use stator_model::api::{Shard, ShardIteratorType};
 use stator_model::backoff::Backoff;
 use stator_model::error::ErrorKind;
 use stator_model::stream::{SequenceNumber, ShardIterator};
@@ -18,6 +18,9 @@ use crate::request::stream::{ItemChange, Records};
 pub(super) const PAUSE_MIN: Duration = Duration::from_millis(20);
 /// The longest pause after an empty read.
 pub(super) const PAUSE_MAX: Duration = Duration::from_millis(500);
+/// The position of the oldest available change. Unlike `TRIM_HORIZON`, it includes the changes of
+/// the shard's items in its ancestors.
+pub(super) const OLDEST: SequenceNumber = SequenceNumber { index: 0, ordinal: 0 };
 /// The position in a shard that was read to its end.
 pub(super) const END: SequenceNumber = SequenceNumber { index: u64::MAX, ordinal: u32::MAX };
 
@@ -46,11 +49,18 @@ impl ShardReader {
             client: client.clone(),
             stream_arn: stream_arn.to_owned(),
             shard_id: shard_id.to_owned(),
-            start: (ShardIteratorType::TrimHorizon, None),
+            start: (ShardIteratorType::AtSequenceNumber, None),
             iterator: None,
             is_over: false,
             limit: None,
         }
+    }
+
+    /// A reader that continues where the shard's parent ends.
+    pub(super) fn after_parent(client: &Client, stream_arn: &str, shard: &Shard) -> Self {
+        let mut reader = Self::new(client, stream_arn, &shard.shard_id);
+        reader.begin_at(shard.starting_sequence_number.clone());
+        reader
     }
 
     /// Sets the maximum number of changes in a page.
@@ -86,10 +96,7 @@ impl ShardReader {
 
     /// Starts at the change with this sequence number, or at the oldest available one.
     pub(crate) fn begin_at(&mut self, number: Option<String>) {
-        let kind = match number {
-            Some(_) => ShardIteratorType::AtSequenceNumber,
-            None => ShardIteratorType::TrimHorizon,
-        };
+        let kind = ShardIteratorType::AtSequenceNumber;
         (self.start, self.iterator, self.is_over) = ((kind, number), None, false);
     }
 
@@ -107,12 +114,12 @@ impl ShardReader {
         request.send().await
     }
 
-    async fn new_iterator(&self) -> Result<String> {
+    pub(super) async fn new_iterator(&self) -> Result<String> {
         let (kind, number) = &self.start;
         let mut request = self.client.get_shard_iterator().stream_arn(&self.stream_arn);
         request = request.shard_id(&self.shard_id).shard_iterator_type(*kind);
-        if let Some(number) = number {
-            request = request.sequence_number(number);
+        if *kind == ShardIteratorType::AtSequenceNumber {
+            request = request.sequence_number(number.clone().unwrap_or_else(|| OLDEST.to_string()));
         }
         Ok(request.send().await?.shard_iterator)
     }

@@ -84,7 +84,7 @@ async fn send_by_grpc(
     if message.len() > metadata::MESSAGE_BYTES_MAX {
         return Ok(unsent(Ok(Err(too_large(request, message.len())))));
     }
-    match method::call(channel, method, with_metadata(message, options)).await {
+    match method::call(channel, method, with_metadata(request, message, options)).await {
         Ok(response) => {
             let forwarded = response.metadata().contains_key(metadata::FORWARDED_TO);
             Ok(NodeResponse { result: decode(response.into_inner()).map_err(received), forwarded })
@@ -211,7 +211,7 @@ async fn send_by_lane(
     Ok(Some(NodeResponse { result, forwarded: reply.forwarded }))
 }
 
-fn with_metadata(message: Bytes, options: &CallOptions) -> tonic::Request<Bytes> {
+fn with_metadata(typed: &Request, message: Bytes, options: &CallOptions) -> tonic::Request<Bytes> {
     let mut request = tonic::Request::new(message);
     let deadline = Instant::from_std(options.deadline);
     // Round down to milliseconds, so that most calls send the same `grpc-timeout` header and HTTP/2
@@ -222,9 +222,29 @@ fn with_metadata(message: Bytes, options: &CallOptions) -> tonic::Request<Bytes>
     let metadata = request.metadata_mut();
     metadata.insert(metadata::DETAIL_BYTES_MAX, MetadataValue::from(DETAIL_BYTES_MAX));
     metadata.insert(metadata::ANSWER_BYTES_MAX, MetadataValue::from(metadata::MESSAGE_BYTES_MAX));
+    if metadata::is_about_shards(typed) {
+        metadata.insert(metadata::FOLLOWS_CHILDREN, MetadataValue::from_static("1"));
+    }
     // An id that is not a valid header value is omitted. It is only used in logs.
     if let Some(id) = metadata::request_id_value(&options.request_id) {
         metadata.insert(metadata::REQUEST_ID, id);
     }
     request
+}
+
+#[cfg(test)]
+mod tests {
+    use stator_model::api::GetRecords;
+
+    use super::*;
+
+    #[test]
+    fn a_reader_of_shards_announces_that_it_follows_children() {
+        let request = GetRecords { shard_iterator: String::new(), limit: None }.into();
+        let options = CallOptions { deadline: Instant::now().into_std(), request_id: "id".into() };
+        let call = with_metadata(&request, Bytes::new(), &options);
+        assert!(!metadata::lists_shards_once(&request, call.metadata()));
+        assert!(metadata::lists_shards_once(&request, tonic::Request::new(()).metadata()));
+        assert!(!lane::takes(&request));
+    }
 }

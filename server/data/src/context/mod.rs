@@ -51,6 +51,9 @@ pub struct CallContext {
     pub is_from_console: bool,
     /// Whether a global index refuses strong reads unless it has opted in, as over HTTP.
     pub needs_index_opt_in: bool,
+    /// Whether the caller may never notice the children of a shard (R72). Only set for requests
+    /// about shards from gRPC clients that announce nothing else.
+    pub lists_shards_once: bool,
     /// The span of the request, if it is traced.
     pub trace: Option<Arc<Trace>>,
     /// The node that served the request, if it was forwarded; otherwise 0.
@@ -95,6 +98,7 @@ impl CallContext {
             caller_retries: false,
             is_from_console: false,
             needs_index_opt_in: false,
+            lists_shards_once: false,
             trace: None,
             forwarded: Arc::default(),
             page_room: None,

@@ -9,7 +9,8 @@ use stator_model::api::OperationKind;
 use stator_model::{Error, Request, Result};
 use stator_proto::capacity::{CapacityRequest as _, CapacityResponse as _};
 use stator_proto::metadata::{
-    FORWARDED_TO, REQUEST_ID, answer_bytes_max, detail_bytes_max, request_id_value,
+    FORWARDED_TO, REQUEST_ID, answer_bytes_max, detail_bytes_max, lists_shards_once,
+    request_id_value,
 };
 use stator_proto::operation::{Effect, WireOperation};
 use stator_proto::status::to_status;
@@ -88,7 +89,7 @@ impl ClientService {
     ) -> Result<Response<O::ResponseMessage>, Status> {
         let (metadata, extensions, message) = request.into_parts();
         let cx = self.traced(self.context(&extensions, &metadata)?, &metadata);
-        let cx = match message.capacity_level() {
+        let mut cx = match message.capacity_level() {
             Ok(level) => cx.with_capacity(level),
             Err(error) => return Err(refusal(&error, &cx, &metadata)),
         };
@@ -96,6 +97,7 @@ impl ClientService {
         let answer = async {
             let bytes = O::request_bytes(&message);
             let request: Request = O::try_from(message)?.into();
+            cx.lists_shards_once = lists_shards_once(&request, &metadata);
             let mut answer: O::ResponseMessage =
                 answer_of::<O>(self.entry.answer(&request, bytes, &cx).await?)?.into();
             answer.set_consumed_capacity(cx.consumed_capacity());
