@@ -6,15 +6,18 @@
 use futures::future::BoxFuture;
 use stator_consensus::NodeId;
 use stator_model::api::{DeleteItem, GetItem, PutItem, Query, QueryAnswer, UpdateItem};
+use stator_model::schema::TableStatus;
 use stator_model::{EncodedItem, Error, Item, Result};
 
 use crate::nodes::{self, NodeState};
+use crate::partitions::{self, StoredPartition};
 use crate::reconcile::Records;
 use crate::records::{
     Fields, NodeRecord, PartitionRecord, TableRecord, dropped_from_item, dropped_to_item,
     record_key,
 };
 use crate::requests::{self, held};
+use crate::splits::SplitState;
 
 /// The item that a request returns, if any.
 pub type ItemFuture<'a> = BoxFuture<'a, Result<Option<EncodedItem>>>;
@@ -106,7 +109,11 @@ impl<T: CatalogTransport> CatalogClient<T> {
     pub async fn tables(&self) -> Result<Vec<TableRecord>> {
         let mut items = self.list("table", None, None).await?;
         items.extend(self.list("index", None, None).await?);
-        items.iter().map(TableRecord::from_item).collect()
+        let mut tables = items.iter().map(TableRecord::from_item).collect::<Result<Vec<_>>>()?;
+        if tables.iter().any(|table| table.lineage.state.has_records) {
+            partitions::assemble(&mut tables, &self.list(partitions::KIND, None, None).await?)?;
+        }
+        Ok(tables)
     }
 
     /// Lists the records of all nodes, including removed ones.
@@ -181,6 +188,28 @@ impl<T: CatalogTransport> CatalogClient<T> {
 impl<T: CatalogTransport> Records for CatalogClient<T> {
     async fn tables(&self) -> Result<Vec<TableRecord>> {
         Self::tables(self).await
+    }
+
+    async fn table(&self, name: &str) -> Result<Option<TableRecord>> {
+        Self::table(self, name).await
+    }
+
+    async fn is_active(&self, table: &TableRecord) -> Result<bool> {
+        let stored = self.bare_table(&table.name).await?;
+        Ok(stored.is_some_and(|it| it.id == table.id && it.status == TableStatus::Active))
+    }
+
+    async fn set_split_state(&self, table: &TableRecord, to: &SplitState) -> Result<bool> {
+        held(self.0.update(requests::set_split_state(table, to)).await)
+    }
+
+    async fn set_partition(
+        &self,
+        table: &TableRecord,
+        from: &StoredPartition,
+        to: &StoredPartition,
+    ) -> Result<bool> {
+        self.put_partition(table, from, to).await
     }
 
     async fn dropped(&self) -> Result<Vec<(u32, Vec<PartitionRecord>)>> {

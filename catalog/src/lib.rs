@@ -5,6 +5,7 @@
 //!
 //! - [`records`]: the records, and the items that store them. [`settings`], [`indexes`],
 //!   [`regions`]: parts of a table's record. [`nodes`]: the records of nodes.
+//! - `partitions`: the records of partitions that have moved or split.
 //! - `options`: the billing, capacity, tags and other options in a table's record.
 //! - [`security`]: the records of access keys and of revoked certificates.
 //! - [`archives`]: the settings and records for backups.
@@ -13,6 +14,7 @@
 //! - [`placement`]: chooses the nodes for the replicas of a new table.
 //! - [`reconcile`]: one pass of the controller, which makes the cluster match the records.
 //! - [`moves`]: one pass of the part of the controller that replaces, adds and moves replicas.
+//! - `splits`: the part of the controller that splits partitions.
 
 #![allow(missing_docs, reason = "an internal crate: most of its names say it all")]
 
@@ -24,6 +26,8 @@ pub mod moves;
 pub mod nodes;
 #[doc(hidden)]
 pub mod options;
+#[doc(hidden)]
+pub mod partitions;
 pub mod placement;
 pub mod reconcile;
 pub mod records;
@@ -31,3 +35,7 @@ pub mod regions;
 pub mod requests;
 pub mod security;
 pub mod settings;
+#[doc(hidden)]
+pub mod splits;
+#[cfg(test)]
+mod testing;

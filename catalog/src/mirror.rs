@@ -130,6 +130,7 @@ mod tests {
             settings,
             options: None,
             copies: None,
+            lineage: Default::default(),
             partitions: place(id, id, 3, candidates(&[], &[], nodes)),
         }
     }

@@ -20,7 +20,9 @@ use stator_model::Result;
 use stator_model::schema::TableStatus;
 
 use crate::nodes::{NodeRecord, NodeState};
+use crate::partitions::StoredPartition;
 use crate::records::{PartitionRecord, TableRecord};
+use crate::splits::SplitState;
 
 /// Maximum number of replicas in one create or remove request. The replicas of a request share one
 /// flush of the node's engine.
@@ -60,6 +62,42 @@ pub trait Records {
     fn free_name(&self, table: &TableRecord) -> impl Future<Output = Result<()>> + Send;
     /// Deletes the record of a dropped table.
     fn forget_dropped(&self, id: u32) -> impl Future<Output = Result<()>> + Send;
+
+    /// Reads one table from the catalog itself.
+    #[doc(hidden)]
+    fn table(&self, name: &str) -> impl Future<Output = Result<Option<TableRecord>>> + Send {
+        let tables = self.tables();
+        async move { Ok(tables.await?.into_iter().find(|table| table.name == name)) }
+    }
+    /// Whether a table still exists, and is active.
+    #[doc(hidden)]
+    fn is_active(&self, table: &TableRecord) -> impl Future<Output = Result<bool>> + Send {
+        let (stored, id) = (self.table(&table.name), table.id);
+        async move {
+            Ok(stored.await?.is_some_and(|it| it.id == id && it.status == TableStatus::Active))
+        }
+    }
+    /// Replaces the state of a table's splits. Returns false if that state, the status or the
+    /// settings have changed, or the list that this write makes final. By default, no table splits.
+    #[doc(hidden)]
+    fn set_split_state(
+        &self,
+        _table: &TableRecord,
+        _to: &SplitState,
+    ) -> impl Future<Output = Result<bool>> + Send {
+        async { Ok(false) }
+    }
+    /// Replaces the record of a partition, in a table that has such records. Returns false if it
+    /// differs from `from`.
+    #[doc(hidden)]
+    fn set_partition(
+        &self,
+        _table: &TableRecord,
+        _from: &StoredPartition,
+        _to: &StoredPartition,
+    ) -> impl Future<Output = Result<bool>> + Send {
+        async { Ok(false) }
+    }
 }
 
 /// The controller's interface to the catalog and the nodes.
@@ -77,6 +115,11 @@ pub trait Cluster {
     /// The records of at least those tables that are being created, changed or deleted.
     async fn unsettled_tables(&self) -> Result<Vec<TableRecord>> {
         self.tables().await
+    }
+    /// Whether the cluster's format allows records of single partitions.
+    #[doc(hidden)]
+    fn writes_partition_records(&self) -> bool {
+        false
     }
     /// Makes the partitions of a table finish their transactions and commit no more. Returns
     /// whether their replicas may be removed (R54). A cluster without transactions does nothing.
@@ -139,6 +182,14 @@ async fn step(cluster: &impl Cluster, work: &Work<'_>) -> bool {
 async fn next(cluster: &impl Cluster, table: &TableRecord) -> Result<bool> {
     match table.status {
         TableStatus::Creating => create(cluster, table).await,
+        // The partitions must be read after the status: see `moves::recording::confirm_steps`.
+        TableStatus::Deleting if table.lineage.state.has_records => {
+            let current = cluster.records().table(&table.name).await?;
+            match current.filter(|it| (it.id, it.status) == (table.id, table.status)) {
+                Some(current) => delete(cluster, &current).await,
+                None => Ok(false),
+            }
+        }
         TableStatus::Deleting => delete(cluster, table).await,
         _ if table.settings.is_pending() => settle(cluster, table).await,
         _ => Ok(true),
@@ -215,15 +266,32 @@ async fn delete(cluster: &impl Cluster, table: &TableRecord) -> Result<bool> {
     if !cluster.close(table).await {
         return Ok(false);
     }
-    let Removal { gone, is_confirmed } = remove_replicas(cluster, &table.partitions).await?;
-    if table.partitions.iter().all(|it| it.has_lost_its_quorum(|node| gone.contains(&node))) {
+    let mut partitions = possible_groups(table);
+    let Removal { gone, is_confirmed } = remove_replicas(cluster, &partitions).await?;
+    if partitions.iter().all(|it| it.has_lost_its_quorum(|node| gone.contains(&node))) {
         if !is_confirmed {
             cluster.outlast_leases().await;
-            cluster.records().note_dropped(table).await?;
+            if partitions.len() > table.partitions.len() {
+                // With the parents, all members may not fit into one record.
+                for partition in &mut partitions {
+                    partition.members.retain(|member| !gone.contains(&member.node));
+                }
+            }
+            cluster.records().note_dropped(&TableRecord { partitions, ..table.clone() }).await?;
         }
         cluster.records().free_name(table).await?;
     }
     Ok(false)
+}
+
+/// The groups of a table that may have replicas. A parent that has not closed can still create its
+/// reserved children, with its own members.
+fn possible_groups(table: &TableRecord) -> Vec<PartitionRecord> {
+    let reserved = table.lineage.state.reservations.iter().filter_map(|reservation| {
+        let parent = table.current(reservation.parent)?;
+        Some(reservation.children.map(|group| PartitionRecord { group, ..parent.clone() }))
+    });
+    table.groups().cloned().chain(reserved.flatten()).collect()
 }
 
 /// Removes the remaining replicas of a dropped table, and then its record.

@@ -8,6 +8,7 @@
 //! | `counter` | `table`, `node` | the last assigned id | the node that needs an id, with an atomic increment |
 //! | `table` | the table's name | [`TableRecord`] | CreateTable, UpdateTable, DeleteTable, the controller |
 //! | `index` | `TABLE:INDEX` | a [`TableRecord`] for the entries of a global [index](crate::indexes) | UpdateTable, the controller |
+//! | `partition` | `TABLE/TABLE_ID/GROUP` | a partition that has moved or split, from format 7 | the controller |
 //! | `dropped` | the table's id | the replicas of a deleted table that still have to be removed | the controller |
 //! | `joined` | a data directory's incarnation | the id of the node that joined with it | the node that accepted it |
 //! | `node` | the node's id | [`NodeRecord`] | the node itself, when it starts |
@@ -36,7 +37,9 @@ pub use self::schema::{
 use self::schema::{schema_from_fields, schema_to_value};
 use crate::indexes::{IndexRecord, kind_of};
 pub use crate::nodes::NodeRecord;
+use crate::partitions::Lineage;
 use crate::settings::SettingsRecord;
+use crate::splits::SplitState;
 
 /// The id of the catalog's own table.
 pub const CATALOG_TABLE: u32 = 0;
@@ -94,8 +97,10 @@ pub struct TableRecord {
     pub options: Option<String>,
     /// The number of copies that the table should have. `None` if it follows the cluster's setting.
     pub copies: Option<u8>,
-    /// The table's partitions, ordered by hash range. The ranges have no gaps.
+    /// The table's current partitions, ordered by hash range. The ranges have no gaps.
     pub partitions: Vec<PartitionRecord>,
+    #[doc(hidden)]
+    pub lineage: Lineage,
 }
 
 impl PartitionRecord {
@@ -199,9 +204,13 @@ impl TableRecord {
         item.insert("partitions".into(), partitions_to_value(&self.partitions));
         let layout = Some(layout_of(&self.partitions)).filter(|layout| *layout > 0);
         item.extend(layout.map(|layout| ("layout".to_owned(), number(layout))));
+        let splits = Some(&self.lineage.state).filter(|state| state.revision > 0);
+        item.extend(splits.map(|state| ("splits".to_owned(), state.to_value())));
         item
     }
 
+    /// Reads a table's own item. Its partitions may have newer records, which the catalog's client
+    /// adds.
     pub fn from_item(item: &Item) -> Result<Self> {
         let fields = Fields(item);
         let hash = fields.text("hash")?;
@@ -210,6 +219,8 @@ impl TableRecord {
                 "the catalog uses the hash function {hash}, which this version does not support"
             )));
         }
+        let splits = fields.optional("splits", Fields::map)?;
+        let splits = splits.map(|map| SplitState::from_fields(&Fields(map))).transpose()?;
         Ok(Self {
             name: fields.text("id")?.to_owned(),
             id: u32::try_from(fields.number("table_id")?).map_err(|_| malformed("table_id"))?,
@@ -225,6 +236,7 @@ impl TableRecord {
             options: fields.optional("options", Fields::text)?.map(ToOwned::to_owned),
             copies: fields.optional("copies", Fields::copies)?,
             partitions: partitions_from(&fields)?,
+            lineage: Lineage { state: splits.unwrap_or_default(), parents: Vec::new() },
         })
     }
 
@@ -311,7 +323,7 @@ pub(crate) fn partitions_to_value(partitions: &[PartitionRecord]) -> AttributeVa
     AttributeValue::L(partitions.iter().map(partition_to_value).collect())
 }
 
-fn partition_to_value(partition: &PartitionRecord) -> AttributeValue {
+pub(crate) fn partition_to_value(partition: &PartitionRecord) -> AttributeValue {
     let mut fields = BTreeMap::from([
         ("group".to_owned(), number(partition.group.0)),
         ("generation".to_owned(), number(partition.generation)),
@@ -327,7 +339,7 @@ fn partition_to_value(partition: &PartitionRecord) -> AttributeValue {
     AttributeValue::M(fields)
 }
 
-fn members_to_value(members: &[Member]) -> AttributeValue {
+pub(crate) fn members_to_value(members: &[Member]) -> AttributeValue {
     let members = members.iter().map(|member| {
         AttributeValue::M(BTreeMap::from([
             ("replica".to_owned(), number(member.replica.0)),
@@ -346,7 +358,7 @@ fn partitions_from(fields: &Fields<'_>) -> Result<Vec<PartitionRecord>> {
     partitions.iter().map(partition_from_value).collect()
 }
 
-fn partition_from_value(value: &AttributeValue) -> Result<PartitionRecord> {
+pub(crate) fn partition_from_value(value: &AttributeValue) -> Result<PartitionRecord> {
     let fields = Fields(value.as_m().ok_or_else(|| malformed("partitions"))?);
     Ok(PartitionRecord {
         group: GroupId(fields.number("group")?),
@@ -369,6 +381,10 @@ fn status_from_name(name: &str) -> Result<TableStatus> {
 
 pub fn number(value: u64) -> AttributeValue {
     AttributeValue::N(Number::from(value))
+}
+
+pub(crate) fn numbers(values: impl IntoIterator<Item = u64>) -> AttributeValue {
+    AttributeValue::L(values.into_iter().map(number).collect())
 }
 
 pub fn malformed(field: &str) -> Error {
@@ -404,7 +420,18 @@ impl<'a> Fields<'a> {
             .ok_or_else(|| malformed(name))
     }
 
-    fn members(&self, name: &str) -> Result<Vec<Member>> {
+    pub(crate) fn numbers(&self, name: &str) -> Result<Vec<u64>> {
+        let values = self.list(name)?.iter().map(|value| value.as_n().and_then(Number::to_u64));
+        values.collect::<Option<_>>().ok_or_else(|| malformed(name))
+    }
+
+    /// Reads the groups that a split creates.
+    pub(crate) fn children(&self) -> Result<[GroupId; 2]> {
+        let groups = <[u64; 2]>::try_from(self.numbers("children")?);
+        Ok(groups.map_err(|_| malformed("children"))?.map(GroupId))
+    }
+
+    pub(crate) fn members(&self, name: &str) -> Result<Vec<Member>> {
         let members = self.list(name)?.iter().map(|member| {
             let member = Fields(member.as_m().ok_or_else(|| malformed(name))?);
             Ok(Member {

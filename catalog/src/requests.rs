@@ -12,6 +12,7 @@ use crate::records::{
     CATALOG_NAME, PartitionRecord, TableRecord, layout_of, number, partitions_to_value, record_key,
 };
 use crate::regions::RegionRecord;
+use crate::splits::SplitState;
 
 fn name() -> String {
     CATALOG_NAME.to_owned()
@@ -97,7 +98,7 @@ pub fn set_table_copies(table: &TableRecord, copies: Option<u8>) -> UpdateItem {
 
 /// Replaces a table's partitions. The condition fails if they differ from those of `table`, so a
 /// record never goes back. It also fails if the table is being deleted, so a deletion sees all
-/// replicas.
+/// replicas, and once the partitions have their own records.
 pub fn set_partitions(table: &TableRecord, partitions: &[PartitionRecord]) -> UpdateItem {
     let values = [
         (":id", table.id_value()),
@@ -118,6 +119,41 @@ pub fn set_partitions(table: &TableRecord, partitions: &[PartitionRecord]) -> Up
         ),
         expression_attribute_names: names.into(),
         expression_attribute_values: values.map(|(name, value)| (name.to_owned(), value)).into(),
+        ..UpdateItem::default()
+    }
+}
+
+/// Replaces the state of a table's splits. The condition fails if that state, the status or the
+/// settings differ from those of `table`.
+pub(crate) fn set_split_state(table: &TableRecord, to: &SplitState) -> UpdateItem {
+    let (from, [status, _, settings]) = (&table.lineage.state, table.changing());
+    let mut values = vec![
+        (":id", table.id_value()),
+        (":status", status),
+        (":settings", settings),
+        (":revision", number(from.revision)),
+        (":splits", to.to_value()),
+    ];
+    let mut update = "SET splits = :splits".to_owned();
+    let mut condition = "table_id = :id AND #status = :status AND \
+         (settings = :settings OR attribute_not_exists(settings)) AND \
+         (splits.revision = :revision OR attribute_not_exists(splits))"
+        .to_owned();
+    if to.has_records && !from.has_records {
+        // No list has this layout, so `set_partitions` always fails afterwards.
+        values.push((":layout", "final".into()));
+        values.push((":old_layout", number(layout_of(&table.partitions))));
+        update += ", layout = :layout";
+        condition += " AND (layout = :old_layout OR attribute_not_exists(layout))";
+    }
+    let values = values.into_iter().map(|(name, value)| (name.to_owned(), value));
+    UpdateItem {
+        table_name: name(),
+        key: record_key(kind_of(&table.name), &table.name),
+        update_expression: Some(update),
+        condition_expression: Some(condition),
+        expression_attribute_names: [("#status".to_owned(), "status".to_owned())].into(),
+        expression_attribute_values: values.collect(),
         ..UpdateItem::default()
     }
 }

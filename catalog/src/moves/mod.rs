@@ -15,13 +15,14 @@
 //!   second.
 //! - `plan`: the next step of each partition. `balance` and `shares`: the moves that even out the
 //!   nodes.
-//! - `full_disks`: the moves off nodes that refuse writes.
+//! - `full_disks`: the moves off nodes that refuse writes. `recording`: the writes to the catalog.
 
 mod balance;
 mod full_disks;
 mod health;
 mod load;
 mod plan;
+mod recording;
 mod report;
 mod shares;
 mod survey;
@@ -32,20 +33,17 @@ use std::time::Duration;
 use futures::future::{join, join_all, join3};
 use stator_consensus::{Change, Configuration, GroupId, Member, NodeId, Role};
 use stator_model::Result;
-use stator_model::schema::TableStatus;
 
 use self::health::Health;
 use self::load::Loads;
 use self::plan::Plan;
+use self::recording::{confirm_steps, update_records};
 pub use self::report::{NodeReport, ReplicaReport, ReplicaState};
 use self::shares::Move;
 use self::survey::{Partition, newest_configuration, survey};
 use crate::nodes::{COPIES_DEFAULT, NodeState};
 use crate::reconcile::{Cluster, REPLICAS_AT_ONCE, Records as _};
 use crate::records::{CATALOG_TABLE, PartitionRecord, TableRecord};
-
-/// How many records of tables are written at the same time.
-const TABLES_AT_ONCE: usize = 16;
 
 /// The controller's interface to the Raft groups, in addition to [`Cluster`].
 #[allow(
@@ -150,8 +148,9 @@ impl Controller {
         let has_recorded = has_recorded.await;
         let partitions = survey(&health, &tables, copies, &self.loads);
         let compare = |leader, group, version| groups.compare(leader, group, version);
-        let plan = plan::plan(&health, &partitions, &mut self.moves, &compare);
+        let mut plan = plan::plan(&health, &partitions, &mut self.moves, &compare);
         self.log(&health, &plan);
+        confirm_steps(cluster, &tables, &mut plan).await;
 
         let replicas = join(
             create_learners(cluster, &health, &partitions),
@@ -191,50 +190,6 @@ impl Controller {
     }
 }
 
-/// Applies `update` to the partitions of all tables that are not being deleted, and stores those
-/// that change. A table that cannot be stored stays as it was. Returns whether any was stored.
-async fn update_records(
-    cluster: &impl Cluster,
-    tables: &mut [TableRecord],
-    update: impl Fn(&mut PartitionRecord),
-) -> bool {
-    let mut has_stored = false;
-    for some in tables.chunks_mut(TABLES_AT_ONCE) {
-        let mut writes = Vec::new();
-        for table in some.iter_mut().filter(|table| table.status != TableStatus::Deleting) {
-            let mut partitions = table.partitions.clone();
-            partitions.iter_mut().for_each(&update);
-            if partitions != table.partitions {
-                writes.push(store(cluster, table, partitions));
-            }
-        }
-        has_stored |= join_all(writes).await.contains(&true);
-    }
-    has_stored
-}
-
-/// Replaces the partitions of a table. Returns whether they were stored. The catalog's own table
-/// has no record.
-async fn store(
-    cluster: &impl Cluster,
-    table: &mut TableRecord,
-    partitions: Vec<PartitionRecord>,
-) -> bool {
-    if table.id == CATALOG_TABLE {
-        table.partitions = partitions;
-        return false;
-    }
-    let stored = cluster.records().set_partitions(table, &partitions).await;
-    let is_stored = stored.unwrap_or_else(|error| {
-        tracing::warn!(table = table.name, %error, "cannot record the replicas of a table: will retry");
-        false
-    });
-    if is_stored {
-        table.partitions = partitions;
-    }
-    is_stored
-}
-
 /// Creates the learners that their nodes do not report.
 async fn create_learners(
     cluster: &impl Cluster,
@@ -268,7 +223,7 @@ async fn remove_departed(
 ) {
     let mut departed: BTreeMap<NodeId, Vec<&PartitionRecord>> = BTreeMap::new();
     for (before, after) in outdated.iter().zip(tables).filter(|(it, _)| it.id != CATALOG_TABLE) {
-        for (before, after) in before.partitions.iter().zip(&after.partitions) {
+        for (before, after) in before.groups().zip(after.groups()) {
             for member in before.replicas().filter(|member| health.answers(member.node)) {
                 if after.has_removed(member.node, member.replica.added_at()) {
                     departed.entry(member.node).or_default().push(before);

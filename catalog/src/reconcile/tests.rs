@@ -159,6 +159,7 @@ fn table(id: u32, status: TableStatus) -> TableRecord {
         settings: SettingsRecord::default(),
         options: None,
         copies: None,
+        lineage: Default::default(),
     }
 }
 

@@ -25,6 +25,7 @@ fn table() -> TableRecord {
         settings: SettingsRecord::default(),
         options: None,
         copies: None,
+        lineage: Default::default(),
     }
 }
 

@@ -1,7 +1,7 @@
 //! Removes the replicas that have left their groups, or whose tables were deleted, while this node
 //! could not be reached.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use stator_catalog::records::{PartitionRecord, TableRecord};
 use stator_consensus::GroupId;
@@ -42,21 +42,31 @@ impl Lifecycle {
         ids: TableIds,
     ) -> Vec<ReplicaName> {
         let tables: Vec<&TableRecord> = tables.collect();
+        let existing: BTreeSet<u64> = tables.iter().map(|table| table.id.into()).collect();
+        let parents = tables.iter().flat_map(|table| &table.lineage.parents);
+        let current = tables.iter().flat_map(|table| &table.partitions);
+        let records: BTreeMap<GroupId, _> =
+            parents.map(|it| &it.partition).chain(current).map(|it| (it.group, it)).collect();
         stored.retain(|name| {
             let id = name.group.0 >> 32;
-            // A table that the catalog has forgotten was not deleted, so its data stays.
-            let is_forgotten = (1..=ids.last_forgotten).contains(&id)
-                && tables.iter().all(|table| u64::from(table.id) != id);
-            !is_forgotten && !self.node.replicas.is_gone(name.group)
+            let is_outdated = match records.get(&name.group) {
+                // Only a retired parent has no members.
+                Some(it) => it.members.is_empty() || it.has_removed(self.node.own, name.added_at),
+                // The group may be the child of a split that is not recorded yet (R66).
+                None if existing.contains(&id) => false,
+                // A table that the catalog has forgotten was not deleted, so its data stays.
+                None => ids.last_forgotten < id && id <= ids.last_assigned,
+            };
+            is_outdated && !self.node.replicas.is_gone(name.group)
         });
-        let partitions = tables.iter().flat_map(|table| &table.partitions);
-        self.outdated_replicas(stored, partitions, ids.last_assigned)
+        stored
     }
 
     /// Returns those of `stored` that the catalog does not assign to this node any more.
     ///
     /// `partitions` are all partitions of the cluster, and `last_table_id` is the last assigned
-    /// table id. Read both after `stored`: otherwise a new table looks deleted.
+    /// table id. Read both after `stored`: otherwise a new table looks deleted. The new children of
+    /// a split also look deleted, so this is only for clusters without splits.
     pub fn outdated_replicas<'a>(
         &self,
         mut stored: Vec<ReplicaName>,
@@ -80,7 +90,12 @@ impl Lifecycle {
         partitions: impl Iterator<Item = &'a PartitionRecord>,
         last_table_id: u64,
     ) -> Result<(), String> {
-        let outdated = self.outdated_replicas(stored, partitions, last_table_id);
+        self.remove_unassigned(self.outdated_replicas(stored, partitions, last_table_id)).await
+    }
+
+    /// Removes replicas that the catalog does not assign to this node, and logs it.
+    #[doc(hidden)]
+    pub async fn remove_unassigned(&self, outdated: Vec<ReplicaName>) -> Result<(), String> {
         if !outdated.is_empty() {
             tracing::info!(
                 replicas = outdated.len(),

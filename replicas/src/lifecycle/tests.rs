@@ -176,6 +176,7 @@ fn music(status: TableStatus) -> TableRecord {
         settings: SettingsRecord::default(),
         options: None,
         copies: None,
+        lineage: Default::default(),
     }
 }
 

@@ -95,6 +95,7 @@ pub fn from_replica_spec(
         settings: SettingsRecord::default(),
         options: None,
         copies: None,
+        lineage: Default::default(),
         partitions: Vec::new(),
     };
     Ok((table, partition))

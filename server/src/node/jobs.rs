@@ -4,6 +4,7 @@
 use stator_server_control::bulk::{Attempt, BulkJob, Stop, Work};
 use stator_server_control::cleanup::CleanupJob;
 use stator_server_control::controller::moves::MoveJob;
+use stator_server_control::controller::records::RecordJob;
 use stator_server_control::controller::replicas::ReplicaJob;
 use stator_server_control::indexes::IndexJob;
 use stator_server_control::jobs::{Runner, Task};
@@ -52,6 +53,8 @@ pub(super) fn tasks(node: &NodeParts) -> Vec<Task> {
         tasks.push(
             jobs.task("the moves of replicas", MoveJob::new(replicas(), node.verify.clone())),
         );
+        let records = RecordJob { catalog: node.catalog.clone(), service: service.clone() };
+        tasks.push(jobs.task("the upkeep of records", records));
     }
     tasks
 }

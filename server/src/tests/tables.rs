@@ -62,6 +62,7 @@ async fn there_are_2500_tables_and_no_more() {
             settings: SettingsRecord::default(),
             options: None,
             copies: None,
+            lineage: Default::default(),
         };
         WriteRequest::Put(EncodedItem::encode(&record.to_item()))
     };

@@ -7,6 +7,7 @@ use std::ops::ControlFlow;
 
 use bytes::Bytes;
 use stator_catalog::nodes::COPIES_DEFAULT;
+use stator_catalog::partitions;
 use stator_catalog::records::{CATALOG_GROUP, Fields, PartitionRecord, TableRecord};
 use stator_consensus::{GroupId, Member};
 use stator_model::Item;
@@ -40,7 +41,7 @@ impl Tables {
 
     /// Records that a client is about to delete a table.
     pub(crate) fn deleting(&mut self, table: &TableRecord) {
-        self.deleted.extend(table.partitions.iter().map(|partition| partition.group));
+        self.deleted.extend(table.groups().map(|partition| partition.group));
     }
 
     pub(crate) fn may_be_deleted(&self, group: GroupId) -> bool {
@@ -70,7 +71,7 @@ fn check_active(tables: &[TableRecord]) -> CheckResult {
 
 /// Checks that a node stores exactly its assigned replicas.
 fn check_assigned(node: usize, stored: &[PartitionSpec], tables: &[TableRecord]) -> CheckResult {
-    let partitions = tables.iter().flat_map(|table| &table.partitions);
+    let partitions = tables.iter().flat_map(TableRecord::groups);
     let wanted: BTreeSet<_> =
         partitions.filter_map(|it| Some((it.group, it.on(node_id(node))?.replica.0))).collect();
     let stored: BTreeSet<_> = stored.iter().map(|spec| (spec.group, spec.replica)).collect();
@@ -114,13 +115,15 @@ impl World {
         let tables = self.read_catalog("table")?;
         let tables: stator_model::Result<_> = tables.iter().map(TableRecord::from_item).collect();
         let mut tables: Vec<TableRecord> = tables.map_err(|error| error.to_string())?;
+        let records = self.read_catalog(partitions::KIND)?;
+        partitions::assemble(&mut tables, &records).map_err(|error| error.to_string())?;
         check_active(&tables)?;
         let setting = self.read_catalog("setting")?;
         let setting = setting.first().and_then(|item| Fields(item).copies("copies").ok());
         for table in &tables {
             let copies = usize::from(table.copies.or(setting).unwrap_or(COPIES_DEFAULT));
             let copies = copies.min(self.present_nodes().count());
-            table.partitions.iter().try_for_each(|it| self.check_copies(it, copies))?;
+            table.groups().try_for_each(|it| self.check_copies(it, copies))?;
         }
         initial_groups(self.plan.layout).try_for_each(|group| self.check_initial_copies(group))?;
         tables.extend(self.initial_tables.values().cloned());

@@ -2,8 +2,10 @@
 //! too.
 
 use stator_catalog::nodes::NodeRecord;
+use stator_catalog::partitions::StoredPartition;
 use stator_catalog::reconcile::{Cluster, Records};
 use stator_catalog::records::{CATALOG_GROUP, PartitionRecord, TableRecord};
+use stator_catalog::splits::SplitState;
 use stator_consensus::{GroupId, NodeId};
 use stator_model::Result;
 
@@ -43,6 +45,19 @@ impl Records for AllTables<'_> {
         let (from, to) = (table.partitions.clone(), to.to_vec());
         self.0.switch_threads().await;
         Ok(self.0.with(move |world| world.set_initial_partitions(&from, to)).await)
+    }
+
+    async fn set_split_state(&self, table: &TableRecord, to: &SplitState) -> Result<bool> {
+        self.0.records().set_split_state(table, to).await
+    }
+
+    async fn set_partition(
+        &self,
+        table: &TableRecord,
+        from: &StoredPartition,
+        to: &StoredPartition,
+    ) -> Result<bool> {
+        self.0.records().set_partition(table, from, to).await
     }
 
     async fn dropped(&self) -> Result<Vec<(u32, Vec<PartitionRecord>)>> {

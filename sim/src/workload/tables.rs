@@ -2,7 +2,7 @@
 //! compete for the same name.
 
 use stator_catalog::placement::{candidates, place};
-use stator_catalog::records::{TableRecord, record_key};
+use stator_catalog::records::TableRecord;
 use stator_catalog::settings::SettingsRecord;
 use stator_model::api::PutItem;
 use stator_model::schema::{StreamView, TableStatus};
@@ -42,8 +42,7 @@ async fn run(world: WorldHandle, name: String, mut rng: Rng) {
 }
 
 async fn find(world: &WorldHandle, name: &str) -> Result<Option<TableRecord>> {
-    let item = world.catalog().get(record_key("table", name)).await?;
-    item.as_ref().map(TableRecord::from_item).transpose()
+    world.catalog().table(name).await
 }
 
 /// Creates a table, waits for it, and writes to it.
@@ -67,6 +66,7 @@ async fn create(world: &WorldHandle, name: &str, rng: &mut Rng) -> Result<()> {
         settings: first_settings(rng),
         options: None,
         copies: None,
+        lineage: Default::default(),
         partitions: place(id, rng.between(1, 2) as u32, FOUNDERS, candidates(&[], &tables, nodes)),
     };
     let partitions = record.partitions.clone();

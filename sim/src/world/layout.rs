@@ -175,6 +175,7 @@ pub(crate) fn initial_table(group: GroupId, layout: Layout) -> TableRecord {
         settings: SettingsRecord::default(),
         options: None,
         copies: None,
+        lineage: Default::default(),
     }
 }
 

@@ -111,6 +111,7 @@ impl State {
             settings: Default::default(),
             options: None,
             copies: None,
+            lineage: Default::default(),
             partitions,
         });
     }

@@ -1,4 +1,7 @@
-//! Replicas whose table has no record in the catalog (R33).
+//! Replicas without a record in the catalog (R33, R66).
+
+use stator_catalog::partitions::{SplitRecord, StoredPartition};
+use stator_catalog::splits::SplitReason;
 
 use super::*;
 
@@ -14,4 +17,30 @@ async fn only_a_deleted_table_loses_its_replicas() {
     };
     assert_eq!(removed(0), [1, 5, 6, 8].map(name));
     assert_eq!(removed(5), [6, 8].map(name), "the data of a forgotten table stays");
+}
+
+#[tokio::test]
+async fn only_a_record_removes_a_replica_of_an_existing_table() {
+    let (node, mut table) = (TestNode::start(), music(TableStatus::Active));
+    let children = [1, 2].map(|number| GroupId(7 << 32 | number));
+    let stored = [GROUP, children[0], children[1]].map(|group| ReplicaName { group, added_at: 0 });
+    let removed = |table: &TableRecord| {
+        let ids = TableIds { last_assigned: 8, last_forgotten: 0 };
+        node.replicas_to_remove(stored.to_vec(), std::iter::once(table), ids)
+    };
+    assert_eq!(removed(&table), [], "the split is not recorded yet");
+    let partition = table.partitions[0].clone();
+    let split = SplitRecord {
+        hash: 5,
+        children,
+        index: 9,
+        members: partition.members.clone(),
+        streams: Vec::new(),
+        reason: SplitReason::Size,
+        time_ms: 0,
+    };
+    table.apply([StoredPartition { partition, split: Some(split) }]);
+    assert_eq!(removed(&table), []);
+    table.lineage.parents[0].partition.members.clear();
+    assert_eq!(removed(&table), stored[..1], "the parent is retired");
 }

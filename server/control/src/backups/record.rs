@@ -45,7 +45,12 @@ impl Definition {
             SettingsRecord { expires_by, hides_expired, indexes, streams, ..Default::default() };
         // A record is invalid without any partition.
         let first = table.partitions.iter().take(1).cloned().collect();
-        let record = TableRecord { settings, partitions: first, ..table.clone() };
+        let record = TableRecord {
+            settings,
+            partitions: first,
+            lineage: Default::default(),
+            ..table.clone()
+        };
         let partitions = partition_count(table);
         Self {
             name: table.name.clone(),

@@ -25,7 +25,7 @@ use stator_replicas::lifecycle::{Lifecycle, ReplicaName};
 use stator_replicas::runtime::until;
 use stator_server_data::catalog::state::Catalog;
 use stator_server_data::config::NodeConfig;
-use stator_server_data::formats::WITH_TRANSACTIONS;
+use stator_server_data::formats::{WITH_SPLITS, WITH_TRANSACTIONS};
 use stator_server_data::peers::Peers;
 use stator_server_data::serve::Service;
 use tokio::time::{Instant, timeout};
@@ -128,6 +128,10 @@ impl Cluster for ReplicaJob {
     async fn unsettled_tables(&self) -> Result<Vec<TableRecord>> {
         let cx = self.service.background_context(CATALOG_TIMEOUT);
         self.service.read_tables(&cx, TableMirror::unsettled).await
+    }
+
+    fn writes_partition_records(&self) -> bool {
+        self.catalog.written_format() >= WITH_SPLITS
     }
 
     async fn close(&self, table: &TableRecord) -> bool {

@@ -146,11 +146,9 @@ impl Membership {
         if !outdated.is_empty() {
             // Data is deleted only on the catalog's own word, never on that of this node's copy.
             let tables = records.tables().await?;
-            let partitions =
-                tables.iter().flat_map(|it| &it.partitions).chain(catalog.partitions());
-            let removed =
-                lifecycle.remove_outdated_replicas(outdated, partitions, ids.last_assigned);
-            if let Err(why) = removed.await {
+            let outdated =
+                lifecycle.replicas_to_remove(outdated, tables.iter().chain([&catalog.record]), ids);
+            if let Err(why) = lifecycle.remove_unassigned(outdated).await {
                 tracing::warn!(
                     why,
                     "cannot remove the replicas that this node no longer holds: will retry"

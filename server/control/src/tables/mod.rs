@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use stator_catalog::indexes::{IndexRecord, entries_of};
 use stator_catalog::options::TableOptions;
+use stator_catalog::partitions::Lineage;
 use stator_catalog::placement::place;
 use stator_catalog::records::TableRecord;
 use stator_catalog::settings::SettingsRecord;
@@ -27,7 +28,7 @@ use stator_server_data::catalog::state::Catalog;
 use stator_server_data::clock::Clock;
 use stator_server_data::config::NodeConfig;
 use stator_server_data::context::CallContext;
-use stator_server_data::formats::{WITH_CHANGES, WITH_FEEDS};
+use stator_server_data::formats::{WITH_CHANGES, WITH_FEEDS, WITH_SPLITS};
 use stator_server_data::metrics::Metrics;
 use stator_server_data::serve::Service;
 
@@ -109,6 +110,10 @@ impl TableOperations {
             options,
             copies,
             partitions: place(id, partitions, factor, candidates),
+            lineage: match self.catalog.written_format() >= WITH_SPLITS {
+                true => Lineage::of_new_table(),
+                false => Lineage::default(),
+            },
         };
         if !self.service.records(cx).create(&record.to_item()).await? {
             return Err(exists());

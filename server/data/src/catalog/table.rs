@@ -65,6 +65,7 @@ impl Table {
                 settings: SettingsRecord::default(),
                 options: None,
                 copies: None,
+                lineage: Default::default(),
                 partitions: vec![PartitionRecord::founded(
                     CATALOG_GROUP,
                     (0, u64::MAX),

@@ -6,15 +6,17 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use stator_catalog::indexes::kind_of;
+use stator_catalog::partitions;
 use stator_catalog::records::{
     CATALOG_GROUP, CATALOG_TABLE, NodeRecord, TableRecord, catalog_schema, record_key,
 };
 use stator_consensus::{Configuration, NodeId};
+use stator_model::api::QueryAnswer;
 use stator_model::error::ErrorCode;
 use stator_model::key::Key;
 use stator_model::schema::{KeySchema, TableStatus};
 use stator_model::{Error, ErrorKind, Item, Result};
-use stator_storage::partition::get;
+use stator_storage::partition::{get, query};
 
 use crate::catalog::table::Table;
 use crate::catalog::table_cache::CachedTable;
@@ -194,15 +196,35 @@ impl Service {
 
     /// Reads a table's record from the catalog's leader.
     pub async fn table_record(&self, name: &str, cx: &CallContext) -> Result<Option<TableRecord>> {
-        let item = self.records(cx).get(record_key(kind_of(name), name)).await?;
-        item.map(|item| TableRecord::from_item(&item)).transpose()
+        self.records(cx).table(name).await
     }
 
     /// Reads the record of an active table from the replica of the catalog on this node.
     fn table_record_here(&self, name: &str) -> Option<TableRecord> {
-        let record =
+        let mut record =
             TableRecord::from_item(&self.catalog_record_here(kind_of(name), name)?).ok()?;
+        if record.lineage.state.has_records {
+            let items = self.partition_records_here(&record)?;
+            partitions::assemble(std::slice::from_mut(&mut record), &items).ok()?;
+        }
         (record.status == TableStatus::Active).then_some(record)
+    }
+
+    fn partition_records_here(&self, table: &TableRecord) -> Option<Vec<Item>> {
+        let (catalog, engine) = (self.replicas.get(CATALOG_GROUP)?, self.engine.as_ref());
+        let (mut items, mut start) = (Vec::new(), None);
+        loop {
+            let request = partitions::page(table, start).prepare(&catalog_schema()).ok()?;
+            let page = catalog.read(|| query(engine, &catalog.spec, &request, &mut || false).ok());
+            let page = QueryAnswer::from(page?);
+            for item in page.items {
+                items.push(item.decode().ok()?);
+            }
+            start = page.last_evaluated_key;
+            if start.is_none() {
+                return Some(items);
+            }
+        }
     }
 
     /// Reads a node's record from the replica of the catalog on this node.

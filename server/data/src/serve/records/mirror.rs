@@ -6,11 +6,13 @@
 //!
 //! *Invariant:* the index is fetched before the records, so each record is at least as new as it.
 
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 use std::time::Duration;
 
 use futures::future::try_join_all;
 use stator_catalog::mirror::TableMirror;
+use stator_catalog::partitions;
 use stator_catalog::records::{CATALOG_GROUP, Fields, catalog_schema};
 use stator_model::Result;
 use stator_proto::peer::v1 as wire;
@@ -135,14 +137,17 @@ impl Service {
     }
 }
 
-/// The names of the table records among these engine keys. `None` if a key cannot be decoded.
+/// The tables that have records among these engine keys. `None` if a key cannot be decoded.
 fn table_names<'a>(keys: impl IntoIterator<Item = &'a bytes::Bytes>) -> Option<Vec<String>> {
-    let (schema, mut names) = (catalog_schema(), Vec::new());
+    let (schema, mut names) = (catalog_schema(), BTreeSet::new());
     for key in keys {
         let key = primary_key(&schema, key)?.to_attributes(&schema);
-        if matches!(Fields(&key).text("kind").ok()?, "table" | "index") {
-            names.push(Fields(&key).text("id").ok()?.to_owned());
-        }
+        let id = Fields(&key).text("id").ok()?;
+        names.extend(match Fields(&key).text("kind").ok()? {
+            "table" | "index" => Some(id.to_owned()),
+            partitions::KIND => Some(partitions::table_name_of(id).to_owned()),
+            _ => None,
+        });
     }
-    Some(names)
+    Some(names.into_iter().collect())
 }

@@ -42,6 +42,7 @@ pub(super) fn record(options: Option<&TableOptions>) -> TableRecord {
             shrinks_to: None,
         }],
         copies: None,
+        lineage: Default::default(),
     }
 }
 

@@ -1,0 +1,62 @@
+//! Reads tables together with the records of their partitions, and writes those records.
+
+use stator_model::api::{PutItem, Query};
+use stator_model::{Item, Result};
+
+use super::StoredPartition;
+use super::item::{KIND, assemble, prefix_of};
+use crate::client::{CatalogClient, CatalogTransport};
+use crate::indexes::kind_of;
+use crate::records::{TableRecord, record_key};
+use crate::requests::{self, held};
+
+/// Reads a page of the records of a table's partitions. `start` is the last key of the previous
+/// page.
+pub fn page(table: &TableRecord, start: Option<Item>) -> Query {
+    let mut query = requests::page(KIND, start, None);
+    query.key_condition_expression += " AND begins_with(id, :prefix)";
+    query.expression_attribute_values.insert(":prefix".into(), prefix_of(table).as_str().into());
+    query
+}
+
+#[doc(hidden)]
+impl<T: CatalogTransport> CatalogClient<T> {
+    /// Reads a table. Its partitions are at least as new as the rest of its record.
+    pub async fn table(&self, name: &str) -> Result<Option<TableRecord>> {
+        let Some(mut table) = self.bare_table(name).await? else { return Ok(None) };
+        let (mut items, mut start) = (Vec::new(), None);
+        let mut has_more = table.lineage.state.has_records;
+        while has_more {
+            let page = self.0.query(page(&table, start)).await?;
+            for item in page.items {
+                items.push(item.decode()?);
+            }
+            start = page.last_evaluated_key;
+            has_more = start.is_some();
+        }
+        assemble(std::slice::from_mut(&mut table), &items)?;
+        Ok(Some(table))
+    }
+
+    /// Reads a table without the records of its partitions.
+    pub(crate) async fn bare_table(&self, name: &str) -> Result<Option<TableRecord>> {
+        let item = self.get(record_key(kind_of(name), name)).await?;
+        item.as_ref().map(TableRecord::from_item).transpose()
+    }
+
+    /// Replaces the record of a partition. Returns false if it differs from `from`. A partition
+    /// without a record is still in its first state, which is the only one that `from` can have.
+    pub(crate) async fn put_partition(
+        &self,
+        table: &TableRecord,
+        from: &StoredPartition,
+        to: &StoredPartition,
+    ) -> Result<bool> {
+        let request = PutItem {
+            condition_expression: Some("attribute_not_exists(kind) OR revision = :old".into()),
+            expression_attribute_values: [(":old".to_owned(), from.revision_value())].into(),
+            ..requests::put(&to.to_item(table))
+        };
+        held(self.0.put(request).await)
+    }
+}

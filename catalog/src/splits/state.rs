@@ -1,0 +1,162 @@
+//! The part of a table's record that controls its splits. It is separate from the settings, so a
+//! change does not concern the partitions, and the table stays `ACTIVE`.
+
+use std::collections::BTreeMap;
+
+use stator_consensus::GroupId;
+use stator_model::{AttributeValue, Result};
+
+use crate::reconcile::Records;
+use crate::records::{Fields, TableRecord, malformed, number, numbers};
+
+/// The state of a table's splits. It needs format 7.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct SplitState {
+    /// Counts the writes; 0 if the state has never been stored.
+    pub revision: u64,
+    /// Whether changes of partitions go to their own records. This is never undone.
+    pub has_records: bool,
+    /// No child gets a group id up to this one.
+    pub last_group: u64,
+    pub reservations: Vec<Reservation>,
+    /// The labels (`begun_ms`) of the streams whose readers may not follow splits (R72). Read them
+    /// through [`TableRecord::is_fixed`].
+    pub fixed_streams: Vec<u64>,
+    /// Whether an operator has disabled splits by size and by load.
+    pub is_manual: bool,
+    /// The number of partitions that an operator has asked for, until the table has them.
+    pub wanted_partitions: Option<u32>,
+}
+
+/// A split that may have been ordered, and is neither recorded nor cancelled.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Reservation {
+    pub parent: GroupId,
+    /// The first hash of the upper child.
+    pub hash: u64,
+    /// The lower child, and the upper one.
+    pub children: [GroupId; 2],
+    pub reason: SplitReason,
+    /// When it was reserved.
+    pub time_ms: u64,
+}
+
+/// Why a partition splits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum SplitReason {
+    Size,
+    Load,
+    Command,
+    /// The catalog has lost the reservation, or a newer program has written it.
+    Unknown,
+}
+
+impl SplitReason {
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Size => "size",
+            Self::Load => "load",
+            Self::Command => "command",
+            Self::Unknown => "unknown",
+        }
+    }
+
+    pub(crate) fn from_name(name: &str) -> Self {
+        let mut known = [Self::Size, Self::Load, Self::Command].into_iter();
+        known.find(|reason| reason.name() == name).unwrap_or(Self::Unknown)
+    }
+}
+
+#[doc(hidden)]
+impl TableRecord {
+    /// Whether the stream with this label is fixed. All streams from before format 7 are.
+    pub fn is_fixed(&self, begun_ms: u64) -> bool {
+        let state = &self.lineage.state;
+        state.revision == 0 || state.fixed_streams.contains(&begun_ms)
+    }
+
+    /// The reservation for a split of `parent`.
+    pub fn reservation(&self, parent: GroupId) -> Option<&Reservation> {
+        self.lineage.state.reservations.iter().find(|it| it.parent == parent)
+    }
+}
+
+/// Applies `change` to the state of a table's splits, in the catalog and in `table`. Returns false
+/// and changes nothing if `table` is outdated. The cluster must have format 7.
+pub async fn store_state(
+    records: &impl Records,
+    table: &mut TableRecord,
+    change: impl FnOnce(&mut SplitState),
+) -> Result<bool> {
+    let mut state = table.lineage.state.clone();
+    let labels = table.settings.streams.iter().map(|stream| stream.begun_ms);
+    state.fixed_streams = labels.filter(|label| table.is_fixed(*label)).collect();
+    state.revision = state.revision.saturating_add(1);
+    change(&mut state);
+    let is_stored = records.set_split_state(table, &state).await?;
+    if is_stored {
+        table.lineage.state = state;
+    }
+    Ok(is_stored)
+}
+
+impl SplitState {
+    /// Omits default values, because every read of the table includes this one.
+    pub(crate) fn to_value(&self) -> AttributeValue {
+        let reservations = self.reservations.iter().copied().map(Reservation::to_value);
+        let reservations = AttributeValue::L(reservations.collect());
+        let fixed = numbers(self.fixed_streams.iter().copied());
+        let fields = [
+            ("revision", Some(number(self.revision))),
+            ("has_records", self.has_records.then(|| true.into())),
+            ("last_group", (self.last_group > 0).then(|| number(self.last_group))),
+            ("reservations", (!self.reservations.is_empty()).then_some(reservations)),
+            ("fixed_streams", (!self.fixed_streams.is_empty()).then_some(fixed)),
+            ("is_manual", self.is_manual.then(|| true.into())),
+            ("wanted_partitions", self.wanted_partitions.map(|count| number(count.into()))),
+        ];
+        let fields = fields.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?)));
+        AttributeValue::M(fields.collect())
+    }
+
+    pub(crate) fn from_fields(fields: &Fields<'_>) -> Result<Self> {
+        let reservations = fields.optional("reservations", Fields::list)?.unwrap_or_default();
+        let wanted = fields.optional("wanted_partitions", Fields::number)?.map(u32::try_from);
+        Ok(Self {
+            revision: fields.number("revision")?,
+            has_records: fields.0.contains_key("has_records"),
+            last_group: fields.optional("last_group", Fields::number)?.unwrap_or(0),
+            reservations: reservations
+                .iter()
+                .map(Reservation::from_value)
+                .collect::<Result<_>>()?,
+            fixed_streams: fields.optional("fixed_streams", Fields::numbers)?.unwrap_or_default(),
+            is_manual: fields.0.contains_key("is_manual"),
+            wanted_partitions: wanted.transpose().map_err(|_| malformed("wanted_partitions"))?,
+        })
+    }
+}
+
+impl Reservation {
+    fn to_value(self) -> AttributeValue {
+        AttributeValue::M(BTreeMap::from([
+            ("parent".to_owned(), number(self.parent.0)),
+            ("hash".to_owned(), number(self.hash)),
+            ("children".to_owned(), numbers(self.children.map(|child| child.0))),
+            ("reason".to_owned(), self.reason.name().into()),
+            ("time_ms".to_owned(), number(self.time_ms)),
+        ]))
+    }
+
+    fn from_value(value: &AttributeValue) -> Result<Self> {
+        let fields = Fields(value.as_m().ok_or_else(|| malformed("reservations"))?);
+        Ok(Self {
+            parent: GroupId(fields.number("parent")?),
+            hash: fields.number("hash")?,
+            children: fields.children()?,
+            reason: SplitReason::from_name(fields.text("reason")?),
+            time_ms: fields.number("time_ms")?,
+        })
+    }
+}
