@@ -97,7 +97,8 @@ impl<'a> Planner<'a> {
 
     fn spread_first_ranks(&mut self) {
         let holdings = self.partitions.iter().map(|partition| {
-            let first = partition.voters.first().filter(|_| partition.group() != CATALOG_GROUP);
+            let counts = partition.group() != CATALOG_GROUP && !partition.is_parent;
+            let first = partition.voters.first().filter(|_| counts);
             let nodes = first.copied().into_iter().collect();
             Holding { table: partition.table.id, nodes, weight: partition.load }
         });

@@ -82,7 +82,7 @@ pub(super) fn plan<'a>(
 ) -> Plan {
     let holdings = partitions.iter().map(|partition| Holding {
         table: partition.table.id,
-        nodes: partition.voters.clone(),
+        nodes: if partition.is_parent { Vec::new() } else { partition.voters.clone() },
         weight: partition.burden(),
     });
     let nodes = health.active().filter(|node| health.answers(*node));
@@ -151,7 +151,9 @@ impl<'a> Planner<'a> {
     fn plan_partition(&mut self, at: usize, leader: Leader<'a>) {
         let partition = &self.partitions[at];
         let goal = self.goal(partition);
-        self.shares.assign(at, goal.clone());
+        if !partition.is_parent {
+            self.shares.assign(at, goal.clone());
+        }
         let new = goal.iter().copied().filter(|node| !partition.voters.contains(node));
         let usable = self.learners(partition);
         let (kept, added): (Vec<_>, Vec<_>) = new.partition(|node| usable.contains(node));

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use stator_consensus::{Configuration, GroupId, NodeId, ReplicaId};
+use stator_storage::partition::split::Split;
 
 /// The state of a node.
 #[derive(Clone, Debug, Default)]
@@ -34,6 +35,9 @@ pub struct ReplicaReport {
     pub differs: bool,
     /// The replicas that differed from the majority.
     pub suspects: Vec<ReplicaId>,
+    /// The splits of its ancestors, oldest first, and then its own.
+    #[doc(hidden)]
+    pub splits: Vec<Split>,
 }
 
 /// What a replica does.

@@ -10,6 +10,7 @@ use super::load::Loads;
 use super::report::{ReplicaReport, ReplicaState};
 use crate::nodes::{catalog_copies, table_copies};
 use crate::records::{CATALOG_TABLE, PartitionRecord, TableRecord};
+use crate::splits::are_descendants_safe;
 
 /// How many entries a replica may lag and count as caught up. The reports are from different
 /// moments, and the leader checks again.
@@ -21,12 +22,14 @@ const BYTES_PER_LOAD: u64 = 1 << 20;
 pub(super) struct Partition<'a> {
     pub(super) table: &'a TableRecord,
     pub(super) record: &'a PartitionRecord,
+    /// Whether it has split. A parent is repaired and drained, but is no part of the balance.
+    pub(super) is_parent: bool,
     /// The setting for its number of copies.
     pub(super) copies: u8,
     /// The nodes of its voters, ordered by rank.
     pub(super) voters: Vec<NodeId>,
-    /// Its leader, if the table is active and the record is a copy of the leader's configuration.
-    /// Only then may a step be requested.
+    /// Its leader, if the table is active, no split is in progress, and the record is a copy of the
+    /// leader's configuration. Only then may a step be requested.
     pub(super) leader: Option<Leader<'a>>,
     /// Whether a step has begun whose result is not in the record yet.
     pub(super) is_changing: bool,
@@ -61,6 +64,20 @@ pub(super) fn newest_configuration<'a>(
     known.max_by_key(|configuration| configuration.index)
 }
 
+/// Whether a partition must keep its members, because its children may still need them (R66).
+fn is_splitting(
+    health: &Health<'_>,
+    table: &TableRecord,
+    record: &PartitionRecord,
+    is_parent: bool,
+) -> bool {
+    if is_parent {
+        return !are_descendants_safe(table, record, |node, group| health.replica(node, group));
+    }
+    let mut splits = reports(health, record).filter_map(|(_, report)| report.splits.last());
+    table.reservation(record.group).is_some() || splits.any(|it| it.order.parent == record.group)
+}
+
 /// Describes the partitions of all tables that are not being deleted. `copies` is the cluster's
 /// setting.
 pub(super) fn survey<'a>(
@@ -76,7 +93,9 @@ pub(super) fn survey<'a>(
             CATALOG_TABLE => catalog_copies(copies, health.active().count()),
             _ => table_copies(table, |id| by_id.get(&id).copied(), copies),
         };
-        partitions.extend(table.partitions.iter().map(|record| {
+        let parents = table.live_parents().map(|parent| (&parent.partition, true));
+        let records = table.partitions.iter().map(|record| (record, false)).chain(parents);
+        partitions.extend(records.map(|(record, is_parent)| {
             let reports = reports(health, record);
             let leaders = reports.clone().filter(|(_, it)| it.state == ReplicaState::Leads);
             let leader = leaders.max_by_key(|(_, it)| it.term).and_then(|(node, report)| {
@@ -87,11 +106,13 @@ pub(super) fn survey<'a>(
             let may_step = |leader: &Leader<'_>| {
                 table.status == TableStatus::Active
                     && !is_changing
+                    && !is_splitting(health, table, record, is_parent)
                     && leader.configuration.index == record.version
             };
             Partition {
                 table,
                 record,
+                is_parent,
                 copies,
                 voters: record.members.iter().map(|member| member.node).collect(),
                 leader: leader.filter(may_step),

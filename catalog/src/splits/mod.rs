@@ -1,5 +1,23 @@
 //! The catalog's part in splitting partitions (R66).
+//!
+//! [`reserve`] begins a split. [`SplitPass`] then orders or cancels it, records its result, and
+//! retires the parent. Each step can be repeated, and two controllers may run at once.
+//!
+//! - `state`: the reservations and switches in a table's record.
+//! - `plan`: the decisions. `steps`: the writes to the catalog. `pass`: the calls to the nodes.
+//!
+//! *Invariant:* a reservation stays until the parent's record has a split, or the parent's log has
+//! cancelled the order. So the catalog knows every group that can exist.
 
+mod pass;
+mod plan;
 mod state;
+mod steps;
+#[cfg(test)]
+mod tests;
 
+pub use self::pass::{Parents, SplitPass, has_work};
+pub(crate) use self::plan::are_descendants_safe;
+pub use self::plan::{Obstacle, SplitTiming, obstacle, partitions_max};
 pub use self::state::{Reservation, SplitReason, SplitState, store_state};
+pub use self::steps::{change_state, record, reserve};

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use stator_consensus::GroupId;
 use stator_model::{AttributeValue, Result};
+use stator_storage::partition::split::SplitOrder;
 
 use crate::reconcile::Records;
 use crate::records::{Fields, TableRecord, malformed, number, numbers};
@@ -139,6 +140,10 @@ impl SplitState {
 }
 
 impl Reservation {
+    pub const fn order(&self) -> SplitOrder {
+        SplitOrder { parent: self.parent, at: self.hash, children: self.children }
+    }
+
     fn to_value(self) -> AttributeValue {
         AttributeValue::M(BTreeMap::from([
             ("parent".to_owned(), number(self.parent.0)),

@@ -329,6 +329,7 @@ impl Groups for World {
                 configuration: has_data.then(|| group.configuration.clone()),
                 differs: !group.suspects.is_empty() || group.comparison == ComparisonState::Failed,
                 suspects: group.suspects.clone(),
+                splits: Vec::new(),
             };
             Some((*id, report))
         });

@@ -19,7 +19,7 @@ use stator_proto::peer::v1 as wire;
 use stator_proto::v1::Liveness;
 use stator_replicas::lifecycle::MemberChange;
 use stator_server_data::formats::WITH_MEMBER_CHANGES;
-use stator_server_data::wire::{from_configurations, to_member_change};
+use stator_server_data::wire::{from_configurations, reported_splits, to_member_change};
 use tokio::time::{Instant, sleep};
 
 use super::comparisons::Comparisons;
@@ -213,6 +213,7 @@ fn from_report(report: wire::ReplicaStatusResponse) -> NodeReport {
         let replica = ReplicaReport {
             replica: ReplicaId(status.replica_id),
             state,
+            splits: reported_splits(&status),
             term: status.term,
             applied: status.applied_index,
             bytes: status.size_bytes,

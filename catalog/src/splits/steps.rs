@@ -1,0 +1,113 @@
+//! The writes to the catalog during a split. Each one also updates the caller's copy of the table.
+//! All need format 7.
+
+use stator_consensus::GroupId;
+use stator_model::{Error, Result};
+use stator_storage::partition::split::{Split, SplitOrder};
+
+use super::{Reservation, SplitReason, SplitState, SplitTiming, obstacle, store_state};
+use crate::partitions::{SplitRecord, StoredPartition};
+use crate::reconcile::Records;
+use crate::records::TableRecord;
+
+/// How often a change of the state is tried while others change the table.
+const ATTEMPTS_MAX: usize = 16;
+
+/// Like [`store_state`], but reads the table itself, and again after a conflict. Returns the new
+/// record, or `None` if the table has been deleted.
+pub async fn change_state(
+    records: &impl Records,
+    table: &TableRecord,
+    change: impl Fn(&mut SplitState),
+) -> Result<Option<TableRecord>> {
+    for _ in 0..ATTEMPTS_MAX {
+        let current = records.table(&table.name).await?.filter(|it| it.id == table.id);
+        let Some(mut current) = current else { return Ok(None) };
+        if store_state(records, &mut current, &change).await? {
+            return Ok(Some(current));
+        }
+    }
+    Err(Error::internal(format!("the record of table {} keeps changing: try again", table.name)))
+}
+
+/// Reserves a split of `parent`, whose upper child starts at `hash`. Returns false if the table
+/// has an [`obstacle`] or is outdated, or if the partition is splitting, moving or lacks the hash.
+pub async fn reserve(
+    records: &impl Records,
+    table: &mut TableRecord,
+    (parent, hash): (GroupId, u64),
+    reason: SplitReason,
+    timing: &SplitTiming,
+) -> Result<bool> {
+    // A child's id exceeds its parent's, so no parent has the highest one.
+    let groups = table.partitions.iter().map(|partition| partition.group.0);
+    let last = groups.fold(table.lineage.state.last_group, u64::max);
+    let children = [1, 2].map(|step| GroupId(last.saturating_add(step)));
+    let reservation = Reservation { parent, hash, children, reason, time_ms: timing.now_ms };
+    let fits = table.current(parent).is_some_and(|it| {
+        it.learners.is_empty() && reservation.order().divides(it.first_hash, it.last_hash)
+    });
+    if !fits || table.reservation(parent).is_some() || obstacle(table, reason, timing).is_some() {
+        return Ok(false);
+    }
+    let change = |state: &mut SplitState| {
+        (state.has_records, state.last_group) = (true, children[1].0);
+        state.reservations.push(reservation);
+    };
+    store_state(records, table, change).await
+}
+
+/// Records a committed split, even without a reservation or while the table is being deleted.
+/// Returns false if the parent is not current, or `table` is outdated.
+pub async fn record(
+    records: &impl Records,
+    table: &mut TableRecord,
+    split: &Split,
+    now_ms: u64,
+) -> Result<bool> {
+    let SplitOrder { parent, at, children } = split.order;
+    let reservation = table.reservation(parent).filter(|it| it.children == children);
+    let record = SplitRecord {
+        hash: at,
+        children,
+        index: split.index,
+        members: split.members.clone(),
+        streams: split.streams.clone(),
+        reason: reservation.map_or(SplitReason::Unknown, |it| it.reason),
+        time_ms: now_ms,
+    };
+    let partition = table.current(parent).filter(|it| {
+        (it.first_hash, it.last_hash) == (split.first_hash, split.last_hash) && record.fits(it)
+    });
+    let Some(from) = partition.cloned().map(StoredPartition::current) else { return Ok(false) };
+    if !table.lineage.state.has_records
+        && !store_state(records, table, |state| state.has_records = true).await?
+    {
+        return Ok(false);
+    }
+    let to = StoredPartition { split: Some(record), ..from.clone() };
+    replace(records, table, &from, to).await
+}
+
+/// Removes all members from a parent's record. Returns false if that has changed.
+pub(super) async fn retire(
+    records: &impl Records,
+    table: &mut TableRecord,
+    parent: &StoredPartition,
+) -> Result<bool> {
+    let mut retired = parent.clone();
+    retired.partition.members.clear();
+    retired.partition.learners.clear();
+    replace(records, table, parent, retired).await
+}
+
+async fn replace(
+    records: &impl Records,
+    table: &mut TableRecord,
+    from: &StoredPartition,
+    to: StoredPartition,
+) -> Result<bool> {
+    let is_stored = records.set_partition(table, from, &to).await?;
+    table.apply(is_stored.then_some(to));
+    Ok(is_stored)
+}
