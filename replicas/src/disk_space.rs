@@ -44,8 +44,8 @@ use crate::clock::Clock;
 
 /// Minimum time between two measurements of the free space, in nanoseconds.
 const MEASURE_EVERY_NS: u64 = 200_000_000;
-/// An upper bound for the disk space that compactions need. If this much is free beyond `min_free`,
-/// the engine is not asked for an estimate.
+/// An upper bound for the disk space that compactions of small files need. If this much is free
+/// beyond `min_free`, requests do not ask the engine for an estimate.
 const MERGED_BYTES_MAX: u64 = 4 << 30;
 /// For this many nanoseconds after free space was below `min_free`, engine failures are attributed
 /// to a full disk.
@@ -92,6 +92,8 @@ pub struct DiskSpace {
     engine: Option<Arc<dyn Engine>>,
     /// The disk space that the engine's compactions need, in bytes.
     merged_bytes: AtomicU64,
+    /// `MERGED_BYTES_MAX`, or more if the engine has large files.
+    merged_bytes_max: AtomicU64,
     /// Set by an engine failure, until a file of `min_free` bytes can be allocated.
     needs_quota_check: AtomicBool,
     /// Allocates a file of this size.
@@ -122,6 +124,7 @@ impl DiskSpace {
             urgent_bytes: AtomicU64::new(0),
             engine: None,
             merged_bytes: AtomicU64::new(0),
+            merged_bytes_max: AtomicU64::new(MERGED_BYTES_MAX),
             needs_quota_check: AtomicBool::new(false),
             allocate,
             has_spare: AtomicBool::new(false),
@@ -187,7 +190,15 @@ impl DiskSpace {
 
     /// Whether merges may need more space than is free.
     pub fn is_tight(&self) -> bool {
-        self.free.load(Ordering::Relaxed) < self.min_free.saturating_add(MERGED_BYTES_MAX)
+        let merged_bytes_max = self.merged_bytes_max.load(Ordering::Relaxed);
+        self.free.load(Ordering::Relaxed) < self.min_free.saturating_add(merged_bytes_max)
+    }
+
+    /// Records the engine's estimate for its merges, so that a large engine is tight early enough.
+    #[doc(hidden)]
+    pub fn expect_merges(&self, bytes: u64) {
+        let bytes_max = bytes.saturating_mul(2).max(MERGED_BYTES_MAX);
+        self.merged_bytes_max.store(bytes_max, Ordering::Relaxed);
     }
 
     /// Whether at least `min-free` is free, so that a failed engine can be reopened.

@@ -32,6 +32,16 @@ fn the_spare_file_is_there_until_it_is_needed() {
 }
 
 #[test]
+fn large_merges_make_a_disk_tight_earlier() {
+    let room = DiskSpace::new(None, 1 << 20, Arc::new(RealClock));
+    room.free.store(20 << 30, Ordering::Relaxed);
+    for (gib, is_tight) in [(17, true), (1, false)] {
+        room.expect_merges(gib << 30);
+        assert_eq!(room.is_tight(), is_tight);
+    }
+}
+
+#[test]
 fn a_quota_is_detected_after_an_engine_failure() {
     let dir = tempfile::tempdir().expect("a directory");
     let room = |allocate| DiskSpace {

@@ -21,6 +21,8 @@
 //! - *Early merges.* fjall rewrites a whole level for every four memtables. So threads of this
 //!   engine decide when they are merged, and how fast: see `compaction_threads.rs` and
 //!   `compaction_pace.rs`.
+//! - *Many files.* The time in which a merge blocks reads and writes grows faster than the number
+//!   of files. So large levels have large files: see `levels.rs`.
 //! - *Half a batch in a snapshot.* When a flush or compaction ends, it makes all sequence numbers
 //!   up to its own visible, also those of a batch that is still being written to the memtable. A
 //!   snapshot opened at that moment shows half of the batch. So snapshots are opened only between
@@ -65,6 +67,7 @@ mod faults;
 mod hidden;
 mod journal;
 mod journal_files;
+mod levels;
 mod memtables;
 mod reclaim;
 mod slow_removal;

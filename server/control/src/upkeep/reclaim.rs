@@ -54,6 +54,7 @@ async fn run(node: Arc<Membership>, damage_found: Arc<Notify>) {
             if let Some(dir) = old_engines {
                 delete_old_engines(&dir);
             }
+            resources.disk_space.expect_merges(resources.engine.bytes_to_merge());
             resources.engine.reclaim(is_short)
         });
         let Ok(step) = step.await else { return };

@@ -11,6 +11,7 @@
 use fjall::compaction::Leveled;
 
 use super::compaction_space::LEVEL_BYTES;
+use super::levels::{Level, LowerLevels};
 
 /// With fewer files in the first level, fjall's default strategy does not merge it.
 const FILES_MIN: u64 = 4;
@@ -27,9 +28,18 @@ pub(super) fn last_resort() -> Leveled {
     Leveled::default().with_l0_threshold(FILES_MAX)
 }
 
-/// The next merge.
+/// The strategy for the next merge of these levels. `None` if it should wait.
+pub(super) fn next_strategy(levels: &[Level], may_wait: bool) -> Option<Leveled> {
+    let [first, middle @ .., _] = levels else { return None };
+    let middle: Vec<_> = middle.iter().map(|level| level.bytes).collect();
+    let (plan, lower) = (Plan::new(first.files, &middle, may_wait), LowerLevels::new(levels));
+    let first_fullness = first.files as f64 / FILES_MIN as f64;
+    lower.deep_merge(first_fullness).or_else(|| Some(lower.without_deep_merges(plan.strategy()?)))
+}
+
+/// The next merge into small files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Plan {
+enum Plan {
     /// The first level is the fullest, but can take more files.
     Wait,
     /// Merge the fullest level, if it exceeds its size.
@@ -40,7 +50,7 @@ pub(super) enum Plan {
 
 impl Plan {
     /// `middle` has the bytes of the levels between the first and the last one.
-    pub(super) fn new(first_files: u64, middle: &[u64], may_wait: bool) -> Self {
+    fn new(first_files: u64, middle: &[u64], may_wait: bool) -> Self {
         // Whether a strategy that allows the first level this many files would merge it next. Each
         // level may have ten times the bytes of the one above it.
         let is_fullest = |files: u64| {
@@ -58,7 +68,7 @@ impl Plan {
     }
 
     /// Both strategies give the levels the same sizes.
-    pub(super) fn strategy(self) -> Option<Leveled> {
+    fn strategy(self) -> Option<Leveled> {
         let large = Leveled::default().with_l0_threshold(PARTS);
         match self {
             Self::Wait => None,

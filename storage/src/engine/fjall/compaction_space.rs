@@ -5,7 +5,6 @@
 //! free. The estimate assumes that merged files compress as well as their inputs, and that
 //! memtables do not compress at all.
 
-use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
@@ -13,27 +12,25 @@ use fjall::AbstractTree;
 
 use super::OpenDatabase;
 use super::compaction_plan::{FILES_DUE, FILES_MAX};
+use super::early_sync::NewFiles;
+use super::levels::{Level, levels};
 
 /// fjall merges a level into the next one when it is larger than this, or than ten times the level
 /// above it.
 pub(super) const LEVEL_BYTES: u64 = 256 << 20;
-/// The size at which fjall ends a file.
+/// The size at which fjall ends a file, except in large levels.
 pub(super) const FILE_BYTES: u64 = 64 << 20;
 /// With this much free space, the engine may delay freeing more.
 pub(super) const FREE_BYTES_AMPLE: u64 = 4 << 30;
 /// fjall merges at most 50 files of the lower level.
-const OVERLAP_BYTES_MAX: u64 = 51 * FILE_BYTES;
+const OVERLAP_FILES_MAX: u64 = 51;
+/// A merge into large files reads up to four, however little overlaps. A merge of deleted data may
+/// use only half of the free space.
+const LARGE_FILES_FREE: u64 = 2 * 4;
 
 /// The free space of the disk that has `path`, or 0 if it is unknown.
 pub(super) fn free_bytes(path: &Path) -> u64 {
     rustix::fs::statvfs(path).map_or(0, |disk| disk.f_bavail.saturating_mul(disk.f_frsize))
-}
-
-/// The files of one level.
-#[derive(Clone, Copy, Debug, Default)]
-struct Level {
-    bytes: u64,
-    files: u64,
 }
 
 impl OpenDatabase {
@@ -41,11 +38,7 @@ impl OpenDatabase {
     /// bytes that running merges have already written.
     pub(super) fn bytes_to_merge(&self) -> u64 {
         let version = self.keyspace.tree.current_version();
-        let levels = version
-            .iter_levels()
-            .map(|level| Level { bytes: level.size(), files: level.table_count() as u64 });
-        let levels: Vec<_> = levels.collect();
-        let all = parallel_merges(self.db.write_buffer_size(), &levels);
+        let all = parallel_merges(self.db.write_buffer_size(), &levels(&self.keyspace));
         let merged = version.iter_levels().skip(1).flat_map(|level| level.iter());
         let newest = merged.flat_map(|run| run.iter()).map(|table| table.id()).max();
         all.saturating_sub(self.bytes_after(newest.unwrap_or_default()))
@@ -57,14 +50,9 @@ impl OpenDatabase {
         if !self.merger.is_merging() {
             return 0;
         }
-        let version = self.keyspace.tree.current_version();
-        let present: BTreeSet<u64> = version.iter_tables().map(|table| table.id()).collect();
-        let files = fs::read_dir(self.tables_dir()).into_iter().flatten().flatten();
-        let new = files.filter(|file| {
-            let id = file.file_name().to_str().and_then(|name| name.parse().ok());
-            id.is_some_and(|id| id > newest && !present.contains(&id))
-        });
-        new.filter_map(|file| Some(file.metadata().ok()?.len())).sum()
+        let (dir, new) = (self.tables_dir(), NewFiles::of(&self.keyspace));
+        let paths = new.ids.range(newest + 1..).map(|id| dir.join(id.to_string()));
+        paths.filter_map(|path| Some(fs::metadata(path).ok()?.len())).sum()
     }
 }
 
@@ -87,7 +75,10 @@ fn parallel_merges(memtable_bytes: u64, levels: &[Level]) -> u64 {
     // selects the file with the least overlap.
     let pairs = others.windows(2).map(|pair| match pair[0] {
         level if level.bytes > LEVEL_BYTES => {
-            (level.bytes + pair[1].bytes).div_euclid(level.files).min(OVERLAP_BYTES_MAX)
+            let (overlap, file_bytes) =
+                ((level.bytes + pair[1].bytes) / level.files, pair[1].file_bytes());
+            overlap.min(OVERLAP_FILES_MAX * file_bytes)
+                + LARGE_FILES_FREE * (file_bytes - FILE_BYTES)
         }
         _ => 0,
     });
@@ -110,7 +101,7 @@ mod tests {
 
     /// A level with this many MiB.
     const fn level(mib: u64, files: u64) -> Level {
-        Level { bytes: mib << 20, files }
+        Level { bytes: mib << 20, files, file_bytes_max: 0 }
     }
 
     #[test]
@@ -136,7 +127,13 @@ mod tests {
             |above| parallel_merges(0, &[level(40, 4), none, none, none, none, above, last]) >> 20;
         assert_eq!(merged(none), 40 + 512);
         assert_eq!(merged(level(10, 1)), 50, "it is too small to be merged down");
-        assert_eq!(merged(level(257, 1)), OVERLAP_BYTES_MAX >> 20);
+        assert_eq!(merged(level(257, 1)), OVERLAP_FILES_MAX * 64);
+    }
+
+    #[test]
+    fn large_files_need_more_space() {
+        let levels = [Level::default(), level(1, 1), level(256_000, 500), level(744_000, 364)];
+        assert_eq!(parallel_merges(0, &levels) >> 30, 17);
     }
 
     #[test]

@@ -18,12 +18,13 @@ use fjall::{AbstractTree, Database, Keyspace};
 use stator_model::sync::RwLock;
 
 use super::compaction_pace::MergePace;
-use super::compaction_plan::Plan;
+use super::compaction_plan::next_strategy;
 use super::compaction_space::FREE_BYTES_AMPLE;
 use super::database::tables_dir;
-use super::early_sync::EarlySync;
+use super::early_sync::{EarlySync, NewFiles};
 use super::faults::fault;
-use super::hidden::oldest_snapshot;
+use super::hidden::{file_ids, oldest_snapshot};
+use super::levels::levels;
 use crate::clock::now;
 use crate::engine::EngineOptions;
 use crate::engine::first_failure::FirstFailure;
@@ -148,7 +149,7 @@ impl Shared {
             keyspace: keyspace.clone(),
             db: db.clone(),
             failed: failed.clone(),
-            early_sync: EarlySync::new(),
+            early_sync: EarlySync::new(tables_dir(keyspace), file_ids(keyspace)),
             merging: RwLock::default(),
             pace: MergePace::new(keyspace, free_bytes_min),
             scans: AtomicU32::new(0),
@@ -178,7 +179,9 @@ impl Shared {
         (0..FLUSH_CHECKS).take_while(|_| is_flushing()).for_each(|_| thread::sleep(INTERVAL / 5));
         // A flush or a merge of fjall may leave work behind, and wakes nobody.
         let is_changing = is_flushing() || self.db.active_compactions() > 0;
-        let Some(strategy) = self.plan().strategy() else { return Ok(Next::Soon) };
+        let Some(strategy) = next_strategy(&levels(&self.keyspace), self.may_wait()) else {
+            return Ok(Next::Soon);
+        };
         let _merging = self.merging.read();
         let first_files = || tree.current_version().l0().table_count();
         let (before, files_before) = (tree.current_version().id(), first_files());
@@ -193,13 +196,6 @@ impl Shared {
             true => Next::WhenWoken,
             false => Next::Now,
         })
-    }
-
-    fn plan(&self) -> Plan {
-        let version = self.keyspace.tree.current_version();
-        let middle = version.iter_levels().take(version.level_count() - 1).skip(1);
-        let middle: Vec<_> = middle.map(|level| level.size()).collect();
-        Plan::new(version.l0().table_count() as u64, &middle, self.may_wait())
     }
 
     fn record_second_of_writes(&self) {
@@ -218,9 +214,7 @@ impl Shared {
     }
 
     fn sync_new_files(&self) {
-        let version = self.keyspace.tree.current_version();
-        let complete = version.iter_tables().map(|table| table.id()).collect();
-        self.early_sync.start(tables_dir(&self.keyspace), complete);
+        self.early_sync.start(NewFiles::of(&self.keyspace));
     }
 }
 

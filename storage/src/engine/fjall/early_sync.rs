@@ -6,11 +6,16 @@
 //! for durability: fjall syncs the files again, and gets all errors that occurred here.
 
 use std::collections::BTreeSet;
-use std::fs::{File, read_dir};
+use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::thread::sleep;
 use std::time::Duration;
+
+use fjall::{AbstractTree, Keyspace};
+use lsm_tree::SequenceNumberCounter;
+
+use super::hidden::file_ids;
 
 /// A file is synced after it has grown by this many bytes.
 const PIECE_BYTES: u64 = 1 << 20;
@@ -19,28 +24,56 @@ const INTERVAL: Duration = Duration::from_millis(10);
 /// After this many checks without growth, a file counts as complete. After this many checks without
 /// any new file, the thread sleeps.
 const IDLE_CHECKS_MAX: u32 = 50;
+/// A file that is being written has one of this many latest ids.
+const RECENT_IDS: u64 = 128;
+
+/// Finds the files that are being written by their ids, because a large directory is slow to list.
+#[derive(Debug, Default)]
+pub(super) struct NewFiles {
+    /// Recent ids that are not in the tree. Some have no file.
+    pub(super) ids: BTreeSet<u64>,
+    next_id: u64,
+}
+
+impl NewFiles {
+    pub(super) fn of(keyspace: &Keyspace) -> Self {
+        let (next_id, version) = (file_ids(keyspace).get(), keyspace.tree.current_version());
+        let mut ids: BTreeSet<u64> = (next_id.saturating_sub(RECENT_IDS)..next_id).collect();
+        for table in version.iter_tables() {
+            ids.remove(&table.id());
+        }
+        Self { ids, next_id }
+    }
+
+    /// Opens each file once. A new id waits for the next call, because its file is created later.
+    fn open(&mut self, dir: &Path, next_id: u64) -> Vec<File> {
+        let ids = std::mem::replace(&mut self.ids, (self.next_id..next_id).collect());
+        self.next_id = next_id;
+        ids.iter().filter_map(|id| File::open(dir.join(id.to_string())).ok()).collect()
+    }
+}
 
 /// A thread that syncs the growing files of a directory. It ends after this handle is dropped.
 #[derive(Debug)]
-pub(super) struct EarlySync(SyncSender<(PathBuf, BTreeSet<u64>)>);
+pub(super) struct EarlySync(SyncSender<NewFiles>);
 
 impl EarlySync {
     /// Starts the thread now, because a thread that a later write starts would inherit the writer's
     /// priority.
-    pub(super) fn new() -> Self {
-        let (sender, requests) = sync_channel::<(PathBuf, _)>(0);
+    pub(super) fn new(dir: PathBuf, file_ids: SequenceNumberCounter) -> Self {
+        let (sender, requests) = sync_channel(0);
         let thread = std::thread::Builder::new().name("stator-pace".to_owned());
-        let serve = move || requests.iter().for_each(|(dir, complete)| run(&dir, complete));
+        let serve = move || requests.iter().for_each(|new| run(&dir, &file_ids, new));
         if let Err(error) = thread.spawn(serve) {
             tracing::warn!(%error, "cannot sync the engine's files in steps");
         }
         Self(sender)
     }
 
-    /// Makes the thread sync new files in `dir`, and skip those whose ids are in `complete`.
+    /// Makes the thread sync these files and later ones.
     /// Returns false if the thread is already running; it then finds the new files by itself.
-    pub(super) fn start(&self, dir: PathBuf, complete: BTreeSet<u64>) -> bool {
-        self.0.try_send((dir, complete)).is_ok()
+    pub(super) fn start(&self, new: NewFiles) -> bool {
+        self.0.try_send(new).is_ok()
     }
 }
 
@@ -70,17 +103,11 @@ impl GrowingFile {
     }
 }
 
-fn run(dir: &Path, mut known: BTreeSet<u64>) {
+fn run(dir: &Path, file_ids: &SequenceNumberCounter, mut new: NewFiles) {
     let mut growing: Vec<GrowingFile> = Vec::new();
     let mut idle_checks = 0;
     while idle_checks < IDLE_CHECKS_MAX {
-        // Files are named by their ids.
-        let names = read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.file_name());
-        let present: BTreeSet<u64> = names.filter_map(|name| name.to_str()?.parse().ok()).collect();
-        let new = present.difference(&known).map(|id| File::open(dir.join(id.to_string())));
-        let new = new.flatten().map(GrowingFile::new);
-        growing.extend(new);
-        known = present;
+        growing.extend(new.open(dir, file_ids.get()).into_iter().map(GrowingFile::new));
         growing.retain_mut(GrowingFile::sync_grown);
         idle_checks = if growing.is_empty() { idle_checks + 1 } else { 0 };
         sleep(INTERVAL);

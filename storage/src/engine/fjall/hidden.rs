@@ -11,7 +11,7 @@
 //! | `Keyspace::rotate_memtable` | memtables of the configured size |
 //! | `Database::{write_buffer_size, active_compactions}` | memory, and disk space for merges |
 //! | `Keyspace::{config, id}`, the fields of `KeyspaceCreateOptions` | `stored_options.rs` |
-//! | `Database::supervisor` | the functions below |
+//! | `Database::supervisor`, `Tree::table_id_counter` | the functions below |
 //! | `lsm_tree::compaction`, `InternalValue` | `compaction_pace.rs`, counting tombstones |
 //!
 //! A change of the following behaviour would still compile:
@@ -21,11 +21,13 @@
 //! | the format and the names of journals | `tests.rs` |
 //! | the directory and the names of sorted files | `sorted_files_are_in_the_expected_directory` |
 //! | the directory, keys and values of the meta tree, which an open database does not write | `every_option_of_the_layout_can_be_replaced` |
+//! | how `Leveled` chooses a level | `each_strategy_merges_only_its_own_levels` |
 //! | the meta tree is not compressed | `only_sorted_files_are_compressed_and_only_on_request` |
 //! | the oldest snapshot is recomputed after 10,000 closed ones | `old_versions_are_not_written_to_the_disk` |
 //! | recovery skips the batches that sorted files contain: see [`ANCHOR`] | `v0_1_2_killed_in_a_gap_of_the_journal` |
 
-use fjall::{Database, SeqNo};
+use fjall::{Database, Keyspace, SeqNo};
+use lsm_tree::{AnyTree, SequenceNumberCounter};
 
 /// A key that version 0.1.2 wrote before it let batches skip the journal. Scans hide it.
 ///
@@ -36,6 +38,14 @@ pub(super) const ANCHOR: &[u8] = b"\x01stator: gap in the journal";
 /// The sequence number below which a merge may drop replaced values.
 pub(super) fn oldest_snapshot(db: &Database) -> SeqNo {
     db.supervisor.snapshot_tracker.get_seqno_safe_to_gc()
+}
+
+/// The counter with the id of the next sorted file.
+pub(super) fn file_ids(keyspace: &Keyspace) -> SequenceNumberCounter {
+    match &keyspace.tree {
+        AnyTree::Standard(tree) => tree.table_id_counter.clone(),
+        AnyTree::Blob(tree) => tree.index.table_id_counter.clone(),
+    }
 }
 
 /// Uses up a sequence number, so that the next snapshot reads the latest version of the tree.

@@ -33,6 +33,7 @@ use stator_model::sync::Mutex;
 
 use super::compaction_space::{FILE_BYTES, free_bytes};
 use super::hidden::{advance_seqno, oldest_snapshot};
+use super::levels::{Level, levels};
 use super::{OpenDatabase, fault, read_fault};
 use crate::engine::open::remove;
 use crate::engine::{Batch, Change, KeyRange, bounds};
@@ -45,7 +46,7 @@ const DEAD_BYTES_MIN: u64 = 16 << 20;
 const DEAD_PART: u64 = 4;
 /// The minimum bytes of deleted data that start a run of compactions if the disk is short of space.
 const DEAD_BYTES_MIN_SHORT: u64 = 1 << 20;
-/// On a nearly full disk, merged files shrink from `FILE_BYTES` down to this size.
+/// On a nearly full disk, merged files shrink down to this size.
 const MERGED_FILE_BYTES_MIN: u64 = 4 << 20;
 /// The first level is split into at least this many files, so that each overlaps with little of the
 /// last level.
@@ -230,9 +231,7 @@ impl OpenDatabase {
     fn merge_down(&self) -> Result<()> {
         self.release()?;
         self.close_snapshots();
-        let version = self.keyspace.tree.current_version();
-        let level_bytes: Vec<_> = version.iter_levels().map(|level| level.size()).collect();
-        let file_bytes = merged_file_bytes(&level_bytes, free_bytes(&self.tables_dir()));
+        let file_bytes = merged_file_bytes(&levels(&self.keyspace), free_bytes(&self.tables_dir()));
         // With a threshold of zero, every level but the last counts as too large, so fjall merges
         // the deepest of them that has files.
         self.compact(Leveled::default().with_l0_threshold(0).with_table_target_size(file_bytes))
@@ -325,27 +324,32 @@ impl OpenDatabase {
     }
 }
 
-/// The size of the files that the next merge should create, for levels of these sizes.
-fn merged_file_bytes(level_bytes: &[u64], free_bytes: u64) -> u64 {
+/// The size of the files that the next merge should create.
+fn merged_file_bytes(levels: &[Level], free_bytes: u64) -> u64 {
+    let [first, between @ .., last] = levels else { return FILE_BYTES };
+    let has_between = between.iter().any(|level| level.bytes > 0);
+    // fjall prefers the deepest level that has files right below it.
+    let pair = levels[1..].windows(2).rfind(|pair| pair.iter().all(|level| level.bytes > 0));
+    let target = if has_between { pair.map(|pair| &pair[1]) } else { Some(last) };
+    let file_bytes_max = target.map_or(FILE_BYTES, Level::file_bytes);
     // fjall merges up to 50 files of this size, and both copies must fit on the disk.
-    let file_bytes = (free_bytes / 100).clamp(MERGED_FILE_BYTES_MIN, FILE_BYTES);
-    let [first, between @ .., last] = level_bytes else { return file_bytes };
-    if between.iter().any(|&bytes| bytes > 0) {
+    let file_bytes = (free_bytes / 100).clamp(MERGED_FILE_BYTES_MIN, file_bytes_max);
+    if has_between {
         return file_bytes;
     }
     // Split the first level into small files. A file that overlaps more of the last level than one
     // merge reads could never be merged down.
-    let parts = PARTS_MIN.max(last / (10 * file_bytes));
-    (first / parts).clamp(PART_BYTES_MIN, MERGED_FILE_BYTES_MIN)
+    let parts = PARTS_MIN.max(last.bytes / (10 * file_bytes));
+    (first.bytes / parts).clamp(PART_BYTES_MIN, MERGED_FILE_BYTES_MIN)
 }
 
 /// The disk space that a directory's files take.
 pub(super) fn bytes_on_disk(dir: &Path) -> io::Result<u64> {
     let mut bytes = 0;
     for entry in fs::read_dir(dir)? {
-        let path = entry?.path();
-        bytes += match fs::symlink_metadata(&path) {
-            Ok(found) if found.is_dir() => bytes_on_disk(&path)?,
+        let entry = entry?;
+        bytes += match entry.metadata() {
+            Ok(found) if found.is_dir() => bytes_on_disk(&entry.path())?,
             Ok(found) => found.blocks() * 512,
             // The file was removed after the directory was listed.
             Err(error) if error.kind() == io::ErrorKind::NotFound => 0,

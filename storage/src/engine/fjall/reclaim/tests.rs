@@ -164,10 +164,14 @@ fn the_output_of_a_failed_compaction_is_removed() {
 fn files_of_a_new_level_overlap_less_than_a_merge_reads() {
     const MIB: u64 = 1 << 20;
     const GIB: u64 = 1 << 30;
+    let level = |bytes| Level { bytes, ..Level::default() };
+    let file_bytes = |bytes: [u64; 5]| merged_file_bytes(&bytes.map(level), u64::MAX);
+    assert_eq!(file_bytes([0, GIB, GIB, GIB, 1_000 * GIB]), 2 * GIB);
+    assert_eq!(file_bytes([0, GIB, GIB, 0, 1_000 * GIB]), FILE_BYTES);
     for (last, free) in [(MIB, GIB), (10 * GIB, 20 * GIB), (10 * GIB, GIB / 4), (100 * GIB, GIB)] {
-        let merged = 50 * merged_file_bytes(&[0, 1, last], free);
+        let merged = 50 * merged_file_bytes(&[0, 1, last].map(level), free);
         assert!(merged <= free.max(200 * MIB));
-        let part = merged_file_bytes(&[20 * MIB, 0, last], free);
+        let part = merged_file_bytes(&[20 * MIB, 0, last].map(level), free);
         let overlapped = last / (20 * MIB / part);
         assert!(overlapped <= merged / 2, "{overlapped} bytes of {last} with {free} free");
     }
