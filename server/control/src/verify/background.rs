@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use stator_consensus::Event;
 use stator_replicas::Replica;
+use stator_server_data::dir::scrub;
 use stator_server_data::routing::Attempt;
 use stator_server_data::runtime::run_on_storage;
 use stator_server_data::snapshots::pace::Pace;
@@ -19,6 +20,7 @@ use stator_storage::partition::AppliedRecord;
 
 use super::Verify;
 use super::fast_writes::FastWrites;
+use super::rate::{bytes_of_node, rate_for};
 use super::schedule::{LastComparison, Schedule};
 
 /// How long a node runs before it starts comparing.
@@ -38,6 +40,8 @@ const PIECE_TIMEOUT: Duration = Duration::from_secs(600);
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// A comparison that found a difference is resent to the other replicas once per this many polls.
 const RESEND_EVERY: u32 = 10;
+/// How often to store the progress, and to adjust the rate.
+const PROGRESS_EVERY: Duration = Duration::from_secs(10 * 60);
 /// How often to read the log's full segments.
 const LOG_EVERY: Duration = Duration::from_secs(60 * 60);
 /// How many bytes of the log are read at once, unless a record is larger.
@@ -53,6 +57,7 @@ impl Verify {
         tokio::join!(
             self.check_views_and_suspects(),
             self.compare_all(pace),
+            self.store_progress_and_adjust_rate(pace),
             self.verify_log_repeatedly(pace, LOG_EVERY),
         );
     }
@@ -88,6 +93,39 @@ impl Verify {
         }
     }
 
+    /// Keeps a pass under a week, however large the node is and although it restarts (R80).
+    async fn store_progress_and_adjust_rate(&self, pace: Option<&Pace>) {
+        let (Some(pace), Some(dir)) = (pace, &self.dir) else { return };
+        let config = &self.service.config;
+        loop {
+            tokio::time::sleep(PROGRESS_EVERY).await;
+            let replicas = &self.resources.replicas;
+            let positions = self.progress.lock().retain(|group| replicas.get(group).is_some());
+            let dir = dir.clone();
+            let bytes = run_on_storage(&self.resources, move |resources| {
+                if let Err(error) = scrub::write(dir.path(), positions) {
+                    tracing::info!(%error, "cannot store the progress of comparisons");
+                }
+                bytes_of_node(resources)
+            });
+            let Ok(bytes) = bytes.await else { continue };
+            if config.scrub_rate_grows() {
+                pace.set_bytes_per_second(rate_for(bytes, config.scrub_rate.bytes()));
+            }
+        }
+    }
+
+    /// Records that the background comparison of a replica has passed `last_hash`.
+    pub(super) fn record_piece(&self, replica: &Replica, last_hash: u64) {
+        let now_ms = self.resources.runtime.clock.wall_ms();
+        self.progress.lock().record(replica.spec.group, last_hash, replica.spec.hash_end, now_ms);
+    }
+
+    fn next_hash(&self, replica: &Replica) -> u64 {
+        let spec = &replica.spec;
+        self.progress.lock().next_hash(spec.group, &(spec.hash_start..=spec.hash_end))
+    }
+
     async fn compare_all(&self, pace: Option<&Pace>) {
         let Some(pace) = pace else { return };
         let mut schedule = Schedule::default();
@@ -103,14 +141,22 @@ impl Verify {
             let led = all.iter().filter(|replica| replica.view.serves());
             let led: Vec<_> =
                 led.map(|replica| (replica.spec.group, replica.view.applied())).collect();
-            let next = schedule.next(&led, self.status.now_ns());
+            let now_ms = self.resources.runtime.clock.wall_ms();
+            let next = schedule.next(&led, self.status.now_ns(), |group| {
+                self.progress.lock().ended_ms(group, now_ms)
+            });
             let Some(replica) = next.and_then(|group| self.resources.replicas.get(group)) else {
                 continue;
             };
             // The partition can grow during the wait, so its pieces are counted afterwards.
             writes.await_slow().await;
+            let was_interrupted = self.next_hash(&replica) > replica.spec.hash_start;
             let is_equal =
                 self.compare_in_pieces(&replica, pace.bytes_per_second(), &mut writes).await;
+            // The rest of a comparison gives no result for the partition, so it stays due.
+            if was_interrupted && self.next_hash(&replica) == replica.spec.hash_start {
+                continue;
+            }
             let (at_ns, applied) = (self.status.now_ns(), replica.view.applied());
             schedule.record(replica.spec.group, LastComparison { at_ns, applied, is_equal });
         }
@@ -123,8 +169,8 @@ impl Verify {
     }
 
     /// Compares the replicas of a partition piece by piece. Returns whether they were equal in all
-    /// pieces. It starts at a varying piece, so that interrupted comparisons do not always cover
-    /// the same ones.
+    /// pieces. It continues an interrupted comparison, and then returns false, because the result
+    /// of the earlier pieces is unknown.
     async fn compare_in_pieces(
         &self,
         replica: &Replica,
@@ -138,17 +184,26 @@ impl Verify {
         let Ok(Ok(Some(record))) = record.await else { return false };
         let piece_bytes = rate.saturating_mul(SECONDS_PER_PIECE).min(PIECE_BYTES_MAX);
         let count = record.counters.size_bytes / piece_bytes + 1;
+        let next_hash = self.next_hash(replica);
         let all = pieces(replica.spec.hash_start..=replica.spec.hash_end, count);
         let count = all.clone().count();
-        let first = usize::try_from(self.status.now_ns()).unwrap_or_default() % count.max(1);
-        let (mut last, mut is_equal) = (None, true);
-        for piece in all.cycle().skip(first).take(count) {
+        // Only a whole comparison can end a difference.
+        let first = match replica.compared.last().differs {
+            true => 0,
+            false => all.clone().take_while(|piece| *piece.end() < next_hash).count(),
+        };
+        let (mut last, mut is_equal) = (None, first == 0);
+        for piece in all.skip(first) {
             writes.await_slow().await;
             if self.must_pause() {
                 return false;
             }
             let cx = self.service.background_context(PIECE_TIMEOUT);
-            let mut found = match self.compare_replicas(replica, &piece, true, &cx).await {
+            let attempt = self.compare_replicas(replica, &piece, true, &cx).await;
+            if matches!(attempt, Attempt::Done(_)) {
+                self.record_piece(replica, *piece.end());
+            }
+            let mut found = match attempt {
                 Attempt::Done(Ok(found)) => found,
                 // Continue with the other pieces.
                 Attempt::Done(Err(error)) => {

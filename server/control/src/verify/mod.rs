@@ -15,6 +15,7 @@
 //!   replica.
 //! - [`background`]: compares all partitions piece by piece, and reads the log's full segments.
 //!   [`schedule`]: which partition is next. [`fast_writes`]: when a piece has to wait.
+//!   [`rate`]: how fast a large node reads. [`progress`]: where a comparison continues.
 //!
 //! Computing a checksum also verifies the checksum of each item. A replica with a damaged or
 //! unreadable item becomes a suspect. It does not stop, as it would if a client read the item,
@@ -39,6 +40,8 @@
 mod background;
 mod compare;
 mod fast_writes;
+mod progress;
+mod rate;
 mod schedule;
 mod sum;
 mod verdict;
@@ -46,17 +49,19 @@ mod verdict;
 use std::sync::Arc;
 use std::time::Duration;
 
+use stator_model::sync::Mutex;
 use stator_replicas::Resources;
 use stator_replicas::applier::ApplyMailbox;
 pub use stator_replicas::comparison::Comparison;
 use stator_replicas::views::Views;
 use stator_replicas::wiring::LoopHandles;
-use stator_server_data::dir::DataDir;
+use stator_server_data::dir::{DataDir, scrub};
 use stator_server_data::serve::Service;
 use stator_server_data::snapshots::pace::Pace;
 use stator_server_data::state::NodeState;
 use tokio::sync::Semaphore;
 
+use self::progress::Progress;
 pub use self::sum::to_wire as sum_to_wire;
 use crate::jobs::Task;
 use crate::status::StatusReader;
@@ -74,6 +79,7 @@ pub struct Verify {
     views: Arc<Views>,
     /// Limits the read rate of background verification. `None` if it is off.
     pace: Option<Pace>,
+    progress: Mutex<Progress>,
     sums: Semaphore,
     requests: Semaphore,
     applier: ApplyMailbox,
@@ -93,9 +99,11 @@ impl Verify {
         dir: Option<Arc<DataDir>>,
     ) -> Arc<Self> {
         let rate = service.config.scrub_rate.bytes();
+        let stored = dir.as_ref().map(|dir| scrub::read(dir.path())).unwrap_or_default();
         Arc::new(Self {
             views: loops.views.clone(),
             pace: (rate > 0).then(|| Pace::new(rate)),
+            progress: Mutex::new(Progress::new(stored)),
             sums: Semaphore::new(SUMS_MAX),
             requests: Semaphore::new(REQUESTS_MAX),
             applier: loops.applier.clone(),

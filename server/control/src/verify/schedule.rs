@@ -1,8 +1,8 @@
 //! Decides which partition is compared next. Does no IO.
 //!
-//! A partition that was never compared is first. A partition is compared again after an hour if it
+//! A partition is due at once when this node starts to lead it. It is due again after an hour if it
 //! has changed, after a day if not, to find disk damage, and after five minutes if the last
-//! comparison found a problem.
+//! comparison found a problem. Among those that are due, the least recently compared one is first.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -31,12 +31,19 @@ pub(super) struct LastComparison {
 pub(super) struct Schedule(BTreeMap<GroupId, LastComparison>);
 
 impl Schedule {
-    /// Returns the partition that is due, if any. `led` is in the order of the groups.
-    pub(super) fn next(&mut self, led: &[LedPartition], now_ns: u64) -> Option<GroupId> {
+    /// Returns the partition that is due, if any. `led` is in the order of the groups. `ended_ms`
+    /// returns when any leader last compared a partition.
+    pub(super) fn next(
+        &mut self,
+        led: &[LedPartition],
+        now_ns: u64,
+        ended_ms: impl Fn(GroupId) -> u64,
+    ) -> Option<GroupId> {
         // Forget partitions that another node leads now.
         self.0.retain(|group, _| led.binary_search_by_key(group, |(led, _)| *led).is_ok());
         let due = led.iter().map(|(group, applied)| (self.due_ns(*group, *applied), *group));
-        due.min().filter(|(due_ns, _)| *due_ns <= now_ns).map(|(_, group)| group)
+        let due = due.filter(|(due_ns, _)| *due_ns <= now_ns);
+        due.min_by_key(|(due_ns, group)| (ended_ms(*group), *due_ns)).map(|(_, group)| group)
     }
 
     pub(super) fn record(&mut self, group: GroupId, past: LastComparison) {
@@ -68,8 +75,9 @@ mod tests {
             schedule.record(group, LastComparison { at_ns: HOUR_NS, applied: 10, is_equal });
         }
         let mut led = vec![(still, 10), (changes, 11), (differing, 10), (new, 10)];
-        let mut next =
-            |led: &[LedPartition], hours: u64| schedule.next(led, hours * HOUR_NS + HOUR_NS / 2);
+        let mut next = |led: &[LedPartition], hours: u64| {
+            schedule.next(led, hours * HOUR_NS + HOUR_NS / 2, |_| 0)
+        };
         assert_eq!(next(&led, 1), Some(new), "it was never compared");
         led.pop();
         assert_eq!(next(&led, 1), Some(differing));

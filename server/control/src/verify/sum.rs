@@ -13,8 +13,10 @@ use tokio::time::Instant;
 use super::Verify;
 use super::verdict::ChecksumResult;
 
-/// How many bytes a comparison in the background reads before it checks the rate limit again.
+/// The fewest bytes that a comparison in the background reads before it checks the rate limit again.
 const SLOW_STEP: usize = 64 << 10;
+/// At a high rate the steps grow, because each waits for a timer with a resolution of 1 ms.
+const STEPS_PER_SECOND: u64 = 128;
 /// How many bytes any other comparison reads at once.
 const STEP: usize = 1 << 20;
 /// How often to check whether a replica has applied an entry.
@@ -34,7 +36,11 @@ impl Verify {
             let view = self.view_at(&replica, request.index).await?;
             self.compute_checksum(&replica, view, request).await
         };
-        summed.await.unwrap_or_else(ChecksumResult::Unknown)
+        let result = summed.await.unwrap_or_else(ChecksumResult::Unknown);
+        if request.slowly {
+            self.record_piece(&replica, request.last_hash);
+        }
+        result
     }
 
     /// Returns a view of the replica here at an entry, once it has applied it.
@@ -83,7 +89,10 @@ impl Verify {
             Some(_) => None,
             None => self.sums.acquire().await.ok(),
         };
-        let step_bytes = if request.slowly { SLOW_STEP } else { STEP };
+        let step_bytes = pace.map_or(STEP, |pace| {
+            let bytes = pace.bytes_per_second() / STEPS_PER_SECOND;
+            usize::try_from(bytes).unwrap_or(STEP).clamp(SLOW_STEP, STEP)
+        });
         let bytes = view.size_bytes().min(step_bytes as u64);
         let mut summing = view.sum(&(request.first_hash..=request.last_hash));
         loop {

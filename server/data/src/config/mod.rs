@@ -67,6 +67,9 @@ pub const LOG_SEGMENT_MIN: ByteSize = ByteSize::mib(8);
 /// log. It fits several writes of the maximum size.
 const IN_FLIGHT_BYTES_MIN: usize = 6 << 20;
 
+/// The default of `scrub_rate`, which a node raises with its data (R80).
+const GROWING_SCRUB_RATE: ByteSize = ByteSize::mib(1);
+
 /// The settings of a node. Each field is a key of the file, a variable and a flag;
 /// [`PartialConfig`] documents them.
 #[derive(Clone, Debug, PartialEq)]
@@ -127,7 +130,8 @@ pub struct NodeConfig {
     pub min_free: ByteSize,
     /// The rate limit of all outgoing snapshots, per second.
     pub snapshot_rate: ByteSize,
-    /// The rate at which replicas and the log are checked, per second; 0 disables it.
+    /// The rate at which replicas and the log are checked, per second; 0 disables it. The default
+    /// value grows with the data, and any other is a fixed limit.
     pub scrub_rate: ByteSize,
     /// How long a node may be missing before its replicas are replaced. `None` if only commands
     /// replace replicas.
@@ -221,7 +225,7 @@ impl Default for NodeConfig {
             log_segment: ByteSize::mib(64),
             min_free: ByteSize::mib(256),
             snapshot_rate: ByteSize::mib(64),
-            scrub_rate: ByteSize::mib(1),
+            scrub_rate: GROWING_SCRUB_RATE,
             replace_after: Some(Duration::from_secs(600)),
             stream_retention: Duration::from_millis(stator_model::limits::STREAM_RETENTION_MS),
             change_log_budget: ByteSize::mib(8 * 1024),
@@ -255,6 +259,12 @@ impl Default for NodeConfig {
 }
 
 impl NodeConfig {
+    /// Whether `scrub_rate` is only the lowest rate, rather than a limit.
+    #[doc(hidden)]
+    pub fn scrub_rate_grows(&self) -> bool {
+        self.scrub_rate == GROWING_SCRUB_RATE
+    }
+
     /// Returns the configured address that overrides the one that `node` advertises, if any.
     #[doc(hidden)]
     pub fn peer_address(&self, node: u64) -> Option<&str> {

@@ -163,7 +163,8 @@ pub struct PartialConfig {
     /// [default: 1MiB]
     ///
     /// The node reads its items, its log and the backups again, and compares its replicas with those
-    /// of other nodes.
+    /// of other nodes. At the default value, a large node raises the rate to check its items
+    /// within a week.
     #[cfg_attr(feature = "cli", arg(long, value_name = "SIZE", value_parser = parse::<ByteSize>))]
     pub scrub_rate: Option<ByteSize>,
 

@@ -9,6 +9,7 @@
 //! DIR/snapshots/  snapshots of partitions that are being received
 //! DIR/clock.toml the cluster's time, for a restart of the process: see `clock::steady`
 //! DIR/runs.toml   with `peer-runs.toml` and `stale.toml`, exposes an old copy of a directory: see `dir::runs`
+//! DIR/scrub.toml  how far the background comparisons have come: see `dir::scrub`
 //! DIR/spare       reserves disk space, which is freed when the disk is full: see `stator_replicas::disk_space`
 //! ```
 //!
@@ -56,6 +57,8 @@ mod node_file;
 mod rebuild;
 #[doc(hidden)]
 pub mod runs;
+#[doc(hidden)]
+pub mod scrub;
 #[cfg(test)]
 mod tests;
 

@@ -1,12 +1,14 @@
 //! Limits the rate of background work, in bytes per second.
 
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
 use stator_model::sync::Mutex;
 use stator_storage::pacer::Pacer;
 use tokio::time::Instant;
 
-/// A [`Pacer`] with a fixed rate and the runtime's clock. All users share it.
+/// A [`Pacer`] with a rate and the runtime's clock. All users share it.
 pub struct Pace {
-    bytes_per_second: u64,
+    bytes_per_second: AtomicU64,
     created: Instant,
     pacer: Mutex<Pacer>,
 }
@@ -14,15 +16,20 @@ pub struct Pace {
 impl Pace {
     pub fn new(bytes_per_second: u64) -> Self {
         Self {
-            bytes_per_second: bytes_per_second.max(1),
+            bytes_per_second: AtomicU64::new(bytes_per_second.max(1)),
             created: Instant::now(),
             pacer: Mutex::default(),
         }
     }
 
     /// Returns the rate limit.
-    pub const fn bytes_per_second(&self) -> u64 {
-        self.bytes_per_second
+    pub fn bytes_per_second(&self) -> u64 {
+        self.bytes_per_second.load(Relaxed)
+    }
+
+    /// Changes the rate limit for later reservations.
+    pub fn set_bytes_per_second(&self, bytes_per_second: u64) {
+        self.bytes_per_second.store(bytes_per_second.max(1), Relaxed);
     }
 
     /// Waits until the rate limit allows `bytes` more. Idle time earns no credit for later bursts.
@@ -34,7 +41,7 @@ impl Pace {
     pub fn reserve(&self, bytes: usize) -> Instant {
         let mut pacer = self.pacer.lock();
         let now = Instant::now();
-        now + pacer.reserve(bytes as u64, self.bytes_per_second, now - self.created)
+        now + pacer.reserve(bytes as u64, self.bytes_per_second(), now - self.created)
     }
 }
 
@@ -79,6 +86,13 @@ mod tests {
         futures::future::join_all(all).await;
         let (took, wanted) = (begun.elapsed(), Duration::from_secs(4));
         assert!(took >= wanted && took <= wanted + Duration::from_millis(1), "{took:?}");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_new_rate_applies_to_later_bytes() {
+        let pace = Pace::new(1);
+        pace.set_bytes_per_second(10);
+        assert_eq!(time_for(&pace, 3, 10).await, Duration::from_secs(3));
     }
 
     #[tokio::test(start_paused = true)]
