@@ -14,6 +14,7 @@ from .processes import Command, Failure, run
 VALUE_BYTES = 400
 # Keys of `Sample.others`.
 P999, BENCH_CPU, SWITCHES = "p99.9 ms", "callers' CPU µs", "context switches"
+LONGEST = "longest ms"
 WRITTEN = "written bytes ({})"
 
 
@@ -79,6 +80,7 @@ class Bench:
     target: Command
     # The threads of the load generator. The default is one for each core.
     threads: int | None = None
+    value_bytes: int = VALUE_BYTES
 
     def fill(self, records: int, workload: str = "get", clients: int = 64) -> None:
         """Writes the records, and reads them for a second to warm up."""
@@ -94,7 +96,7 @@ class Bench:
         flags = flags + [f"--{name}={it}" for name, it in vars(load).items() if it is not None]
         variables = {"TOKIO_WORKER_THREADS": str(self.threads)} if self.threads else {}
         with tempfile.NamedTemporaryFile(suffix=".json") as file:
-            flags += [f"--value-bytes={VALUE_BYTES}", f"--json={file.name}"]
+            flags += [f"--value-bytes={self.value_bytes}", f"--json={file.name}"]
             run([self.program, "bench", *self.target, *flags], env=os.environ | variables)
             result = json.loads(Path(file.name).read_text())
         if load.workload == "get" and result["missing"]:
@@ -117,6 +119,7 @@ class Bench:
 
 def _other_measures(result: dict[str, Any]) -> dict[str, float]:
     keys = {P999: "p999_ms", BENCH_CPU: "bench_cpu_us_per_op", SWITCHES: "pids_switches_per_op"}
+    keys[LONGEST] = "max_ms"
     measures = {title: result[key] for title, key in keys.items() if result.get(key) is not None}
     servers = len(result.get("each_pid_cpu_us_per_op", {})) or 1
     for part, written in (result.get("written_bytes_per_byte") or {}).items():

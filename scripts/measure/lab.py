@@ -8,7 +8,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import TypeVar
 
-from .bench import Database, Load, Sample
+from .bench import VALUE_BYTES, Database, Load, Sample
 from .processes import wait_until_idle
 
 T = TypeVar("T")
@@ -49,6 +49,8 @@ class Lab:
     clients: int = 64
     repeats: int = 3
     tables: int = 1000
+    megabytes: int = 25_000
+    value_bytes: int = VALUE_BYTES
     minutes: int = 60
     rate: int = 500
     results: dict[Series, list[Sample]] = field(default_factory=dict, init=False)

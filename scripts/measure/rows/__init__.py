@@ -1,8 +1,32 @@
 """The rows. Each module has experiments, with their rows and targets."""
 
-from . import backups, client, console, growth, in_rust, local, paired, sdks, secure, shop
+from . import (
+    backups,
+    client,
+    console,
+    growth,
+    in_rust,
+    large_node,
+    local,
+    paired,
+    sdks,
+    secure,
+    shop,
+)
 
-_MODULES = (sdks, paired, shop, client, growth, secure, backups, console, local, in_rust)
+_MODULES = (
+    sdks,
+    paired,
+    shop,
+    client,
+    growth,
+    large_node,
+    secure,
+    backups,
+    console,
+    local,
+    in_rust,
+)
 EXPERIMENTS = [experiment for module in _MODULES for experiment in module.EXPERIMENTS]
 ROWS = [row for experiment in EXPERIMENTS for row in experiment.rows]
 
