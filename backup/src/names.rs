@@ -14,6 +14,9 @@ use crate::Mark;
 
 /// The folder of all clusters in a store.
 pub const ROOT: &str = "stator";
+/// The folder of a cluster with the manifests of running restores.
+#[doc(hidden)]
+pub const JOBS: &str = "jobs";
 
 #[must_use]
 pub fn cluster(id: &str) -> String {
@@ -83,7 +86,7 @@ pub fn descriptions_of(cluster: &str, table_name: &str) -> String {
 
 #[must_use]
 pub fn job(cluster: &str, id: &str) -> String {
-    format!("{cluster}/jobs/{id}.json")
+    format!("{cluster}/{JOBS}/{id}.json")
 }
 
 /// The name of an object in the folder of a partition.

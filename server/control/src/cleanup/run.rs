@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::{StreamExt as _, TryStreamExt as _};
-use stator_backup::{Error as StoreError, History, Manifest, Store as _, document, names};
+use stator_backup::names::{self, JOBS};
+use stator_backup::{Error as StoreError, History, Manifest, Store as _, document};
 use stator_catalog::archives::Failure;
 use stator_model::{Error, Result};
 use stator_replicas::upkeep::UpkeepService as _;
@@ -23,8 +24,6 @@ use crate::status::damage::DamageRecord;
 /// How long `stator status` shows a failure.
 const FAILURE_LIFE: Duration = Duration::from_secs(24 * 3600);
 const DELETIONS_AT_ONCE: usize = 8;
-/// The folder with the manifests of running restores.
-const RESTORES: &str = "jobs";
 
 pub struct CleanupJob(pub Arc<Backups>);
 
@@ -80,7 +79,7 @@ impl Job for CleanupJob {
         }
         users.backups = self.end_backups(store, &users, &mut failures).await?;
         cleaned.retain(|folder, _| archives.iter().any(|it| it.0.folder == *folder));
-        let mut are_restores_due = failures.shown.iter().any(|it| it.id == failure_id(RESTORES));
+        let mut are_restores_due = failures.shown.iter().any(|it| it.id == failure_id(JOBS));
         let mut emptied = Vec::new();
         for archive in &archives {
             let folder = &archive.0.folder;
@@ -102,7 +101,7 @@ impl Job for CleanupJob {
         if are_restores_due {
             let cluster = backups.cluster_folder(&self.0.context()).await?;
             let error = self.sweep_restores(store, &cluster).await.err();
-            self.report(RESTORES, "restored tables", error.as_ref(), &mut failures).await?;
+            self.report(JOBS, "restored tables", error.as_ref(), &mut failures).await?;
         }
         // Until its record is gone, an archive makes a cancelled step run again.
         for archive in emptied {
@@ -228,10 +227,14 @@ impl CleanupJob {
     /// Deletes the manifests that ended restores have failed to delete. A table exists before its
     /// manifest, so the tables are read after the listing.
     async fn sweep_restores(&self, store: &BackupStore, cluster: &str) -> Result<(), StoreError> {
-        for manifest in store.list(&format!("{cluster}/{RESTORES}")).await? {
-            let running =
-                jobs::list_tables(&self.0.service, |it| RestoreRecord::of(it).map(|_| it.id)).await;
-            let running = running.map_err(|it| StoreError::Unavailable(it.message().to_owned()))?;
+        let manifests = store.list(&format!("{cluster}/{JOBS}")).await?;
+        if manifests.is_empty() {
+            return Ok(());
+        }
+        let running =
+            jobs::list_tables(&self.0.service, |it| RestoreRecord::of(it).map(|_| it.id)).await;
+        let running = running.map_err(|it| StoreError::Unavailable(it.message().to_owned()))?;
+        for manifest in manifests {
             if running.iter().all(|(_, id)| names::job(cluster, &id.to_string()) != manifest.name) {
                 store.delete(&manifest.name).await?;
             }
