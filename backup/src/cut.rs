@@ -11,8 +11,9 @@ use futures::stream::BoxStream;
 use futures::{StreamExt as _, TryStreamExt as _};
 use stator_storage::partition::archive::end_of;
 
+use crate::names::Hashes;
 use crate::run::{Old, Reader, Record};
-use crate::{Chunk, Error, Part, Result, Store};
+use crate::{Chunk, Error, Part, Result, Store, contains_key};
 
 /// The bytes that all runs of changes read ahead together, and the most that a run of the base does.
 const READ_BYTES: u64 = 8 << 20;
@@ -36,12 +37,13 @@ pub struct Version {
     pub time: Option<u64>,
 }
 
-/// Reads the items of a partition in the order of their keys. After an error, a new one continues
+/// Reads the items of a part in the order of their keys. After an error, a new one continues
 /// behind the last key.
 pub struct Cut<'a> {
     /// The last commit times of the two moments.
     ends: [u64; 2],
     after: Bytes,
+    hashes: Hashes,
     /// The next runs of the base.
     chunks: BoxStream<'a, Result<Option<Open<'a>>>>,
     /// The open run of the base, and then the runs of changes, each with its next record.
@@ -78,7 +80,7 @@ impl<'a> Cut<'a> {
         let keys = runs.iter().enumerate().filter_map(|(at, run)| Some((&run.as_ref()?.1.key, at)));
         let order = keys.map(|(key, at)| Reverse((key.clone(), at))).collect();
         let ends = moments_ms.map(end_of);
-        let mut cut = Self { ends, after, chunks, runs, order };
+        let mut cut = Self { ends, after, hashes: part.hashes(), chunks, runs, order };
         cut.continue_with(0, None).await?;
         Ok(cut)
     }
@@ -94,7 +96,8 @@ impl<'a> Cut<'a> {
                 states.iter_mut().zip(self.ends).for_each(|(it, end)| it.apply(&record, end));
                 time = record.time.filter(|it| self.ends[0] < *it && *it <= self.ends[1]).or(time);
             }
-            if key <= self.after {
+            // The checksum of a run is checked at its end, so later hashes are read, too.
+            if key <= self.after || !contains_key(self.hashes, &key) {
                 continue;
             }
             let [before, item] = states.map(State::into_item);

@@ -24,6 +24,8 @@ pub fn fuzz_objects(data: &[u8]) {
     drop((document::decode::<Base>(data), document::decode::<Manifest>(data)));
     drop((serde_json::from_slice::<Base>(data), serde_json::from_slice::<Manifest>(data)));
     let _ = Name::parse(&String::from_utf8_lossy(data));
+    let _ = crate::End::parse(&String::from_utf8_lossy(data));
+    drop(crate::names::resolve("a/p", &String::from_utf8_lossy(data)));
     drop(crate::Locator::parse(&String::from_utf8_lossy(data)));
     // Few different marks, so that the names form chains and branches.
     let mark = |byte: u8| Mark { index: (byte & 7).into(), sum: (byte >> 7).into() };

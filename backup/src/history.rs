@@ -1,23 +1,24 @@
-//! What the listing of a partition's folder says: which objects contain a moment, and which ones
-//! no moment needs any more.
+//! The history of a range of hashes: which objects contain a moment, and which ones no moment needs
+//! any more. It can span several folders, because children continue from their parent's last mark.
 //!
 //! The runs of changes form trees, because each leads from one mark to another. A branch is the
 //! late upload of a deposed leader, or a history that the cluster has lost. A new tree begins after
 //! a gap. A moment is taken from the branch that has closed it first.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use stator_storage::mutation::{Mutation, planted};
 use stator_storage::partition::archive::Archive;
 
-use crate::names::{Name, show};
-use crate::{Error, Mark, Object, Part, Result, Store};
+use crate::names::{Name, relative, show};
+use crate::{Error, Listing, Mark, Object, Part, Result, Store};
 
-/// The objects of a partition.
+/// The objects of a range of hashes.
 pub struct History {
+    /// The folder whose name has the hashes. Names are relative to it.
     folder: String,
-    /// With their sizes.
-    names: Vec<(Name, u64)>,
+    listings: Vec<Arc<Listing>>,
     /// The newest one first.
     bases: Vec<BaseName>,
     /// The runs of changes, by the mark that they lead to.
@@ -33,8 +34,9 @@ pub struct Pinned(BTreeMap<String, BTreeSet<String>>);
 
 impl Pinned {
     pub fn add(&mut self, part: &Part) {
-        let names = part.changes.iter().map(|run| &run.name).chain([&part.base]);
-        self.0.entry(part.folder.clone()).or_default().extend(names.cloned());
+        for (folder, name) in part.objects() {
+            self.0.entry(folder).or_default().insert(name.to_owned());
+        }
     }
 
     #[must_use]
@@ -43,38 +45,45 @@ impl Pinned {
     }
 }
 
-#[derive(Clone, Copy)]
 struct BaseName {
-    name: Name,
+    name: String,
     from: Mark,
     through: Mark,
     valid_ms: u64,
 }
 
 impl History {
-    /// Lists the folder of a partition.
+    /// Lists the folder of a partition, without those of its ancestors or descendants.
     ///
     /// # Errors
     /// The store fails.
     pub async fn read(store: &dyn Store, folder: &str) -> Result<Self> {
-        let (names, bases, runs, children, closed) = Default::default();
-        let mut history = Self { folder: folder.to_owned(), names, bases, runs, children, closed };
-        for Object { name, bytes } in store.list(folder).await? {
-            let name = name.strip_prefix(folder).and_then(|name| name.strip_prefix('/'));
-            name.and_then(Name::parse).into_iter().for_each(|name| history.add(name, bytes));
-        }
-        history.bases.sort_by_key(|base| std::cmp::Reverse((base.valid_ms, base.through)));
-        Ok(history)
+        Ok(Self::new(folder.to_owned(), vec![Listing::read(store, folder).await?.into()]))
     }
 
-    fn add(&mut self, name: Name, bytes: u64) {
-        self.names.push((name, bytes));
+    /// Joins the listings of folders, each of which contains all hashes in the name `folder`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn new(folder: String, listings: Vec<Arc<Listing>>) -> Self {
+        let (bases, runs, children, closed) = Default::default();
+        let mut history = Self { folder, listings: Vec::new(), bases, runs, children, closed };
+        for listing in &listings {
+            for (name, bytes) in &listing.objects {
+                history.add(&listing.folder, *name, *bytes);
+            }
+        }
+        history.bases.sort_by_key(|base| std::cmp::Reverse((base.valid_ms, base.through)));
+        Self { listings, ..history }
+    }
+
+    fn add(&mut self, folder: &str, name: Name, bytes: u64) {
+        let path = || relative(&self.folder, folder, name);
         let (at, closed_ms) = match name {
             Name::Base { from, through, valid_ms } => {
-                return self.bases.push(BaseName { name, from, through, valid_ms });
+                return self.bases.push(BaseName { name: path(), from, through, valid_ms });
             }
             Name::Changes { from, to, closed_ms } if from.index < to.index => {
-                self.runs.insert(to, (from, Object { name: name.to_string(), bytes }));
+                self.runs.insert(to, (from, Object { name: path(), bytes }));
                 self.children.insert((from, to));
                 (to, closed_ms)
             }
@@ -95,17 +104,19 @@ impl History {
         for base in self.bases.iter().filter(|base| base.valid_ms <= first_ms) {
             match self.changes_for(base, last_ms, &mut visited) {
                 Ok(changes) => {
-                    let (folder, base) = (self.folder.clone(), base.name.to_string());
+                    let (folder, base) = (self.folder.clone(), base.name.clone());
                     return Ok(Part { folder, base, changes });
                 }
                 Err(pattern) => _ = problem.get_or_insert(pattern),
             }
         }
         let pattern = problem.unwrap_or_else(|| "bases/*".to_owned());
+        let folder = &self.folder;
+        let is_split = self.listings.iter().any(|it| it.folder != *folder);
+        let others = if is_split { " (or that name in a wider folder)" } else { "" };
         Err(Error::NotRestorable(format!(
-            "the backup store lacks the object {}/{pattern} for this moment: it was deleted, or the \
-             changes of that time were never uploaded",
-            self.folder
+            "the backup store lacks the object {folder}/{pattern}{others} for this moment: it was \
+             deleted, or the changes of that time were never uploaded"
         )))
     }
 
@@ -186,11 +197,16 @@ impl History {
         has_path && !self.children_of(archive.mark).any(is_passed)
     }
 
-    /// All objects, with their sizes.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn objects(&self) -> &[(Name, u64)] {
-        &self.names
+    /// The latest time that any object closes.
+    pub(crate) fn closed_ms(&self) -> u64 {
+        self.closed.values().copied().max().unwrap_or(0)
+    }
+
+    /// Whether the history ends at a split, or has only the objects of wider folders.
+    pub(crate) fn lacks_child(&self) -> bool {
+        let split_ms = self.listings.iter().flat_map(|it| &it.ends).map(|it| it.closed_ms).max();
+        split_ms >= Some(self.closed_ms())
+            || self.listings.iter().all(|it| it.folder != self.folder || it.objects.is_empty())
     }
 
     /// Divides the moments from `first_ms` to `last_ms` among the bases, and leaves out the gaps.
@@ -244,17 +260,32 @@ impl History {
     /// # Errors
     /// An object is missing, or the copy after a gap is not complete.
     pub fn check_end(&self, limit_ms: u64) -> Result<()> {
-        let end_ms = self.closed.values().copied().max().unwrap_or(0).min(limit_ms);
+        let end_ms = self.closed_ms().min(limit_ms);
         self.plan(end_ms, end_ms).map(drop)
     }
 
     /// The names of the objects that neither the `pinned` parts need, nor any moment from
     /// `window_ms` on. Bases come first, so that no base outlives its runs (R60).
+    ///
+    /// After a split, other hashes may need them. `GarbageScan` considers that.
     #[must_use]
     pub fn garbage(&self, window_ms: Option<u64>, pinned: &Pinned) -> Vec<String> {
+        self.unneeded(window_ms, pinned).flat_map(|(_, names)| names).collect()
+    }
+
+    /// The garbage of each folder.
+    pub(crate) fn unneeded(
+        &self,
+        window_ms: Option<u64>,
+        pinned: &Pinned,
+    ) -> impl Iterator<Item = (&Arc<Listing>, Vec<String>)> {
         let first_index = window_ms.map_or(u64::MAX, |window_ms| self.first_index(window_ms));
-        let none = BTreeSet::new();
-        let pinned = pinned.0.get(&self.folder).unwrap_or(&none);
+        self.listings.iter().map(move |it| (it, self.unneeded_in(it, first_index, pinned)))
+    }
+
+    fn unneeded_in(&self, listing: &Listing, first_index: u64, pinned: &Pinned) -> Vec<String> {
+        let (Listing { folder, objects, ends }, none) = (listing, BTreeSet::new());
+        let pinned = pinned.0.get(folder).unwrap_or(&none);
         // A missing base keeps its items, because it may be put back.
         let bases = pinned.iter().filter_map(|name| match Name::parse(name)? {
             Name::Base { from, .. } => Some(from.index),
@@ -268,9 +299,10 @@ impl History {
             _ => pinned.contains(&name.to_string()),
         };
         let mut garbage: Vec<_> =
-            self.names.iter().map(|(name, _)| name).filter(|name| !is_needed(name)).collect();
+            objects.iter().map(|(name, _)| name).filter(|name| !is_needed(name)).collect();
         garbage.sort_by_key(|name| !matches!(name, Name::Base { .. }));
-        garbage.into_iter().map(|name| name.below(&self.folder)).collect()
+        let ends = ends.iter().filter(|end| end.index < first_index).map(|end| end.below(folder));
+        garbage.into_iter().map(|name| name.below(folder)).chain(ends).collect()
     }
 
     /// The entry after which the changes begin that the moments from `window_ms` on need.

@@ -5,7 +5,8 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::{Error, History, Manifest, Part, Result, Store, document, names};
+use crate::names::{self, Hashes};
+use crate::{Error, Layout, Manifest, Part, Result, Store, document};
 
 /// Identifies a store among the nodes that have it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -39,19 +40,26 @@ impl Locator {
         serde_json::from_str(text).unwrap_or_else(manifest)
     }
 
-    /// The objects of the partition with these hashes, and their moment.
+    /// The parts that have exactly these hashes, in their order, and their moment.
     ///
     /// # Errors
-    /// The store fails, or lacks that partition or moment.
-    pub async fn part(&self, store: &dyn Store, first: u64, last: u64) -> Result<(Part, u64)> {
+    /// The store fails, or lacks one of the hashes or the moment.
+    pub async fn parts(&self, store: &dyn Store, hashes: Hashes) -> Result<(Vec<Part>, u64)> {
         if let Some(moment_ms) = self.moment_ms {
-            let folder = names::partition(&self.name, first, last);
-            return Ok((Part::at(store, &folder, moment_ms).await?, moment_ms));
+            let layout = Layout::read(store, &self.name).await?;
+            return Ok((layout.plan(store, hashes, [moment_ms; 2]).await?, moment_ms));
         }
         let Manifest { moment_ms, parts, .. } = document::get(store, &self.name).await?;
-        let own = names::partition("", first, last);
-        let part = parts.into_iter().find(|part| part.folder.ends_with(&own));
-        Ok((part.ok_or_else(|| Error::damaged(&self.name, "it lacks a partition"))?, moment_ms))
+        let narrow = |part: &Part| {
+            let (first, last) = names::hashes_of(&part.folder)?;
+            let (first, last) = (first.max(hashes.0), last.min(hashes.1));
+            (first <= last).then(|| part.with_hashes((first, last)))
+        };
+        let parts: Vec<_> = parts.iter().filter_map(narrow).collect();
+        if !names::covers(parts.iter().map(Part::hashes), hashes) {
+            return Err(Error::damaged(&self.name, "it lacks a partition"));
+        }
+        Ok((parts, moment_ms))
     }
 }
 
@@ -60,21 +68,6 @@ impl fmt::Display for Locator {
         match self {
             Self { store: None, name, moment_ms: None } => f.write_str(name),
             _ => f.write_str(&serde_json::to_string(self).map_err(|_| fmt::Error)?),
-        }
-    }
-}
-
-impl Part {
-    /// Chooses the objects for a moment in the folder of a partition.
-    ///
-    /// # Errors
-    /// As for [`History::read`] and [`History::plan`].
-    pub async fn at(store: &dyn Store, folder: &str, moment_ms: u64) -> Result<Self> {
-        let plan = || async { History::read(store, folder).await?.plan(moment_ms, moment_ms) };
-        // A listing can miss both the old and the new object that close an idle partition.
-        match plan().await {
-            Err(Error::NotRestorable(_)) => plan().await,
-            planned => planned,
         }
     }
 }

@@ -5,7 +5,7 @@
 //!                jobs/ID.json                        the manifest of a running restore
 //!                settings.json                       the settings, revocations and keys
 //!                tables/TABLE/ARCHIVE.json           the description of an archive
-//!                archives/TABLE/ARCHIVE/FIRST-LAST/  the objects of a partition: each a `Name`
+//!                archives/TABLE/ARCHIVE/FIRST-LAST/  the objects of a partition: each a `Name` or `End`
 //! ```
 
 use std::fmt;
@@ -59,12 +59,50 @@ pub fn partition(archive: &str, first_hash: u64, last_hash: u64) -> String {
     format!("{archive}/{first_hash:016x}-{last_hash:016x}")
 }
 
-/// The first and the last hash in the name of a [`partition`].
+/// The first and the last hash of a range.
+#[doc(hidden)]
+pub type Hashes = (u64, u64);
+#[doc(hidden)]
+pub const ALL_HASHES: Hashes = (0, u64::MAX);
+
+/// The hashes in the name of a [`partition`].
 #[doc(hidden)]
 #[must_use]
-pub fn hashes_of(partition: &str) -> Option<(u64, u64)> {
+pub fn hashes_of(partition: &str) -> Option<Hashes> {
     let (first, last) = partition.rsplit('/').next()?.split_once('-')?;
-    u64::from_str_radix(first, 16).ok().zip(u64::from_str_radix(last, 16).ok())
+    let hash = |text: &str| u64::from_str_radix(text, 16).ok().filter(|_| text.len() == 16);
+    hash(first).zip(hash(last)).filter(|(first, last)| first <= last)
+}
+
+/// Whether these sorted ranges contain exactly the `wanted` hashes, each of them once.
+#[doc(hidden)]
+pub fn covers(ranges: impl IntoIterator<Item = Hashes>, wanted: Hashes) -> bool {
+    let end = ranges.into_iter().try_fold(u128::from(wanted.0), |next, (first, last)| {
+        (u128::from(first) == next).then_some(u128::from(last) + 1)
+    });
+    end == Some(u128::from(wanted.1) + 1)
+}
+
+/// The folder with these hashes in the same archive.
+pub(crate) fn sibling(folder: &str, (first, last): Hashes) -> String {
+    partition(folder.rsplit_once('/').map_or("", |(archive, _)| archive), first, last)
+}
+
+/// The name of an object of `folder`, as seen from a folder of the same archive.
+pub(crate) fn relative(from: &str, folder: &str, name: impl fmt::Display) -> String {
+    match folder.rsplit_once('/') {
+        Some((_, hashes)) if from != folder => format!("../{hashes}/{name}"),
+        _ => name.to_string(),
+    }
+}
+
+/// The folder of an object that a [`Part`](crate::Part) names, and its name in that folder.
+#[doc(hidden)]
+#[must_use]
+pub fn resolve<'a>(from: &str, name: &'a str) -> (String, &'a str) {
+    let other = name.strip_prefix("../").and_then(|rest| rest.split_once('/'));
+    let other = other.and_then(|(folder, name)| Some((sibling(from, hashes_of(folder)?), name)));
+    other.unwrap_or_else(|| (from.to_owned(), name))
 }
 
 #[must_use]
@@ -109,21 +147,23 @@ impl Name {
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let (kind, fields) = text.split_once('/')?;
-        let mark = |text: &str| {
-            let (index, sum) = text.split_once('-')?;
-            Some(Mark { index: index.parse().ok()?, sum: u64::from_str_radix(sum, 16).ok()? })
-        };
         let name = match (kind, &fields.split('_').collect::<Vec<_>>()[..]) {
-            ("items", [at]) => mark(at).map(|Mark { index, sum }| Self::Items { index, sum })?,
+            ("items", [at]) => {
+                parse_mark(at).map(|Mark { index, sum }| Self::Items { index, sum })?
+            }
             ("bases", [from, through, ms]) => Self::Base {
-                from: mark(from)?,
-                through: mark(through)?,
+                from: parse_mark(from)?,
+                through: parse_mark(through)?,
                 valid_ms: ms.parse().ok()?,
             },
-            ("changes", [from, to, ms]) => {
-                Self::Changes { from: mark(from)?, to: mark(to)?, closed_ms: ms.parse().ok()? }
+            ("changes", [from, to, ms]) => Self::Changes {
+                from: parse_mark(from)?,
+                to: parse_mark(to)?,
+                closed_ms: ms.parse().ok()?,
+            },
+            ("closed", [at, ms]) => {
+                Self::Closed { at: parse_mark(at)?, closed_ms: ms.parse().ok()? }
             }
-            ("closed", [at, ms]) => Self::Closed { at: mark(at)?, closed_ms: ms.parse().ok()? },
             _ => return None,
         };
         (name.to_string() == text).then_some(name)
@@ -163,4 +203,9 @@ impl fmt::Display for Name {
 
 pub(crate) fn show(Mark { index, sum }: Mark) -> String {
     format!("{index:012}-{sum:016x}")
+}
+
+pub(crate) fn parse_mark(text: &str) -> Option<Mark> {
+    let (index, sum) = text.split_once('-')?;
+    Some(Mark { index: index.parse().ok()?, sum: u64::from_str_radix(sum, 16).ok()? })
 }

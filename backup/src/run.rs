@@ -13,7 +13,7 @@ use bytes::{Buf as _, BufMut as _, Bytes};
 use stator_storage::compression::{BlockCompression, decompress};
 use xxhash_rust::xxh3::{Xxh3, xxh3_64_with_seed};
 
-use crate::names::Name;
+use crate::names::{self, Name};
 use crate::{Error, Object, Result, Store};
 
 /// A block ends after the record with which it reaches this size, before compression.
@@ -207,8 +207,9 @@ impl<'a> Reader<'a> {
     /// # Errors
     /// The name is not that of a run.
     pub fn new(store: &'a dyn Store, folder: &str, run: &Object, read_bytes: u64) -> Result<Self> {
-        let object = Object { name: format!("{folder}/{}", run.name), bytes: run.bytes };
-        let (seed, sum) = match Name::parse(&run.name) {
+        let (folder, name) = names::resolve(folder, &run.name);
+        let object = Object { name: format!("{folder}/{name}"), bytes: run.bytes };
+        let (seed, sum) = match Name::parse(name) {
             Some(Name::Items { sum, .. }) => (0, sum),
             Some(Name::Changes { from, to, .. }) => (from.sum, to.sum),
             _ => return Err(Error::damaged(&object.name, "its name is invalid")),

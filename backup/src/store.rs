@@ -1,6 +1,6 @@
 //! The interface to a folder or a bucket.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::ops::Range;
 use std::sync::MutexGuard;
@@ -67,6 +67,18 @@ pub trait Store: Send + Sync + 'static {
 
     /// Lists all objects below a folder, in any order. Their names include the folder.
     fn list<'a>(&'a self, folder: &'a str) -> BoxFuture<'a, Result<Vec<Object>>>;
+
+    /// Lists the folders in a folder, sorted. Their names include it.
+    fn folders<'a>(&'a self, folder: &'a str) -> BoxFuture<'a, Result<Vec<String>>> {
+        Box::pin(async move {
+            let above = |object: Object| {
+                let below = object.name.strip_prefix(folder)?.strip_prefix('/')?;
+                Some(format!("{folder}/{}", below.split_once('/')?.0))
+            };
+            let folders = self.list(folder).await?.into_iter().filter_map(above);
+            Ok(BTreeSet::from_iter(folders).into_iter().collect())
+        })
+    }
 
     /// Deletes an object, if it exists.
     fn delete<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<()>>;

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::Error;
+use crate::names::{ALL_HASHES, covers};
 
 fn any_mark() -> impl Strategy<Value = Mark> {
     any::<[u64; 2]>().prop_map(|[index, sum]| Mark { index, sum })
@@ -80,6 +81,20 @@ fn the_format_is_stable() {
 
 #[test]
 fn a_newer_document_is_refused_by_its_version() {
-    let newer = document::decode::<Base>(b"{\"version\":2,\"checksum\":\"\"}\n{}\n");
-    assert_eq!(newer, Err("it has the version 2, and this program reads 1".to_owned()));
+    let newer = document::decode::<Base>(b"{\"version\":3,\"checksum\":\"\"}\n{}\n");
+    assert_eq!(newer, Err("it has the version 3, and this program reads up to 2".to_owned()));
+}
+
+#[test]
+fn covering_ranges_have_no_gap_and_no_overlap() {
+    for (ranges, is_whole) in [
+        (&[(0, u64::MAX)][..], true),
+        (&[(0, 4), (5, 6), (7, u64::MAX)], true),
+        (&[], false),
+        (&[(0, 4)], false),
+        (&[(0, 4), (6, u64::MAX)], false),
+        (&[(0, 4), (4, u64::MAX)], false),
+    ] {
+        assert_eq!(covers(ranges.iter().copied(), ALL_HASHES), is_whole, "{ranges:?}");
+    }
 }

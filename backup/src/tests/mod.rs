@@ -3,6 +3,7 @@
 mod compression;
 mod formats;
 mod histories;
+mod splits;
 
 use std::collections::BTreeMap;
 

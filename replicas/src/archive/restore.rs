@@ -1,4 +1,5 @@
-//! Loads the items of a new partition from a manifest, in the order of their keys (R62).
+//! Loads the items of a new partition from a manifest, in the order of their keys (R62). It takes
+//! its hashes from all parts that have some, because the source may have split (R75).
 //!
 //! The partitions of a table take turns. A node that has them all then gets the table in the order
 //! of its keys, and its engine moves most files down without rewriting them. Several entries are in
@@ -8,7 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::{join, join_all};
-use stator_backup::{Cut, Error, Locator, Part, Store, StoreId, Version};
+use stator_backup::{Cut, Error, Locator, Part, Store, StoreId, Version, hash_of_key};
 use stator_model::EncodedItem;
 use stator_model::api::PutItem;
 use stator_model::write::PreparedWrite;
@@ -106,15 +107,21 @@ impl Leader {
     async fn load(&self, restore: Restore) -> Result<(), Failure> {
         let (locator, spec) = (Locator::parse(&restore.manifest), &self.replica.spec);
         let store = self.source_store(locator.store)?;
-        let (part, moment_ms) = locator.part(store, spec.hash_start, spec.hash_end).await?;
-        let mut cut = Cut::open(store, &part, [moment_ms; 2], restore.after.clone()).await?;
-        let mut batches = self.next_batches(&mut cut, &part, restore.after).await?;
-        while let Some(last) = batches.last() {
-            let next = self.next_batches(&mut cut, &part, last.last_key.clone());
-            let (written, next) = join(self.write(&batches), next).await;
-            written?;
-            self.succeeded();
-            batches = next?;
+        let (parts, moment_ms) = locator.parts(store, (spec.hash_start, spec.hash_end)).await?;
+        let mut after = restore.after;
+        let loaded = parts.partition_point(|part| part.hashes().1 < hash_of_key(&after));
+        // A damaged part ends the load. If it were skipped, the next leader would not report it.
+        for part in &parts[loaded..] {
+            let mut cut = Cut::open(store, part, [moment_ms; 2], after.clone()).await?;
+            let mut batches = self.next_batches(&mut cut, part, after.clone()).await?;
+            while let Some(last) = batches.last() {
+                after = last.last_key.clone();
+                let next = self.next_batches(&mut cut, part, after.clone());
+                let (written, next) = join(self.write(&batches), next).await;
+                written?;
+                self.succeeded();
+                batches = next?;
+            }
         }
         Ok(())
     }

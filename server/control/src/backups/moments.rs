@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use stator_backup::{Error as StoreError, History, Part};
+use stator_backup::names::{ALL_HASHES, covers};
+use stator_backup::{Error as StoreError, Layout, Part, common_end_ms};
 use stator_catalog::records::TableRecord;
 use stator_model::Result;
 use stator_model::schema::TableStatus;
@@ -11,7 +12,6 @@ use stator_server_data::advice::counted;
 use stator_server_data::catalog::table::Table;
 use stator_server_data::context::CallContext;
 
-use super::plan::covers_all_hashes;
 use super::store::BackupStore;
 use super::{Backups, store_error};
 use crate::status::backups::Progress;
@@ -50,15 +50,9 @@ impl Backups {
             return Ok(MomentObjects::Pending(problem));
         }
         let store = self.store()?;
-        let plan = || async {
-            let folders = partition_folders(store, archive, partitions).await?;
-            let histories = read_histories(store, &folders).await?;
-            histories.iter().map(|history| history.plan(first_ms, last_ms)).collect()
-        };
-        // A listing can miss both the old and the new object that close an idle partition.
-        let planned = match plan().await {
-            Err(StoreError::NotRestorable(_)) => plan().await,
-            planned => planned,
+        let planned = match whole_layout(store, archive, partitions).await {
+            Ok(layout) => layout.plan(store, ALL_HASHES, [first_ms, last_ms]).await,
+            Err(error) => Err(error),
         };
         match planned {
             Err(error) if error.is_temporary() => Err(self.store_failed(error)),
@@ -109,58 +103,27 @@ pub(super) async fn stored_latest_ms(
     archive: &str,
     partitions: u32,
 ) -> stator_backup::Result<Option<u64>> {
-    let folders = match partition_folders(store, archive, partitions).await {
+    let layout = match whole_layout(store, archive, partitions).await {
         Err(StoreError::NotRestorable(_)) => return Ok(None),
-        folders => folders?,
+        layout => layout?,
     };
-    Ok(common_end_ms(&read_histories(store, &folders).await?, archive, u64::MAX).ok())
+    let histories = layout.histories(store, &layout.stored_slices()).await?;
+    Ok(common_end_ms(&histories, archive, u64::MAX).ok())
 }
 
-/// The folders of all partitions of an archive. Only the error uses the number of `partitions`.
-pub(crate) async fn partition_folders(
+/// The folders of an archive, if each hash has one. Only the error uses the number of `partitions`.
+pub(crate) async fn whole_layout(
     store: &BackupStore,
     archive: &str,
     partitions: u32,
-) -> stator_backup::Result<Vec<String>> {
-    let folders = store.folders(archive).await?;
-    if !covers_all_hashes(&folders) {
+) -> stator_backup::Result<Layout> {
+    let layout = Layout::read(store, archive).await?;
+    if !covers(layout.stored_slices(), ALL_HASHES) {
         return Err(StoreError::NotRestorable(format!(
             "the folder {archive} of the backup store has {} of {partitions}",
-            folders.len(),
+            layout.stored_slices().len(),
             partitions = counted(partitions, "partition")
         )));
     }
-    Ok(folders)
-}
-
-/// Lists the objects in the folder of each partition.
-pub(crate) async fn read_histories(
-    store: &BackupStore,
-    folders: &[String],
-) -> stator_backup::Result<Vec<History>> {
-    let mut histories = Vec::new();
-    for some in folders.chunks(16) {
-        let read = some.iter().map(|folder| History::read(store, folder));
-        histories.extend(futures::future::try_join_all(read).await?);
-    }
-    Ok(histories)
-}
-
-/// The last moment up to `limit_ms` that all partitions of an archive have.
-pub(crate) fn common_end_ms(
-    histories: &[History],
-    archive: &str,
-    mut limit_ms: u64,
-) -> stator_backup::Result<u64> {
-    // A gap of one partition may contain the last moment of another one.
-    loop {
-        let ends = histories.iter().map(|history| history.latest_ms(limit_ms));
-        let Some(end_ms) = ends.min().flatten() else {
-            let text = format!("the folder {archive} has no complete copy of the table");
-            return Err(StoreError::NotRestorable(text));
-        };
-        if std::mem::replace(&mut limit_ms, end_ms) == end_ms {
-            return Ok(end_ms);
-        }
-    }
+    Ok(layout)
 }

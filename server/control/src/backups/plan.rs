@@ -1,6 +1,5 @@
 //! Decides the next step of an archive, and of each backup in progress.
 
-use stator_backup::names;
 use stator_catalog::archives::ArchiveSetting;
 use stator_catalog::records::TableRecord;
 use stator_model::schema::TableStatus;
@@ -81,21 +80,12 @@ pub(super) fn depends_on_backups(table: &TableRecord) -> bool {
         && table.settings.taken_up >= table.settings.archive_version
 }
 
-/// Whether each hash is in exactly one of these sorted folders of partitions.
-pub(super) fn covers_all_hashes<'a>(folders: impl IntoIterator<Item = &'a String>) -> bool {
-    let end = folders.into_iter().try_fold(0, |next, folder| {
-        let (first, last) = names::hashes_of(folder)?;
-        (u128::from(first) == next).then_some(u128::from(last) + 1)
-    });
-    end == Some(1 << 64)
-}
-
 #[cfg(test)]
 mod tests {
     use TableStatus::{Active, Deleting};
 
     use super::*;
-    use crate::backups::testing::{FOLDER, backup, setting};
+    use crate::backups::testing::{backup, setting};
     use crate::status::testing::table;
 
     const LAST_ID: &str = "0-00000000";
@@ -141,22 +131,6 @@ mod tests {
             let mut table = TableRecord { status, ..table("music", 1, 1) };
             table.settings.archive = Some(archive.clone());
             assert_eq!(remedy(&table, id), expected);
-        }
-    }
-
-    #[test]
-    fn folders_have_no_gap_and_no_overlap() {
-        for (ranges, is_whole) in [
-            (&[(0, u64::MAX)][..], true),
-            (&[(0, 4), (5, 6), (7, u64::MAX)], true),
-            (&[], false),
-            (&[(0, 4)], false),
-            (&[(0, 4), (6, u64::MAX)], false),
-            (&[(0, 4), (4, u64::MAX)], false),
-        ] {
-            let folders =
-                Vec::from_iter(ranges.iter().map(|it| names::partition(FOLDER, it.0, it.1)));
-            assert_eq!(covers_all_hashes(&folders), is_whole, "{ranges:?}");
         }
     }
 }

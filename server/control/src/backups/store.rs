@@ -282,6 +282,10 @@ impl Store for BackupStore {
         Box::pin(self.list_some(folder, |_| true, usize::MAX))
     }
 
+    fn folders<'a>(&'a self, folder: &'a str) -> BoxFuture<'a, Result<Vec<String>>> {
+        Box::pin(Self::folders(self, folder))
+    }
+
     fn delete<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<()>> {
         Box::pin(self.call(name, |objects, name| async move {
             match objects.delete(&name).await {

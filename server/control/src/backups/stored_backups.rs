@@ -11,8 +11,7 @@ use stator_model::api::{
 use stator_server_data::context::CallContext;
 use tokio::time::Instant;
 
-use super::moments::partition_folders;
-use super::plan::covers_all_hashes;
+use super::moments::whole_layout;
 use super::record::{ArchiveRecord, BackupRecord};
 use super::sources::{ClusterFolder, PAGE_TIME};
 use super::verify::count_records;
@@ -66,8 +65,8 @@ impl Backups {
         self.in_time_at(folder.store().url(), cx, page).await
     }
 
-    /// A position is the number of a partition, and that of a run in it. A call stays within one
-    /// partition, so it lists only that one.
+    /// A position is the number of a part, and that of a run in it. A call stays within one part,
+    /// so it lists only the folders of that one.
     pub(crate) async fn verify_stored_table(
         &self,
         request: &VerifyStoredTable,
@@ -85,9 +84,10 @@ impl Backups {
                 (None, moment_ms) => {
                     let moment_ms = moment_ms.unwrap_or_default();
                     let Some(it) = folder.archive(name, moment_ms).await? else { return Ok(None) };
-                    let all = partition_folders(store, &it.folder, it.table.partitions).await?;
+                    let layout = whole_layout(store, &it.folder, it.table.partitions).await?;
+                    let all = layout.stored_slices();
                     let part = match all.get(number) {
-                        Some(partition) => Some(Part::at(store, partition, moment_ms).await?),
+                        Some(slice) => layout.plan(store, *slice, [moment_ms; 2]).await?.pop(),
                         None => None,
                     };
                     (part, all.len(), moment_ms)
@@ -133,7 +133,7 @@ impl ClusterFolder {
         let Manifest { about, parts, .. } = document::get(self.store(), manifest).await?;
         let backup: BackupRecord =
             serde_json::from_value(about).map_err(|it| StoreError::damaged(manifest, it))?;
-        if !covers_all_hashes(parts.iter().map(|part| &part.folder)) {
+        if !names::covers(parts.iter().map(Part::hashes), names::ALL_HASHES) {
             return Err(StoreError::damaged(manifest, "it lacks a partition"));
         }
         Ok((backup, parts))
@@ -221,13 +221,14 @@ impl ClusterFolder {
         part: &Part,
         listings: &mut Listings,
     ) -> stator_backup::Result<()> {
-        let sizes = listings.entry(part.folder.clone()).or_default();
-        if sizes.is_empty() {
-            let listed = self.store().list(&part.folder).await?;
-            sizes.extend(listed.into_iter().map(|object| (object.name, object.bytes)));
-        }
         for run in part.runs(self.store()).await? {
-            let name = format!("{}/{}", part.folder, run.name);
+            let (folder, name) = names::resolve(&part.folder, &run.name);
+            let sizes = listings.entry(folder.clone()).or_default();
+            if sizes.is_empty() {
+                let listed = self.store().list(&folder).await?;
+                sizes.extend(listed.into_iter().map(|object| (object.name, object.bytes)));
+            }
+            let name = format!("{folder}/{name}");
             match sizes.get(&name) {
                 Some(bytes) if *bytes == run.bytes => {}
                 Some(_) => return Err(StoreError::damaged(&name, "it has another size")),

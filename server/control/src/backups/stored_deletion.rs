@@ -4,7 +4,7 @@
 //! leaves nothing that seems restorable and is not, and a repeated one continues it.
 
 use futures::future::try_join_all;
-use stator_backup::{History, Manifest, Pinned, Store as _, document, names};
+use stator_backup::{GarbageScan, Manifest, Pinned, Store as _, document, names};
 use stator_catalog::records::TableRecord;
 use stator_model::Error;
 use stator_model::api::{DeleteStoredBackups, DeleteStoredBackupsAnswer, split_backup_arn};
@@ -174,9 +174,9 @@ impl Deletion<'_> {
         }
         self.delete(own).await?;
         for archive in archives {
-            for folder in self.store.folders(&archive).await? {
-                let history = History::read(self.store, &folder).await?;
-                self.delete(history.garbage(None, &pinned)).await?;
+            let mut scan = GarbageScan::start(self.store, &archive).await?;
+            while let Some(garbage) = scan.next(self.store, None, &pinned).await? {
+                self.delete(garbage).await?;
             }
         }
         Ok(())

@@ -1,7 +1,8 @@
 //! VerifyBackup: reads the objects of a backup, some in each call.
 
+use stator_backup::names::ALL_HASHES;
 use stator_backup::run::Reader;
-use stator_backup::{Cut, Manifest, Object, Part, Store, document, names};
+use stator_backup::{Cut, Manifest, Object, Part, Store, contains_key, document, names};
 use stator_model::api::{VerifyBackup, VerifyBackupAnswer};
 use stator_model::{EncodedItem, Result};
 use stator_server_data::context::CallContext;
@@ -72,7 +73,8 @@ pub(super) struct RunCounts {
     pub(super) plain_bytes: usize,
 }
 
-/// Reads a run. With a moment, it also checks that no old item of that moment is lost.
+/// Reads a run. With a part and its moment, it counts only the part's hashes, and also checks that
+/// no old item of that moment is lost.
 pub(super) async fn count_records(
     store: &dyn Store,
     folder: &str,
@@ -80,7 +82,11 @@ pub(super) async fn count_records(
     moment: Option<(&Part, u64)>,
 ) -> stator_backup::Result<RunCounts> {
     let (mut reader, mut records) = (Reader::new(store, folder, run, READ_BYTES)?, 0);
+    let hashes = moment.map_or(ALL_HASHES, |(part, _)| part.hashes());
     while let Some(record) = reader.next().await? {
+        if !contains_key(hashes, &record.key) {
+            continue;
+        }
         if let Some((part, moment_ms)) = moment {
             Cut::check_old(store, part, moment_ms, &record).await?;
         }

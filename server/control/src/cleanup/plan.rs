@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use stator_backup::{Error, History, Part, Pinned, Result, names};
+use stator_backup::{Error, Part, Pinned, Result, names};
 use stator_catalog::archives::ArchiveSetting;
 use stator_server_data::planted::{PlantedJobBug, planted_in_jobs};
 
@@ -121,11 +121,11 @@ pub(super) fn exported_archive(job: BulkRecord) -> Option<String> {
 pub(super) struct Sweep<'a> {
     folder: &'a str,
     /// The first moment that stays restorable.
-    window_ms: Option<u64>,
+    pub(super) window_ms: Option<u64>,
     has_backups: bool,
     /// The manifests of complete backups that the store has not listed.
     missing: BTreeSet<String>,
-    pinned: Pinned,
+    pub(super) pinned: Pinned,
 }
 
 impl Sweep<'_> {
@@ -143,9 +143,8 @@ impl Sweep<'_> {
         own.for_each(|it| self.pinned.add(it));
     }
 
-    /// The objects to delete in a partition. Fails if a missing manifest may name one of them.
-    pub(super) fn garbage(&self, history: &History) -> Result<Vec<String>> {
-        let garbage = history.garbage(self.window_ms, &self.pinned);
+    /// Returns the objects to delete. Fails if a missing manifest may name one of them.
+    pub(super) fn confirm(&self, garbage: Vec<String>) -> Result<Vec<String>> {
         match self.missing.first() {
             Some(name) if !garbage.is_empty() => Err(Error::Missing(name.clone())),
             _ => Ok(garbage),
@@ -162,7 +161,7 @@ mod tests {
     use BackupState::{Available, Creating, Deleted};
     use futures::FutureExt as _;
     use stator_backup::names::Name;
-    use stator_backup::{Mark, MemoryStore};
+    use stator_backup::{History, Mark, MemoryStore};
 
     use super::*;
     use crate::backups::testing::{FOLDER, backup, setting};
@@ -267,7 +266,8 @@ mod tests {
             if has_manifest {
                 sweep.pin(manifest, &parts);
             }
-            assert_eq!(sweep.garbage(&history).map(|it| it.len()), deleted);
+            let garbage = history.garbage(sweep.window_ms, &sweep.pinned);
+            assert_eq!(sweep.confirm(garbage).map(|it| it.len()), deleted);
             assert_eq!(sweep.leaves_nothing(), deleted == Ok(1));
         }
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures::{StreamExt as _, TryStreamExt as _};
 use stator_backup::names::{self, JOBS};
-use stator_backup::{Error as StoreError, History, Manifest, Store as _, document};
+use stator_backup::{Error as StoreError, GarbageScan, Manifest, Store as _, document};
 use stator_catalog::archives::Failure;
 use stator_model::{Error, Result};
 use stator_replicas::upkeep::UpkeepService as _;
@@ -210,8 +210,9 @@ impl CleanupJob {
             let Manifest { parts, .. } = document::get(store, &manifest.name).await?;
             sweep.pin(&manifest.name, &parts);
         }
-        for folder in store.folders(&archive.folder).await? {
-            let garbage = sweep.garbage(&History::read(store, &folder).await?)?;
+        let mut scan = GarbageScan::start(store, &archive.folder).await?;
+        while let Some(garbage) = scan.next(store, sweep.window_ms, &sweep.pinned).await? {
+            let garbage = sweep.confirm(garbage)?;
             let delete = |name: String| async move {
                 store.delete(&name).await.map(|()| _ = self.0.metrics.backups.deleted_objects.inc())
             };

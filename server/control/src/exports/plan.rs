@@ -2,7 +2,7 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use stator_backup::Version;
+use stator_backup::{Part, Version, hash_of_key};
 use stator_model::error::ErrorCode;
 use stator_model::{Error, Result};
 use stator_server_data::planted::{PlantedJobBug, planted_in_jobs};
@@ -52,27 +52,42 @@ pub(super) fn invalid_time(why: &str) -> Error {
 }
 
 #[derive(Debug, PartialEq)]
-pub(super) enum Step {
-    /// Write the items of a partition that follow a key.
-    Write { partition: usize, after: Vec<u8> },
+pub(super) enum Step<'a> {
+    /// Write the items of a part that follow a key.
+    Write { part: &'a Part, after: Vec<u8> },
     /// Check the files, and write the summary.
     Finish,
 }
 
-pub(super) fn next_step(progress: &Progress, partitions: usize) -> Step {
-    let partition = progress.partitions as usize;
+/// Continues at a key, because a split can give each attempt other `parts` (R75). The table had so
+/// many `partitions` when the export began.
+pub(super) fn next_step<'a>(progress: &Progress, partitions: u32, parts: &'a [Part]) -> Step<'a> {
     let mut after = STANDARD.decode(&progress.position).unwrap_or_default();
+    if after.is_empty() {
+        // Older programs store no key between two partitions. Their tables have equal ranges.
+        let hash = (u128::from(progress.partitions) << 64).div_ceil(partitions.max(1).into());
+        let Ok(hash) = u64::try_from(hash) else { return Step::Finish };
+        after = hash.to_be_bytes().to_vec();
+    }
+    let part = parts.iter().find(|part| hash_of_key(&after) <= part.hashes().1);
     if planted_in_jobs(PlantedJobBug::ResumedExportRepeatsItems) {
         after.clear();
     }
-    if partition < partitions { Step::Write { partition, after } } else { Step::Finish }
+    part.map_or(Step::Finish, |part| Step::Write { part, after })
 }
 
-/// Moves the progress behind a file with these items.
-pub(super) fn add_file(progress: &mut Progress, versions: &[Version], ends_partition: bool) {
-    let last = versions.last().filter(|_| !ends_partition);
-    progress.position = last.map(|it| STANDARD.encode(&it.key)).unwrap_or_default();
-    progress.partitions += u32::from(ends_partition);
+/// Moves the progress behind a file with these items. It may be the last file of an `ended` part.
+pub(super) fn add_file(progress: &mut Progress, versions: &[Version], ended: Option<&Part>) {
+    match (ended.map(|part| part.hashes().1), versions.last()) {
+        (Some(u64::MAX), _) => (progress.partitions, progress.position) = (u32::MAX, String::new()),
+        (Some(last_hash), _) => {
+            progress.partitions = progress.partitions.saturating_add(1);
+            // A hash alone sorts before all keys that have it.
+            progress.position = STANDARD.encode((last_hash + 1).to_be_bytes());
+        }
+        (None, Some(last)) => progress.position = STANDARD.encode(&last.key),
+        (None, None) => {}
+    }
     progress.files += 1;
     progress.items += versions.len() as u64;
     progress.item_bytes +=
@@ -104,24 +119,46 @@ mod tests {
         }
     }
 
+    fn part((first, last): (u64, u64)) -> Part {
+        let folder = stator_backup::names::partition("archive", first, last);
+        Part { folder, base: String::new(), changes: Vec::new() }
+    }
+
+    fn key(hash: u64, rest: &str) -> Vec<u8> {
+        [hash.to_be_bytes().as_slice(), rest.as_bytes()].concat()
+    }
+
     #[test]
-    fn an_export_resumes_behind_its_last_recorded_file() {
-        let version = |key: u8| Version {
-            key: vec![key].into(),
+    fn an_export_resumes_behind_its_last_recorded_file_in_other_parts() {
+        let version = |hash: u64| Version {
+            key: key(hash, "k").into(),
             item: Some("item".into()),
             before: None,
             time: None,
         };
+        let [lower, upper] = [(0, 9), (10, u64::MAX)].map(part);
+        let split = [(0, 4), (5, 9), (10, 19), (20, u64::MAX)].map(part);
         let mut progress = Progress::default();
-        for (keys, ends_partition, step, lines) in [
-            ("ab", false, Step::Write { partition: 0, after: "b".into() }, "1\n"),
-            ("c", true, Step::Write { partition: 1, after: Vec::new() }, "1\n2\n"),
-            ("", true, Step::Finish, "1\n2\n3\n"),
+        for (hashes, ended, step, lines) in [
+            (vec![1, 6], None, Step::Write { part: &split[1], after: key(6, "k") }, "1\n"),
+            (vec![7], Some(&lower), Step::Write { part: &split[2], after: key(10, "") }, "1\n2\n"),
+            (vec![], Some(&upper), Step::Finish, "1\n2\n3\n"),
         ] {
-            add_file(&mut progress, &Vec::from_iter(keys.bytes().map(version)), ends_partition);
-            assert_eq!(next_step(&progress, 2), step);
+            add_file(&mut progress, &Vec::from_iter(hashes.into_iter().map(version)), ended);
+            assert_eq!(next_step(&progress, 3, &split), step);
             assert_eq!(recorded_lines(b"1\n2\n3\n", &progress), lines.as_bytes());
         }
         assert_eq!((progress.items, progress.item_bytes), (3, 12));
+    }
+
+    #[test]
+    fn an_export_without_a_key_resumes_at_the_next_partition() {
+        let parts = [part((0, u64::MAX))];
+        let placed = stator_catalog::placement::place(1, 3, 0, Vec::new());
+        let steps =
+            placed.iter().map(|it| Step::Write { part: &parts[0], after: key(it.first_hash, "") });
+        for (partitions, step) in (0..).zip(steps.chain([Step::Finish])) {
+            assert_eq!(next_step(&Progress { partitions, ..Progress::default() }, 3, &parts), step);
+        }
     }
 }

@@ -70,10 +70,9 @@ impl Attempt<'_> {
         }
         let parts = self.choose_objects(export).await?;
         let file_bytes = stator_machine::simulated().map_or(FILE_BYTES, |_| SIMULATED_FILE_BYTES);
-        while let Step::Write { partition, after } =
-            plan::next_step(&self.record.progress, parts.len())
+        while let Step::Write { part, after } =
+            plan::next_step(&self.record.progress, export.partitions, &parts)
         {
-            let part = &parts[partition];
             let mut cut = Cut::open(store, part, export.moments_ms(), after.into()).await?;
             let mut is_complete = false;
             while !is_complete {
@@ -91,7 +90,7 @@ impl Attempt<'_> {
                     versions.push(Version { key: copy(&version.key), before, item, ..version });
                 }
                 let key = export.data_key(&id, self.record.progress.files);
-                plan::add_file(&mut self.record.progress, &versions, is_complete);
+                plan::add_file(&mut self.record.progress, &versions, is_complete.then_some(part));
                 let line = write_file(export, files, &key, versions).await?;
                 lines.extend(format!("{line}\n").bytes());
                 files.put(&manifest, lines.clone().into()).await?;

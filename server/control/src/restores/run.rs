@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use stator_backup::{Locator, Manifest, Store as _, document, names};
+use stator_backup::{Locator, Manifest, Store as _, names};
 use stator_catalog::archives::{ArchiveSetting, Filling, Recovery, Restored};
 use stator_catalog::records::TableRecord;
 use stator_model::Result;
@@ -81,7 +81,7 @@ impl RestoreRun<'_> {
             MomentObjects::Lost(why) => return self.fail(&why).await,
             MomentObjects::Ready(parts) => {
                 let manifest = Manifest { moment_ms, about: Default::default(), parts };
-                match document::put(backups.store()?, &self.manifest, &manifest).await {
+                match manifest.put(backups.store()?, &self.manifest).await {
                     Ok(()) => self.manifest.clone(),
                     Err(_) if backups.knows_sources() => by_partitions,
                     Err(error) => return Err(backups.store_failed(error)),

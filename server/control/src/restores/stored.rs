@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use stator_backup::{Error as StoreError, names};
+use stator_backup::{Error as StoreError, Layout, broken_ends, common_end_ms, names};
 use stator_model::api::{
     ListStoredTables, ListStoredTablesAnswer, RestoreDescription, RestoreStoredTable, StoredTable,
 };
@@ -12,7 +12,7 @@ use stator_server_data::context::CallContext;
 use tokio::time::Instant;
 
 use super::operations::{Source, refusal_of};
-use crate::backups::moments::{common_end_ms, partition_folders, read_histories};
+use crate::backups::moments::whole_layout;
 use crate::backups::record::{ArchiveRecord, BackupRecord, Definition};
 use crate::backups::sources::{ClusterFolder, PAGE_TIME};
 use crate::backups::{Backups, show_time, store_error, table_not_found};
@@ -202,20 +202,22 @@ impl ClusterFolder {
         let (store, folder) = (self.store(), &archive.folder);
         let (days, since_ms) = archive.recovery.unwrap_or_default();
         let end_ms = archive.ended_ms.unwrap_or(u64::MAX);
-        let partitions = match is_partial {
-            true => store.folders(folder).await?,
-            false => partition_folders(store, folder, archive.table.partitions).await?,
+        let layout = match is_partial {
+            true => Layout::read(store, folder).await?,
+            false => whole_layout(store, folder, archive.table.partitions).await?,
         };
-        let mut histories = read_histories(store, &partitions).await?;
-        if is_partial && histories.iter().any(|it| it.check_end(end_ms).is_ok()) {
-            histories.retain(|it| it.check_end(end_ms).is_ok());
+        let mut histories = layout.histories(store, &layout.stored_slices()).await?;
+        let mut breaks = broken_ends(&histories, end_ms);
+        if is_partial && breaks.contains(&None) {
+            let all = histories.into_iter().zip(std::mem::take(&mut breaks));
+            histories = all.filter_map(|(it, why)| why.is_none().then_some(it)).collect();
         }
         let latest_ms = common_end_ms(&histories, folder, end_ms)?;
         let earliest_ms = period_start_ms(days, latest_ms).max(since_ms).min(latest_ms);
         Ok(Some(StoredPitr {
             window: Window { earliest_ms, latest_ms, gap: None },
             moment_ms: common_end_ms(&histories, folder, limit_ms.min(latest_ms)),
-            break_in_history: histories.iter().find_map(|it| it.check_end(end_ms).err()),
+            break_in_history: breaks.into_iter().flatten().next(),
             archive,
         }))
     }

@@ -19,7 +19,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use stator_backup::names::{self, Name};
-use stator_backup::{Error as StoreError, History, Object, Store as _};
+use stator_backup::{Error as StoreError, Listing, Object, Store as _};
 use stator_machine::random;
 use stator_model::Result;
 use stator_server_data::config::NodeConfig;
@@ -202,7 +202,7 @@ impl Backups {
     pub async fn scan(&self, archive: &str, pace: &Pace) -> Result<()> {
         let (store, failed) = (self.store()?, |error| self.store_failed(error));
         for folder in rotated(store.folders(archive).await.map_err(failed)?) {
-            let mut runs = History::read(store, &folder).await.map_err(failed)?.objects().to_vec();
+            let mut runs = Listing::read(store, &folder).await.map_err(failed)?.objects;
             runs.retain(|(name, _)| matches!(name, Name::Items { .. } | Name::Changes { .. }));
             for (name, bytes) in rotated(runs) {
                 if !self.service.leads_catalog() {

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use stator_backup::{Error, History, Manifest, Object, Part, Result, Store};
+use stator_backup::names::{self, Hashes};
+use stator_backup::{Error, History, Layout, Listing, Manifest, Object, Part, Result, Store};
 use stator_server_data::snapshots::pace::Pace;
 
 use crate::backups::verify::count_records;
@@ -27,13 +28,13 @@ pub(crate) struct ObjectCheck<'a> {
     pace: &'a Pace,
     /// With the result, once it is read.
     suspects: BTreeMap<String, Option<Result<()>>>,
-    listings: BTreeMap<String, Arc<Listing>>,
+    listings: BTreeMap<String, Arc<ListedFolder>>,
     /// The runs of each base.
     bases: BTreeMap<String, Result<Arc<[Object]>>>,
 }
 
-pub(super) struct Listing {
-    pub(super) history: History,
+struct ListedFolder {
+    objects: Arc<Listing>,
     sizes: BTreeMap<String, u64>,
 }
 
@@ -72,16 +73,36 @@ impl<'a> ObjectCheck<'a> {
         Self { store, pace, suspects, listings: BTreeMap::new(), bases: BTreeMap::new() }
     }
 
-    pub(super) async fn listing(&mut self, folder: &str) -> Result<Arc<Listing>> {
+    async fn listing(&mut self, folder: &str) -> Result<Arc<ListedFolder>> {
         if let Some(listing) = self.listings.get(folder) {
             return Ok(listing.clone());
         }
-        let history = History::read(self.store, folder).await?;
-        let sizes =
-            history.objects().iter().map(|(name, bytes)| (name.to_string(), *bytes)).collect();
-        let listing = Arc::new(Listing { history, sizes });
+        let listed = Listing::read(self.store, folder).await?;
+        let sizes = listed.objects.iter().map(|(name, bytes)| (name.to_string(), *bytes)).collect();
+        let listing = Arc::new(ListedFolder { objects: Arc::new(listed), sizes });
         self.listings.insert(folder.to_owned(), listing.clone());
         Ok(listing)
+    }
+
+    pub(super) async fn history(&mut self, layout: &Layout, slice: Hashes) -> Result<History> {
+        let mut listings = Vec::new();
+        for folder in layout.folders_of(slice) {
+            listings.push(self.listing(&folder).await?.objects.clone());
+        }
+        Ok(History::new(layout.folder(slice), listings))
+    }
+
+    /// Lists the folders of the suspects. The cleanup can delete the whole folder of a parent, which
+    /// no history then includes.
+    pub(super) async fn list_suspects(&mut self, archive: &str) -> Result<()> {
+        let suspects: Vec<String> = self.suspects.keys().cloned().collect();
+        for name in suspects {
+            let folder = name.rsplitn(3, '/').nth(2).unwrap_or_default();
+            if folder.starts_with(archive) {
+                self.listing(folder).await?;
+            }
+        }
+        Ok(())
     }
 
     async fn base(&mut self, part: &Part) -> Result<Arc<[Object]>> {
@@ -95,10 +116,11 @@ impl<'a> ObjectCheck<'a> {
     }
 
     async fn part(&mut self, part: &Part, moment_ms: u64, depth: Depth) -> Result<()> {
-        let (listing, base) = (self.listing(&part.folder).await?, self.base(part).await?);
+        let base = self.base(part).await?;
         for run in base.iter().chain(&part.changes) {
-            let name = format!("{}/{}", part.folder, run.name);
-            match listing.sizes.get(&run.name) {
+            let (folder, in_folder) = names::resolve(&part.folder, &run.name);
+            let (listing, name) = (self.listing(&folder).await?, format!("{folder}/{in_folder}"));
+            match listing.sizes.get(in_folder) {
                 None => return Err(Error::Missing(name)),
                 Some(bytes) if *bytes < run.bytes => {
                     return Err(Error::damaged(&name, "it is cut short"));
@@ -120,7 +142,7 @@ impl<'a> ObjectCheck<'a> {
         Ok(())
     }
 
-    /// Returns the first damage of each partition.
+    /// Returns the first damage of each part.
     ///
     /// # Errors
     /// The store fails.

@@ -6,17 +6,18 @@
 //!   runs beside it.
 //! - A damaged backup is available again only after it was read to its end.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-use stator_backup::{Error as StoreError, Manifest, Store, document, names};
+use stator_backup::names::{self, ALL_HASHES, Hashes};
+use stator_backup::{Error as StoreError, History, Layout, Manifest, Store, document};
 use stator_catalog::records::TableRecord;
 use stator_model::Result;
 use stator_server_data::catalog::table::Table;
 
 use super::objects::{Depth, ObjectCheck, damage};
 use crate::backups::Backups;
-use crate::backups::plan::covers_all_hashes;
 use crate::backups::record::{ArchiveRecord, BackupRecord, BackupState, Stored};
 use crate::status::backups::{Progress, period_start_ms};
 use crate::status::damage::{DamageRecord, DamagedBackups, LostMoments};
@@ -30,9 +31,9 @@ struct Promises {
     now_ms: u64,
 }
 
-/// The moments that a partition should have.
+/// The moments that a range of hashes should have.
 struct Span {
-    folder: String,
+    hashes: Hashes,
     /// `None` for the first one that the store has.
     first_ms: Option<u64>,
     last_ms: u64,
@@ -47,7 +48,7 @@ struct Findings {
     /// The backups whose state changes.
     backups: Vec<Stored<BackupRecord>>,
     /// The partitions that need a new copy, each with the moment after its last one.
-    copies: Vec<(usize, u64)>,
+    copies: BTreeMap<usize, u64>,
     lacks_description: bool,
     has_objects: bool,
 }
@@ -61,23 +62,19 @@ impl Promises {
         live.or_else(|| Some(self.archive.window_after_deletion(self.now_ms)?.earliest_ms))
     }
 
-    fn spans(&self, mut stored: Vec<String>) -> Vec<Span> {
+    fn spans(&self) -> Vec<Span> {
         let Some((table, progress)) = &self.live else {
             let Some(last_ms) = self.window_ms().and(self.archive.ended_ms) else {
                 return Vec::new();
             };
-            if !covers_all_hashes(&stored) {
-                stored.push(format!("{}/FIRST-LAST", self.archive.folder));
-            }
-            let span =
-                |folder| Span { folder, first_ms: None, last_ms, gap: None, continued_by: None };
-            return stored.into_iter().map(span).collect();
+            let hashes = ALL_HASHES;
+            return vec![Span { hashes, first_ms: None, last_ms, gap: None, continued_by: None }];
         };
         let partitions = table.partitions().iter().zip(progress.archives()).enumerate();
         let spans = partitions.filter_map(|(index, (partition, status))| {
             let it = status?;
             Some(Span {
-                folder: names::partition(&it.folder, partition.first_hash, partition.last_hash),
+                hashes: (partition.first_hash, partition.last_hash),
                 first_ms: Some(it.first_ms),
                 last_ms: it.latest_ms,
                 gap: it.gap_from_ms.zip(it.gap_to_ms),
@@ -127,15 +124,16 @@ impl Findings {
     async fn add_moments(
         &mut self,
         promises: &Promises,
-        span: Span,
+        span: &Span,
+        history: &History,
         check: &mut ObjectCheck<'_>,
     ) -> Result<(), StoreError> {
-        let (listing, window_ms) = (check.listing(&span.folder).await?, promises.window_ms());
-        let first_ms = span.first_ms.or(listing.history.first_ms()).unwrap_or(0);
+        let window_ms = promises.window_ms();
+        let first_ms = span.first_ms.or(history.first_ms()).unwrap_or(0);
         // Without recovery, only further backups need the archive.
         let first_ms = first_ms.max(window_ms.unwrap_or(span.last_ms));
-        for period @ (_, last_ms) in listing.history.periods(first_ms, span.last_ms, span.gap) {
-            let Some((first_ms, error)) = check.first_lost(&listing.history, period).await? else {
+        for period @ (_, last_ms) in history.periods(first_ms, span.last_ms, span.gap) {
+            let Some((first_ms, error)) = check.first_lost(history, period).await? else {
                 continue;
             };
             let index = span.continued_by.filter(|_| last_ms == span.last_ms);
@@ -236,16 +234,20 @@ impl Backups {
         let (mut found, folder) = (Findings { record, ..Findings::default() }, &known.archive);
         found.add_backups(promises, store, &mut check).await?;
         if promises.live.is_some() || promises.window_ms().is_some() {
-            let folders = store.folders(folder).await?;
-            found.has_objects = !folders.is_empty();
+            let layout = Layout::read(store, folder).await?;
+            found.has_objects = !layout.is_empty();
             let read = document::get::<ArchiveRecord>(store, &names::description(folder)).await;
             self.checks.knows_store.fetch_or(read.is_ok(), Relaxed);
             found.lacks_description =
                 damage(read)?.is_some() && (found.has_objects || promises.live.is_some());
-            for span in promises.spans(folders) {
-                found.add_moments(promises, span, &mut check).await?;
+            for span in promises.spans() {
+                for slice in layout.slices(span.hashes) {
+                    let history = check.history(&layout, slice).await?;
+                    found.add_moments(promises, &span, &history, &mut check).await?;
+                }
             }
         }
+        check.list_suspects(folder).await?;
         found.record.needs_survey = found.needs_repair();
         let (record, suspects) = (&mut found.record, check.suspects());
         record.read_error.take_if(|_| !known.needs_scan);

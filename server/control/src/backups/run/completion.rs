@@ -60,7 +60,7 @@ impl ArchiveRun<'_> {
         let name =
             names::backup(&backups.cluster_folder(&self.context()).await?, &self.table.name, id);
         let about = serde_json::to_value(&backup).map_err(invalid_json)?;
-        let put = document::put(backups.store()?, &name, &Manifest { about, ..manifest }).await;
+        let put = Manifest { about, ..manifest }.put(backups.store()?, &name).await;
         put.map_err(|error| backups.store_failed(error))?;
         if depends_on_backups(self.table) {
             let stored = document::get::<Manifest>(backups.store()?, &name).await;

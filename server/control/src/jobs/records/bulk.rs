@@ -109,10 +109,9 @@ pub enum State {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Progress {
-    /// How many partitions an export has completed.
+    /// How many parts an export has completed. `u32::MAX` after its last one.
     pub partitions: u32,
-    /// The last key that an export has written in the next partition, in base64, or the object
-    /// that a load is reading.
+    /// The key behind which an export continues, in base64, or the object that a load is reading.
     pub(crate) position: String,
     /// How many items of that object are done. `u64::MAX` after its last one.
     pub(crate) offset: u64,
