@@ -6,7 +6,9 @@ use stator_consensus::group::FIRST_MARK;
 use stator_consensus::{GroupId, Recovered};
 use stator_storage::engine::Engine;
 use stator_storage::log::{GroupRecovery, Recovery};
-use stator_storage::partition::spec::list_each_spec;
+use stator_storage::machine::AppliedMark;
+use stator_storage::partition::lineage::Lineage;
+use stator_storage::partition::spec::ReplicaRecord;
 use stator_storage::partition::{AppliedRecord, Deletion, PartitionSpec, ReplicaState};
 use stator_storage::{Error, Result};
 
@@ -49,12 +51,14 @@ impl Inventory {
                 inventory.lost.insert(*group, state.clone());
             }
         }
-        let each = list_each_spec(engine)?;
+        let each = ReplicaRecord::list_each(engine)?;
         // If one record is damaged, its replica's range is unknown, so nothing may be deleted.
-        let held: Result<Vec<PartitionSpec>> = each.iter().map(|(_, spec)| spec.clone()).collect();
-        for (group, spec) in each {
+        let held: Result<Vec<_>> = each.iter().map(|(_, stored)| stored.clone()).collect();
+        let mut has_new_children = false;
+        for (group, stored) in each {
             inventory.lost.remove(&group);
-            let (spec, record) = match spec.and_then(|spec| with_record(engine, spec)) {
+            let (stored, record, is_at_origin) = match stored.and_then(|it| with_record(engine, it))
+            {
                 Ok(found) => found,
                 Err(error @ Error::Corruption { .. }) => {
                     inventory.failed.insert(group, error.to_string());
@@ -62,6 +66,7 @@ impl Inventory {
                 }
                 Err(error) => return Err(error),
             };
+            let spec = &stored.spec;
             let mut known = recovery.groups.get(&group);
             // The log may still end with the tombstone of the group's previous replica (R30).
             if known.is_none_or(|known| known.added_at < spec.added_at()) {
@@ -69,14 +74,22 @@ impl Inventory {
                 inventory.removed.remove(&group);
                 inventory.added_at.insert(group, spec.added_at());
             }
+            has_new_children |= is_at_origin;
             if inventory.removed.contains(&group) || record.state == ReplicaState::Deleting {
                 if let Ok(held) = &held {
-                    inventory.delete.push(Deletion::new(held, spec));
+                    inventory.delete.push(Deletion::of(held, stored));
                 }
                 continue;
             }
-            let (recovered, fresh) = recovered(known, &record);
-            inventory.start.push(FoundReplica { spec, recovered, fresh });
+            let (recovered, fresh) = match is_at_origin {
+                true => recovered_child(known, &record.mark),
+                false => recovered(known, &record),
+            };
+            inventory.start.push(FoundReplica { spec: stored.spec, recovered, fresh });
+        }
+        // A split may have survived the end of the process without being durable (R64).
+        if has_new_children {
+            engine.flush()?;
         }
         Ok(inventory)
     }
@@ -113,12 +126,44 @@ fn from_log(known: &GroupRecovery) -> Recovered {
     }
 }
 
-fn with_record(engine: &dyn Engine, spec: PartitionSpec) -> Result<(PartitionSpec, AppliedRecord)> {
+/// Whether a replica at `mark` is a child that has applied nothing since its parent's split.
+pub(crate) fn is_at_origin(
+    engine: &dyn Engine,
+    group: GroupId,
+    mark: &AppliedMark,
+) -> Result<bool> {
+    Ok(mark.configuration.as_ref().is_some_and(|it| it.index == mark.index)
+        && Lineage::of(engine, group)?.origin_of(group).is_some_and(|it| it.index == mark.index))
+}
+
+/// The start state of a child that [`is_at_origin`], and whether its log must be created (R65).
+pub(crate) fn recovered_child(
+    known: Option<&GroupRecovery>,
+    mark: &AppliedMark,
+) -> (Recovered, bool) {
+    let (applied, configuration) = ((mark.index, mark.term), mark.configuration.clone());
+    match known {
+        Some(known) if known.last_index() >= mark.index => {
+            (Recovered { applied, configuration, ..from_log(known) }, false)
+        }
+        // The child may have voted while it had no data. It keeps that vote, and needs a snapshot.
+        Some(known) if known.hard_state.term > mark.term => (from_log(known), false),
+        _ => (Recovered::starting_at(mark.term, configuration.unwrap_or_default()), true),
+    }
+}
+
+/// Adds the applied record of a replica, and whether it [`is_at_origin`].
+fn with_record(
+    engine: &dyn Engine,
+    stored: ReplicaRecord,
+) -> Result<(ReplicaRecord, AppliedRecord, bool)> {
+    let spec = &stored.spec;
     let record = AppliedRecord::read(engine, spec.group)?.ok_or_else(|| {
         let place = format!("the replica of group {}", spec.group.0);
         Error::corruption(place, 0, "it has no applied record")
     })?;
-    Ok((spec, record))
+    let is_at_origin = is_at_origin(engine, spec.group, &record.mark)?;
+    Ok((stored, record, is_at_origin))
 }
 
 fn recovered(known: Option<&GroupRecovery>, record: &AppliedRecord) -> (Recovered, bool) {

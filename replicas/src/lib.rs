@@ -33,6 +33,7 @@
 //! - [`feeds`]: fills global indexes and other regions. [`upkeep`]: deletes expired items, old
 //!   changes and tombstones.
 //! - [`archive`]: uploads partitions to the backup store, and restores them.
+//! - `splits`: splits the partitions that this node leads.
 //! - `supervisor`: starts and stops the background work of leaders.
 //! - [`wiring`]: connects the loops. [`runtime`]: runs the tasks.
 //! - [`mailbox`], [`clock`], [`component`], [`between_writes`]: drive the loops. [`recorder`]:
@@ -78,6 +79,8 @@ pub mod runtime;
 #[cfg(test)]
 mod scripted_engine;
 pub mod snapshots;
+#[doc(hidden)]
+pub mod splits;
 #[doc(hidden)]
 pub mod supervisor;
 pub mod transactions;

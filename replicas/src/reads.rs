@@ -5,14 +5,14 @@
 //!     └─ no ─▶ a majority confirms ─┘                          └─ no ─▶ start again
 //! ```
 //! An eventually consistent read skips the lease, and checks only the data. Before it reads the
-//! engine, a leader waits for the locks on the request's items (R50).
+//! engine, a leader waits for the locks on the request's items (R50), and for a proposed split (R63).
 
 use futures::future::BoxFuture;
 use stator_consensus::NodeId;
 use stator_consensus::lease::ReadTicket;
 use stator_storage::mutation::{Mutation, planted};
 use stator_storage::partition::generation::GenerationTicket;
-use stator_storage::partition::transactions::LockState;
+use stator_storage::partition::transactions::{LockState, SplitPhase};
 
 use crate::Replica;
 
@@ -60,6 +60,12 @@ pub trait ReadRequest {
         replica: &'a Replica,
         freshness: Freshness,
     ) -> Option<BoxFuture<'a, Result<(), Self::Error>>>;
+
+    /// Whether the request reads only the change log, which a split parent still serves.
+    #[doc(hidden)]
+    fn reads_only_changes(&self) -> bool {
+        false
+    }
 }
 
 /// Why a replica has not served a read.
@@ -92,6 +98,9 @@ impl Replica {
                 return Err(NotRead::Elsewhere(None));
             }
             for attempt in 0..READ_ATTEMPTS {
+                if self.data.is_released() && !request.reads_only_changes() {
+                    return Err(NotRead::Elsewhere(None));
+                }
                 let mut lease = None;
                 if freshness == Freshness::Strong {
                     // The first attempt uses the arrival time instead of reading the clock. This is
@@ -119,6 +128,11 @@ impl Replica {
                 });
                 let Some(data) = self.data_ticket() else { break };
                 let result = read().await;
+                // Check this before the lease: a deposed leader forgets its proposal only after its
+                // lease has ended.
+                if !self.serves_items() && !request.reads_only_changes() {
+                    continue;
+                }
                 let has_lease = lease.is_none_or(|lease| self.view.holds(lease, request.now_ns()));
                 if has_lease && self.has_same_data(data) || is_unchecked {
                     return Ok(result);
@@ -132,7 +146,14 @@ impl Replica {
     /// replaced during the read.
     pub fn read<T>(&self, read: impl FnOnce() -> Option<T>) -> Option<T> {
         let data = self.data_ticket().filter(|_| !self.compared.is_suspect())?;
-        read().filter(|_| self.has_same_data(data))
+        read().filter(|_| self.serves_items() && self.has_same_data(data))
+    }
+
+    /// False if children may have changed the items, on this node or on another one (R63).
+    #[inline]
+    fn serves_items(&self) -> bool {
+        let is_proposed = self.locks.split_phase() == SplitPhase::Proposed;
+        (!is_proposed || planted(Mutation::ReadsUntilSplitApplied)) && !self.data.is_released()
     }
 
     /// Captures the data generation before a read. Returns `None` while the replica's data is

@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use stator_consensus::{Configuration, GroupId, GroupStatus, NodeId, ReplicaId, ReplicaView};
 use stator_model::sync::{Mutex, RwLock};
+use stator_storage::partition::split::Split;
 use stator_storage::partition::transactions::LockTable;
 use stator_storage::partition::{DataGeneration, PartitionSpec};
 use tokio::sync::oneshot;
@@ -84,6 +85,21 @@ impl Replica {
             }
             applied.await;
         }
+    }
+
+    /// The splits of the partition's ancestors, oldest first, and then its own. Empty until the
+    /// replica has had data.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn splits(&self) -> Arc<[Split]> {
+        self.data.splits()
+    }
+
+    /// The partition's own split. It names the children for a request that this replica refuses.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn split(&self) -> Option<Split> {
+        self.splits().last().filter(|split| split.order.parent == self.spec.group).cloned()
     }
 
     /// Whether `node` leads the partition, as far as this replica knows.
@@ -240,8 +256,10 @@ impl Replicas {
 
     /// Removes a replica that stopped on a fault, and records the reason.
     pub fn failed(&self, group: GroupId, reason: String) {
-        self.remove(group);
+        // Keep the lock, because a child that neither runs nor has failed counts as new.
+        let mut running = self.running.write();
         self.failed.write().insert(group, reason);
+        running.remove(&group);
     }
 
     /// The replicas that stopped on a fault, with the reasons.

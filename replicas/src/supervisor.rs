@@ -29,7 +29,7 @@ use crate::{Replica, Resources};
 /// How often to check which partitions this node leads. [`Rechecks`] do not wait for it.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// The partitions that the supervisor should check at once.
+/// The partitions that a task should check at once.
 #[derive(Default)]
 pub(crate) struct Rechecks {
     groups: Mutex<BTreeSet<GroupId>>,
@@ -40,6 +40,12 @@ impl Rechecks {
     pub(crate) fn add(&self, group: GroupId) {
         self.groups.lock().insert(group);
         self.has_grown.notify_one();
+    }
+
+    /// Waits for added partitions, and takes them.
+    pub(crate) async fn take(&self) -> BTreeSet<GroupId> {
+        self.has_grown.notified().await;
+        std::mem::take(&mut *self.groups.lock())
     }
 }
 
@@ -93,9 +99,8 @@ impl Supervisor {
             self.poll();
             let polled = runtime.now();
             while let Some(left) = POLL_INTERVAL.checked_sub(runtime.since(polled))
-                && runtime.timeout(left, self.rechecks.has_grown.notified()).await.is_some()
+                && let Some(groups) = runtime.timeout(left, self.rechecks.take()).await
             {
-                let groups = std::mem::take(&mut *self.rechecks.groups.lock());
                 for group in groups {
                     let replica = self.node.replicas.get(group);
                     if let Some(replica) = replica.filter(|it| self.node.leads(it)) {

@@ -9,7 +9,8 @@
 //! | `05` [`EngineKey::ChangeLog`] | group, 8 bytes | the size of the partition's change log, and how far it was trimmed | from its first change on; written by every batch with changes |
 //! | `06` [`EngineKey::Source`] | group, 8 bytes · the source's group, 8 bytes · its region | how far the partition has received the changes of a partition in another region, or of the table that it is an index of (R20), see [`source`](crate::partition::source) | from the first delivery until the table leaves that region |
 //! | `07` [`EngineKey::Transactions`] | group, 8 bytes | the partition's highest commit time (R46), a bound on the times of its tokens, and whether it is closed (R54), see [`records`](crate::partition::transactions::records) | from its first commit time or token on |
-//! | `08`..`0f` | | reserved for other data of a group: its highest stamp (R19), its tombstone | |
+//! | `08` [`EngineKey::Lineage`] | group, 8 bytes | the splits of the partition and of its ancestors, and its cancelled ones (R66) | from its first split or cancellation on; a child has it from its start |
+//! | `09`..`0f` | | reserved for other data of a group: its highest stamp (R19), its tombstone | |
 //! | `10` [`EngineKey::Item`] | table id, 4 bytes · hash of the partition key, 8 bytes · primary key, as `stator_model::key` encodes it | an item, or an entry of a global index, which is a table of its own, see [`item`](crate::item) | from its put to its delete |
 //! | `11` [`EngineKey::Change`] | group, 8 bytes · index of the entry, 8 bytes · ordinal in it, 4 bytes (R10) | a change of an item, see [`change`](crate::partition::change) | until it is trimmed |
 //! | `12` [`EngineKey::Expiry`] | group, 8 bytes · seconds since the Unix epoch, 8 bytes · hash and primary key, as for the item | nothing: at that time, the item is checked, because it may have expired, see [`expiry`](crate::partition::expiry) | until then, or until the item is deleted or gets an earlier expiry time |
@@ -29,8 +30,8 @@
 //! # Invariants
 //! - A tag never changes its meaning. If a kind is abandoned, its tag stays unused.
 //! - Keys of items contain the table and the hash, never a partition, so splitting a partition
-//!   moves no item. Keys with a group belong to this group alone: a partition that is split off
-//!   starts without any.
+//!   moves no item. Keys with a group belong to this group alone: a split writes new ones
+//!   for each child.
 //! - Keys that every batch overwrites (the applied mark, the size of the change log) are outside
 //!   every range of items. An engine that keeps old versions in memory would have to scan all of
 //!   these versions.
@@ -46,6 +47,7 @@ use crate::machine::GroupId;
 
 mod ranges;
 
+pub(crate) use ranges::NO_HASHES;
 pub use ranges::{
     PartitionRanges, collection_range, end_of_prefix, hash_range, local_index_range,
     local_index_ranges, partition_ranges, prefix_range, table_range, tombstone_range,
@@ -62,6 +64,7 @@ const SETTINGS: u8 = 0x04;
 const CHANGE_LOG: u8 = 0x05;
 const SOURCE: u8 = 0x06;
 const TRANSACTIONS: u8 = 0x07;
+const LINEAGE: u8 = 0x08;
 const ITEM: u8 = 0x10;
 const CHANGE: u8 = 0x11;
 const EXPIRY: u8 = 0x12;
@@ -119,6 +122,11 @@ pub enum EngineKey {
     },
     /// The summary of a partition's transactions.
     Transactions {
+        /// The partition's Raft group.
+        group: GroupId,
+    },
+    /// The splits of a partition and of its ancestors.
+    Lineage {
         /// The partition's Raft group.
         group: GroupId,
     },
@@ -229,9 +237,25 @@ impl EngineKey {
             Self::Tombstone { .. } => TOMBSTONE,
             Self::Collection { .. } => COLLECTION,
             Self::Transactions { .. } => TRANSACTIONS,
+            Self::Lineage { .. } => LINEAGE,
             Self::Lock { .. } => LOCK,
             Self::Commit { .. } => COMMIT,
             Self::Token { .. } => TOKEN,
+        }
+    }
+
+    /// The group whose replicated data has this key. `None` if the key belongs to a hash, a node or
+    /// a single replica.
+    pub(crate) const fn group(&self) -> Option<GroupId> {
+        match self {
+            Self::Settings { group }
+            | Self::ChangeLog { group }
+            | Self::Transactions { group }
+            | Self::Lineage { group }
+            | Self::Source { group, .. }
+            | Self::Change { group, .. }
+            | Self::Expiry { group, .. } => Some(*group),
+            _ => None,
         }
     }
 
@@ -244,6 +268,7 @@ impl EngineKey {
             | Self::Applied { group }
             | Self::Settings { group }
             | Self::Transactions { group }
+            | Self::Lineage { group }
             | Self::ChangeLog { group } => encode_group(self.tag(), *group),
             Self::Source { group, source, region } => {
                 let name = region.as_str().as_bytes();
@@ -308,6 +333,7 @@ impl EngineKey {
             SETTINGS => Some(Self::Settings { group: parse_group(rest)? }),
             CHANGE_LOG => Some(Self::ChangeLog { group: parse_group(rest)? }),
             TRANSACTIONS => Some(Self::Transactions { group: parse_group(rest)? }),
+            LINEAGE => Some(Self::Lineage { group: parse_group(rest)? }),
             CHANGE => {
                 let (group, rest) = rest.split_first_chunk::<8>()?;
                 let (index, ordinal) = rest.split_first_chunk()?;

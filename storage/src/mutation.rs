@@ -194,6 +194,30 @@ pub enum Mutation {
     GapCrossed,
     /// R60: the cleanup deletes the last base before the window.
     OldBaseDeleted,
+    /// R63: a parent's lease serves reads of items until its split entry is applied.
+    ReadsUntilSplitApplied,
+    /// R63: a leader evaluates requests behind its split entry.
+    EvaluatedBehindSplit,
+    /// R64: children start before the engine has flushed their split.
+    SplitNotFlushed,
+    /// R64: a snapshot from before a split is resumed after it.
+    SnapshotOutlivesSplit,
+    /// R64: the snapshot of a split parent deletes its children's items.
+    ParentClearsChildren,
+    /// R64: a child starts although the node has removed it.
+    RemovedChildStarts,
+    /// R65: a child that a node has missed starts like a founding replica.
+    ChildAsFounder,
+    /// R65: a new replica of a split parent owns hashes.
+    NewParentOwnsHashes,
+    /// R66: a partition splits by an order that it has cancelled.
+    CancelledOrderSplits,
+    /// R67: children do not inherit the bound on the times of tokens.
+    TokenBoundNotInherited,
+    /// R73: a partition splits although items are locked.
+    SplitWithLocks,
+    /// R73: a split parent reports what has become of an attempt.
+    ParentAnswersAsk,
 }
 
 impl Mutation {

@@ -52,6 +52,7 @@ pub fn engine_keys(data: &[u8]) {
 
 /// Stored partition specs.
 pub fn specs(data: &[u8]) {
+    stator_storage::partition::lineage::fuzz_decode(data);
     let Some(spec) = stator_storage::partition::spec::fuzz_decode(data) else { return };
     planted::bug(&[
         &|| spec.generation > 1 << 40,

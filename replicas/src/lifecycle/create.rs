@@ -9,9 +9,11 @@ use stator_model::schema::TableStatus;
 use stator_storage::engine::Engine;
 use stator_storage::machine::AppliedMark;
 use stator_storage::mutation::{Mutation, planted};
-use stator_storage::partition::spec::list_sibling_specs;
+use stator_storage::partition::lifecycle::initialise_records;
+use stator_storage::partition::spec::ReplicaRecord;
 use stator_storage::partition::{AppliedRecord, Deletion, PartitionSpec, initialise_all};
 
+use super::split::is_child;
 use super::{Lifecycle, report_engine_failure};
 
 /// The size of a batch that deletes a replica which never started. Such a replica normally has only
@@ -25,6 +27,9 @@ pub struct NewReplica {
     /// Whether the members in `spec` are the founding ones. Otherwise the replica starts without a
     /// log, and waits for a snapshot (R24).
     pub has_founders: bool,
+    /// Whether the partition's split is recorded. The replica then owns no hashes, and waits for a
+    /// snapshot that includes the split entry (R65).
+    pub is_split: bool,
 }
 
 impl Lifecycle {
@@ -40,7 +45,8 @@ impl Lifecycle {
         let spec = table.replica_on(partition, self.node.own);
         let spec = spec.ok_or("this node is not a member of the partition")?;
         let has_founders = partition.version == 0 && spec.added_at() == 0;
-        Ok(NewReplica { spec, has_founders: has_founders || planted(Mutation::JoinerAsFounder) })
+        let has_founders = has_founders || planted(Mutation::JoinerAsFounder);
+        Ok(NewReplica { spec, has_founders, is_split: false })
     }
 
     /// Creates the replica of a partition on this node, unless it exists.
@@ -64,12 +70,23 @@ impl Lifecycle {
         is_new_group: bool,
     ) -> Result<(), String> {
         let lock = self.change_lock.clone().lock_owned().await;
+        let specs = wanted.iter().map(|replica| &replica.spec).collect();
+        let mut stored = self.settle_before_creating(specs).await?;
         let mut refusal = None;
         let (mut new, mut starts) = (Vec::new(), Vec::new());
-        for NewReplica { spec, has_founders } in wanted {
+        for NewReplica { spec, has_founders, is_split } in wanted {
+            let has_founders =
+                has_founders && !is_split || is_child(&spec) && planted(Mutation::ChildAsFounder);
+            let is_released = is_split && !planted(Mutation::NewParentOwnsHashes);
+            let record = ReplicaRecord { spec: spec.clone(), is_released };
             let known = self.rebuild.recovered(spec.group, has_founders);
             match self.is_missing(&spec, known.is_some()) {
+                Ok(true) if stored.iter().any(|other| other.conflicts_with(&record)) => {
+                    let why = format!("another replica still owns the hashes of {}", spec.name());
+                    refusal = refusal.or(Some(why));
+                }
                 Ok(true) => {
+                    stored.push(record.clone());
                     self.node.replicas.note_added(spec.group, spec.added_at());
                     // A replica that is already in the log keeps its vote and entries (R8), so it
                     // must not start as part of a new group.
@@ -77,7 +94,7 @@ impl Lifecycle {
                     let recovered =
                         known.or_else(|| has_founders.then(Recovered::fresh)).unwrap_or_default();
                     let has_whole_log = recovered.applied == FIRST_MARK;
-                    new.push((spec.clone(), has_whole_log.then(|| first_mark(&spec))));
+                    new.push((record, has_whole_log.then(|| first_mark(&spec))));
                     starts.push((spec, recovered, is_new_group));
                 }
                 Ok(false) => {}
@@ -89,7 +106,9 @@ impl Lifecycle {
             // The lock is held until the engine has finished, even if the caller stops waiting.
             let created = self.node.runtime.run_blocking(move || {
                 let engine = engine.as_ref();
-                (delete_unstarted(engine, &new).and_then(|()| create(engine, &new)), lock)
+                let created =
+                    delete_unstarted(engine, &new).and_then(|()| initialise_records(engine, &new));
+                (created.and_then(|()| engine.flush()), lock)
             });
             let (created, _lock) = created.await.map_err(|_| "the engine failed")?;
             created
@@ -191,13 +210,14 @@ impl Lifecycle {
 /// have changed since, or the replica itself.
 fn delete_unstarted(
     engine: &dyn Engine,
-    new: &[(PartitionSpec, Option<AppliedMark>)],
+    new: &[(ReplicaRecord, Option<AppliedMark>)],
 ) -> stator_storage::Result<()> {
-    let stored = list_sibling_specs(engine, new.iter().map(|(spec, _)| spec.group))?;
-    for spec in stored.iter().filter(|it| new.iter().any(|(spec, _)| spec.group == it.group)) {
-        let record = AppliedRecord::read(engine, spec.group)?;
+    let groups = || new.iter().map(|(it, _)| it.spec.group);
+    let stored = ReplicaRecord::list_siblings(engine, groups())?;
+    for old in stored.iter().filter(|it| groups().any(|group| group == it.spec.group)) {
+        let record = AppliedRecord::read(engine, old.spec.group)?;
         if record.is_some_and(|record| record.mark.index <= FIRST_MARK.0) {
-            let mut deletion = Deletion::new(&stored, spec.clone());
+            let mut deletion = Deletion::of(&stored, old.clone());
             while !deletion.step(engine, DELETED_KEYS_MAX)? {}
         }
     }

@@ -8,12 +8,13 @@
 //!   this node has missed.
 //! - `members`: changes the members of the groups that this node leads. [`lost_quorum`]: restores a
 //!   group that cannot change any more.
+//! - `split`: starts the children that a split entry has created.
 //! - [`rebuild`]: restores all replicas from other nodes after the engine was damaged.
 //!
 //! # Invariants
 //! - A removed replica is never created again, not even by an order that arrives late. Its group
 //!   can return with a later replica, once the old data is deleted (R30).
-//! - Only founding replicas start with a log (R24).
+//! - Only founding replicas start with a log (R24), and children that have their data (R65).
 //! - A replica that has voted or acknowledged an entry never starts without its log, because it
 //!   could break its promises (R8).
 
@@ -24,6 +25,7 @@ mod members;
 mod outdated;
 pub mod rebuild;
 mod removal;
+mod split;
 mod start;
 
 use std::collections::BTreeSet;
@@ -41,6 +43,7 @@ use self::rebuild::Rebuild;
 pub use self::removal::ReplicaName;
 pub use self::start::group_spec;
 use crate::applier::is_engine_failure;
+use crate::supervisor::Rechecks;
 use crate::wiring::LoopHandles;
 use crate::{ApplyEvent, ApplyMailbox, HostMailbox, Resources};
 
@@ -59,6 +62,8 @@ pub struct Lifecycle {
     deletion_lock: Arc<Mutex<()>>,
     /// The groups whose removed replica still has data.
     deleting: Arc<stator_model::sync::Mutex<BTreeSet<GroupId>>>,
+    /// The parents whose children may not run yet.
+    split_parents: Arc<Rechecks>,
 }
 
 impl Lifecycle {
@@ -80,6 +85,7 @@ impl Lifecycle {
             change_lock: Arc::default(),
             deletion_lock: Arc::default(),
             deleting: Arc::default(),
+            split_parents: Arc::default(),
         }
     }
 

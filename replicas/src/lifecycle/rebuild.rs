@@ -59,6 +59,11 @@ impl Rebuild {
         self.lost.lock().get(&group).map(|known| recovered_without_data(known, knows_founders))
     }
 
+    /// What the log has of a lost replica.
+    pub(super) fn log_of(&self, group: GroupId) -> Option<GroupRecovery> {
+        self.lost.lock().get(&group).cloned()
+    }
+
     /// Records that a lost replica was removed, or recreated in the engine. It may still be waiting
     /// for its data.
     pub(super) fn remove_lost(&self, group: GroupId) {

@@ -4,8 +4,8 @@ use std::time::Duration;
 use stator_consensus::{Event, GroupId};
 use stator_storage::engine::Engine;
 use stator_storage::mutation::{Mutation, planted};
-use stator_storage::partition::spec::list_sibling_specs;
-use stator_storage::partition::{AppliedRecord, Deletion, PartitionSpec, discard};
+use stator_storage::partition::spec::ReplicaRecord;
+use stator_storage::partition::{AppliedRecord, Deletion, discard};
 use tokio::sync::oneshot;
 
 use super::{Lifecycle, report_engine_failure};
@@ -13,13 +13,13 @@ use crate::{ApplyEvent, FatalOnPanic};
 
 /// How long a removal waits for the applier to release the replica. After a timeout, the catalog's
 /// controller retries.
-const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
+pub(super) const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a removal waits for the log to sync the replica's tombstone.
 const LOG_TIMEOUT: Duration = Duration::from_secs(5);
 /// The pause between two batches when a removed replica's data is deleted.
 const STEP_PAUSE: Duration = Duration::from_millis(10);
 /// The pause before a failed deletion batch is retried.
-const ERROR_PAUSE: Duration = Duration::from_secs(1);
+pub(super) const ERROR_PAUSE: Duration = Duration::from_secs(1);
 
 /// Identifies a replica among those that its group has had on this node (R30).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -172,12 +172,17 @@ fn begin_deletions(
     removed: &[GroupId],
     keys_per_step: usize,
 ) -> stator_storage::Result<Vec<Deletion>> {
-    let is_removed = |spec: &PartitionSpec| removed.contains(&spec.group);
-    let stored = list_sibling_specs(engine, removed.iter().copied())?;
-    let (removed, held): (Vec<_>, Vec<_>) = stored.into_iter().partition(is_removed);
-    let mut left: Vec<_> = removed.into_iter().map(|spec| Deletion::new(&held, spec)).collect();
-    left.iter().try_for_each(|deletion| deletion.mark(engine))?;
+    let plan = |groups: &[GroupId]| -> stator_storage::Result<Vec<Deletion>> {
+        let stored = ReplicaRecord::list_siblings(engine, groups.iter().copied())?;
+        let (removed, held): (Vec<_>, Vec<_>) =
+            stored.into_iter().partition(|it| groups.contains(&it.spec.group));
+        Ok(removed.into_iter().map(|record| Deletion::of(&held, record)).collect())
+    };
+    let marked = plan(removed)?;
+    marked.iter().try_for_each(|deletion| deletion.mark(engine))?;
     engine.flush()?;
+    // Only a flush settles who owns the hashes: a failed engine may lose or keep a split.
+    let mut left = plan(&marked.iter().map(Deletion::group).collect::<Vec<_>>())?;
     free_at_once(engine, &mut left);
     advance(engine, &mut left, keys_per_step)?;
     Ok(left)

@@ -16,6 +16,8 @@ use crate::{ApplyEvent, Replica};
 impl Lifecycle {
     /// Starts the replicas that a node has found at its start, and continues interrupted deletions.
     pub fn resume(&self, inventory: Inventory, is_rebuilding: bool) {
+        // A replica that starts here may split at once. Its children must wait for all others.
+        let _lock = self.change_lock.try_lock();
         if let Some(snapshots) = &self.node.snapshots {
             snapshots.retain(|group| inventory.knows(group));
         }
@@ -72,6 +74,12 @@ impl Lifecycle {
         let spec = Arc::new(spec);
         let mut applier = PartitionApplier::open(self.node.engine.clone(), spec.clone())
             .map_err(|error| error.to_string())?;
+        let split_parents = self.split_parents.clone();
+        // The recovery of a lost quorum applies the log while the replica is stopped.
+        if fresh && applier.data_generation().is_released() {
+            split_parents.add(group);
+        }
+        applier.set_on_split(move || split_parents.add(group));
         if self.is_rebuilding() {
             let last = recovered.mark.0 + recovered.terms.len() as u64;
             let held = applier.hold_reads_until(recovered.commit.min(last));

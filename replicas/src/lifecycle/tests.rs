@@ -20,7 +20,7 @@ use stator_storage::partition::spec::list_specs;
 use super::*;
 use crate::clock::RealClock;
 use crate::disk_space::DiskSpace;
-use crate::host::NoPeers;
+use crate::host::{NoPeers, Outbound};
 use crate::inventory::Inventory;
 use crate::recorder::NoRecorder;
 use crate::runtime::{Executor, Runtime};
@@ -44,11 +44,11 @@ impl Executor for Tokio {
     }
 }
 
-/// A node in memory, without peers. Its host and its applier run until it is dropped.
+/// A node in memory, by default without peers. Its host and its applier run until it is dropped.
 pub(crate) struct TestNode {
     lifecycle: Arc<Lifecycle>,
-    engine: Arc<MemoryEngine>,
-    disk: CrashDisk,
+    pub(super) engine: Arc<MemoryEngine>,
+    pub(super) disk: CrashDisk,
     threads: Vec<JoinHandle<()>>,
 }
 
@@ -77,15 +77,36 @@ impl TestNode {
     }
 
     /// Like [`TestNode::restart`], with an earlier copy of the log.
-    pub(super) fn restart_with(mut self, disk: CrashDisk) -> Self {
+    pub(super) fn restart_with(self, disk: CrashDisk) -> Self {
+        Self::open(self.stop(), disk)
+    }
+
+    /// Cuts the power, and returns what the engine has flushed.
+    pub(super) fn stop(mut self) -> Arc<MemoryEngine> {
         let (engine, threads) = (self.engine.clone(), std::mem::take(&mut self.threads));
         drop(self);
         threads.into_iter().for_each(|thread| thread.join().expect("no panic"));
         engine.crash(engine.unflushed() as u64);
-        Self::open(engine, disk)
+        engine
     }
 
     fn open(engine: Arc<MemoryEngine>, disk: CrashDisk) -> Self {
+        Self::open_as(
+            NodeId(1),
+            Arc::new(NoPeers),
+            stator_consensus::Config::default(),
+            engine,
+            disk,
+        )
+    }
+
+    pub(super) fn open_as(
+        own: NodeId,
+        outbound: Arc<dyn Outbound>,
+        consensus: stator_consensus::Config,
+        engine: Arc<MemoryEngine>,
+        disk: CrashDisk,
+    ) -> Self {
         let clock = Arc::new(RealClock);
         let log_options = LogOptions {
             segment_bytes: 1 << 20,
@@ -98,25 +119,25 @@ impl TestNode {
         let (log, recovery) = Log::open(Arc::new(disk.clone()), &log_options).expect("a log");
         let inventory = Inventory::take(engine.as_ref(), &recovery).expect("an inventory");
         let node = Arc::new(Resources {
-            own: NodeId(1),
+            own,
             runtime: Runtime { executor: Arc::new(Tokio), clock: clock.clone() },
             engine: engine.clone(),
             log: Arc::new(log),
             replicas: Arc::default(),
             disk_space: Arc::new(DiskSpace::new(None, 0, clock.clone())),
-            snapshots: None,
+            snapshots: Some(crate::snapshots::tests::open(&CrashDisk::new())),
             recorder: Arc::new(NoRecorder),
             fatal: Arc::new(drop),
             batches: BatchSizes::default(),
             dir_guard: Arc::new(()),
         });
         let options = LoopOptions {
-            consensus: stator_consensus::Config::default(),
+            consensus,
             batch_bytes_max: log_options.pending_bytes,
             flush_every: Duration::from_secs(1),
             is_engine_damaged: false,
         };
-        let (loops, handles) = connect(&node, &options, Arc::new(NoPeers));
+        let (loops, handles) = connect(&node, &options, outbound);
         let threads = vec![
             loops.host.spawn(loops.host_inbox, clock.clone()).expect("a thread"),
             loops.applier.spawn(loops.apply_inbox, clock).expect("a thread"),
@@ -224,7 +245,7 @@ async fn a_refused_replica_does_not_block_the_creation_of_others() {
 }
 
 pub(crate) const fn founding(spec: PartitionSpec) -> NewReplica {
-    NewReplica { spec, has_founders: true }
+    NewReplica { spec, has_founders: true, is_split: false }
 }
 
 const fn founder(group: GroupId) -> ReplicaName {

@@ -47,14 +47,18 @@ impl Leaderships {
         self.0.lock().clone()
     }
 
-    /// Returns the partitions that have settings. Each keeps its progress from `before` while its
-    /// leadership lasts.
+    /// Returns the partitions that have settings and have not split. Each keeps its progress from
+    /// `before` while its leadership lasts.
     pub(crate) fn configured<P: Default>(&self, mut before: WithProgress<P>) -> WithProgress<P> {
         let resume = |leadership: Arc<Leadership>| {
             let group = leadership.replica.spec.group;
             let known = before.remove(&group).filter(|(it, _)| Arc::ptr_eq(it, &leadership));
             (group, known.unwrap_or_else(|| (leadership, P::default())))
         };
-        self.all().into_iter().filter(|it| it.is_configured.load(Relaxed)).map(resume).collect()
+        self.all()
+            .into_iter()
+            .filter(|it| it.is_configured.load(Relaxed) && !it.replica.data.is_released())
+            .map(resume)
+            .collect()
     }
 }

@@ -142,7 +142,7 @@ pub enum Reply {
 /// Why a call or a request has no answer.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Failure {
-    /// The replica does not lead, and nothing remains of the call. It may know the leader.
+    /// The replica does not lead or has split, and nothing remains of the call. It may know the leader.
     NotHere(Option<NodeId>),
     /// A table is deleted or being deleted, or has other partitions. Nothing was written.
     Gone,

@@ -11,11 +11,12 @@
 //! - `calls`: what nodes send to each other.
 //! - `coordinator`: the part of the home. `participant`: the part of the other partitions.
 //! - `one_step`: the short way for a transaction within one partition.
-//! - `waiting`: what a request does when it meets a lock.
+//! - `waiting`: what a request does when it meets a lock. `held`: the same for a split.
 //! - `sweeping`: completes the transactions whose coordinator has failed, and deletes old tokens.
 
 mod calls;
 mod coordinator;
+mod held;
 mod one_step;
 mod participant;
 mod sweeping;
@@ -159,7 +160,7 @@ impl Transactions {
         deadline_ns: u64,
     ) -> Result<StepOutcome, Failure> {
         let request = PartitionRequest::Transaction(Box::new(step));
-        match self.service.submit(replica, request, deadline_ns).await? {
+        match self.submit(replica, request, deadline_ns).await? {
             PartitionOutcome::Transaction(outcome) => Ok(outcome),
             _ => Err(Failure::unexpected()),
         }

@@ -45,7 +45,7 @@ impl Transactions {
             part: Part { agreed_ms: self.service.agreed_ms(), ..part },
         };
         let request = PartitionRequest::Transaction(Box::new(Step::Commit(commit)));
-        let outcome = match self.service.submit(replica, request, deadline_ns).await? {
+        let outcome = match self.submit(replica, request, deadline_ns).await? {
             PartitionOutcome::Transaction(outcome) => outcome,
             PartitionOutcome::Locked { .. } => return Ok(None),
             _ => return Err(Failure::unexpected()),

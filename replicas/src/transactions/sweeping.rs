@@ -134,7 +134,7 @@ impl Transactions {
     /// Deletes the old tokens of a partition. After a failure, the next search finds the rest.
     async fn forget_tokens_of(&self, node: &Resources, replica: &Replica) -> Option<()> {
         let before_ms = self.service.older_than(TOKEN_LIFE)?;
-        let mut left = Some(replica.spec.ranges().tokens);
+        let mut left = (!replica.data.is_released()).then(|| replica.spec.ranges().tokens);
         while let Some(range) = left {
             let (engine, count) = (node.engine.clone(), node.batches.tombstones);
             let read = move || tokens::expired(engine.as_ref(), range, before_ms, count);

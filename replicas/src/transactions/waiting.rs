@@ -14,7 +14,10 @@ use stator_model::error::Retry;
 use stator_model::{Error, ErrorKind};
 use stator_storage::engine::KeyRange;
 use stator_storage::key::item_key;
-use stator_storage::partition::transactions::{Commit, Fate, Obstacles, Owner, Step, StepOutcome};
+use stator_storage::mutation::{Mutation, planted};
+use stator_storage::partition::transactions::{
+    Commit, Fate, Obstacles, Owner, SplitPhase, Step, StepOutcome,
+};
 use stator_storage::partition::{PartitionOutcome, PartitionRequest};
 
 use super::{Call, Failure, Reply, TransactionEvent, Transactions};
@@ -68,6 +71,9 @@ impl Transactions {
         deadline_ns: u64,
     ) -> Result<(), Failure> {
         let wait = async {
+            let is_blocked =
+                |phase| phase == SplitPhase::Proposed && !planted(Mutation::ReadsUntilSplitApplied);
+            self.outwait_split(replica, is_blocked, deadline_ns).await?;
             let obstacles = replica.locks.obstacles(ranges);
             if obstacles.as_ref().is_some_and(Obstacles::is_empty) {
                 return Ok(());
@@ -83,7 +89,7 @@ impl Transactions {
         Ok(())
     }
 
-    /// Continues a write whose outcome is [`PartitionOutcome::Locked`], until it is evaluated.
+    /// Continues a write whose outcome is [`PartitionOutcome::Locked`] or `Held`, until it is evaluated.
     ///
     /// # Errors
     /// `TransactionConflictException`, or the failure of the write.
@@ -93,6 +99,7 @@ impl Transactions {
         locked: PartitionOutcome,
         deadline_ns: u64,
     ) -> Result<PartitionOutcome, Failure> {
+        let locked = self.after_split(replica, locked, deadline_ns).await?;
         match self.after_locks(replica, locked, Waiter::PATIENT, deadline_ns).await? {
             PartitionOutcome::Locked { .. } => {
                 self.service.record(TransactionEvent::Conflict);
@@ -111,7 +118,7 @@ impl Transactions {
         deadline_ns: u64,
     ) -> Result<StepOutcome, Failure> {
         let request = PartitionRequest::Transaction(Box::new(step));
-        let mut outcome = self.service.submit(replica, request, deadline_ns).await?;
+        let mut outcome = self.submit(replica, request, deadline_ns).await?;
         if matches!(outcome, PartitionOutcome::Locked { .. }) {
             // Boxed, because every transaction would carry and move this rare future.
             outcome = Box::pin(self.after_locks(replica, outcome, waiter, deadline_ns)).await?;
@@ -150,7 +157,7 @@ impl Transactions {
             if !self.outwait(replica, obstacle, waiter, until_ns, deadline_ns).await? {
                 return Ok(PartitionOutcome::Locked { request, key, owner });
             }
-            outcome = self.service.submit(replica, *request, deadline_ns).await?;
+            outcome = self.submit(replica, *request, deadline_ns).await?;
         }
         Ok(outcome)
     }

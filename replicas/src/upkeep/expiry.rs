@@ -49,7 +49,7 @@ struct Progress {
 }
 
 /// Deletes expired items in the partitions that this node leads, until the task is cancelled.
-pub(super) async fn run(upkeep: Upkeep, led: Leaderships) {
+pub(crate) async fn run(upkeep: Upkeep, led: Leaderships) {
     let node = &upkeep.node;
     let mut partitions = BTreeMap::new();
     // Wait before the first pass, so that the node has time to compare its clock with the other

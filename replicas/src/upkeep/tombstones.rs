@@ -56,6 +56,10 @@ async fn maintain_partition(upkeep: &Upkeep, replica: &Arc<Replica>, seen: &mut 
     let read = Settings::read(engine, spec.group)
         .and_then(|settings| Ok((settings, source::read(engine, spec)?)));
     let Ok((settings, sources)) = read else { return };
+    // The settings of a split parent have no regions, although its table may have some.
+    if replica.data.is_released() {
+        return;
+    }
     let others = settings.regions.as_ref().map_or(&[][..], |regions| &regions.others);
     (seen.applied, seen.is_local) = (applied, others.is_empty() || spec.is_index());
     // A table without settings is in no other region, and never was.

@@ -187,7 +187,7 @@ pub fn from_split_answer(response: &wire::SplitPartitionResponse) -> Option<Spli
 
 /// Decodes the splits that a replica reports, without invalid ones.
 pub fn reported_splits(status: &wire::GroupStatus) -> Vec<Split> {
-    status.splits.iter().take(ANCESTORS_MAX + 1).filter_map(Split::decode).collect()
+    status.splits.iter().take(ANCESTORS_MAX).filter_map(Split::decode).collect()
 }
 
 /// Decodes the suspects of a comparison. Nodes of version 0.1.0 send only `mask`, with a bit for

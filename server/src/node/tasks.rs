@@ -29,6 +29,9 @@ impl Node {
         let snapshots =
             outgoing::run(resources.clone(), applier, Arc::new(sender), snapshot_orders);
         let mut tasks: Vec<Task> = vec![("the sending of snapshots", snapshots.boxed())];
+        let lifecycle = node.lifecycle.clone();
+        let children = async move { lifecycle.start_children().await };
+        tasks.push(("the start of split partitions", children.boxed()));
         tasks.extend(membership.tasks());
         let (old_engine, inspector) = (self.old_engine.clone(), loops.damage.clone());
         tasks.extend(recovery::tasks(membership, old_engine, damage_found.clone(), inspector));

@@ -40,7 +40,7 @@ impl ArrivedCall {
     ) -> Result<PartitionOutcome, Failure> {
         let (node, Self { replica, deadline_ns, .. }) = (self.endpoint.transactions(), self);
         match node.service.submit(&replica, request, deadline_ns).await? {
-            locked @ PartitionOutcome::Locked { .. } => {
+            locked @ (PartitionOutcome::Locked { .. } | PartitionOutcome::Held(_)) => {
                 node.write_after_locks(&replica, locked, deadline_ns).await
             }
             outcome => Ok(outcome),

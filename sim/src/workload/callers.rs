@@ -401,6 +401,8 @@ pub(crate) fn write_outcomes(
         PartitionOutcome::Writes(many) => many,
         PartitionOutcome::Transaction(_)
         | PartitionOutcome::Locked { .. }
+        | PartitionOutcome::Held(_)
+        | PartitionOutcome::Split(_)
         | PartitionOutcome::Merged(_)
         | PartitionOutcome::Sums { .. }
         | PartitionOutcome::Closed(_)

@@ -5,10 +5,13 @@ use stator_model::key::{Key, KeyRange};
 use stator_model::limits::LOCAL_INDEXES_MAX;
 
 use super::{
-    CHANGE, CHANGE_LOG, COLLECTION, COMMIT, EXPIRY, LOCK, SETTINGS, SOURCE, TOKEN, TRANSACTIONS,
-    encode_group, encode_item, item_prefix, local_index_key, tombstone_key, with_tag,
+    CHANGE, CHANGE_LOG, COLLECTION, COMMIT, EXPIRY, LINEAGE, LOCK, SETTINGS, SOURCE, TOKEN,
+    TRANSACTIONS, encode_group, encode_item, item_prefix, local_index_key, tombstone_key, with_tag,
 };
 use crate::machine::GroupId;
+
+/// The first and the last hash of an empty range, which a split parent has.
+pub(crate) const NO_HASHES: (u64, u64) = (1, 0);
 
 /// All items of a table.
 #[must_use]
@@ -107,12 +110,14 @@ pub struct PartitionRanges {
 }
 
 impl PartitionRanges {
-    /// All ranges, in the order of their keys.
+    /// All ranges that are not empty, in the order of their keys.
     pub fn in_order<C: FromIterator<KeyRange>>(self) -> C {
+        let lineage = prefix_range(with_tag(LINEAGE, &self.settings.start));
         let Self { settings, change_log, sources, transactions, items, changes, expiry, .. } = self;
-        let first = [settings, change_log, sources, transactions, items, changes, expiry];
+        let first = [settings, change_log, sources, transactions, lineage, items, changes, expiry];
         let last = [self.tombstones, self.collections, self.locks, self.commits, self.tokens];
-        first.into_iter().chain(self.local_indexes).chain(last).collect()
+        let all = first.into_iter().chain(self.local_indexes).chain(last);
+        all.filter(|range| range.end.as_ref() != Some(&range.start)).collect()
     }
 
     /// The ranges that depend only on the hashes and not on the group: the items, and data about

@@ -17,6 +17,7 @@ fn any_key() -> impl Strategy<Value = EngineKey> {
         group.clone().prop_map(|group| EngineKey::Applied { group }),
         group.clone().prop_map(|group| EngineKey::Settings { group }),
         group.clone().prop_map(|group| EngineKey::ChangeLog { group }),
+        group.clone().prop_map(|group| EngineKey::Lineage { group }),
         (group.clone(), hash.clone(), table.clone())
             .prop_map(|(group, index, ordinal)| EngineKey::Change { group, index, ordinal }),
         (group.clone(), hash.clone(), hash.clone(), key.clone())

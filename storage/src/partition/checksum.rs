@@ -18,11 +18,11 @@ use stator_model::key::{KeyRange, hash64};
 
 use super::applier::PartitionApplier;
 use super::record::{AppliedRecord, Counters};
-use super::spec::PartitionSpec;
+use super::spec::{PartitionSpec, ReplicaRecord};
 use super::stored_value;
 use crate::engine::{Direction, Engine, Reader};
 use crate::error::{Error, Result};
-use crate::key::{hex, partition_ranges};
+use crate::key::{NO_HASHES, hex, partition_ranges};
 
 /// The checksum of a replica's data at one applied index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,7 +50,8 @@ pub fn checksum(engine: &dyn Engine, spec: &PartitionSpec) -> Result<Option<Part
     if !record.is_complete() {
         return Ok(None);
     }
-    let mut sum = Sum::of(spec.ranges().in_order());
+    let is_released = ReplicaRecord::has_released(reader, spec.group)?;
+    let mut sum = Sum::of(spec.owned_ranges(is_released).in_order());
     while !sum.left.is_empty() {
         sum.add(reader, usize::MAX)?;
     }
@@ -65,6 +66,7 @@ pub struct PartitionView {
     snapshot: Option<Box<dyn Reader>>,
     spec: Arc<PartitionSpec>,
     record: AppliedRecord,
+    has_split: bool,
 }
 
 impl PartitionApplier {
@@ -79,6 +81,7 @@ impl PartitionApplier {
             engine: Arc::clone(&self.engine),
             snapshot: self.engine.snapshot(),
             spec: Arc::clone(&self.spec),
+            has_split: self.has_split_by(record.mark.index),
             record,
         }))
     }
@@ -104,6 +107,7 @@ impl PartitionView {
     pub fn sum(self, hashes: &RangeInclusive<u64>) -> Summing {
         let PartitionSpec { group, table_id, hash_start, hash_end, .. } = *self.spec;
         let (first, last) = (hash_start.max(*hashes.start()), hash_end.min(*hashes.end()));
+        let (first, last) = if self.has_split { NO_HASHES } else { (first, last) };
         let ranges = partition_ranges(group, table_id, first, last);
         let is_whole = hashes.contains(&hash_start) && hashes.contains(&hash_end);
         let sum = Sum::of(if is_whole { ranges.in_order() } else { ranges.of_hashes() });

@@ -18,10 +18,10 @@
 //! them:
 //! - `replica/`: [`spec`], [`record`], [`settings`] and the state of the [`archive`] are stored
 //!   besides the items. [`generation`] lets readers detect replaced data. [`lifecycle`] starts and
-//!   deletes a replica.
+//!   deletes a replica. The `lineage` lists each `split` that has led to the partition or ended it.
 //! - `write_path/`: [`entry`], [`overlay`], [`known`] (a cache), [`evaluator`] and [`applier`]
 //!   carry out a write. Writes also maintain the [`expiry`] queue and the size of each item
-//!   [`collection`].
+//!   [`collection`]. A `split_entry` gives the hashes to two children.
 //! - `changes/`: the [`change_log`] stores each [`change`] of an item, and a [`stream`] reads them.
 //! - `feeds/`: a [`feed`] sends items to other [`regions`] and to global indexes. The receiver
 //!   stores the progress of each [`source`]. A [`tombstone`] records a deletion.
@@ -36,6 +36,7 @@
 //! - The applied record is in the same batch as the data that it describes, and outside every range
 //!   of items.
 //! - No replica writes outside its own range, whatever an entry or a snapshot says (R19).
+//!   Only a split entry also writes the first records of its children.
 //! - Nothing here has a clock of its own, uses random numbers or starts a thread. Only the engine can
 //!   block.
 
@@ -52,10 +53,12 @@ mod write_path;
 
 pub use changes::{change, change_log, stream};
 pub use feeds::{feed, regions, source, tombstone};
-#[doc(hidden)]
-pub use replica::split;
 pub use replica::{archive, generation, lifecycle, record, settings, spec};
+#[doc(hidden)]
+pub use replica::{lineage, split};
 pub use snapshots::{install, snapshot};
+#[doc(hidden)]
+pub use write_path::split_entry;
 pub use write_path::{applier, collection, entry, evaluator, expiry, known, overlay};
 
 pub use applier::{PartitionApplier, Staged, write_entries};

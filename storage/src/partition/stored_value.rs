@@ -6,6 +6,7 @@ use stator_model::EncodedItem;
 use super::change::ItemChange;
 use super::change_log::ChangeLog;
 use super::collection;
+use super::lineage::Lineage;
 use super::settings::Settings;
 use super::source;
 use super::tombstone;
@@ -29,6 +30,7 @@ pub(super) fn open(key: &Bytes, value: &Bytes) -> Result<Option<EncodedItem>> {
         EngineKey::Tombstone { .. } => drop(tombstone::open(key, value)?),
         EngineKey::Collection { .. } => drop(collection::open(key, value)?),
         EngineKey::Transactions { .. } => drop(Summary::open(key, value)?),
+        EngineKey::Lineage { .. } => drop(Lineage::open(key, value)?),
         EngineKey::Lock { .. } => drop(Lock::open(key, value)?),
         EngineKey::Commit { .. } => drop(CommitRecord::open(key, value)?),
         EngineKey::Token { .. } => drop(TokenRecord::open(key, value)?),

@@ -11,6 +11,8 @@ use stator_model::schema::{KeyAttribute, KeySchema, KeyType};
 use stator_model::write::PreparedWrite;
 use stator_model::{AttributeValue, EncodedItem, Item};
 
+use super::evaluator::{SplitOutcome, SplitStep};
+use super::split::{SplitAnswer, SplitOrder};
 use super::*;
 use crate::configuration::{Change, Configuration, NodeId};
 use crate::engine::memory::MemoryEngine;
@@ -270,4 +272,60 @@ pub(super) fn install(applier: &mut PartitionApplier, frames: &[Bytes]) -> crate
     }
     applier.finish_install(footer)?;
     Ok(())
+}
+
+/// Divides [`spec`] in the middle.
+pub(super) const ORDER: SplitOrder =
+    SplitOrder { parent: GroupId(1), at: 1 << 63, children: [GroupId(4), GroupId(5)] };
+
+impl Leader {
+    /// Evaluates a step of [`ORDER`], without proposing anything.
+    pub(super) fn split_step(&mut self, step: SplitStep) -> SplitOutcome {
+        match self
+            .evaluator
+            .evaluate(PartitionRequest::Split(ORDER, step), &mut self.draft)
+            .unwrap()
+            .outcome
+        {
+            PartitionOutcome::Split(outcome) => outcome,
+            other => panic!("{other:?}"),
+        }
+    }
+
+    /// Counts the rest, tries to freeze, and applies all entries.
+    pub(super) fn freeze(&mut self, run: u64) -> SplitOutcome {
+        while self.split_step(SplitStep::Count(run, 3)) == SplitOutcome::Again {}
+        let outcome = self.split_step(SplitStep::Freeze(run));
+        self.propose();
+        self.apply_all();
+        outcome
+    }
+
+    /// Takes the remaining steps of a run, and applies the entry.
+    pub(super) fn finish_split(&mut self, run: u64) -> SplitAnswer {
+        self.freeze(run);
+        let SplitOutcome::End(answer) = self.split_step(SplitStep::Propose(run)) else {
+            panic!("no end")
+        };
+        self.propose();
+        self.apply_all();
+        answer
+    }
+
+    pub(super) fn split(&mut self) -> SplitAnswer {
+        self.finish_split(self.evaluator.lock_table().begin_split().unwrap().id())
+    }
+
+    /// The leaders of both children, on the same engine.
+    pub(super) fn children(&self) -> [Self; 2] {
+        ORDER.children.map(|group| {
+            let spec = spec::read_spec(self.engine.as_ref(), group).unwrap().unwrap();
+            let (engine, term) = (self.engine.clone(), self.draft.term + 1);
+            let (applier, mut evaluator) = (open(&engine, &spec), evaluator(engine.clone(), &spec));
+            evaluator.begin_leading(term).unwrap();
+            let first = applier.mark().unwrap().index;
+            let log = self.log.iter().filter(|entry| entry.index <= first).cloned().collect();
+            Self { engine, evaluator, applier, log, draft: Draft::new(first + 1, term, 1) }
+        })
+    }
 }

@@ -162,7 +162,7 @@ async fn a_group_without_a_survivor_starts_empty() {
 #[tokio::test]
 async fn a_replica_without_data_cannot_restore_a_quorum() {
     let node = TestNode::start();
-    let empty = NewReplica { spec: spec(), has_founders: false };
+    let empty = NewReplica { spec: spec(), has_founders: false, is_split: false };
     node.create_replicas(vec![empty.clone()], false).await.expect("created");
     let why = restore_quorum(&node, empty).await.expect_err("it has no data");
     assert!(why.contains("no complete data"), "{why}");

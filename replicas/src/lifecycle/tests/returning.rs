@@ -10,7 +10,11 @@ const GROUP: GroupId = group(0);
 fn added(added_at: u64) -> NewReplica {
     let replica = ReplicaId::added(added_at, NodeId(1)).expect("a valid id").0;
     let members = vec![Member { replica: 2, node: 2 }, Member { replica, node: 1 }];
-    NewReplica { spec: PartitionSpec { members, replica, ..spec(0) }, has_founders: false }
+    NewReplica {
+        spec: PartitionSpec { members, replica, ..spec(0) },
+        has_founders: false,
+        is_split: false,
+    }
 }
 
 /// The `added_at` of the running replica.

@@ -199,7 +199,7 @@ impl StatusReader {
             needs_leader: self.resources.needs_leader(replica),
             is_catching_up: self.is_catching_up(replica),
             generation: spec.generation,
-            splits: Vec::new(),
+            splits: replica.splits().iter().map(|split| split.encode()).collect(),
             item_count: counters.item_count,
             size_bytes: counters.size_bytes,
             serves: serves && replica.view.serves(),

@@ -7,6 +7,7 @@ use stator_consensus::{Configuration, Member, NodeId};
 use stator_proto::peer::v1 as wire;
 use stator_proto::v1;
 use stator_storage::configuration::Role;
+use stator_storage::partition::split::Split;
 
 use super::lag::needs_snapshot;
 use super::state::ClusterState;
@@ -79,6 +80,22 @@ impl PartitionState<'_> {
 
     pub(super) fn running(&self, member: Member) -> Option<&wire::GroupStatus> {
         self.status_of(member).filter(|status| status.role() != wire::ReplicaRole::Stopped)
+    }
+
+    /// Whether a replica waits for data. Until a split is recorded, the parent also stands for its
+    /// children, so that no node gives up an engine that they need (R65).
+    fn lacks_data(&self, node: NodeId, status: &wire::GroupStatus) -> bool {
+        use wire::ReplicaRole::{Lacking, Stopped};
+        let is_current = || self.table.partitions.iter().any(|it| it.group.0 == self.group);
+        let split = status.splits.last().and_then(Split::decode);
+        let unrecorded = split.filter(|it| it.order.parent.0 == self.group && is_current());
+        let mut children = unrecorded.into_iter().flat_map(|split| split.order.children);
+        status.role() == Lacking
+            || children.any(|child| {
+                self.cluster
+                    .status_of(child.0, node)
+                    .is_none_or(|it| [Lacking, Stopped].contains(&it.role()))
+            })
     }
 
     /// The leader. If two replicas report that they lead, the one with the older term is outdated.
@@ -160,7 +177,7 @@ impl PartitionState<'_> {
             suspect: compared.is_some_and(|compared| is_suspect(compared, rank, member)),
             node_id: member.node.0,
             behind: self.running(member).map(|own| committed.saturating_sub(own.applied_index)),
-            lacking: self.running(member).is_some_and(|it| it.role() == wire::ReplicaRole::Lacking),
+            lacking: self.running(member).is_some_and(|it| self.lacks_data(member.node, it)),
         };
         let learners = self.learners().map(|learner| describe((u32::MAX, learner)));
         v1::PartitionDescription {

@@ -37,7 +37,7 @@ pub const FINISH_LINGER: Duration = Duration::from_millis(25);
 
 impl Service {
     /// Submits a write to a replica on this node, which evaluates and replicates it, and waits for
-    /// the outcome. If an item is locked, the write waits for that first (R51).
+    /// the outcome. The write first waits for locks (R51), and for a split (R63).
     pub fn write_here<'a>(
         &'a self,
         replica: &'a Replica,
@@ -45,7 +45,9 @@ impl Service {
         cx: &'a CallContext,
     ) -> impl Future<Output = Attempt<PartitionOutcome>> {
         self.submit_here(replica, request, cx).then(move |attempt| match attempt {
-            Attempt::Done(Ok(locked @ PartitionOutcome::Locked { .. })) => {
+            Attempt::Done(Ok(
+                locked @ (PartitionOutcome::Locked { .. } | PartitionOutcome::Held(_)),
+            )) => {
                 let wait = async move {
                     self.transactions()?.write_after_locks(replica, locked, cx.deadline_ns).await
                 };

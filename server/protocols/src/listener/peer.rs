@@ -426,13 +426,15 @@ impl PeerService {
         }
         check_replica_count(specs.len())?;
         let replicas = specs.into_iter().map(|spec| {
+            let is_split = spec.is_split;
             let (table, partition) = from_replica_spec(spec).map_err(Status::invalid_argument)?;
             // Only the founders themselves create the catalog's founding replicas.
             let founds_catalog = partition.group == CATALOG_GROUP && partition.version == 0;
             if founds_catalog || partition.group.0 >> 32 != u64::from(table.id) {
                 return Err(Status::invalid_argument("the partition does not belong to the table"));
             }
-            self.node.lifecycle.new_replica(&table, &partition).map_err(Status::failed_precondition)
+            let replica = self.node.lifecycle.new_replica(&table, &partition);
+            Ok(NewReplica { is_split, ..replica.map_err(Status::failed_precondition)? })
         });
         replicas.collect()
     }

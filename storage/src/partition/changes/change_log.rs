@@ -284,6 +284,24 @@ pub fn oldest(
     Ok(trim)
 }
 
+/// The last entry that has added to a change log, even if it is trimmed; 0 if there was none.
+pub(in crate::partition) fn last_entry(
+    reader: &dyn Reader,
+    group: GroupId,
+    log: ChangeLog,
+) -> Result<u64> {
+    let mut last = log.trimmed;
+    let [start, end] =
+        [last.saturating_add(1), u64::MAX].map(|it| ChangePosition::of(it).key(group));
+    reader.scan(&KeyRange { start, end: Some(end) }, Direction::Backward, &mut |key, _| {
+        if let EngineKey::Change { index, .. } = EngineKey::decode(&key)? {
+            last = index;
+        }
+        Ok(ControlFlow::Break(()))
+    })?;
+    Ok(last)
+}
+
 /// Called by [`visit_changes`] for each change, with its position, and with its size in bytes,
 /// including its key.
 type ChangeVisitor<'a> =

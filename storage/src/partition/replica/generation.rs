@@ -8,8 +8,12 @@
 //! events that it knows of before the applier; this one is for events that only the applier knows
 //! of.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
+use stator_model::sync::Mutex;
+
+use super::split::Split;
 use crate::mutation::{Mutation, planted};
 
 /// A counter that increases whenever reads of a replica's data are blocked or allowed again.
@@ -18,6 +22,8 @@ use crate::mutation::{Mutation, planted};
 pub struct DataGeneration {
     /// An odd number while reads are allowed, and an even number while they are blocked.
     changes: AtomicU64,
+    is_released: AtomicBool,
+    splits: Mutex<Arc<[Split]>>,
 }
 
 /// The data generation at the start of a read, which the reader checks again at the end.
@@ -37,6 +43,32 @@ impl DataGeneration {
     #[must_use]
     pub fn holds(&self, ticket: GenerationTicket) -> bool {
         self.changes.load(Ordering::SeqCst) == ticket.0 || planted(Mutation::GenerationKept)
+    }
+
+    /// Whether the partition has split, so that the items in its range belong to other replicas.
+    /// Only the group's own keys may be read.
+    #[doc(hidden)]
+    #[inline]
+    #[must_use]
+    pub fn is_released(&self) -> bool {
+        self.is_released.load(Ordering::SeqCst)
+    }
+
+    /// The splits in the partition's lineage.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn splits(&self) -> Arc<[Split]> {
+        self.splits.lock().clone()
+    }
+
+    pub(in crate::partition) fn set_splits(&self, splits: Vec<Split>) {
+        *self.splits.lock() = splits.into();
+    }
+
+    /// Blocks reads of items for good, and invalidates all reads in progress (R64).
+    pub(in crate::partition) fn release(&self) {
+        self.is_released.store(true, Ordering::SeqCst);
+        self.changes.fetch_add(2, Ordering::SeqCst);
     }
 
     /// Blocks reads of the replica's data, and invalidates reads in progress. Only the replica's

@@ -18,10 +18,10 @@ use bytes::Bytes;
 use stator_model::key::KeyRange;
 
 use super::record::{self, AppliedRecord, ReplicaState};
-use super::spec::{PartitionSpec, list_sibling_specs, put_spec};
+use super::spec::{PartitionSpec, ReplicaRecord};
 use crate::engine::{Batch, Direction, Engine, Reader};
 use crate::error::{Error, Result};
-use crate::key::{EngineKey, PartitionRanges, partition_ranges};
+use crate::key::{EngineKey, partition_ranges};
 use crate::machine::{AppliedMark, GroupId};
 
 /// Creates a replica in the engine. With `first`, it starts empty at that applied mark; without, it
@@ -36,7 +36,7 @@ pub fn initialise(
     spec: &PartitionSpec,
     first: Option<&AppliedMark>,
 ) -> Result<()> {
-    initialise_one(engine, &list_sibling_specs(engine, [spec.group].into_iter())?, spec, first)
+    initialise_all(engine, &[(spec.clone(), first.cloned())])
 }
 
 /// Like [`initialise`], for many replicas, each with its first mark, if it has one. Reads the
@@ -48,10 +48,24 @@ pub fn initialise_all(
     engine: &dyn Engine,
     replicas: &[(PartitionSpec, Option<AppliedMark>)],
 ) -> Result<()> {
-    let mut existing = list_sibling_specs(engine, replicas.iter().map(|(spec, _)| spec.group))?;
-    for (spec, first) in replicas {
-        initialise_one(engine, &existing, spec, first.as_ref())?;
-        existing.push(spec.clone());
+    let owner = |(spec, first)| (ReplicaRecord { spec, is_released: false }, first);
+    initialise_records(engine, &replicas.iter().cloned().map(owner).collect::<Vec<_>>())
+}
+
+/// Like [`initialise_all`], also for split parents.
+///
+/// # Errors
+/// As for [`initialise_all`].
+#[doc(hidden)]
+pub fn initialise_records(
+    engine: &dyn Engine,
+    replicas: &[(ReplicaRecord, Option<AppliedMark>)],
+) -> Result<()> {
+    let mut existing =
+        ReplicaRecord::list_siblings(engine, replicas.iter().map(|(new, _)| new.spec.group))?;
+    for (new, first) in replicas {
+        initialise_one(engine, &existing, new, first.as_ref())?;
+        existing.push(new.clone());
     }
     Ok(())
 }
@@ -60,24 +74,25 @@ pub fn initialise_all(
 /// this node.
 fn initialise_one(
     engine: &dyn Engine,
-    existing: &[PartitionSpec],
-    spec: &PartitionSpec,
+    existing: &[ReplicaRecord],
+    new: &ReplicaRecord,
     first: Option<&AppliedMark>,
 ) -> Result<()> {
+    let spec = &new.spec;
     let fault = |what: String| {
         Err(Error::corruption(format!("the replica of group {}", spec.group.0), 0, what))
     };
     for other in existing {
-        if other.group == spec.group {
+        if other.spec.group == spec.group {
             let record = AppliedRecord::expect(engine, spec.group)?;
-            return if other == spec && record.state != ReplicaState::Deleting {
+            return if other == new && record.state != ReplicaState::Deleting {
                 Ok(())
             } else {
                 fault("the node has it with another record, or is deleting it".into())
             };
         }
-        if other.overlaps(spec) {
-            return fault(format!("its range overlaps that of group {}", other.group.0));
+        if other.conflicts_with(new) {
+            return fault(format!("its range overlaps that of group {}", other.spec.group.0));
         }
     }
     let mut record = AppliedRecord::worthless(ReplicaState::AwaitingSnapshot, spec.generation);
@@ -85,7 +100,7 @@ fn initialise_one(
         // Check that the range is empty. Leftover items would be missing from the counters and from
         // the other replicas.
         let mut found = Batch::default();
-        stage_deletes(engine, &mut spec.ranges().in_order(), 1, &mut found)?;
+        stage_deletes(engine, &mut spec.owned_ranges(new.is_released).in_order(), 1, &mut found)?;
         if !found.changes.is_empty() {
             return fault("it is new, but there are items in its range".into());
         }
@@ -93,7 +108,7 @@ fn initialise_one(
         record.mark = mark.clone();
     }
     let mut batch = Batch::default();
-    put_spec(&mut batch, spec)?;
+    new.put(&mut batch)?;
     record.put(spec.group, &mut batch);
     engine.write(&batch)
 }
@@ -112,6 +127,8 @@ pub struct Deletion {
     left: VecDeque<KeyRange>,
     /// The step counter in the applied record after the last step; `None` if the next step starts over.
     steps: Option<u64>,
+    /// Whether a step has tried to delete the records.
+    may_have_ended: bool,
 }
 
 impl Deletion {
@@ -120,15 +137,28 @@ impl Deletion {
     /// until the deletion is complete.
     #[must_use]
     pub fn new(existing: &[PartitionSpec], spec: PartitionSpec) -> Self {
-        let PartitionRanges {
-            settings, change_log, sources, transactions, changes, expiry, ..
-        } = spec.ranges();
-        let mut ranges = vec![settings, change_log, sources, transactions, changes, expiry];
-        for (first, last) in own_hashes(existing, &spec) {
+        Self::with_hashes(own_hashes(existing.iter(), &spec), spec)
+    }
+
+    /// Like [`Deletion::new`], also for tables with splits. A split parent has no hashes to delete,
+    /// and protects none.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn of(
+        existing: &[ReplicaRecord],
+        ReplicaRecord { spec, is_released }: ReplicaRecord,
+    ) -> Self {
+        let owners = existing.iter().filter(|it| !it.is_released).map(|it| &it.spec);
+        Self::with_hashes(if is_released { Vec::new() } else { own_hashes(owners, &spec) }, spec)
+    }
+
+    fn with_hashes(hashes: Vec<(u64, u64)>, spec: PartitionSpec) -> Self {
+        let mut ranges: Vec<_> = spec.owned_ranges(true).in_order();
+        for (first, last) in hashes {
             let own = partition_ranges(spec.group, spec.table_id, first, last);
             ranges.extend(own.of_hashes::<Vec<_>>());
         }
-        Self { spec, ranges, left: VecDeque::new(), steps: None }
+        Self { spec, ranges, left: VecDeque::new(), steps: None, may_have_ended: false }
     }
 
     /// The replica's group.
@@ -165,6 +195,10 @@ impl Deletion {
     /// A fault of the engine, or a corrupt record. The call can be repeated.
     pub fn step(&mut self, engine: &dyn Engine, limit: usize) -> Result<bool> {
         let group = self.spec.group;
+        // Once the records are deleted, a child may own the hashes.
+        if self.may_have_ended && AppliedRecord::read(engine, group)?.is_none() {
+            return Ok(true);
+        }
         let stored = self.stored_steps(engine)?;
         if self.steps != Some(stored) {
             self.left = self.ranges.iter().cloned().collect();
@@ -174,6 +208,7 @@ impl Deletion {
         stage_deletes(engine, &mut self.left, limit, &mut batch)?;
         let is_over = self.left.is_empty();
         if is_over {
+            self.may_have_ended = true;
             batch.delete(record::key_of(group));
             batch.delete(EngineKey::Replica { group }.encode());
         }
@@ -226,9 +261,12 @@ pub(in crate::partition) fn stage_deletes(
 
 /// The hashes of a partition that no other replica on this node owns: ranges in order, with both
 /// ends included.
-fn own_hashes(existing: &[PartitionSpec], spec: &PartitionSpec) -> Vec<(u64, u64)> {
+fn own_hashes<'a>(
+    existing: impl Iterator<Item = &'a PartitionSpec>,
+    spec: &PartitionSpec,
+) -> Vec<(u64, u64)> {
     let is_other = |other: &&PartitionSpec| other.group != spec.group && other.overlaps(spec);
-    let mut others: Vec<&PartitionSpec> = existing.iter().filter(is_other).collect();
+    let mut others: Vec<&PartitionSpec> = existing.filter(is_other).collect();
     others.sort_by_key(|other| other.hash_start);
     let mut ranges = Vec::new();
     // The first hash that is not handled yet; `None` after the last one.

@@ -3,6 +3,8 @@
 pub mod archive;
 pub mod generation;
 pub mod lifecycle;
+#[doc(hidden)]
+pub mod lineage;
 pub mod record;
 pub mod settings;
 pub mod spec;

@@ -12,12 +12,14 @@
 //! · of each local index, if there are any: name · sort key · projection 1 (1 all, 2 keys, 3 and these) · count of attributes 2, each
 //! · crc32 of the key and all before
 //! ```
+//! A split parent keeps its range, but has *released* its hashes (R64). Its record is version 3,
+//! followed by the above with its own version.
+//!
 //! A name is its length in two bytes, and its text. A key is its attribute's type (1 string, 2
 //! number, 3 binary) and name. A key of a global index may have several attributes; all but the
 //! last have 128 added to their type.
 
-use std::collections::BTreeSet;
-use std::ops::ControlFlow;
+mod ownership;
 
 use bytes::{BufMut, Bytes};
 use stator_model::key::KeyRange;
@@ -29,26 +31,28 @@ use stator_model::schema::{
     IndexProjection, KeyAttribute, KeySchema, KeyType, LocalIndex, MoreKeys,
 };
 
+#[doc(hidden)]
+pub use self::ownership::ReplicaRecord;
 use crate::configuration::{self, Configuration, NodeId, ReplicaId};
-use crate::engine::{Batch, Direction, Reader};
+use crate::engine::{Batch, Reader};
 use crate::error::{Error, Result};
 use crate::item::Region;
-use crate::key::{EngineKey, PartitionRanges, hash_range, partition_ranges, prefix_range};
+use crate::key::{EngineKey, NO_HASHES, PartitionRanges, hash_range, partition_ranges};
 use crate::machine::GroupId;
 use crate::partition::cursor::{self, Cursor};
 
 /// The format version for partitions of a table, as opposed to a global index.
 pub const FORMAT: u8 = 1;
 
-/// The format for partitions of a global index, and the newest one that can be read.
+/// The format for partitions of a global index.
 pub const FORMAT_OF_INDEX: u8 = 2;
+
+/// The format for replicas that have released their hashes, and the newest one that can be read.
+const FORMAT_RELEASED: u8 = 3;
 
 /// Maximum length of the name of a table or an index. An index has its table's name, one more
 /// character, and its own name.
 const NAME_BYTES_MAX: usize = 2 * TABLE_NAME_BYTES_MAX + 1;
-
-/// The keys of the records of one table start with the same bytes: a tag and the table's id.
-const TABLE_PREFIX_BYTES: usize = 1 + 4;
 
 /// Maximum number of members of a partition, and of voters of a group. A partition on nine nodes
 /// needs fewer, even while all its members are being replaced.
@@ -121,15 +125,8 @@ impl PartitionSpec {
                 | EngineKey::Commit { table_id, hash, .. }
                 | EngineKey::Token { table_id, hash, .. },
             ) => table_id == self.table_id && self.owns(hash),
-            Ok(
-                EngineKey::Settings { group }
-                | EngineKey::ChangeLog { group }
-                | EngineKey::Transactions { group }
-                | EngineKey::Source { group, .. }
-                | EngineKey::Change { group, .. }
-                | EngineKey::Expiry { group, .. },
-            ) => group == self.group,
-            _ => false,
+            Ok(key) => key.group() == Some(self.group),
+            Err(_) => false,
         }
     }
 
@@ -137,6 +134,12 @@ impl PartitionSpec {
     #[must_use]
     pub fn ranges(&self) -> PartitionRanges {
         partition_ranges(self.group, self.table_id, self.hash_start, self.hash_end)
+    }
+
+    /// Like [`PartitionSpec::ranges`], but only with the group's keys if the replica `is_released`.
+    pub(in crate::partition) fn owned_ranges(&self, is_released: bool) -> PartitionRanges {
+        let (first, last) = if is_released { NO_HASHES } else { (self.hash_start, self.hash_end) };
+        partition_ranges(self.group, self.table_id, first, last)
     }
 
     /// The engine keys of the partition's items.
@@ -177,7 +180,11 @@ impl PartitionSpec {
     /// Encodes the value for [`PartitionSpec::decode`].
     #[must_use]
     pub fn encode(&self) -> Bytes {
-        let mut out = vec![if self.is_index() { FORMAT_OF_INDEX } else { FORMAT }];
+        self.encode_after(Vec::new())
+    }
+
+    fn encode_after(&self, mut out: Vec<u8>) -> Bytes {
+        out.put_u8(if self.is_index() { FORMAT_OF_INDEX } else { FORMAT });
         out.put_u64(self.group.0);
         out.put_u32(self.table_id);
         for number in [self.generation, self.hash_start, self.hash_end, self.replica] {
@@ -211,9 +218,12 @@ impl PartitionSpec {
     /// it is newer than this code.
     pub fn decode(group: GroupId, value: &Bytes) -> Result<Self> {
         let place = format!("the record of the replica of group {}", group.0);
-        let format = cursor::format_of(value, FORMAT_OF_INDEX);
+        let format = cursor::format_of(value, FORMAT_RELEASED);
         let mut cursor = cursor::open(&key_of(group), value, format, &place)?;
-        Self::parse(&mut cursor, format == FORMAT_OF_INDEX)
+        let format = if format == FORMAT_RELEASED { cursor.u8() } else { Some(format) };
+        format
+            .filter(|format| [FORMAT, FORMAT_OF_INDEX].contains(format))
+            .and_then(|format| Self::parse(&mut cursor, format == FORMAT_OF_INDEX))
             .filter(|spec| cursor.is_empty() && spec.group == group)
             .ok_or_else(|| Error::corruption(place, 0, "not a partition"))
     }
@@ -355,10 +365,7 @@ pub(in crate::partition) fn projection(cursor: &mut Cursor) -> Option<IndexProje
 /// # Errors
 /// `Error::Corruption` if the spec is invalid, so that its record could not be decoded again.
 pub fn put_spec(batch: &mut Batch, spec: &PartitionSpec) -> Result<()> {
-    let value = spec.encode();
-    PartitionSpec::decode(spec.group, &value)?;
-    batch.put(key_of(spec.group), value);
-    Ok(())
+    ReplicaRecord { spec: spec.clone(), is_released: false }.put(batch)
 }
 
 /// The record of a group's replica on this node, if it has one.
@@ -387,12 +394,7 @@ pub fn list_sibling_specs(
     reader: &dyn Reader,
     groups: impl Iterator<Item = GroupId>,
 ) -> Result<Vec<PartitionSpec>> {
-    let of_table = |group| Bytes::copy_from_slice(&key_of(group)[..TABLE_PREFIX_BYTES]);
-    let mut specs = Vec::new();
-    for prefix in groups.map(of_table).collect::<BTreeSet<_>>() {
-        specs.extend(list_with_prefix(reader, prefix)?);
-    }
-    specs.into_iter().map(|(_, spec)| spec).collect()
+    Ok(ReplicaRecord::list_siblings(reader, groups)?.into_iter().map(|it| it.spec).collect())
 }
 
 /// Like [`list_specs`], but includes records that cannot be decoded, with their errors.
@@ -400,22 +402,8 @@ pub fn list_sibling_specs(
 /// # Errors
 /// A fault of the engine.
 pub fn list_each_spec(reader: &dyn Reader) -> Result<Vec<(GroupId, Result<PartitionSpec>)>> {
-    let tag = EngineKey::Replica { group: GroupId(0) }.tag();
-    list_with_prefix(reader, Bytes::copy_from_slice(&[tag]))
-}
-
-fn list_with_prefix(
-    reader: &dyn Reader,
-    prefix: Bytes,
-) -> Result<Vec<(GroupId, Result<PartitionSpec>)>> {
-    let mut specs = Vec::new();
-    reader.scan(&prefix_range(prefix), Direction::Forward, &mut |key, value| {
-        if let EngineKey::Replica { group } = EngineKey::decode(&key)? {
-            specs.push((group, PartitionSpec::decode(group, &value)));
-        }
-        Ok(ControlFlow::Continue(()))
-    })?;
-    Ok(specs)
+    let each = ReplicaRecord::list_each(reader)?.into_iter();
+    Ok(each.map(|(group, record)| (group, record.map(|it| it.spec))).collect())
 }
 
 /// For fuzzing. Decodes any bytes, once as they are and once with a correct checksum, and checks
@@ -427,9 +415,9 @@ pub fn fuzz_decode(data: &[u8]) -> Option<PartitionSpec> {
     let group = GroupId(data.get(8).copied().unwrap_or_default().into());
     let _ = PartitionSpec::decode(group, &Bytes::copy_from_slice(data));
     let value = cursor::close(&key_of(group), data.to_vec());
-    let spec = PartitionSpec::decode(group, &value).ok()?;
-    assert_eq!(spec.encode(), value, "{spec:?}");
-    Some(spec)
+    let record = ReplicaRecord::decode(group, &value).ok()?;
+    assert_eq!(record.encode(), value, "{record:?}");
+    Some(record.spec)
 }
 
 #[cfg(test)]

@@ -15,6 +15,9 @@
 //! the engine has been flushed after the last step. Every step increases a counter in the applied
 //! record. So if the engine has lost an earlier step, the next one notices it.
 //!
+//! A replica that has missed its split deletes its items, and releases its hashes in the last step.
+//! Only then can the node create the children (R64).
+//!
 //! The range is closed to readers before the first step. It opens once the replica has applied
 //! everything that the sender had applied when it read the last chunk. Before that, the items are
 //! as of different entries.
@@ -31,8 +34,9 @@ use crate::machine::AppliedMark;
 use crate::mutation::{Mutation, planted};
 use crate::partition::applier::PartitionApplier;
 use crate::partition::lifecycle::stage_deletes;
+use crate::partition::lineage::Lineage;
 use crate::partition::record::{AppliedRecord, ReplicaState};
-use crate::partition::spec::PartitionSpec;
+use crate::partition::spec::{PartitionSpec, ReplicaRecord};
 
 /// A snapshot that is being installed.
 pub(in crate::partition) struct Installation {
@@ -61,9 +65,15 @@ impl PartitionApplier {
         if header.mark.index < record.mark.index {
             return Err(self.fault("the snapshot is older than the replica's data"));
         }
+        // Ask the engine, because it may have lost a split that this applier has written.
+        let is_released = ReplicaRecord::has_released(self.engine.as_ref(), self.spec.group)?;
+        if is_released && !header.has_split() {
+            return Err(self.fault("the snapshot is older than the partition's split"));
+        }
+        let is_released = is_released && !planted(Mutation::ParentClearsChildren);
         self.generation.close();
         let to_clear = match planted(Mutation::NeighboursCleared) {
-            false => self.spec.ranges().in_order(),
+            false => self.spec.owned_ranges(is_released).in_order(),
             true => {
                 let (hash_start, hash_end) = (0, u64::MAX);
                 PartitionSpec { hash_start, hash_end, ..(*self.spec).clone() }.ranges().in_order()
@@ -124,6 +134,11 @@ impl PartitionApplier {
         };
         self.expect_steps(steps)?;
         let (header, footer) = reader.finish(frame)?;
+        let lineage = Lineage::of(self.engine.as_ref(), self.spec.group)?;
+        let has_split = header.has_split();
+        if has_split != lineage.end_of(self.spec.group).is_some() {
+            return Err(self.fault("the snapshot's header contradicts its lineage"));
+        }
         let mut record = AppliedRecord {
             state: ReplicaState::Serving,
             mark: header.mark,
@@ -136,6 +151,10 @@ impl PartitionApplier {
         record.mark.configuration.take_if(|_| planted(Mutation::SnapshotWithoutMembers));
         let mut batch = Batch::default();
         record.put(self.spec.group, &mut batch);
+        if has_split {
+            self.stage_release(&mut batch)?;
+        }
+        self.publish(lineage);
         self.engine.write(&batch)?;
         self.highest_index = self.highest_index.max(record.mark.index);
         self.open_if_complete(&record);

@@ -20,6 +20,9 @@
 //! that isolates only single gets, a reader could see an applied record before the items of its
 //! batch, or after them.
 //!
+//! The snapshot of a split parent has the first hash 1 and the last hash 0, so it contains only the
+//! group's keys (R64).
+//!
 //! A chunk never contains data of the replica itself: its record, or its applied record.
 //!
 //! [`begin_snapshot`]: crate::partition::PartitionApplier::begin_snapshot
@@ -31,7 +34,7 @@ use bytes::{BufMut, Bytes};
 use stator_model::key::KeyRange;
 
 use crate::error::{Error, Result};
-use crate::key::partition_ranges;
+use crate::key::{NO_HASHES, partition_ranges};
 use crate::machine::{AppliedMark, GroupId};
 use crate::mutation::{Mutation, planted};
 use crate::partition::change::ChangePosition;
@@ -109,7 +112,13 @@ impl SnapshotHeader {
         self.group == spec.group
             && self.table_id == spec.table_id
             && self.generation == spec.generation
-            && (self.hash_start, self.hash_end) == (spec.hash_start, spec.hash_end)
+            && ((self.hash_start, self.hash_end) == (spec.hash_start, spec.hash_end)
+                || self.has_split())
+    }
+
+    /// Whether the snapshot includes the partition's split entry.
+    pub(super) fn has_split(&self) -> bool {
+        (self.hash_start, self.hash_end) == NO_HASHES
     }
 
     fn new(id: u64, spec: &PartitionSpec, record: AppliedRecord) -> Self {

@@ -7,6 +7,8 @@
 //! - An attempt that has stopped running never runs again (R48).
 //! - While the replica does not lead, the table is empty and says so.
 
+mod split_phase;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::Arc;
@@ -15,6 +17,7 @@ use std::sync::atomic::{AtomicBool, AtomicU8, AtomicUsize, Ordering};
 use bytes::Bytes;
 use stator_model::sync::Mutex;
 
+pub use self::split_phase::{SplitPhase, SplitRun};
 use super::records::{AttemptId, CommitRecord, Intent, Lock, Owner};
 use crate::engine::KeyRange;
 use crate::key::hash_in;
@@ -31,7 +34,7 @@ const LOCK_BYTES: usize = 512;
 pub enum LockState {
     /// No item is locked.
     Free,
-    /// Some items are locked.
+    /// Some items are locked, or all are, because a split is proposed.
     Held,
     /// The replica does not lead, so it does not know.
     Unknown,
@@ -46,6 +49,8 @@ pub struct LockTable {
     waiting: AtomicUsize,
     /// Whether the tokens of metered transactions keep read units.
     keeps_read_units: AtomicBool,
+    /// Whether a split may hold requests, so that most requests need no mutex.
+    is_restricted: AtomicBool,
     inner: Mutex<Inner>,
 }
 
@@ -69,6 +74,9 @@ struct Inner {
     /// The tokens of the running attempts.
     tokens: BTreeSet<Bytes>,
     last_serial: u64,
+    phase: SplitPhase,
+    /// The serial of the [`SplitRun`] that may advance the phase.
+    split_run: Option<u64>,
 }
 
 /// What a read has found in its way at its start.
@@ -96,7 +104,7 @@ impl Obstacles {
 /// Why an attempt has not begun.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NotBegun {
-    /// The replica does not lead.
+    /// The replica does not lead, or its partition has split.
     NotLeading,
     /// A transaction with the same token runs.
     InProgress,
@@ -290,7 +298,8 @@ impl LockTable {
         token: Option<Bytes>,
     ) -> Result<Running<'_>, NotBegun> {
         let mut inner = self.inner.lock();
-        let term = inner.term.ok_or(NotBegun::NotLeading)?;
+        let term =
+            inner.term.filter(|_| inner.phase != SplitPhase::Split).ok_or(NotBegun::NotLeading)?;
         if token.as_ref().is_some_and(|token| !inner.tokens.insert(token.clone())) {
             return Err(NotBegun::InProgress);
         }
@@ -360,15 +369,18 @@ impl LockTable {
 
 /// For the evaluator.
 impl LockTable {
-    fn change(&self, change: impl FnOnce(&mut Inner)) {
+    fn change<T>(&self, change: impl FnOnce(&mut Inner) -> T) -> T {
         let mut inner = self.inner.lock();
-        change(&mut inner);
+        let result = change(&mut inner);
         let state = match inner.term {
             None => LockState::Unknown,
+            Some(_) if inner.phase == SplitPhase::Proposed => LockState::Held,
             Some(_) if inner.locks.is_empty() && inner.landing.is_empty() => LockState::Free,
             Some(_) => LockState::Held,
         };
         self.state.store(state as u8, Ordering::SeqCst);
+        self.is_restricted.store(inner.phase != SplitPhase::Open, Ordering::SeqCst);
+        result
     }
 
     pub(in crate::partition) fn stop_leading(&self) {

@@ -19,3 +19,5 @@ pub(in crate::partition) use token_filter::TokenFilter;
 
 #[cfg(test)]
 mod tests;
+#[doc(hidden)]
+pub use lock_table::{SplitPhase, SplitRun};

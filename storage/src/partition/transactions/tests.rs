@@ -1,5 +1,6 @@
 //! Tests of the steps of transactions in one partition, and of their records.
 
+mod splits;
 mod token_records;
 
 use bytes::Bytes;
@@ -41,7 +42,7 @@ fn large(s: i64) -> PreparedWrite {
 
 impl Leader {
     /// Evaluates, proposes and applies a request.
-    fn serve(&mut self, request: PartitionRequest) -> PartitionOutcome {
+    pub(in crate::partition) fn serve(&mut self, request: PartitionRequest) -> PartitionOutcome {
         let outcome = self.evaluator.evaluate(request, &mut self.draft).unwrap().outcome;
         self.propose();
         self.apply_all();
@@ -70,7 +71,7 @@ impl Leader {
         self.get("a", s).map(|item| item["v"].as_n().unwrap().to_i64().unwrap())
     }
 
-    fn lead_next_term(&mut self) {
+    pub(in crate::partition) fn lead_next_term(&mut self) {
         self.evaluator.stop_leading();
         self.evaluator.begin_leading(self.draft.term + 1).unwrap();
         self.draft = Draft::new(self.draft.index, self.draft.term + 1, self.draft.wall_ms);

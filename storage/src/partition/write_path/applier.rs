@@ -16,9 +16,11 @@
 //!   So before an engine is reopened, the caller must suspend all readers and make sure that no
 //!   applier is being called. Evaluation must wait until the lost entries are applied again.
 
+mod split;
+
 use std::sync::Arc;
 
-use super::entry::{Entry, Write};
+use super::entry::{Entry, Write, is_split};
 use crate::configuration::Configuration;
 use crate::engine::{Batch, Change, Engine};
 use crate::error::{Error, Result};
@@ -28,8 +30,9 @@ use crate::mutation::{Mutation, planted};
 use crate::partition::change::ChangePosition;
 use crate::partition::generation::{DataGeneration, GenerationTicket};
 use crate::partition::install::Installation;
+use crate::partition::lineage::Lineage;
 use crate::partition::record::{AppliedRecord, ReplicaState};
-use crate::partition::spec::PartitionSpec;
+use crate::partition::spec::{PartitionSpec, ReplicaRecord};
 
 /// The applied record after entries that are in a batch, but not in the engine yet.
 #[must_use]
@@ -47,6 +50,9 @@ pub struct PartitionApplier {
     /// The highest applied index that readers may have seen. If the engine loses batches, reads are
     /// blocked until this index is applied again.
     pub(in crate::partition) highest_index: u64,
+    /// The index of the partition's split entry, once it is known.
+    split_index: Option<u64>,
+    on_split: Box<dyn Fn() + Send + Sync>,
 }
 
 /// Writes a batch that was filled by [`PartitionApplier::stage`]: the data and the applied index
@@ -75,13 +81,15 @@ impl PartitionApplier {
     /// `Error::Version` if the record is newer than this code; a fault of the engine.
     pub fn open(engine: Arc<dyn Engine>, spec: Arc<PartitionSpec>) -> Result<Self> {
         let record = AppliedRecord::expect(engine.as_ref(), spec.group)?;
-        let applier = Self {
+        let mut applier = Self {
             engine,
             spec,
             generation: Arc::default(),
             installation: None,
             cached: None,
             highest_index: record.mark.index,
+            split_index: None,
+            on_split: Box::new(|| ()),
         };
         if record.state == ReplicaState::Deleting {
             return Err(applier.fault("the replica is being deleted"));
@@ -89,6 +97,12 @@ impl PartitionApplier {
         if record.generation != applier.spec.generation {
             return Err(applier.fault("the replica's data belongs to another generation"));
         }
+        let (engine, group) = (applier.engine.as_ref(), applier.spec.group);
+        if ReplicaRecord::has_released(engine, group)? {
+            applier.generation.release();
+        }
+        let lineage = Lineage::of(engine, group)?;
+        applier.publish(lineage);
         applier.open_if_complete(&record);
         Ok(applier)
     }
@@ -185,7 +199,7 @@ impl PartitionApplier {
 
     /// Adds the changes of an entry to the batch and the record.
     fn stage_entry(
-        &self,
+        &mut self,
         committed: &Committed,
         record: &mut AppliedRecord,
         batch: &mut Batch,
@@ -213,6 +227,11 @@ impl PartitionApplier {
         if !is_current && !planted(Mutation::NoAuthority) {
             return Ok(());
         }
+        record.highest_stamp = record.highest_stamp.max(header.highest_stamp);
+        record.counters = header.counters;
+        if is_split(data) {
+            return self.stage_split(committed, writes, batch);
+        }
         let mut logged = ChangePosition::of(*index);
         if planted(Mutation::ChangesNumberedByBatch) {
             logged.ordinal = u32::try_from(batch.changes.len()).unwrap_or(u32::MAX);
@@ -233,7 +252,7 @@ impl PartitionApplier {
                     continue;
                 }
             };
-            if !self.spec.owns_key(change.key()) {
+            if !self.may_write(*index, change.key()) {
                 return Err(self.fault(&format!(
                     "entry {index} writes {}, which is not in the partition",
                     hex(change.key())
@@ -241,8 +260,6 @@ impl PartitionApplier {
             }
             batch.changes.push(change);
         }
-        record.highest_stamp = record.highest_stamp.max(header.highest_stamp);
-        record.counters = header.counters;
         Ok(())
     }
 

@@ -2,7 +2,8 @@
 //!
 //! ```text
 //! offset  bytes  field
-//! 0       1      format version: 1, or 2 if the entry requests checksums, or 3 if it concerns the change log
+//! 0       1      format version: 1, or 2 if the entry requests checksums, or 3 if it concerns the change log,
+//!                or 4 if it splits the partition
 //! 1       1      flags of version 3: 1 the entry requests checksums
 //! 2       4      count of writes
 //! 6       8      term under which it was evaluated
@@ -42,8 +43,11 @@ pub const FORMAT: u8 = 1;
 /// The format of an entry that requests checksums.
 pub const FORMAT_WITH_SUMS: u8 = 2;
 
-/// The format of an entry that concerns the change log, and the newest one that can be read.
+/// The format of an entry that concerns the change log.
 pub const FORMAT_WITH_CHANGES: u8 = 3;
+
+/// The format of an entry that splits its partition, and the newest one that can be read.
+pub(super) const FORMAT_OF_SPLIT: u8 = 4;
 
 /// Maximum number of changes of one entry. No entry has room for more.
 pub const CHANGES_MAX: u32 = 1 << 18;
@@ -178,6 +182,13 @@ pub fn asks_for_sums(data: &[u8]) -> bool {
     }
 }
 
+/// Whether an entry splits its partition.
+#[doc(hidden)]
+#[must_use]
+pub const fn is_split(data: &[u8]) -> bool {
+    matches!(data, [FORMAT_OF_SPLIT, ..])
+}
+
 /// Splits committed entries after each one that requests checksums, so that the checksum can be
 /// taken exactly at that entry.
 pub fn up_to_sums(entries: &[Committed]) -> impl Iterator<Item = &[Committed]> {
@@ -213,12 +224,12 @@ impl Entry {
     /// code.
     pub fn decode(index: u64, data: &Bytes) -> Result<Self> {
         if let Some(&version) = data.first()
-            && version > FORMAT_WITH_CHANGES
+            && version > FORMAT_OF_SPLIT
         {
             return Err(Error::Version {
                 place: format!("entry {index}"),
                 found: version.into(),
-                known: FORMAT_WITH_CHANGES.into(),
+                known: FORMAT_OF_SPLIT.into(),
             });
         }
         Self::parse(&mut Cursor::new(data.clone()))
@@ -227,7 +238,7 @@ impl Entry {
 
     fn parse(cursor: &mut Cursor) -> Option<Self> {
         let (asks_for_sums, with_changes) = match (cursor.u8()?, cursor.u8()?) {
-            (FORMAT, 0) => (false, false),
+            (FORMAT | FORMAT_OF_SPLIT, 0) => (false, false),
             (FORMAT_WITH_SUMS, 0) => (true, false),
             (FORMAT_WITH_CHANGES, flags @ (0 | ASKS_FOR_SUMS)) => (flags != 0, true),
             _ => return None,
@@ -298,10 +309,10 @@ impl Entry {
 /// If the decoded value encodes to different bytes.
 pub fn fuzz_decode(data: &[u8]) -> Option<Entry> {
     let entry = Entry::decode(0, &Bytes::copy_from_slice(data)).ok()?;
-    // Skip the comparison if the input uses the change log format without needing it, because
+    // Skip the comparison if the input has a newer format than its writes need, because
     // `encode` then chooses an older format.
     let uses_change_log = |write: &Write| !matches!(write, Write::Plain(_));
-    if data[0] != FORMAT_WITH_CHANGES || entry.writes.iter().any(uses_change_log) {
+    if data[0] < FORMAT_WITH_CHANGES || entry.writes.iter().any(uses_change_log) {
         assert_eq!(entry.encode(), data, "{entry:?}");
     }
     Some(entry)

@@ -43,10 +43,12 @@
 mod actions;
 mod archive;
 mod collections;
+mod count;
 mod item_changes;
 mod locks;
 mod merge;
 mod request;
+mod split;
 mod transactions;
 mod upkeep;
 mod usage;
@@ -63,24 +65,29 @@ use super::entry::{self, EntryHeader};
 use super::known::{Era, KnownItems};
 use super::overlay::{Image, Overlay};
 use crate::partition::change_log::{self, ChangeLog};
+use crate::partition::lineage::Lineage;
 use crate::partition::record::{AppliedRecord, Counters};
 use crate::partition::settings::Settings;
 use crate::partition::source;
 use crate::partition::spec::PartitionSpec;
 use crate::partition::transactions::records::{Record as _, Summary};
-use crate::partition::transactions::{LockTable, StepOutcome};
+use crate::partition::transactions::{LockTable, SplitPhase, StepOutcome};
 pub use actions::too_much_read;
 pub use archive::{ArchiveStep, Closed};
 use item_changes::{InFlightEntry, PartitionState};
 use locks::Ledger;
 pub use merge::{Merge, Merged, Version};
 pub use request::{PartitionOutcome, PartitionRequest, WriteAnswer, WriteError, WriteOutcome};
+use split::Splitting;
+#[doc(hidden)]
+pub use split::{SplitOutcome, SplitStep};
 use upkeep::EXPIRY_WEIGHT_BYTES;
 pub use write::{UPDATE_WEIGHT_BYTES, local_index_weight, too_large_for_stream};
 
 use crate::engine::Engine;
 use crate::error::{Error, Result};
 use crate::machine::{Draft, Evaluated, Evaluator};
+use crate::mutation::{Mutation, planted};
 
 /// Maximum bytes of old and new items that the writes of a request add to an entry: enough for any
 /// item with its keys.
@@ -94,6 +101,7 @@ pub struct PartitionEvaluator {
     /// The sizes of item collections, by engine key.
     collections: Overlay<u64>,
     ledger: Ledger,
+    splitting: Splitting,
     /// How many items this replica has deleted as leader. It is the version of absent items (R44).
     deletions: u64,
     known: Arc<KnownItems>,
@@ -133,6 +141,7 @@ impl PartitionEvaluator {
             overlay: Overlay::new(),
             collections: Overlay::new(),
             ledger,
+            splitting: Splitting::default(),
             deletions: 0,
             era: known.begin(),
             known,
@@ -199,7 +208,9 @@ impl Evaluator for PartitionEvaluator {
             PartitionRequest::Writes(writes) => {
                 writes.iter().map(|write| self.write_weight(write)).sum()
             }
-            PartitionRequest::Sums | PartitionRequest::Configure(_) => entry::HEADER_BYTES,
+            PartitionRequest::Sums
+            | PartitionRequest::Configure(_)
+            | PartitionRequest::Split(..) => entry::HEADER_BYTES,
             PartitionRequest::Trim(trim) => entry::HEADER_BYTES * (1 + trim.entries.len()),
             PartitionRequest::Expire(items) => {
                 items.iter().map(|due| EXPIRY_WEIGHT_BYTES + 3 * due.item.len()).sum()
@@ -236,11 +247,14 @@ impl Evaluator for PartitionEvaluator {
                 });
                 items.map(|item| item.as_bytes().len()).sum()
             }
-            PartitionOutcome::Locked { request, .. } => self.weight(request),
+            PartitionOutcome::Locked { request, .. } | PartitionOutcome::Held(request) => {
+                self.weight(request)
+            }
             PartitionOutcome::Merged(_)
             | PartitionOutcome::Transaction(_)
             | PartitionOutcome::Sums { .. }
             | PartitionOutcome::Closed(_)
+            | PartitionOutcome::Split(_)
             | PartitionOutcome::Done => 0,
             PartitionOutcome::Metered(outcome, _) => self.outcome_bytes(outcome),
         }
@@ -263,7 +277,16 @@ impl Evaluator for PartitionEvaluator {
         let counters = record.counters;
         let transactions = Summary::read(self.engine.as_ref(), &Summary::key(self.spec.group))?;
         let transactions = transactions.unwrap_or_default();
-        self.ledger.begin_leading(term, self.engine.as_ref(), &self.spec, transactions)?;
+        let lineage = Lineage::of(self.engine.as_ref(), self.spec.group)?;
+        let has_split = lineage.end_of(self.spec.group).is_some();
+        self.splitting = Splitting::new(lineage);
+        self.ledger.begin_leading(
+            term,
+            self.engine.as_ref(),
+            &self.spec,
+            transactions,
+            has_split,
+        )?;
         let state = PartitionState {
             counters,
             changes,
@@ -284,6 +307,13 @@ impl Evaluator for PartitionEvaluator {
         draft: &mut Draft,
     ) -> Result<Evaluated<PartitionOutcome>> {
         assert_eq!(self.term, Some(draft.term), "evaluates in a term that it does not lead");
+        if request.is_held_in(self.ledger.table.split_phase()) {
+            // The outcome depends on no entry, so it never becomes uncertain.
+            return Ok(Evaluated {
+                outcome: PartitionOutcome::Held(Box::new(request)),
+                rests_on: 0,
+            });
+        }
         if let Some((key, owner)) = self.blocking_lock(&request) {
             let outcome = PartitionOutcome::Locked { request: Box::new(request), key, owner };
             return Ok(Evaluated { outcome, rests_on: self.newest_index() });
@@ -349,6 +379,7 @@ impl Evaluator for PartitionEvaluator {
             PartitionRequest::Archive(step) => {
                 Evaluated { outcome: self.archive(step, draft)?, rests_on: self.newest_index() }
             }
+            PartitionRequest::Split(order, step) => self.split(order, step, draft)?,
             PartitionRequest::Metered(request) => {
                 self.usage = Some(Usage::default());
                 let evaluated = self.evaluate(*request, draft);
@@ -361,6 +392,15 @@ impl Evaluator for PartitionEvaluator {
         };
         draft.writes += u32::from(draft.payload.len() > filled);
         Ok(evaluated)
+    }
+
+    fn is_split_entry(&self, data: &[u8]) -> bool {
+        entry::is_split(data)
+    }
+
+    fn is_splitting(&self) -> bool {
+        self.ledger.table.split_phase() == SplitPhase::Proposed
+            && !planted(Mutation::EvaluatedBehindSplit)
     }
 
     fn seal(&mut self, mut draft: Draft) -> Bytes {
@@ -399,6 +439,7 @@ impl Evaluator for PartitionEvaluator {
         }
         self.collections.applied(index);
         self.ledger.applied(index);
+        self.splitting.applied(index, &self.ledger.table);
         while self.in_flight.front().is_some_and(|entry| entry.index <= index) {
             self.in_flight.pop_front();
         }
@@ -409,6 +450,7 @@ impl Evaluator for PartitionEvaluator {
         self.overlay.refused(index);
         self.collections.refused(index);
         self.ledger.refused(index);
+        self.splitting.refused(index, &self.ledger.table);
         while let Some(entry) = self.in_flight.back()
             && entry.index >= index
         {
@@ -422,6 +464,7 @@ impl Evaluator for PartitionEvaluator {
         self.collections.clear();
         self.ledger.stop_leading();
         self.in_flight.clear();
+        self.splitting = Splitting::default();
         self.term = None;
     }
 }

@@ -7,3 +7,5 @@ pub mod evaluator;
 pub mod expiry;
 pub mod known;
 pub mod overlay;
+#[doc(hidden)]
+pub mod split_entry;

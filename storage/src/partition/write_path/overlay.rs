@@ -17,6 +17,7 @@ use bytes::Bytes;
 use stator_model::EncodedItem;
 
 use super::expiry::QueuePosition;
+use crate::engine::KeyRange;
 use crate::item::Stamp;
 
 /// The state of an item after an entry.
@@ -65,6 +66,12 @@ impl<V> Overlay<V> {
         let &(index, position) = self.newest.get(key)?;
         let entry = self.entries.partition_point(|(entry, _)| *entry < index);
         Some((index, &self.entries[entry].1[position].1))
+    }
+
+    /// The newest image of each key in a range.
+    pub(super) fn newest_in(&self, range: &KeyRange) -> impl Iterator<Item = &V> {
+        let keys = self.newest.range::<Bytes, _>(&range.start..).map(|(key, _)| key);
+        keys.take_while(|key| range.contains(key)).filter_map(|key| Some(self.get(key)?.1))
     }
 
     /// Adds the image of a key after the entry at this index, which must be the newest entry.

@@ -1,6 +1,7 @@
 use stator_consensus::GroupId;
 use stator_model::schema::TableStatus;
 use stator_storage::configuration::Change::SetLearners;
+use stator_storage::partition::split::SplitOrder;
 use wire::ReplicaRole::{Follower, Leader, Stopped};
 
 use super::*;
@@ -89,4 +90,27 @@ fn unhealthy_partitions_are_listed_first() {
     assert_eq!(listed.last().map(|it| (it.group, it.leader_node_id)), Some((last, None)));
     music.status = TableStatus::Deleting;
     assert_eq!(describe_partitions(&cluster(1, &[music])).1, 1, "only the catalog");
+}
+
+#[test]
+fn a_parent_lacks_data_where_an_unrecorded_child_does() {
+    let mut cluster = cluster(3, &[]);
+    let order = SplitOrder { parent: GroupId(0), at: 5, children: [1, 2].map(GroupId) };
+    let members = cluster.catalog.partitions[0].members.clone();
+    let split = Split {
+        order,
+        first_hash: 0,
+        last_hash: 9,
+        generation: 1,
+        index: 20,
+        term: 6,
+        members,
+        last_change: 0,
+        streams: Vec::new(),
+    };
+    (1..=3).for_each(|node| cluster.replica(node, 0).splits = vec![split.encode()]);
+    cluster.replica(2, 1).role = wire::ReplicaRole::Lacking.into();
+    cluster.report(3).groups.remove(2);
+    let described = describe_partitions(&cluster).0.remove(0);
+    assert!(described.replicas.iter().map(|it| it.lacking).eq([false, true, true]));
 }

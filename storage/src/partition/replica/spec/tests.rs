@@ -98,9 +98,9 @@ fn an_unreadable_record_is_not_written() {
 #[test]
 fn a_newer_format_is_distinguished_from_damage() {
     let mut value = spec().encode().to_vec();
-    value[0] = FORMAT_OF_INDEX + 1;
+    value[0] = FORMAT_RELEASED + 1;
     let error = PartitionSpec::decode(spec().group, &value.into()).unwrap_err();
-    assert!(matches!(error, Error::Version { found: 3, known: 2, .. }), "{error}");
+    assert!(matches!(error, Error::Version { found: 4, known: 3, .. }), "{error}");
 }
 
 #[test]

@@ -9,6 +9,8 @@ use stator_model::key::KeyRange;
 use super::{CHUNK, FORMAT, SnapshotFooter, SnapshotHeader, SnapshotPosition};
 use crate::engine::{Direction, Engine, Reader};
 use crate::error::{Error, Result};
+use crate::key::NO_HASHES;
+use crate::mutation::{Mutation, planted};
 use crate::partition::applier::PartitionApplier;
 use crate::partition::cursor;
 use crate::partition::generation::{DataGeneration, GenerationTicket};
@@ -44,7 +46,10 @@ impl PartitionApplier {
     /// waiting for a snapshot, or still catching up after one.
     pub fn begin_snapshot(&self, id: u64) -> Result<SnapshotWriter> {
         let (source, record) = self.source()?;
-        let header = SnapshotHeader::new(id, &self.spec, record);
+        let mut header = SnapshotHeader::new(id, &self.spec, record);
+        if self.has_split_by(header.mark.index) {
+            (header.hash_start, header.hash_end) = NO_HASHES;
+        }
         Ok(self.writer(source, header, SnapshotPosition::default()))
     }
 
@@ -60,7 +65,10 @@ impl PartitionApplier {
         position: SnapshotPosition,
     ) -> Result<SnapshotWriter> {
         let (source, record) = self.source()?;
-        if !header.is_of(&self.spec) || header.mark.index > record.mark.index {
+        // Behind the split entry, the range has the writes of the children.
+        let spans_split = header.has_split() != self.has_split_by(record.mark.index)
+            && !planted(Mutation::SnapshotOutlivesSplit);
+        if !header.is_of(&self.spec) || spans_split || header.mark.index > record.mark.index {
             return Err(
                 self.fault("the snapshot cannot be resumed: the replica's data has been replaced")
             );

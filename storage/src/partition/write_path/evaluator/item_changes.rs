@@ -131,10 +131,7 @@ impl PartitionEvaluator {
         let item =
             image.map(|image| size_of(&image, &key).map(|size| (image, size))).transpose()?;
         let counters = self.state.counters.after(old.size, item.as_ref().map(|(_, size)| *size));
-        let counters = counters.ok_or_else(|| {
-            let place = format!("the counters of group {}", self.spec.group.0);
-            Error::corruption(place, 0, "they are lower than the partition's contents")
-        })?;
+        let counters = counters.ok_or_else(|| self.wrong_counters())?;
         let mut state = PartitionState { counters, ..self.state.clone() };
         let stamp = match cause {
             Cause::Merge { stamp, .. } => {
@@ -203,6 +200,9 @@ impl PartitionEvaluator {
             let deletion = Tombstone { stamp, taken: self.highest_stamp };
             entry::push(&mut draft.payload, &key, Some(&deletion.seal(&key)));
             writes += 1;
+        }
+        if let Some(count) = &mut self.splitting.count {
+            count.record_change(&key, old.size, item.as_ref().map(|(_, size)| *size));
         }
         self.deletions += u64::from(item.is_none());
         self.count(draft.index, writes, state);

@@ -38,9 +38,15 @@ impl Ledger {
         reader: &dyn Reader,
         spec: &PartitionSpec,
         summary: Summary,
+        has_split: bool,
     ) -> Result<()> {
         self.filtered_from_ms =
             if planted(Mutation::FilterTrustedEarly) { 0 } else { summary.tokens_until_ms };
+        if has_split {
+            self.table.finish_split();
+            self.table.apply((Some(term), 0), Vec::new(), Vec::new());
+            return Ok(());
+        }
         let ranges = spec.ranges();
         let locks = Lock::read_all(reader, &ranges.locks)?.into_iter();
         let locks = locks.filter(|_| !planted(Mutation::LocksNotLoaded));

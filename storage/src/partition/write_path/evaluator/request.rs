@@ -10,9 +10,11 @@ use stator_model::write::{Action, PreparedWrite};
 
 use super::archive::{ArchiveStep, Closed};
 use super::merge::{Merge, Merged};
+use super::split::{SplitOutcome, SplitStep};
 use crate::partition::change_log::Trim;
 use crate::partition::expiry::Due;
 use crate::partition::settings::TableSettings;
+use crate::partition::split::SplitOrder;
 use crate::partition::transactions::{Owner, Step, StepOutcome};
 
 /// A request to a partition's leader.
@@ -54,6 +56,9 @@ pub enum PartitionRequest {
     Transaction(Box<Step>),
     /// A step of an upload or a restore.
     Archive(ArchiveStep),
+    /// A step of a split.
+    #[doc(hidden)]
+    Split(SplitOrder, SplitStep),
     /// Run the inner request, and report the capacity that it consumes.
     Metered(Box<Self>),
 }
@@ -67,6 +72,8 @@ impl PartitionRequest {
         match self {
             Self::Configure(_) | Self::Trim(_) | Self::Forget { .. } => true,
             Self::Archive(step) => !matches!(step, ArchiveStep::Load { .. }),
+            // A table is deleted only after its splits are cancelled.
+            Self::Split(_, SplitStep::Cancel) => true,
             Self::Expire(_) => !is_scarce,
             Self::Transaction(step) => !step.adds_work(),
             Self::Write(write) => !is_scarce && matches!(write.action, Action::Delete),
@@ -144,6 +151,12 @@ pub enum PartitionOutcome {
         /// Who holds the lock.
         owner: Owner,
     },
+    /// The request was not evaluated, because the partition is splitting or has split (R63).
+    #[doc(hidden)]
+    Held(Box<PartitionRequest>),
+    /// The outcome of a step of a split.
+    #[doc(hidden)]
+    Split(SplitOutcome),
     /// The request was carried out.
     Done,
     /// The outcome of a metered request, and the capacity that it consumed.
