@@ -46,7 +46,8 @@ impl Lifecycle {
         let spec = spec.ok_or("this node is not a member of the partition")?;
         let has_founders = partition.version == 0 && spec.added_at() == 0;
         let has_founders = has_founders || planted(Mutation::JoinerAsFounder);
-        Ok(NewReplica { spec, has_founders, is_split: false })
+        let is_split = table.split_parent(partition.group).is_some();
+        Ok(NewReplica { spec, has_founders, is_split })
     }
 
     /// Creates the replica of a partition on this node, unless it exists.
@@ -131,7 +132,7 @@ impl Lifecycle {
         let replicas = &self.node.replicas;
         for table in tables {
             let table: &TableRecord = table.borrow();
-            for partition in &table.partitions {
+            for partition in table.groups().collect::<Vec<_>>() {
                 let group = partition.group;
                 if replicas.get(group).is_some() || replicas.has_failed(group) {
                     continue;

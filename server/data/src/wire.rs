@@ -52,7 +52,7 @@ pub fn to_replica_spec(
         members: ranked(&partition.members),
         learners: ranked(&partition.learners),
         version: partition.version,
-        is_split: false,
+        is_split: table.split_parent(partition.group).is_some(),
     }
 }
 
