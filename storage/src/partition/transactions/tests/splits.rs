@@ -11,7 +11,8 @@ fn is_held(leader: &mut Leader, step: Step) -> bool {
 #[test]
 fn a_split_waits_for_locks_and_holds_only_new_attempts() {
     let mut leader = Leader::on_memory();
-    let begun = leader.evaluated(Step::Prepare(Some(owner(1)), part((0..4).map(large))));
+    leader.evaluator = leader.evaluator.with_image_bytes_max(500_000);
+    let begun = leader.evaluated(Step::Prepare(Some(owner(1)), part((0..2).map(large))));
     assert!(!begun.remaining().is_empty());
     let table = leader.evaluator.lock_table();
     let run = table.begin_split().unwrap();
