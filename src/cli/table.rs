@@ -12,6 +12,7 @@ use self::arguments::{LocalIndex, index, key, view};
 pub(crate) use self::arguments::{PrimaryKey, global_index, primary_key};
 use self::delete::{Delete, is_deleting};
 use self::show::{show, show_in_full};
+use self::split::{Split, Splits};
 use self::tags::Tags;
 use self::ttl::Ttl;
 use self::update::Update;
@@ -23,6 +24,7 @@ mod arguments;
 mod consistent;
 mod delete;
 mod show;
+mod split;
 mod tags;
 #[cfg(test)]
 mod tests;
@@ -48,6 +50,8 @@ pub(super) enum Command {
     Update(Update),
     Ttl(Ttl),
     Tags(Tags),
+    Split(Split),
+    Splits(Splits),
     Delete(Delete),
 }
 
@@ -86,7 +90,7 @@ pub(super) struct Create {
     #[arg(long, value_name = "INDEX=KEY:TYPE[+KEY:TYPE…][,SORT:TYPE…][/WHAT]", value_parser = global_index)]
     global_index: Vec<GlobalIndex>,
 
-    /// Split the table into this many partitions, up to 1024 [default: the node's
+    /// Start the table with this many partitions, up to 1024 [default: the node's
     /// --table-partitions, 4]
     #[arg(long, value_name = "COUNT", value_parser = number::from(1..=TABLE_PARTITIONS_MAX))]
     partitions: Option<u32>,
@@ -146,6 +150,8 @@ pub(super) async fn run(command: Command) -> Result<(), Failure> {
         Command::Update(update) => update.run().await,
         Command::Ttl(ttl) => ttl.run().await,
         Command::Tags(tags) => tags.run().await,
+        Command::Split(split) => split.run().await,
+        Command::Splits(splits) => splits.run().await,
         Command::Delete(delete) => delete.run().await,
     }
 }

@@ -61,4 +61,6 @@ mod server;
 mod soak_growth;
 mod split_shards;
 #[cfg(feature = "cli")]
+mod splits;
+#[cfg(feature = "cli")]
 mod traces;

@@ -9,6 +9,7 @@
 //! *Invariant:* a reservation stays until the parent's record has a split, or the parent's log has
 //! cancelled the order. So the catalog knows every group that can exist.
 
+mod description;
 mod pass;
 mod plan;
 mod state;
@@ -16,6 +17,7 @@ mod steps;
 #[cfg(test)]
 mod tests;
 
+pub use self::description::describe;
 pub use self::pass::{Parents, SplitPass, has_work};
 pub(crate) use self::plan::are_descendants_safe;
 pub use self::plan::{Obstacle, SplitTiming, obstacle, partitions_max};

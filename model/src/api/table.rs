@@ -536,6 +536,36 @@ macro_rules! with_operations {
                     messages: ListImportsRequest -> ListBulkJobsResponse,
                     rpc: [list_imports], peer_id: [],
                 }
+                /// Starts to split the partitions of a table or a global index.
+                SplitTable -> SplitsDescription {
+                    access: ChangeTables, forwarded: false, memory: Message,
+                    permission: UpdateTable on Table,
+                    tables: { |it| [&it.table_name] },
+                } {
+                    handler: tables.split_table,
+                    messages: SplitTableRequest -> SplitsDescription,
+                    rpc: [split_table], peer_id: [],
+                }
+                /// Changes when the partitions of a table or a global index split.
+                UpdateSplits -> SplitsDescription {
+                    access: ChangeTables, forwarded: false, memory: Message,
+                    permission: UpdateTable on Table,
+                    tables: { |it| [&it.table_name] },
+                } {
+                    handler: tables.update_splits,
+                    messages: UpdateSplitsRequest -> SplitsDescription,
+                    rpc: [update_splits], peer_id: [],
+                }
+                /// Describes the splits of a table or a global index.
+                DescribeSplits -> SplitsDescription {
+                    access: ReadTables, forwarded: false, memory: Message,
+                    permission: DescribeTable on Table,
+                    tables: { |it| [&it.table_name] },
+                } {
+                    handler: tables.describe_splits,
+                    messages: DescribeSplitsRequest -> SplitsDescription,
+                    rpc: [describe_splits], peer_id: [],
+                }
             }
             others {
                 // Both gRPC and DynamoDB's API over HTTP have these.

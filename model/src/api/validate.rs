@@ -25,6 +25,7 @@ mod expressions;
 mod first_error;
 mod items;
 mod reads;
+mod splits;
 mod streams;
 mod tables;
 #[cfg(test)]

@@ -8,6 +8,7 @@ mod local_counts;
 pub mod operations;
 #[cfg(feature = "server")]
 mod sharing;
+mod splits;
 mod time_to_live;
 
 use std::sync::Arc;

@@ -26,6 +26,12 @@ pub fn of_request(request: &Request) -> String {
     listed(&match request {
         Request::UpdateTable(it) => of_update(it),
         Request::CreateTableWithCopies(it) => json!({"Copies": it.copies}),
+        Request::SplitTable(it) => json!({"IndexName": it.index_name, "Partitions": it.partitions}),
+        Request::UpdateSplits(it) => json!({
+            "IndexName": it.index_name, "Automatic": it.automatic,
+            "ReleaseStreams": it.release_streams.then_some(true),
+            "Cancel": it.cancel.then_some(true),
+        }),
         Request::UpdateTimeToLive(it) => json!({"TimeToLiveSpecification": {
             "AttributeName": it.attribute_name, "Enabled": it.enabled,
         }}),

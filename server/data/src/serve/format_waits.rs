@@ -6,11 +6,14 @@ use stator_model::backoff::Backoff;
 use stator_model::{Error, Result};
 
 use crate::context::CallContext;
-use crate::formats::{WITH_CHECKED_BACKUPS, WITH_STRONG_INDEX_READS, WITH_TRANSACTIONS};
+use crate::formats::{
+    WITH_CHECKED_BACKUPS, WITH_SPLITS, WITH_STRONG_INDEX_READS, WITH_TRANSACTIONS,
+};
 use crate::serve::Service;
 
 const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(2);
 const INDEX_READ_TIMEOUT: Duration = Duration::from_secs(5);
+const SPLIT_TIMEOUT: Duration = Duration::from_secs(4);
 
 impl Service {
     /// Waits briefly until the cluster writes the format of transactions and backups (R47).
@@ -36,6 +39,19 @@ impl Service {
         let features = "Consistent reads of global indexes";
         self.require_format(WITH_STRONG_INDEX_READS, features, "0.1.3", INDEX_READ_TIMEOUT, cx)
             .await
+    }
+
+    /// Waits briefly until partitions may split.
+    ///
+    /// # Errors
+    /// `ValidationException` for an embedded database, or if a node runs an older version.
+    pub async fn await_split_format(&self, cx: &CallContext) -> Result<()> {
+        if self.router.peers.is_none() {
+            return Err(Error::validation(
+                "Embedded databases and `stator local` do not split partitions: use `stator serve`",
+            ));
+        }
+        self.require_format(WITH_SPLITS, "Splits", "0.1.3", SPLIT_TIMEOUT, cx).await
     }
 
     async fn require_format(

@@ -1,0 +1,106 @@
+//! SplitTable, UpdateSplits and DescribeSplits. They use only the table's record; a job splits the
+//! partitions.
+
+use stator_catalog::indexes::entries_of;
+use stator_catalog::records::TableRecord;
+use stator_catalog::splits::{SplitState, SplitTiming, change_state, describe, partitions_max};
+use stator_model::api::{DescribeSplits, SplitTable, SplitsDescription, UpdateSplits};
+use stator_model::error::ErrorCode;
+use stator_model::schema::TableStatus;
+use stator_model::{Error, Result};
+use stator_server_data::context::CallContext;
+
+use super::{TableOperations, busy};
+
+impl TableOperations {
+    pub(crate) async fn split_table(
+        &self,
+        request: &SplitTable,
+        cx: &CallContext,
+    ) -> Result<SplitsDescription> {
+        let index = request.index_name.as_deref();
+        let table = self.table_or_index(&request.table_name, index, cx).await?;
+        let (wanted, max) = (request.partitions, partitions_max(&table));
+        if wanted as usize > max {
+            let what = format!("Invalid number of partitions {wanted}: expected 1 to {max}");
+            return Err(Error::validation(what));
+        }
+        if wanted as usize <= table.partitions.len() {
+            return Ok(self.splits_of(&table));
+        }
+        let change = |state: &mut SplitState| state.wanted_partitions = Some(wanted);
+        self.change_splits(&table, change, cx).await
+    }
+
+    pub(crate) async fn update_splits(
+        &self,
+        request: &UpdateSplits,
+        cx: &CallContext,
+    ) -> Result<SplitsDescription> {
+        let index = request.index_name.as_deref();
+        let table = self.table_or_index(&request.table_name, index, cx).await?;
+        let change = |state: &mut SplitState| {
+            if let Some(automatic) = request.automatic {
+                state.is_manual = !automatic;
+            }
+            if request.release_streams {
+                state.fixed_streams.clear();
+            }
+            if request.cancel {
+                state.wanted_partitions = None;
+            }
+        };
+        self.change_splits(&table, change, cx).await
+    }
+
+    pub(crate) async fn describe_splits(
+        &self,
+        request: &DescribeSplits,
+        cx: &CallContext,
+    ) -> Result<SplitsDescription> {
+        let index = request.index_name.as_deref();
+        let table = self.table_or_index(&request.table_name, index, cx).await?;
+        Ok(self.splits_of(&table))
+    }
+
+    /// Reads the record of a table, or that of the entries of its global index.
+    async fn table_or_index(
+        &self,
+        name: &str,
+        index: Option<&str>,
+        cx: &CallContext,
+    ) -> Result<TableRecord> {
+        let table = self.existing_table(name, cx).await?;
+        let Some(index) = index else { return Ok(table) };
+        self.service.table_record(&entries_of(name, index), cx).await?.ok_or_else(|| {
+            let what = format!("Table {name} has no global index {index}");
+            Error::validation(what).with_code(ErrorCode::IndexNotFound)
+        })
+    }
+
+    async fn change_splits(
+        &self,
+        table: &TableRecord,
+        change: impl Fn(&mut SplitState),
+        cx: &CallContext,
+    ) -> Result<SplitsDescription> {
+        self.service.await_split_format(cx).await?;
+        if table.status == TableStatus::Deleting {
+            return Err(busy(table, "deleted"));
+        }
+        let changed = change_state(&self.service.records(cx), table, change).await?;
+        let changed = changed.ok_or_else(|| busy(table, "deleted"))?;
+        self.invalidate_everywhere(&table.name, cx).await;
+        Ok(self.splits_of(&changed))
+    }
+
+    fn splits_of(&self, table: &TableRecord) -> SplitsDescription {
+        let timing = SplitTiming::new(self.clock.wall_ms(), self.service.stream_retention_ms());
+        let mut described = describe(table, &timing);
+        if self.status.peers.is_none() {
+            (described.is_automatic, described.has_fixed_stream) = (false, false);
+            described.obstacle = Some("only the nodes of a cluster split partitions".to_owned());
+        }
+        described
+    }
+}

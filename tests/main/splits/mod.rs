@@ -1,0 +1,87 @@
+//! Partitions split on nodes in this process. Each feature has its own file.
+
+mod operations;
+
+use stator::{Client, GrpcTransport};
+use stator_model::api::{DescribeSplits, SplitTable, SplitsDescription, UpdateSplits};
+use stator_model::{Answer, ErrorKind, Request};
+use stator_server::Node;
+use stator_server::config::NodeConfig;
+use stator_test_support::wait::{PATIENCE, Wait};
+
+use crate::in_process::{Cluster, TEST_TIMEOUT, call};
+
+/// Starts a cluster that can split. Its tables start with one partition.
+pub(crate) async fn start(count: usize, set_up: impl Fn(&mut NodeConfig)) -> Cluster {
+    let cluster = Cluster::start(count, set_up).await;
+    for number in 0..count {
+        await_format(&cluster.node(number)).await;
+    }
+    cluster
+}
+
+/// Waits for the newest format. A stream that is created earlier is fixed.
+pub(crate) async fn await_format(node: &Node) {
+    assert!(node.upgrade_format(PATIENCE).await, "the format does not rise");
+}
+
+/// A gRPC client of all nodes.
+pub(crate) async fn client_of(cluster: &Cluster) -> Client {
+    let transport = GrpcTransport::builder().endpoints(cluster.endpoints()).build();
+    Client::builder(transport.expect("endpoints")).timeout(TEST_TIMEOUT).build()
+}
+
+/// Sends a request about splits, and repeats it while the catalog has no leader.
+async fn send(node: &Node, request: impl Into<Request>) -> SplitsDescription {
+    use ErrorKind::{DeadlineExceeded, Unavailable, Uncertain};
+    let (request, wait): (Request, _) = (request.into(), Wait::start());
+    loop {
+        match call(node, request.clone()).await {
+            Ok(Answer::SplitTable(it) | Answer::UpdateSplits(it) | Answer::DescribeSplits(it)) => {
+                return it;
+            }
+            Err(error) if matches!(error.kind(), DeadlineExceeded | Unavailable | Uncertain) => {
+                wait.again(format!("{request:?}: {error}")).await;
+            }
+            other => panic!("{request:?}: {other:?}"),
+        }
+    }
+}
+
+pub(crate) async fn describe(node: &Node, table: &str) -> SplitsDescription {
+    send(node, DescribeSplits::new(table)).await
+}
+
+/// Lets a table split although its stream is fixed.
+pub(crate) async fn release_streams(node: &Node, table: &str) {
+    let mut request = UpdateSplits::new(table);
+    request.release_streams = true;
+    send(node, request).await;
+}
+
+/// Like [`split`], but does not wait.
+pub(crate) async fn begin_split(node: &Node, table: &str, partitions: u32) {
+    send(node, SplitTable::new(table, partitions)).await;
+}
+
+/// Splits a table, and waits until the catalog lists so many partitions.
+pub(crate) async fn split(node: &Node, table: &str, partitions: u32) {
+    complete(node, SplitTable::new(table, partitions)).await;
+}
+
+/// Like [`split`], for a global index.
+pub(crate) async fn split_index(node: &Node, table: &str, index: &str, partitions: u32) {
+    let mut request = SplitTable::new(table, partitions);
+    request.index_name = Some(index.to_owned());
+    complete(node, request).await;
+}
+
+async fn complete(node: &Node, request: SplitTable) {
+    let mut question = DescribeSplits::new(&request.table_name);
+    question.index_name.clone_from(&request.index_name);
+    let (mut state, wait) = (send(node, request.clone()).await, Wait::start());
+    while state.partitions < request.partitions {
+        wait.again(format!("{request:?}: {state:?}")).await;
+        state = send(node, question.clone()).await;
+    }
+}
