@@ -19,6 +19,7 @@ use stator_storage::partition::split::{SplitAnswer, SplitOrder, SplitRefusal};
 use stator_storage::partition::{PartitionOutcome, PartitionRequest};
 
 use crate::Replica;
+use crate::feeds::Handover;
 use crate::upkeep::Upkeep;
 
 /// How long an order waits for its result. The task continues afterwards.
@@ -115,7 +116,7 @@ impl SplitTask {
         let run = self.replica.locks.begin_split().ok_or(Refused(SplitRefusal::Interrupted))?;
         self.count(run.id()).await?;
         let mut tries = 1;
-        while let Some(obstacle) = self.freeze(run.id()).await? {
+        while let Some(obstacle) = self.hand_over(run.id()).await? {
             if tries == TRIES_MAX {
                 return Err(Refused(obstacle));
             }
@@ -137,7 +138,7 @@ impl SplitTask {
         if self.replica.configuration().members.iter().any(|(_, role)| *role != Role::Voter) {
             return Err(Refused(SplitRefusal::MembersChanging));
         }
-        Ok(())
+        Handover::new(&self.upkeep, &self.replica).check().map_err(Refused)
     }
 
     async fn count(&self, run: u64) -> Result<(), SplitAnswer> {
@@ -154,6 +155,21 @@ impl SplitTask {
                 }
                 end => return Err(answer_of(end)),
             }
+        }
+    }
+
+    /// Freezes the partition, and lets its feeds catch up. Returns the obstacle if the split must
+    /// be postponed.
+    async fn hand_over(&self, run: u64) -> Result<Option<SplitRefusal>, SplitAnswer> {
+        let mut handover = Handover::new(&self.upkeep, &self.replica);
+        if let Err(obstacle) = handover.prepare().await {
+            // Only a leader has feeds.
+            let serves = self.replica.view.serves();
+            return if serves { Ok(Some(obstacle)) } else { Err(Refused(SplitRefusal::NotLeader)) };
+        }
+        match self.freeze(run).await? {
+            None => Ok(handover.finish().await.err()),
+            obstacle => Ok(obstacle),
         }
     }
 
@@ -189,6 +205,7 @@ impl SplitTask {
 
     fn wake_requests(&self) {
         self.replica.feeds.applied.notify_waiters();
+        self.replica.feeds.advanced.notify_waiters();
     }
 }
 

@@ -2,6 +2,7 @@
 //! leader in the same way, a little later than the write.
 //!
 //! - `sending`: sends the existing items, and then each change.
+//! - `handover`: lets the receivers catch up before a split.
 //! - `initial_sync`: checks whether a new region has all existing items.
 //! - [`FeedProgress`]: the replication progress of each receiver. [`FeedSignals`]: wakes feeds, and
 //!   lets readers wait for them.
@@ -9,6 +10,7 @@
 //! `storage::partition` decides what is sent ([`feed`](stator_storage::partition::feed)) and how it
 //! is merged ([`Merge`]).
 
+mod handover;
 mod initial_sync;
 mod progress;
 mod sending;
@@ -21,6 +23,7 @@ use futures::future::BoxFuture;
 use stator_model::Result;
 use stator_storage::partition::{Delivery, Follower, Merge, Merged, PartitionSpec};
 
+pub(crate) use self::handover::Handover;
 pub use self::initial_sync::is_seeded;
 pub(crate) use self::initial_sync::is_whole;
 pub use self::progress::{FeedProgress, Receiver, ReplicationState};

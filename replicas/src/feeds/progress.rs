@@ -58,6 +58,8 @@ pub(crate) struct FeedStatus {
     pub(crate) epoch: u64,
     /// The receiver has all changes from log entries before this index.
     pub(crate) next_entry: u64,
+    /// Whether the receiver has stored the end of its initial sync.
+    pub(crate) is_whole: bool,
     /// The feed has sent all writes up to this index. It can be ahead of `next_entry`, because
     /// entries without writes for the receiver are not sent.
     pub(crate) delivered: u64,
@@ -86,7 +88,7 @@ impl FeedProgress {
         self.progress_of(group, Receiver::Index(index.index.name.clone()), index.epoch)
     }
 
-    fn progress_of(&self, group: GroupId, to: Receiver, epoch: u64) -> FeedStatus {
+    pub(super) fn progress_of(&self, group: GroupId, to: Receiver, epoch: u64) -> FeedStatus {
         let feeds = self.progress.lock();
         let of_epoch = |status: &&FeedStatus| status.epoch == epoch;
         let Some(targets) = feeds.get(&(group, to)) else { return FeedStatus::default() };
@@ -97,6 +99,7 @@ impl FeedProgress {
         FeedStatus {
             epoch,
             next_entry: first(|status| status.next_entry),
+            is_whole: targets.values().all(|status| status.is_whole),
             delivered: first(|status| status.delivered),
             heard_until: first(|status| status.heard_until),
             oldest_ms: targets.values().filter_map(|status| status.oldest_ms).min(),

@@ -8,6 +8,7 @@
 //! again.
 
 mod backfill;
+mod inheritance;
 mod shared;
 mod status;
 mod tasks;
@@ -21,6 +22,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::try_join_all;
 use stator_catalog::indexes::ENTRIES;
+use stator_consensus::GroupId;
 use stator_model::backoff::Backoff;
 use stator_model::{Error, ErrorKind, Result};
 use stator_storage::engine::Reader;
@@ -35,7 +37,7 @@ use tokio::sync::futures::Notified;
 use self::backfill::{BackfillPermit, PERMIT_TIME_MAX};
 use self::shared::Shared;
 pub(crate) use self::tasks::FeedDuty;
-use self::tasks::FeedSpec;
+pub(super) use self::tasks::{FeedSpec, feeds_in};
 use super::{FeedProgress, FeedTransport, Target};
 use crate::runtime::until;
 use crate::{Replica, Resources};
@@ -110,16 +112,7 @@ impl Feeder {
     /// Asks the target partition for its feed position, and then keeps sending it all later writes.
     async fn feed_partition(&self, mut target: Target) -> Result<()> {
         let (runtime, signals) = (&self.node.runtime, &self.replica.feeds);
-        // Query the receiver's position by sending an empty delivery with an impossible sequence
-        // number.
-        let question = Source {
-            epoch: self.to.epoch,
-            deliveries: u64::MAX,
-            first_hash: self.replica.spec.hash_start,
-            last_hash: self.replica.spec.hash_end,
-            ..Source::default()
-        };
-        let mut known = self.deliver(&mut target, question, Vec::new()).await?.0;
+        let mut known = self.ask_state(&mut target, self.replica.spec.group).await?;
         let mut place = position_of(&known);
         // `progress` is a deferred position update without items. `seen` is the applied index at
         // which the feed last caught up, or 0 while it is behind.
@@ -135,12 +128,23 @@ impl Feeder {
             if let Some(turn) = turn.take() {
                 BackfillPermit::end(turn, runtime, lags).await;
             }
-            let is_old = runtime.since(delivered_at) >= patience;
+            if place.is_none()
+                && let Some(first) = self.inherited_state(&mut target).await?
+            {
+                known = self.deliver_all(&mut target, &known, first, Vec::new()).await?;
+                place = position_of(&known);
+                continue;
+            }
             // Listen before reading the state, so that no event in between is lost.
             let (has_applied, hurry) = (signals.applied.notified(), signals.hurry.notified());
             let applied = self.replica.view.applied();
-            let is_awaited = self.is_index() && signals.awaited.load(Ordering::SeqCst) > seen;
-            let (versions, source, is_all) = match progress.take_if(|_| is_old) {
+            let last_change = signals.handed_over.load(Ordering::SeqCst);
+            let delays_split = position_of(&known).is_some_and(|it| it.next.index <= last_change);
+            let is_awaited =
+                delays_split || self.is_index() && signals.awaited.load(Ordering::SeqCst) > seen;
+            let is_due = runtime.since(delivered_at) >= patience
+                || delays_split && place.as_ref().is_some_and(|it| it.next.index > last_change);
+            let (versions, source, is_all) = match progress.take_if(|_| is_due) {
                 Some(source) => (Vec::new(), source.clone(), source.is_whole),
                 None if applied == seen => {
                     let due = progress.as_ref().map(|_| runtime.since(delivered_at));
@@ -208,7 +212,20 @@ impl Feeder {
     }
 
     const fn is_index(&self) -> bool {
-        matches!(self.to.follower, Follower::Index(_))
+        self.to.is_index()
+    }
+
+    /// Asks the receiver for the state of a sender, with an empty delivery that has an impossible
+    /// sequence number.
+    async fn ask_state(&self, target: &mut Target, sender: GroupId) -> Result<Source> {
+        let question = Source {
+            epoch: self.to.epoch,
+            deliveries: u64::MAX,
+            first_hash: self.replica.spec.hash_start,
+            last_hash: self.replica.spec.hash_end,
+            ..Source::default()
+        };
+        Ok(self.deliver(target, sender, question, Vec::new()).await?.0)
     }
 
     /// Sleeps until the replica has applied entries, or until `limit` has passed.
@@ -238,8 +255,9 @@ impl Feeder {
         if versions.len() > 1 && planted(Mutation::VersionNotDelivered) {
             versions.pop();
         }
+        let own = self.replica.spec.group;
         loop {
-            let (now, taken) = self.deliver(target, source.clone(), versions.clone()).await?;
+            let (now, taken) = self.deliver(target, own, source.clone(), versions.clone()).await?;
             // Take the next sequence number from the receiver: an index also counts a partly
             // accepted delivery.
             source.deliveries = now.deliveries.saturating_add(1);
@@ -295,6 +313,7 @@ impl Feeder {
     async fn deliver(
         &self,
         target: &mut Target,
+        sender: GroupId,
         source: Source,
         mut versions: Vec<Version>,
     ) -> Result<(Source, usize)> {
@@ -305,7 +324,7 @@ impl Feeder {
             let region = Region::new(ENTRIES).unwrap_or_default();
             versions.iter_mut().for_each(|version| version.stamp.region = region);
         }
-        let from = SourceName { region: self.to.own, group: spec.group.0 };
+        let from = SourceName { region: self.to.own, group: sender.0 };
         let sent_era = era(&source);
         let merge = Merge { from, source, versions };
         let answer = self.transport.deliver(spec, to, target, merge).await?;
@@ -324,7 +343,7 @@ impl Feeder {
 
 /// Decodes the feed position that a receiver has stored. Returns `None` before the first delivery.
 fn position_of(known: &Source) -> Option<FeedPlace> {
-    FeedPlace::decode(known.place.clone()).filter(|_| known.deliveries > 0)
+    FeedPlace::decode(known.place.clone())
 }
 
 /// The pause after an attempt that has failed after `lasted`. A busy receiver refuses a delivery now

@@ -20,10 +20,12 @@ pub struct FeedSignals {
     /// The highest index that a reader has waited for. Feeds send entries up to it without
     /// batching.
     pub(super) awaited: AtomicU64,
-    /// Notified when a reader starts to wait.
+    /// The last change that a split has waited for. Feeds store a position behind it at once.
+    pub(super) handed_over: AtomicU64,
+    /// Notified when a reader or a split starts to wait.
     pub(super) hurry: Notify,
-    /// Notified when a feed has advanced.
-    pub(super) advanced: Notify,
+    /// Notified when a feed has advanced, or the partition has split.
+    pub(crate) advanced: Notify,
 }
 
 impl FeedSignals {
@@ -31,6 +33,13 @@ impl FeedSignals {
     fn hurry_until(&self, applied: u64) {
         self.awaited.fetch_max(applied, SeqCst);
         self.hurry.notify_waiters();
+    }
+
+    /// Makes all feeds store a position behind this entry at once, even without items to send.
+    pub(super) fn store_positions_after(&self, last_change: u64) {
+        self.handed_over.store(last_change, SeqCst);
+        self.hurry.notify_waiters();
+        self.applied.notify_waiters();
     }
 }
 
@@ -63,6 +72,10 @@ impl FeedProgress {
         let name = (replica.spec.group, Receiver::Index(index.to_owned()));
         loop {
             let advanced = signals.advanced.notified();
+            // A partition splits only when its indexes have all its changes.
+            if replica.data.is_released() {
+                return true;
+            }
             match self.progress.lock().get(&name).filter(|targets| !targets.is_empty()) {
                 // This node has just become the leader.
                 None => self.reconfigure(replica.spec.group),

@@ -58,6 +58,8 @@ async fn maintain_partition(upkeep: &Upkeep, replica: &Arc<Replica>, seen: &mut 
     let Ok((settings, sources)) = read else { return };
     // The settings of a split parent have no regions, although its table may have some.
     if replica.data.is_released() {
+        // Only the children know whether the other regions have all writes.
+        upkeep.feeds.states.lock().remove(&spec.group);
         return;
     }
     let others = settings.regions.as_ref().map_or(&[][..], |regions| &regions.others);

@@ -11,6 +11,7 @@ impl Feeder {
         FeedStatus {
             epoch: self.to.epoch,
             next_entry: place.map_or(0, |place| place.next.index),
+            is_whole: known.is_some_and(|known| known.is_whole),
             delivered: 0,
             heard_until: known.map_or(0, |known| known.heard_until),
             oldest_ms,

@@ -51,17 +51,23 @@ fn task_name(to: &Receiver) -> TaskName<'_> {
 
 /// A region or global index that receives a partition's writes.
 #[derive(Clone, Debug)]
-pub(super) struct FeedSpec {
-    pub(super) name: Receiver,
-    pub(super) epoch: u64,
+pub(in crate::feeds) struct FeedSpec {
+    pub(in crate::feeds) name: Receiver,
+    pub(in crate::feeds) epoch: u64,
     pub(super) follower: Follower,
     /// The name by which the receiver knows the sender: this region's name, or [`ITEMS`] if the
     /// receiver is an index.
     pub(super) own: Region,
 }
 
+impl FeedSpec {
+    pub(in crate::feeds) const fn is_index(&self) -> bool {
+        matches!(self.follower, Follower::Index(_))
+    }
+}
+
 /// Returns all regions and indexes that these settings name.
-fn feeds_in(settings: &Settings) -> Vec<FeedSpec> {
+pub(in crate::feeds) fn feeds_in(settings: &Settings) -> Vec<FeedSpec> {
     let regions = settings.regions.iter().flat_map(|regions| {
         regions.others.iter().map(|to| FeedSpec {
             name: Receiver::Region(to.name),

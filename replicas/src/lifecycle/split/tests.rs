@@ -1,6 +1,7 @@
 //! Whole splits on nodes whose hosts, appliers and logs run on their own threads.
 
 mod cluster;
+mod feeds;
 mod requests;
 
 use std::sync::Arc;

@@ -48,7 +48,8 @@ impl Service {
     ) -> Result<bool> {
         self.await_confirmation_format(cx).await?;
         let stopping = || unavailable("the node is stopping");
-        let id = (table.record.id, index.index.name.clone(), index.begun_ms);
+        let splits = table.record.lineage.parents.len();
+        let id = (table.record.id, index.index.name.clone(), index.begun_ms, splits);
         let (ticket, runner) = self.index_rounds.join(&id);
         if let Some(runner) = runner {
             let (service, table) = (self.this.upgrade().ok_or_else(stopping)?, table.clone());

@@ -11,8 +11,9 @@ use futures::future::Shared;
 use stator_model::sync::Mutex;
 use tokio::sync::oneshot;
 
-/// The id of a table, and the name and epoch of its index.
-pub(super) type IndexId = (u32, String, u64);
+/// The id of a table, the name and epoch of its index, and the number of the table's splits. A
+/// runner keeps its list of partitions, so reads need a new one after a split.
+pub(super) type IndexId = (u32, String, u64, usize);
 
 /// The channel that reports whether a round has succeeded. A `watch` channel would wake the reads
 /// in a random order, so a simulation could not be replayed.
@@ -104,7 +105,7 @@ mod tests {
 
     #[test]
     fn reads_share_only_a_round_that_starts_after_them() {
-        let (rounds, index) = (IndexRounds::default(), (1, "index".to_owned(), 1));
+        let (rounds, index) = (IndexRounds::default(), (1, "index".to_owned(), 1, 0));
         let answers = &Semaphore::new(0);
         let ask = || async move { answers.acquire().await.map(|it| it.forget()).is_ok() };
         let (first, runner) = rounds.join(&index);
@@ -129,7 +130,7 @@ mod tests {
 
     #[test]
     fn cancelled_reads_and_runners_leave_nothing_behind() {
-        let (rounds, index) = (IndexRounds::default(), (1, "index".to_owned(), 1));
+        let (rounds, index) = (IndexRounds::default(), (1, "index".to_owned(), 1, 0));
         let (read, runner) = rounds.join(&index);
         drop(runner);
         assert_eq!(read.result().now_or_never(), Some(None));

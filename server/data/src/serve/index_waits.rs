@@ -35,7 +35,11 @@ impl Service {
     /// backlog. Returns whether the read should go to the index's leader.
     pub(super) async fn await_index(&self, table: &Table, index: &str, cx: &CallContext) -> bool {
         let (id, now_ns) = (table.record.id, self.clock.monotonic_ns());
-        let Some(writes) = self.recent_writes.unconfirmed(id, index, now_ns) else { return false };
+        let Some(mut writes) = self.recent_writes.unconfirmed(id, index, now_ns) else {
+            return false;
+        };
+        // A partition splits only when its indexes have all its changes.
+        writes.groups.retain(|group| table.record.split_parent(*group).is_none());
         if writes.groups.is_empty() {
             return true;
         }

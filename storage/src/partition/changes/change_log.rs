@@ -285,11 +285,11 @@ pub fn oldest(
 }
 
 /// The last entry that has added to a change log, even if it is trimmed; 0 if there was none.
-pub(in crate::partition) fn last_entry(
-    reader: &dyn Reader,
-    group: GroupId,
-    log: ChangeLog,
-) -> Result<u64> {
+///
+/// # Errors
+/// A fault of the engine, or a corrupt key.
+#[doc(hidden)]
+pub fn last_entry(reader: &dyn Reader, group: GroupId, log: ChangeLog) -> Result<u64> {
     let mut last = log.trimmed;
     let [start, end] =
         [last.saturating_add(1), u64::MAX].map(|it| ChangePosition::of(it).key(group));

@@ -52,7 +52,12 @@ impl Regions {
     /// changes that they receive.
     #[must_use]
     pub fn is_growing(&self) -> bool {
-        self.others.len() > 1 && (self.is_new || self.others.iter().any(|other| other.is_new))
+        self.others.len() > 1 && self.has_new()
+    }
+
+    /// Whether this region or another one is new.
+    pub(in crate::partition) fn has_new(&self) -> bool {
+        self.is_new || self.others.iter().any(|other| other.is_new)
     }
 
     /// Adds this region's name to a local stamp, so that the stamp means the same in all regions.

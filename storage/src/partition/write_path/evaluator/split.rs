@@ -193,16 +193,12 @@ impl PartitionEvaluator {
         let refusals = [
             (self.state.transactions.is_closed, SplitRefusal::Closed),
             (settings.restore.is_some(), SplitRefusal::Restoring),
-            (settings.passes_on(), SplitRefusal::RegionJoining),
+            (settings.regions.as_ref().is_some_and(|it| it.has_new()), SplitRefusal::RegionJoining),
             (
                 settings.archive.as_ref().is_some_and(|it| it.start.is_some()),
                 SplitRefusal::FirstBase,
             ),
             (self.splitting.lineage().splits.len() >= ANCESTORS_MAX, SplitRefusal::TooLarge),
-            // Feeds would not continue in the children.
-            (!settings.indexes.is_empty(), SplitRefusal::Unsupported),
-            (self.spec.is_index(), SplitRefusal::Unsupported),
-            (settings.regions.is_some(), SplitRefusal::Unsupported),
             // Shards would not end.
             (!settings.streams.is_empty(), SplitRefusal::Unsupported),
             // Histories would not continue in the children.

@@ -1,0 +1,167 @@
+//! Feeds across a split, to a receiver that only records its deliveries.
+
+use std::collections::BTreeMap;
+use std::future::ready;
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
+use stator_consensus::GroupId;
+use stator_model::Result;
+use stator_model::schema::{GlobalIndex, KeyType};
+use stator_model::sync::Mutex;
+use stator_storage::item::Region;
+use stator_storage::partition::split::{SplitAnswer, SplitOrder, SplitRefusal};
+use stator_storage::partition::{
+    Delivery, Follower, Merge, Merged, OtherRegion, PartitionRequest, PartitionSpec, Regions,
+    Source, TableIndex, TableSettings,
+};
+
+use super::{Cluster, FIRST, ITEMS, LEAVES, PARENT, SECOND, Service, wait_for};
+use crate::Replica;
+use crate::feeds::{FeedTransport, Handover, ReadDelivery, Target};
+use crate::splits::Splitter;
+use crate::upkeep::{Upkeep, UpkeepService as _};
+
+#[derive(Default)]
+struct Receiver {
+    /// The sources, by the receiving and the sending group.
+    sources: Mutex<BTreeMap<(u64, u64), Source>>,
+    versions: Mutex<u64>,
+    /// The parent's deliveries wait while a test holds this.
+    outage: tokio::sync::Mutex<()>,
+}
+
+impl FeedTransport for Receiver {
+    fn targets<'a>(
+        &'a self,
+        from: &'a PartitionSpec,
+        to: &'a Follower,
+    ) -> BoxFuture<'a, Result<Vec<Target>>> {
+        let ranges = match to {
+            // The first partition gets no items, so its feed defers its positions.
+            Follower::Index(_) => vec![0..=0, 1..=u64::MAX],
+            Follower::Region(_) => vec![from.hash_start..=from.hash_end],
+        };
+        let target = |(group, hashes)| Target { group, hashes, endpoints: Vec::new() };
+        Box::pin(ready(Ok((0..).zip(ranges).map(target).collect::<Vec<_>>())))
+    }
+
+    fn read<'a>(
+        &'a self,
+        _: &'a Replica,
+        read: ReadDelivery,
+    ) -> BoxFuture<'a, Result<Option<Delivery>>> {
+        Box::pin(ready(Ok(read().expect("readable"))))
+    }
+
+    fn deliver<'a>(
+        &'a self,
+        from: &'a PartitionSpec,
+        _: &'a Follower,
+        target: &'a mut Target,
+        merge: Merge,
+    ) -> BoxFuture<'a, Result<Merged>> {
+        Box::pin(async move {
+            if from.group == PARENT {
+                drop(self.outage.lock().await);
+            }
+            let mut sources = self.sources.lock();
+            let known = sources.entry((target.group, merge.from.group)).or_default();
+            let mut taken = 0;
+            if merge.source.deliveries == known.deliveries + 1 {
+                (*known, taken) = (merge.source, merge.versions.len());
+                *self.versions.lock() += taken as u64;
+            }
+            Ok(Merged { source: Some(known.clone()), taken, conflicts: 0 })
+        })
+    }
+}
+
+impl Receiver {
+    /// Waits until these senders have finished any initial sync, and have sent `count` versions.
+    async fn expect_versions(&self, senders: &[GroupId], count: u64) {
+        wait_for("the deliveries", || {
+            let sources = self.sources.lock();
+            let is_whole = |sender: &GroupId| {
+                let mut own = sources.iter().filter(|((_, from), _)| *from == sender.0);
+                sources.contains_key(&(0, sender.0)) && own.all(|(_, it)| it.is_whole)
+            };
+            senders.iter().all(is_whole) && *self.versions.lock() >= count
+        })
+        .await;
+        assert_eq!(*self.versions.lock(), count);
+    }
+}
+
+fn with_index() -> TableSettings {
+    let index = TableIndex { index: GlobalIndex::new("ends", "ends", KeyType::N), epoch: 1 };
+    TableSettings { version: 1, indexes: vec![index], ..TableSettings::default() }
+}
+
+fn with_region(is_new: bool) -> TableSettings {
+    let [own, name] = ["eu", "us"].map(|it| Region::new(it).expect("a name"));
+    let regions =
+        Regions { own, is_new: false, others: vec![OtherRegion { name, epoch: 1, is_new }] };
+    TableSettings { version: 1, regions: Some(regions), ..TableSettings::default() }
+}
+
+/// Starts a node whose partition has sent all its items.
+async fn start(settings: TableSettings) -> (Cluster, Upkeep, Arc<Receiver>) {
+    let (cluster, receiver) = (Cluster::filled(1).await, Arc::new(Receiver::default()));
+    let (upkeep, parent) = cluster.leader(PARENT).await;
+    assert!(Service.write(&parent, PartitionRequest::Configure(settings)).await);
+    tokio::spawn(upkeep.supervisor(receiver.clone()).run());
+    receiver.expect_versions(&[PARENT], ITEMS).await;
+    (cluster, upkeep, receiver)
+}
+
+async fn split(upkeep: &Upkeep, order: SplitOrder) -> Result<(), SplitAnswer> {
+    let splitter = Splitter::new(upkeep.clone());
+    loop {
+        match splitter.split(order).await {
+            SplitAnswer::InProgress => {}
+            SplitAnswer::Split(_) => return Ok(()),
+            answer => return Err(answer),
+        }
+    }
+}
+
+#[tokio::test]
+async fn descendants_continue_a_feed_and_send_each_write_once() {
+    for settings in [with_index(), with_region(false)] {
+        let (cluster, upkeep, receiver) = start(settings).await;
+        for (round, order) in [(1, FIRST), (2, SECOND)] {
+            cluster.write(round * ITEMS..(round + 1) * ITEMS).await;
+            cluster.leader(order.parent).await;
+            assert_eq!(split(&upkeep, order).await, Ok(()));
+        }
+        receiver.expect_versions(&LEAVES, 3 * ITEMS).await;
+    }
+}
+
+#[tokio::test]
+async fn an_index_that_lacks_a_change_postpones_the_split() {
+    let (cluster, upkeep, receiver) = start(with_index()).await;
+    let (outage, parent) = (receiver.outage.lock().await, cluster.leader(PARENT).await.1);
+    cluster.write(ITEMS..ITEMS + 1).await;
+    assert_eq!(Handover::new(&upkeep, &parent).finish().await, Err(SplitRefusal::IndexLags));
+    let splitter = Splitter::new(upkeep);
+    assert_eq!(splitter.split(FIRST).await, SplitAnswer::InProgress);
+    drop(outage);
+    receiver.expect_versions(&FIRST.children, ITEMS + 1).await;
+}
+
+#[tokio::test]
+async fn a_region_that_lacks_a_change_receives_all_items_again() {
+    let (cluster, upkeep, receiver) = start(with_region(false)).await;
+    let _outage = receiver.outage.lock().await;
+    cluster.write(ITEMS..ITEMS + 1).await;
+    assert_eq!(split(&upkeep, FIRST).await, Ok(()));
+    receiver.expect_versions(&FIRST.children, 2 * ITEMS + 1).await;
+}
+
+#[tokio::test]
+async fn a_joining_region_prevents_the_split() {
+    let (_cluster, upkeep, _) = start(with_region(true)).await;
+    assert_eq!(split(&upkeep, FIRST).await, Err(SplitAnswer::Refused(SplitRefusal::RegionJoining)));
+}
