@@ -6,4 +6,4 @@ mod faults;
 mod hostile;
 mod membership;
 mod support;
-mod tables;
+pub(crate) mod tables;

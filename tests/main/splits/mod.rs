@@ -1,6 +1,8 @@
 //! Partitions split on nodes in this process. Each feature has its own file.
 
+mod indexes;
 mod operations;
+mod regions;
 
 use stator::{Client, GrpcTransport};
 use stator_model::api::{DescribeSplits, SplitTable, SplitsDescription, UpdateSplits};

@@ -16,7 +16,7 @@ use crate::in_process::{Cluster, TEST_TIMEOUT, get, put};
 use crate::server::membership::joining::{joiner, start};
 use crate::server::tables::changes::call_with_retry;
 
-const TABLE: &str = "songs";
+pub(crate) const TABLE: &str = "songs";
 
 pub(crate) async fn region(name: &'static str, nodes: usize, partitions: u32) -> Cluster {
     let set_up = move |config: &mut stator_server::config::NodeConfig| {
@@ -42,7 +42,7 @@ pub(crate) async fn add_region(
     client.add_region(request).await.map(|_| ())
 }
 
-async fn update(node: &Node, update: ReplicaUpdate) -> Result<TableDescription, Error> {
+pub(crate) async fn update(node: &Node, update: ReplicaUpdate) -> Result<TableDescription, Error> {
     let request = UpdateTable {
         table_name: TABLE.into(),
         replica_update: Some(update),
@@ -58,7 +58,10 @@ async fn described(node: &Node) -> Result<TableDescription, Error> {
 }
 
 /// Waits until the table's description satisfies `predicate`.
-async fn wait_for_table(node: &Node, predicate: impl Fn(&Result<TableDescription, Error>) -> bool) {
+pub(crate) async fn wait_for_table(
+    node: &Node,
+    predicate: impl Fn(&Result<TableDescription, Error>) -> bool,
+) {
     let wait = Wait::start();
     loop {
         let table = described(node).await;
@@ -70,7 +73,7 @@ async fn wait_for_table(node: &Node, predicate: impl Fn(&Result<TableDescription
 }
 
 /// Whether the table has replicas in other regions, and it and all of them are active.
-fn is_replicated(table: &Result<TableDescription, Error>) -> bool {
+pub(crate) fn is_replicated(table: &Result<TableDescription, Error>) -> bool {
     let is_active = |table: &TableDescription| {
         table.replicas.iter().all(|it| it.status == ReplicaStatus::Active)
     };
@@ -80,7 +83,7 @@ fn is_replicated(table: &Result<TableDescription, Error>) -> bool {
 }
 
 /// The values of all items, by their ids.
-async fn all(node: &Node) -> BTreeMap<String, String> {
+pub(crate) async fn all(node: &Node) -> BTreeMap<String, String> {
     let mut found = BTreeMap::new();
     let mut start = None;
     loop {
@@ -104,7 +107,7 @@ async fn all(node: &Node) -> BTreeMap<String, String> {
 }
 
 /// Waits until both regions have the same items, and returns them.
-async fn wait_converged(one: &Cluster, other: &Cluster) -> BTreeMap<String, String> {
+pub(crate) async fn wait_converged(one: &Cluster, other: &Cluster) -> BTreeMap<String, String> {
     let wait = Wait::start().every_ms(50);
     loop {
         let (here, there) = (all(&one.any()).await, all(&other.any()).await);
@@ -115,7 +118,7 @@ async fn wait_converged(one: &Cluster, other: &Cluster) -> BTreeMap<String, Stri
     }
 }
 
-async fn delete(node: &Node, id: &str) {
+pub(crate) async fn delete(node: &Node, id: &str) {
     let key: Item = [("id".to_owned(), AttributeValue::from(id))].into();
     let delete = DeleteItem { table_name: TABLE.into(), key, ..DeleteItem::default() };
     let wait = Wait::start();

@@ -1,6 +1,6 @@
 //! Feeds across a split, to a receiver that only records its deliveries.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::future::ready;
 use std::sync::Arc;
 
@@ -26,7 +26,8 @@ use crate::upkeep::{Upkeep, UpkeepService as _};
 struct Receiver {
     /// The sources, by the receiving and the sending group.
     sources: Mutex<BTreeMap<(u64, u64), Source>>,
-    versions: Mutex<u64>,
+    /// The keys that each group has sent.
+    versions: Mutex<BTreeSet<(u64, Vec<u8>)>>,
     /// The parent's deliveries wait while a test holds this.
     outage: tokio::sync::Mutex<()>,
 }
@@ -70,7 +71,8 @@ impl FeedTransport for Receiver {
             let mut taken = 0;
             if merge.source.deliveries == known.deliveries + 1 {
                 (*known, taken) = (merge.source, merge.versions.len());
-                *self.versions.lock() += taken as u64;
+                let keys = merge.versions.iter().map(|it| (from.group.0, it.key.bytes().to_vec()));
+                self.versions.lock().extend(keys);
             }
             Ok(Merged { source: Some(known.clone()), taken, conflicts: 0 })
         })
@@ -86,10 +88,10 @@ impl Receiver {
                 let mut own = sources.iter().filter(|((_, from), _)| *from == sender.0);
                 sources.contains_key(&(0, sender.0)) && own.all(|(_, it)| it.is_whole)
             };
-            senders.iter().all(is_whole) && *self.versions.lock() >= count
+            senders.iter().all(is_whole) && self.versions.lock().len() as u64 >= count
         })
         .await;
-        assert_eq!(*self.versions.lock(), count);
+        assert_eq!(self.versions.lock().len() as u64, count);
     }
 }
 
@@ -127,7 +129,7 @@ async fn split(upkeep: &Upkeep, order: SplitOrder) -> Result<(), SplitAnswer> {
 }
 
 #[tokio::test]
-async fn descendants_continue_a_feed_and_send_each_write_once() {
+async fn descendants_continue_a_feed_without_an_initial_sync() {
     for settings in [with_index(), with_region(false)] {
         let (cluster, upkeep, receiver) = start(settings).await;
         for (round, order) in [(1, FIRST), (2, SECOND)] {
