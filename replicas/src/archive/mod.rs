@@ -2,6 +2,7 @@
 //! restored from it. `docs/decisions/022-backups.md` says why it is safe.
 //!
 //! - `upload`: closes times, and sends the changes and bases. `reading`: reads them from the engine.
+//! - `upload::handover`: passes a history from a split parent to its children.
 //! - `restore`: writes the items of a manifest through the log.
 //!
 //! A task keeps its progress in its partition's settings, so the next leader continues it. It may
@@ -178,13 +179,15 @@ impl Duty for ArchiveDuty {
 }
 
 fn has_work(settings: &Settings) -> bool {
-    settings.archive.is_some() || settings.restore.as_ref().is_some_and(|it| it.end.is_none())
+    settings.archive.as_ref().is_some_and(|it| !it.has_ended())
+        || settings.restore.as_ref().is_some_and(|it| it.end.is_none())
 }
 
 /// Why a step has failed.
 enum Failure {
     Store(Error),
-    /// The replica cannot be read or written at the moment. It reports the cause itself.
+    /// The replica cannot be read or written at the moment, or waits for its parent. The replica
+    /// concerned reports the cause itself.
     Replica,
 }
 

@@ -32,16 +32,18 @@ pub(super) enum NextChanges {
 }
 
 /// Reads the changes after a mark, up to those of the entry `through`, which must be applied.
+/// A child's log begins after the entry `origin`, and its parent has no changes after the mark.
 pub(super) fn changes(
     reader: &dyn Reader,
     spec: &PartitionSpec,
-    (from, through): (Mark, u64),
+    (from, origin, through): (Mark, u64, u64),
     bytes: usize,
     compression: BlockCompression,
 ) -> Result<NextChanges> {
+    let after = from.index.max(origin);
     let read =
         |first, last, bytes| change_log::read(reader, spec.group, first, last, usize::MAX, bytes);
-    let mut read_changes = read(ChangePosition::of(from.index + 1), through, bytes)?;
+    let mut read_changes = read(ChangePosition::of(after + 1), through, bytes)?;
     let mut index = read_changes.next.index.saturating_sub(1);
     // A mark lies between two entries. The size of an entry is bounded.
     if read_changes.next.ordinal > 0 {
@@ -49,8 +51,8 @@ pub(super) fn changes(
         read_changes.changes.extend(read(read_changes.next, index, usize::MAX)?.changes);
     }
     // Check this last, because a trim can run during the read.
-    let is_trimmed = ChangeLog::read(reader, spec.group)?.trimmed > from.index;
-    let has_skipped = through.saturating_sub(from.index) >= INDEX_STEP;
+    let is_trimmed = ChangeLog::read(reader, spec.group)?.trimmed > after;
+    let has_skipped = through.saturating_sub(after) >= INDEX_STEP;
     if (is_trimmed || has_skipped) && !planted(Mutation::GapCrossed) {
         return Ok(NextChanges::Lost);
     }

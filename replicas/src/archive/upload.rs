@@ -8,12 +8,14 @@
 //! - Rates and thresholds count bytes before compression, because the work of an upload and of a
 //!   restore depends on those.
 
+mod handover;
+
 use std::time::Duration;
 
 use bytes::Bytes;
 use stator_backup::names::{self, Name};
 use stator_backup::run::Measured;
-use stator_backup::{Base, Chunk, Error, History, Mark, Object, document};
+use stator_backup::{Base, Chunk, Error, History, Layout, Mark, Object, document};
 use stator_model::backoff::Backoff;
 use stator_model::sync::Mutex;
 use stator_storage::engine::{KeyRange, Reader};
@@ -22,6 +24,7 @@ use stator_storage::pacer::Pacer;
 use stator_storage::partition::archive::{Archive, Backlog, Start};
 use stator_storage::partition::{ArchiveStep, ChangeLog, Closed, PartitionOutcome, PartitionSpec};
 
+use self::handover::ParentProgress;
 use super::reading::{self, NextChanges};
 use super::{ArchiveEvent, Failure, Leader, PAUSE_MIN, POLL_INTERVAL};
 use crate::bulk;
@@ -56,6 +59,14 @@ pub(super) struct Uploader {
     /// About how much the change log has grown since the last upload.
     new_bytes: u64,
     copy: Option<Copy>,
+    parent: Option<ParentProgress>,
+}
+
+/// The result of an upload of changes, with the state that it has reached.
+enum Uploaded {
+    All(Archive),
+    /// The partition lacks the next changes (R59).
+    Lost(Archive),
 }
 
 /// A base that is being copied. Another leader begins again.
@@ -79,6 +90,12 @@ impl Uploader {
         let has_work = archives.has_work.notified();
         let (options, group) = (archives.options, leader.replica.spec.group);
         archives.latest.lock().insert(group, archive.latest_ms());
+        if leader.replica.split().is_some() {
+            return leader.hand_over(archive).await;
+        }
+        if let Some(handover) = archive.awaited() {
+            return self.take_over(leader, archive, handover).await;
+        }
         let log_bytes = leader.log_bytes();
         self.new_bytes += log_bytes.saturating_sub(self.log_bytes);
         self.log_bytes = log_bytes;
@@ -118,9 +135,9 @@ impl Uploader {
     async fn upload_changes(
         &mut self,
         leader: &Leader,
-        mut archive: Archive,
+        archive: Archive,
     ) -> Result<(Archive, Closed), Failure> {
-        let (store, archives) = (leader.store()?, &leader.archives);
+        let archives = &leader.archives;
         let _permit = archives.uploads.acquire().await;
         leader.check_store(&archive).await?;
         let begun = leader.upkeep.node.runtime.now();
@@ -142,53 +159,11 @@ impl Uploader {
             leader.check_history(&archive).await?;
             self.is_checked = true;
         }
-        let (folder, options) = (leader.folder(&archive), archives.options);
         self.stalls = if closed.closed_ms > archive.closed_ms { 0 } else { self.stalls + 1 };
-        let closed_ms = closed.closed_ms.max(archive.closed_ms);
-        let (mut is_complete, mut runs) = (false, 0);
-        while !is_complete {
-            let (from, mut after) = (archive.mark, archive.clone());
-            let compression = leader.upkeep.service.compression();
-            let read = move |reader: &dyn Reader, spec: &PartitionSpec| {
-                reading::changes(
-                    reader,
-                    spec,
-                    (from, closed.index),
-                    options.object_bytes,
-                    compression,
-                )
-            };
-            match leader.read(read).await? {
-                NextChanges::Lost => return Err(leader.restart(&archive, archive.clone()).await),
-                NextChanges::None => {
-                    (is_complete, after.closed_ms) = (true, closed_ms);
-                    leader.put(Name::Closed { at: from, closed_ms }, &folder, Bytes::new()).await?;
-                }
-                NextChanges::Run { run, index } => {
-                    is_complete = index >= closed.index;
-                    after.mark = Mark { index, sum: run.encoded.sum };
-                    after.closed_ms = if is_complete { closed_ms } else { archive.closed_ms };
-                    let least = options.rebase_bytes / RUNS_PER_BASE;
-                    after.backlog.bytes += least.max(run.plain_bytes as u64);
-                    after.backlog.merge_bytes += RUN_BYTES + run.reader_bytes as u64;
-                    let name = Name::Changes { from, to: after.mark, closed_ms: after.closed_ms };
-                    runs += 1;
-                    if runs <= PACED_RUNS {
-                        leader
-                            .await_pace(&archives.change_pace, run.plain_bytes, RUN_WAIT_MAX)
-                            .await;
-                    }
-                    leader.put_run(name, &folder, run).await?;
-                }
-            }
-            let (before_ms, has_moved) = (archive.closed_ms, after.mark != from);
-            archive = leader.advance(archive, after).await?;
-            // Keep only the last empty object of a mark. The cleanup deletes what this misses.
-            if !has_moved && before_ms < closed_ms {
-                let older = Name::Closed { at: from, closed_ms: before_ms };
-                drop(store.delete(&older.below(&folder)).await);
-            }
-        }
+        let archive = match leader.upload_through(archive, closed.index, closed.closed_ms).await? {
+            Uploaded::All(archive) => archive,
+            Uploaded::Lost(archive) => return Err(leader.restart(&archive, archive.clone()).await),
+        };
         // The writes during this upload do not cause the next one, so they cannot starve a copy.
         (self.closed_at, self.new_bytes, self.log_bytes) = (Some(begun), 0, leader.log_bytes());
         Ok((archive, closed))
@@ -256,6 +231,63 @@ impl Uploader {
 }
 
 impl Leader {
+    /// Uploads all changes up to the entry `through`, which has closed `closed_ms`.
+    async fn upload_through(
+        &self,
+        mut archive: Archive,
+        through: u64,
+        closed_ms: u64,
+    ) -> Result<Uploaded, Failure> {
+        let (store, archives) = (self.store()?, &self.archives);
+        let origin = self.origin().map_or(0, |split| split.index);
+        let (folder, options) = (self.folder(&archive), archives.options);
+        let closed_ms = closed_ms.max(archive.closed_ms);
+        let (mut is_complete, mut runs) = (false, 0);
+        while !is_complete {
+            let (from, mut after) = (archive.mark, archive.clone());
+            let compression = self.upkeep.service.compression();
+            let read = move |reader: &dyn Reader, spec: &PartitionSpec| {
+                reading::changes(
+                    reader,
+                    spec,
+                    (from, origin, through),
+                    options.object_bytes,
+                    compression,
+                )
+            };
+            match self.read(read).await? {
+                NextChanges::Lost => return Ok(Uploaded::Lost(archive)),
+                NextChanges::None => {
+                    (is_complete, after.closed_ms) = (true, closed_ms);
+                    self.put(Name::Closed { at: from, closed_ms }, &folder, Bytes::new()).await?;
+                }
+                NextChanges::Run { run, index } => {
+                    is_complete = index >= through;
+                    after.mark = Mark { index, sum: run.encoded.sum };
+                    after.closed_ms = if is_complete { closed_ms } else { archive.closed_ms };
+                    let least = options.rebase_bytes / RUNS_PER_BASE;
+                    let Backlog { bytes, merge_bytes } = &mut after.backlog;
+                    *bytes = bytes.saturating_add(least.max(run.plain_bytes as u64));
+                    *merge_bytes = merge_bytes.saturating_add(RUN_BYTES + run.reader_bytes as u64);
+                    let name = Name::Changes { from, to: after.mark, closed_ms: after.closed_ms };
+                    runs += 1;
+                    if runs <= PACED_RUNS {
+                        self.await_pace(&archives.change_pace, run.plain_bytes, RUN_WAIT_MAX).await;
+                    }
+                    self.put_run(name, &folder, run).await?;
+                }
+            }
+            let (before_ms, has_moved) = (archive.closed_ms, after.mark != from);
+            archive = self.advance(archive, after).await?;
+            // Keep only the last empty object of a mark. The cleanup deletes what this misses.
+            if !has_moved && before_ms < closed_ms {
+                let older = Name::Closed { at: from, closed_ms: before_ms };
+                drop(store.delete(&older.below(&folder)).await);
+            }
+        }
+        Ok(Uploaded::All(archive))
+    }
+
     fn log_bytes(&self) -> u64 {
         let log = ChangeLog::read(self.upkeep.node.engine.as_ref(), self.replica.spec.group);
         log.unwrap_or_default().size_bytes
@@ -294,16 +326,31 @@ impl Leader {
     /// Checks that the partition continues the history in the store. It does not if its data is
     /// older than the store's, or if objects are gone.
     async fn check_history(&self, archive: &Archive) -> Result<(), Failure> {
-        let history = History::read(self.store()?, &self.folder(archive)).await?;
+        let history = self.history(archive).await?;
         if history.is_continued_by(archive) {
             return Ok(());
         }
-        // The moments that the store has stay restorable.
+        Err(self.restart_behind(archive, &history).await)
+    }
+
+    /// Lists the folders of the partition and its ancestors.
+    async fn history(&self, archive: &Archive) -> Result<History, Failure> {
+        let (store, spec) = (self.store()?, &self.replica.spec);
+        if self.origin().is_none() {
+            return Ok(History::read(store, &self.folder(archive)).await?);
+        }
+        let layout = Layout::read(store, &archive.folder).await?;
+        let mut histories = layout.histories(store, &[(spec.hash_start, spec.hash_end)]).await?;
+        histories.pop().ok_or(Failure::Replica)
+    }
+
+    /// Begins a new history. The moments that the store has stay restorable.
+    async fn restart_behind(&self, archive: &Archive, history: &History) -> Failure {
         let mut stored = archive.clone();
         if let Some((first_ms, closed_ms)) = history.first_ms().zip(history.latest_ms(u64::MAX)) {
             stored = Archive { first_ms, closed_ms, start: None, gap: None, ..stored };
         }
-        Err(self.restart(archive, stored).await)
+        self.restart(archive, stored).await
     }
 
     /// Reads the replica's applied data, unless it is replaced meanwhile (R5).

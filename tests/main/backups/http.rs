@@ -11,9 +11,9 @@ use stator_test_support::wait::Wait;
 
 use super::*;
 
-pub(super) const ARN: &str = "arn:aws:dynamodb:us-east-1:000000000000:table/music";
+pub(crate) const ARN: &str = "arn:aws:dynamodb:us-east-1:000000000000:table/music";
 
-pub(super) struct Node {
+pub(crate) struct Node {
     _process: Option<Running>,
     pub(super) address: String,
     pub(super) client: Client,
@@ -32,7 +32,7 @@ impl Node {
     }
 
     /// A node that runs already, with its buckets in a folder.
-    pub(super) fn at(endpoint: &str, store: &Path) -> Self {
+    pub(crate) fn at(endpoint: &str, store: &Path) -> Self {
         let client = Client::connect(endpoint).expect("connects");
         let (address, bucket) = (endpoint.replace("http://", ""), store.join("files"));
         fs::create_dir_all(&bucket).expect("created");
@@ -62,7 +62,7 @@ impl Node {
         }
     }
 
-    pub(super) async fn finish(&self, kind: &str, operation: &str, body: &Value) -> Value {
+    pub(crate) async fn finish(&self, kind: &str, operation: &str, body: &Value) -> Value {
         self.wait(kind, &self.call(operation, body).await, has_ended).await
     }
 
@@ -87,7 +87,7 @@ impl Node {
     }
 
     /// The lines of all data files of an export.
-    pub(super) fn lines_of(&self, export: &Value) -> Vec<Value> {
+    pub(crate) fn lines_of(&self, export: &Value) -> Vec<Value> {
         let summary = &self.read(&export["ExportManifest"])[0];
         let files = self.read(&summary["manifestFilesS3Key"]);
         let lines: Vec<_> = files.iter().flat_map(|it| self.read(&it["dataFileS3Key"])).collect();

@@ -7,7 +7,7 @@ mod damage;
 mod disaster;
 mod exports_and_imports;
 mod failover;
-mod http;
+pub(crate) mod http;
 mod loading;
 mod moments;
 mod other_clusters;
@@ -28,7 +28,7 @@ use stator_test_support::process::PATIENCE;
 use stator_test_support::wait::Wait;
 
 /// A moment after all earlier writes, and before all later ones.
-async fn moment() -> u64 {
+pub(crate) async fn moment() -> u64 {
     tokio::time::sleep(Duration::from_millis(5)).await;
     let now_ms = stator_machine::wall_ms();
     tokio::time::sleep(Duration::from_millis(5)).await;
@@ -45,7 +45,7 @@ fn number(item: &Item, name: &str) -> i64 {
 }
 
 /// All items of a table, by their number `id`.
-async fn items(client: &Client, table: &str) -> Vec<Item> {
+pub(crate) async fn items(client: &Client, table: &str) -> Vec<Item> {
     let scan = client.scan().table_name(table).consistent_read(true).into_paginator().items();
     let mut items: Vec<Item> = scan.send().try_collect().await.expect("scanned");
     items.sort_by_key(|item| number(item, "id"));
@@ -53,7 +53,7 @@ async fn items(client: &Client, table: &str) -> Vec<Item> {
 }
 
 /// Waits until a backup can be read to its end.
-async fn await_backup(client: &Client, arn: &str) {
+pub(crate) async fn await_backup(client: &Client, arn: &str) {
     let wait = Wait::start();
     while let Err(error) = client.verify_backup().backup_arn(arn).send().await {
         wait.again(format!("the backup is not complete: {error}")).await;
@@ -61,13 +61,13 @@ async fn await_backup(client: &Client, arn: &str) {
 }
 
 /// The files below a folder.
-fn files(folder: &Path) -> Vec<PathBuf> {
+pub(crate) fn files(folder: &Path) -> Vec<PathBuf> {
     let entries = std::fs::read_dir(folder).into_iter().flatten().flatten().map(|it| it.path());
     entries.flat_map(|path| if path.is_dir() { files(&path) } else { vec![path] }).collect()
 }
 
 /// The first object of a store in a folder with this name.
-fn object_in(store: &Path, folder: &str) -> PathBuf {
+pub(crate) fn object_in(store: &Path, folder: &str) -> PathBuf {
     let is_inside = |it: &PathBuf| it.parent().is_some_and(|it| it.ends_with(folder));
     files(store).into_iter().filter(is_inside).min().expect(folder)
 }

@@ -1,5 +1,6 @@
 //! Partitions split on nodes in this process. Each feature has its own file.
 
+mod backups;
 mod indexes;
 mod operations;
 mod regions;

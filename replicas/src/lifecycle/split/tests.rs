@@ -1,5 +1,6 @@
 //! Whole splits on nodes whose hosts, appliers and logs run on their own threads.
 
+mod archives;
 mod cluster;
 mod feeds;
 mod requests;

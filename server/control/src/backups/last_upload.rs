@@ -92,7 +92,7 @@ impl Backups {
         let read = run_on_storage(&self.status.resources, |node| {
             let latest = |group| {
                 let archive = Settings::read(node.engine.as_ref(), group).ok()?.archive?;
-                Some((group, archive.latest_ms()))
+                (!archive.has_ended()).then(|| (group, archive.latest_ms()))
             };
             node.replicas.all().iter().filter_map(|replica| latest(replica.spec.group)).collect()
         });

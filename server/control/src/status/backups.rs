@@ -1,10 +1,11 @@
 //! Combines what the partitions of a table have uploaded or restored.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use stator_catalog::records::{CATALOG_GROUP, TableRecord};
+use stator_catalog::records::{CATALOG_GROUP, PartitionRecord, TableRecord};
+use stator_consensus::GroupId;
 use stator_model::schema::TableStatus;
 use stator_proto::peer::v1 as wire;
 use stator_proto::v1;
@@ -21,7 +22,8 @@ const LATE_AFTER: Duration = Duration::from_secs(30);
 pub(super) fn status_of(archive: Archive) -> wire::ArchiveStatus {
     let (gap_from_ms, gap_to_ms) = archive.gap.unzip();
     let (first_ms, latest_ms) = (archive.first_ms, archive.latest_ms());
-    wire::ArchiveStatus { folder: archive.folder, first_ms, latest_ms, gap_from_ms, gap_to_ms }
+    let (has_ended, folder) = (archive.has_ended(), archive.folder);
+    wire::ArchiveStatus { folder, first_ms, latest_ms, gap_from_ms, gap_to_ms, has_ended }
 }
 
 /// The first moment of a period of recovery that ends now.
@@ -35,6 +37,8 @@ pub(crate) struct Progress {
     pub(crate) partitions: Vec<Option<wire::GroupStatus>>,
     /// Why a leader makes no progress.
     pub(crate) problem: Option<String>,
+    /// The problem of a leader whose disk has no room for the store.
+    pub(crate) full_store: Option<String>,
     folder: Option<String>,
 }
 
@@ -49,10 +53,17 @@ pub(crate) struct Window {
 
 impl Progress {
     fn new<'a>(table: &TableRecord, statuses: impl Iterator<Item = &'a wire::GroupStatus>) -> Self {
-        let groups = table.partitions.iter().map(|partition| (partition.group.0, None));
+        // Children wait for their parent's upload, so its problems count, too.
+        let folder = table.settings.archive.as_ref().map(|archive| archive.folder.clone());
+        let groups = table.groups().map(|partition| (partition.group.0, None));
         let (mut newest, mut problem): (BTreeMap<_, Option<&wire::GroupStatus>>, _) =
             (groups.collect(), None);
         for status in statuses {
+            let is_former =
+                status.archive.as_ref().is_some_and(|it| Some(&it.folder) != folder.as_ref());
+            if is_former && table.split_parent(GroupId(status.group)).is_some() {
+                continue;
+            }
             let Some(known) = newest.get_mut(&status.group) else { continue };
             problem = problem.or_else(|| status.store_problem.clone());
             let rank = |it: &wire::GroupStatus| (it.applied_index, it.serves);
@@ -61,8 +72,9 @@ impl Progress {
             }
         }
         let partitions = table.partitions.iter().map(|it| newest[&it.group.0].cloned()).collect();
-        let folder = table.settings.archive.as_ref().map(|archive| archive.folder.clone());
-        Self { partitions, problem, folder }
+        let full = newest.values().flatten().find(|it| it.is_store_full);
+        let full_store = full.and_then(|it| it.store_problem.clone());
+        Self { partitions, problem, full_store, folder }
     }
 
     /// The state of each partition in the table's current archive, if it is known.
@@ -152,7 +164,27 @@ impl StatusReader {
     }
 
     pub(crate) async fn progress_of(&self, table: &TableRecord) -> Progress {
-        Progress::new(table, self.statuses_of(table).await.values().flatten())
+        Progress::new(table, self.group_statuses(table.groups().collect()).await.iter())
+    }
+
+    /// Whether a split parent is known to upload nothing more to the table's current archive.
+    pub(crate) async fn has_ended_archive(&self, table: &TableRecord, parent: GroupId) -> bool {
+        let Some(archive) = &table.settings.archive else { return true };
+        let Some(parent) = table.split_parent(parent) else { return false };
+        let statuses = self.group_statuses(vec![&parent.partition]).await;
+        statuses.iter().any(|status| match &status.archive {
+            Some(it) if it.folder == archive.folder => it.has_ended,
+            // A replica that lags or lacks data does not show the last settings.
+            _ => status.serves && status.applied_index >= parent.split.index,
+        })
+    }
+
+    async fn group_statuses(&self, partitions: Vec<&PartitionRecord>) -> Vec<wire::GroupStatus> {
+        let mut nodes: BTreeSet<_> =
+            partitions.iter().flat_map(|it| &it.members).map(|it| it.node).collect();
+        nodes.retain(|node| !self.is_silent(*node));
+        let groups: Vec<u64> = partitions.iter().map(|it| it.group.0).collect();
+        self.statuses_on(nodes.into_iter(), &groups).await.into_values().flatten().collect()
     }
 
     /// Describes the tables that are archived or restored. The clocks are `ahead_ms` ahead of the
@@ -165,7 +197,7 @@ impl StatusReader {
         let now_ms = self.resources.runtime.clock.wall_ms();
         let late = 2 * self.archives.options.interval + LATE_AFTER;
         let describe = |table: &TableRecord| {
-            let statuses = table.partitions.iter().flat_map(|partition| {
+            let statuses = table.groups().flat_map(|partition| {
                 let nodes = cluster.reports.keys();
                 nodes.filter_map(|node| cluster.status_of(partition.group.0, *node))
             });

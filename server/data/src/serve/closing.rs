@@ -2,6 +2,8 @@
 
 use std::future::ready;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _};
@@ -19,6 +21,8 @@ use crate::routing::{Attempt, Forwarded, Located, PartitionCall, not_here, other
 use crate::serve::Service;
 
 const PARTITIONS_AT_ONCE: usize = 64;
+/// How long a retry waits for the catalog, which it needs only after a split.
+const LOOKUP_TIMEOUT: Duration = Duration::from_millis(500);
 
 impl Service {
     /// Returns a moment that contains every write answered before this call, and none that begins
@@ -62,8 +66,32 @@ impl Service {
         request: CloseTimeRequest,
         cx: &CallContext,
     ) -> Result<u64> {
-        let close = |index| async move {
-            let locate = || ready(Ok(Located::at(table.clone(), index, ())));
+        let close = |index| self.close_range(table, index, request, cx);
+        let clocks = futures::stream::iter(indexes).map(close).buffer_unordered(PARTITIONS_AT_ONCE);
+        clocks.try_fold(0, |latest, clock_ms: u64| ready(Ok(clock_ms.max(latest)))).await
+    }
+
+    /// Sends a request to the partition at an index, or to all its descendants if it has split.
+    async fn close_range(
+        &self,
+        table: &Arc<Table>,
+        index: usize,
+        request: CloseTimeRequest,
+        cx: &CallContext,
+    ) -> Result<u64> {
+        let partition = &table.partitions()[index];
+        let (mut hash, mut latest_ms) = (partition.first_hash, 0);
+        let (is_first, last_hash) = (&AtomicBool::new(true), &AtomicU64::new(0));
+        loop {
+            let locate = move || async move {
+                let table = match is_first.swap(false, Relaxed) {
+                    true => table.clone(),
+                    false => self.with_later_splits(table, cx).await,
+                };
+                let index = table.index_of(hash);
+                last_hash.store(table.partitions()[index].last_hash, Relaxed);
+                Ok(Located::at(table, index, ()))
+            };
             let call = PartitionCall {
                 freshness: Freshness::Strong,
                 prefers_leader: false,
@@ -74,10 +102,22 @@ impl Service {
                 answer: Ok,
                 if_outdated: || None,
             };
-            self.router.route(cx, locate, call).await
-        };
-        let clocks = futures::stream::iter(indexes).map(close).buffer_unordered(PARTITIONS_AT_ONCE);
-        clocks.try_fold(0, |latest, clock_ms: u64| ready(Ok(clock_ms.max(latest)))).await
+            let clock_ms: u64 = self.router.route(cx, locate, call).await?;
+            latest_ms = clock_ms.max(latest_ms);
+            match last_hash.load(Relaxed) {
+                last if last < partition.last_hash => hash = last + 1,
+                _ => return Ok(latest_ms),
+            }
+        }
+    }
+
+    /// The routes of the same table, if this node finds some with more splits.
+    async fn with_later_splits(&self, known: &Arc<Table>, cx: &CallContext) -> Arc<Table> {
+        let cx = cx.for_at_most(LOOKUP_TIMEOUT, self.clock.monotonic_ns());
+        let found = self.table(&known.record.name, &cx).await.ok().filter(|it| {
+            it.record.id == known.record.id && it.partitions().len() > known.partitions().len()
+        });
+        found.unwrap_or_else(|| known.clone())
     }
 
     async fn close_here(
@@ -87,13 +127,13 @@ impl Service {
         cx: &CallContext,
     ) -> Attempt<u64> {
         let request = PartitionRequest::Archive(ArchiveStep::Close(moment_ms));
-        let closed = self.submit_here(replica, request, cx).await;
+        let closed = self.write_here(replica, request, cx).await;
         // An upload can change the state before the step, which then does nothing.
         while copies_again
             && matches!(closed, Attempt::Done(Ok(_)))
             && let Some(step) = self.restart_step(replica, moment_ms)
         {
-            match self.submit_here(replica, PartitionRequest::Archive(step), cx).await {
+            match self.write_here(replica, PartitionRequest::Archive(step), cx).await {
                 Attempt::Done(Ok(_)) => {}
                 failed => return failed.and_then(|_| Attempt::Done(Err(other_answer()))),
             }

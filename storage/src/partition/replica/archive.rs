@@ -2,7 +2,7 @@
 //! [`Settings`](super::settings::Settings), so every later leader continues from there.
 //!
 //! Times are commit times (R46) in milliseconds: the moment `ms` contains every change of that
-//! millisecond.
+//! millisecond. `handover` describes the states around a split.
 //!
 //! ```text
 //! archive  folder · first 8 · mark · closed 8 · base bytes 8 · bytes since 8 · merge bytes since 8

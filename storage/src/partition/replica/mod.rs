@@ -2,6 +2,8 @@
 
 pub mod archive;
 pub mod generation;
+#[doc(hidden)]
+pub mod handover;
 pub mod lifecycle;
 #[doc(hidden)]
 pub mod lineage;

@@ -177,7 +177,7 @@ pub enum SplitRefusal {
     Backfilling = 9,
     /// A region is joining the table.
     RegionJoining = 10,
-    /// The history in the backup store has no base yet.
+    /// The history in the backup store has no base yet, or lacks the parent's last changes.
     FirstBase = 11,
     /// A transaction has kept its lock.
     Locked = 12,
@@ -201,7 +201,7 @@ impl SplitRefusal {
         (Self::Restoring, "the table is being restored"),
         (Self::Backfilling, "a global index is being backfilled"),
         (Self::RegionJoining, "a region is joining the table"),
-        (Self::FirstBase, "the first copy to the backup store is incomplete"),
+        (Self::FirstBase, "the backup store lacks the first copy or the parent's last changes"),
         (Self::Locked, "a transaction holds a lock"),
         (Self::IndexLags, "a global index lags"),
         (Self::TooLarge, "the partition has too many sources or ancestors"),

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use super::entry::{self, FORMAT_OF_SPLIT};
 use crate::machine::AppliedMark;
 use crate::mutation::{Mutation, planted};
+use crate::partition::handover::Handover;
 use crate::partition::lineage::Lineage;
 use crate::partition::record::{self, AppliedRecord, Counters, ReplicaState};
 use crate::partition::settings::{self, Settings};
@@ -49,6 +50,10 @@ impl SplitEntry<'_> {
         let (parent, lineage) = (self.spec.group, self.lineage());
         put(Lineage::key(parent), &|key| lineage.seal(key));
         put(settings::key_of(parent), &|_| self.parent_settings().encode(parent));
+        if self.settings.archive.is_some() {
+            // The parent and its children derive the handover from the same commit time.
+            put(Summary::key(parent), &|key| self.transactions.seal(key));
+        }
         for (child, counters) in self.split.children().into_iter().zip(self.counters) {
             let group = child.group;
             put(record::key_of(group), &|_| self.first_record(child, counters).encode(group));
@@ -82,6 +87,8 @@ impl SplitEntry<'_> {
 
     fn child_settings(&self, counters: Counters) -> Settings {
         let mut settings = self.settings.clone();
+        let handover = Handover::new(self.split.index, self.transactions.commit_time);
+        settings.archive = settings.archive.map(|archive| archive.inherited(handover));
         if let Some(expiry) = &mut settings.expiry {
             // The queue belongs to the parent's group, so the child's leader builds a new one.
             expiry.is_queued = counters.item_count == 0;

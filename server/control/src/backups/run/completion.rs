@@ -201,8 +201,7 @@ impl ArchiveRun<'_> {
         }
         let progress = self.backups.status.progress_of(self.table).await;
         let is_first_copy = progress.archives().flatten().any(|it| it.latest_ms < it.first_ms);
-        let full = progress.partitions.iter().flatten().find(|it| it.is_store_full);
-        if let Some(why) = full.and_then(|it| it.store_problem.as_ref()) {
+        if let Some(why) = &progress.full_store {
             let mut archive = archive.clone();
             if is_first_copy
                 && self.lacks_copy(&archive).await?

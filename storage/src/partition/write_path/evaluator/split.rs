@@ -194,15 +194,10 @@ impl PartitionEvaluator {
             (self.state.transactions.is_closed, SplitRefusal::Closed),
             (settings.restore.is_some(), SplitRefusal::Restoring),
             (settings.regions.as_ref().is_some_and(|it| it.has_new()), SplitRefusal::RegionJoining),
-            (
-                settings.archive.as_ref().is_some_and(|it| it.start.is_some()),
-                SplitRefusal::FirstBase,
-            ),
+            (settings.archive.as_ref().is_some_and(|it| !it.has_base()), SplitRefusal::FirstBase),
             (self.splitting.lineage().splits.len() >= ANCESTORS_MAX, SplitRefusal::TooLarge),
             // Shards would not end.
             (!settings.streams.is_empty(), SplitRefusal::Unsupported),
-            // Histories would not continue in the children.
-            (settings.archive.is_some(), SplitRefusal::Unsupported),
         ];
         refusals.into_iter().find_map(|(applies, refusal)| applies.then_some(refusal))
     }
