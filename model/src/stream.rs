@@ -47,6 +47,15 @@ pub struct SequenceNumber {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StartTime(pub u64);
 
+/// Used instead of the shard id after which DescribeStream starts, to list only a shard's children.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ChildShards {
+    pub parent: ShardId,
+    /// Only children with a higher id are listed.
+    pub after: ShardId,
+}
+
 /// An iterator: a position in a shard of a stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ShardIterator {
@@ -138,6 +147,21 @@ impl FromStr for ShardId {
     fn from_str(text: &str) -> Result<Self, NotAName> {
         let number = text.strip_prefix("shardId-").filter(|number| number.len() == 20);
         Ok(Self(parse_digits(number.ok_or(NotAName)?)?))
+    }
+}
+
+impl fmt::Display for ChildShards {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}/{}", self.parent, self.after)
+    }
+}
+
+impl FromStr for ChildShards {
+    type Err = NotAName;
+
+    fn from_str(text: &str) -> Result<Self, NotAName> {
+        let (parent, after) = text.split_once('/').ok_or(NotAName)?;
+        Ok(Self { parent: parent.parse()?, after: after.parse()? })
     }
 }
 
@@ -269,6 +293,8 @@ mod tests {
             prop_assert_eq!(iterator.to_string().parse::<ShardIterator>(), Ok(iterator.clone()));
             prop_assert_eq!(next.to_string().parse::<SequenceNumber>(), Ok(next));
             prop_assert_eq!(iterator.shard.to_string().parse::<ShardId>(), Ok(iterator.shard));
+            let children = ChildShards { parent: iterator.shard, after: ShardId(numbers[2]) };
+            prop_assert_eq!(children.to_string().parse::<ChildShards>(), Ok(children));
             let time = StartTime(numbers[2]).to_string();
             prop_assert_eq!(time.parse::<StartTime>(), Ok(StartTime(numbers[2])));
             prop_assert_eq!(time.parse::<SequenceNumber>(), Err(NotAName));

@@ -4,6 +4,7 @@ mod backups;
 mod indexes;
 mod operations;
 mod regions;
+mod streams;
 
 use stator::{Client, GrpcTransport};
 use stator_model::api::{DescribeSplits, SplitTable, SplitsDescription, UpdateSplits};
@@ -23,7 +24,7 @@ pub(crate) async fn start(count: usize, set_up: impl Fn(&mut NodeConfig)) -> Clu
     cluster
 }
 
-/// Waits for the newest format. A stream that is created earlier is fixed.
+/// Waits for the newest format.
 pub(crate) async fn await_format(node: &Node) {
     assert!(node.upgrade_format(PATIENCE).await, "the format does not rise");
 }

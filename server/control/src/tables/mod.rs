@@ -20,6 +20,7 @@ use stator_catalog::partitions::Lineage;
 use stator_catalog::placement::place;
 use stator_catalog::records::TableRecord;
 use stator_catalog::settings::SettingsRecord;
+use stator_catalog::splits::store_state;
 use stator_model::api::{CreateTable, StreamSwitch, UpdateTable};
 use stator_model::error::ErrorCode;
 use stator_model::limits::TABLES_MAX;
@@ -72,6 +73,9 @@ impl TableOperations {
             Error::new(ErrorKind::ResourceInUse, what).with_code(ErrorCode::TableAlreadyExists)
         };
         let nodes = self.active_nodes(cx).await?;
+        if request.stream.is_some() {
+            self.service.await_stream_format(cx).await;
+        }
         let (is_taken, count, loads, base_copies) = self
             .service
             .read_tables(cx, |tables| {
@@ -134,13 +138,22 @@ impl TableOperations {
         let changes_settings = request.stream.is_some()
             || request.replica_update.is_some()
             || request.global_index_update.is_some();
+        let needs_split_state = matches!(request.stream, Some(StreamSwitch::On(_)))
+            && self.service.await_stream_format(cx).await;
         // This retry loop cannot use `change_record`, whose callback is synchronous: a replica
         // update calls other regions.
         for _ in 0..ATTEMPTS {
-            let record = self.existing_table(&request.table_name, cx).await?;
+            let mut record = self.existing_table(&request.table_name, cx).await?;
             let is_busy = changes_settings && record.settings.is_updating();
             if record.status != TableStatus::Active || !record.is_open() || is_busy {
                 return Err(busy(&record, "updated"));
+            }
+            // A stream that precedes the table's first split state is fixed (R72).
+            if needs_split_state
+                && record.lineage.state.revision == 0
+                && !store_state(&self.service.records(cx), &mut record, |_| ()).await?
+            {
+                continue;
             }
             let mut new = record.clone();
             new.deletion_protection =

@@ -5,7 +5,7 @@ use stator_catalog::records::{
     CATALOG_GROUP, CATALOG_NAME, CATALOG_TABLE, PartitionRecord, TableRecord, catalog_schema,
 };
 use stator_catalog::settings::SettingsRecord;
-use stator_consensus::{Member, NodeId, ReplicaId};
+use stator_consensus::{GroupId, Member, NodeId, ReplicaId};
 use stator_model::expiry::Hidden;
 use stator_model::index_tags;
 use stator_model::schema::{GlobalIndex, KeySchema, TableStatus};
@@ -47,6 +47,20 @@ impl Table {
     pub fn index_of(&self, hash: u64) -> usize {
         let partitions = &self.record.partitions;
         partitions.partition_point(|partition| partition.last_hash < hash).min(partitions.len() - 1)
+    }
+
+    /// The index of a group. Split parents follow the current partitions.
+    pub(crate) fn index_of_group(&self, group: GroupId) -> Option<usize> {
+        let parents = self.record.lineage.parents.iter().map(|parent| &parent.partition);
+        self.partitions().iter().chain(parents).position(|partition| partition.group == group)
+    }
+
+    /// The partition at a result of [`Self::index_of`] or [`Self::index_of_group`].
+    pub(crate) fn partition_at(&self, index: usize) -> &PartitionRecord {
+        let TableRecord { partitions, lineage, .. } = &self.record;
+        partitions
+            .get(index)
+            .unwrap_or_else(|| &lineage.parents[index - partitions.len()].partition)
     }
 
     /// The catalog's own table.

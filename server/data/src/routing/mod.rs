@@ -265,7 +265,7 @@ impl Router {
             let mut leader_deadline = None;
             loop {
                 let Located { table, index, hash, prepared } = locate().await?;
-                let partition = &table.partitions()[index];
+                let partition = table.partition_at(index);
                 // The block keeps its variables out of every request's future.
                 let (destination, leader_time, needs_leader) = {
                     let here = self.replicas.get(partition.group);

@@ -14,6 +14,7 @@ use crate::serve::Service;
 const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(2);
 const INDEX_READ_TIMEOUT: Duration = Duration::from_secs(5);
 const SPLIT_TIMEOUT: Duration = Duration::from_secs(4);
+const STREAM_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl Service {
     /// Waits briefly until the cluster writes the format of transactions and backups (R47).
@@ -52,6 +53,16 @@ impl Service {
             ));
         }
         self.require_format(WITH_SPLITS, "Splits", "0.1.3", SPLIT_TIMEOUT, cx).await
+    }
+
+    /// Waits briefly for the format of splits, because an earlier stream would be fixed (R72).
+    /// Returns whether the cluster can split partitions.
+    pub async fn await_stream_format(&self, cx: &CallContext) -> bool {
+        let now_ns = self.clock.monotonic_ns();
+        let wait = cx.for_at_most(STREAM_TIMEOUT.min(cx.left(now_ns) / 2), now_ns);
+        self.router.peers.is_some()
+            && self.config.newest_format >= WITH_SPLITS
+            && self.reaches_format(WITH_SPLITS, &wait).await
     }
 
     async fn require_format(

@@ -291,6 +291,8 @@ pub(super) enum Items<'a> {
     Keys(&'a [Key]),
     /// All items from the first hash to the last one.
     Hashes(u64, u64),
+    /// No items, but the change log, which a split parent still serves.
+    Changes,
 }
 
 impl Items<'_> {
@@ -302,6 +304,7 @@ impl Items<'_> {
         match self {
             Self::Keys(keys) => keys.iter().map(only).collect(),
             Self::Hashes(first, last) => vec![hash_range(table_id, first, last)],
+            Self::Changes => Vec::new(),
         }
     }
 }
@@ -329,6 +332,10 @@ impl ReadRequest for LocalRead<'_> {
         replica: &'a Replica,
     ) -> BoxFuture<'a, Result<(), Self::Error>> {
         self.service.confirm_leadership(replica, self.cx).boxed()
+    }
+
+    fn reads_only_changes(&self) -> bool {
+        matches!(self.items, Items::Changes)
     }
 
     fn await_locks<'a>(
@@ -362,6 +369,7 @@ impl LocalRead<'_> {
         let hash = match self.items {
             Items::Keys(keys) => router.last_written(group, keys.iter().map(Key::hash)),
             Items::Hashes(first, last) => (first == last).then_some(first),
+            Items::Changes => None,
         };
         let deadline_ns = router.own_write_deadline(group, hash, Some(replica), self.cx)?;
         deadline_ns.checked_sub(self.now_ns()).map(Duration::from_nanos)

@@ -3,21 +3,27 @@
 //! A stream consists of the changes between two entries of each partition's change log, with one
 //! shard for each partition. The catalog knows the streams, and the partitions know where they
 //! begin and end. Only leaders answer, so that a reader never waits for a replica that lags.
+//!
+//! A leader reads only its own change log. The node that receives the request connects the shards
+//! of parents and children (`lineage`).
 
+mod lineage;
+mod listing;
+
+use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use stator_catalog::records::TableRecord;
-use stator_catalog::settings::{StreamRecord, begun_ms, label};
+use stator_catalog::settings::begun_ms;
+use stator_consensus::GroupId;
 use stator_model::api::{
-    DescribeStream, DescribeStreamAnswer, EventName, GetRecords, GetRecordsAnswer,
-    GetShardIterator, GetShardIteratorAnswer, ListStreams, ListStreamsAnswer, Operation, Record,
-    Shard, ShardIteratorType, StreamDescription, StreamStatus, StreamSummary,
+    EventName, GetRecords, GetRecordsAnswer, GetShardIterator, GetShardIteratorAnswer, Operation,
+    Record, ShardIteratorType,
 };
 use stator_model::error::ErrorCode;
-use stator_model::limits::{
-    GET_RECORDS_BYTES_MAX, GET_RECORDS_MAX, LIST_TABLES_MAX, SHARD_ITERATOR_MS,
-};
+use stator_model::limits::{GET_RECORDS_BYTES_MAX, GET_RECORDS_MAX, SHARD_ITERATOR_MS};
 use stator_model::schema::StreamView;
 use stator_model::stream::{SequenceNumber, ShardId, ShardIterator, StartTime, StreamArn};
 use stator_model::{EncodedItem, Error, ErrorKind, Result};
@@ -28,11 +34,14 @@ use stator_storage::key::primary_key;
 use stator_storage::partition::read::ReadError;
 use stator_storage::partition::{ChangePosition, ItemChange, PartitionSpec, StreamShard};
 
+use self::lineage::END;
 use crate::catalog::table::Table;
 use crate::clock::cluster::APART_MAX_MS;
 use crate::context::{CallContext, Freshness};
+use crate::errors::unavailable;
 use crate::routing::{Located, PartitionCall};
 use crate::serve::Service;
+use crate::serve::local::Items;
 
 /// How long a read waits for the writes of transactions that may have been answered.
 const FINISH_TIMEOUT: Duration = Duration::from_millis(50);
@@ -41,118 +50,76 @@ const FINISH_TIMEOUT: Duration = Duration::from_millis(50);
 /// clock that is ahead.
 const AHEAD_MAX_MS: u64 = 1000;
 
+/// Where an iterator starts.
+#[derive(Clone, Copy)]
+enum Start {
+    TrimHorizon,
+    Latest,
+    At(SequenceNumber),
+    /// In milliseconds since the Unix epoch.
+    Time(u64),
+}
+
+impl Start {
+    fn request(self, stream: &StreamArn, shard: ShardId) -> GetShardIterator {
+        let (shard_iterator_type, sequence_number) = match self {
+            Self::TrimHorizon => (ShardIteratorType::TrimHorizon, None),
+            Self::Latest => (ShardIteratorType::Latest, None),
+            Self::At(number) => (ShardIteratorType::AtSequenceNumber, Some(number.to_string())),
+            Self::Time(ms) => {
+                (ShardIteratorType::AtSequenceNumber, Some(StartTime(ms).to_string()))
+            }
+        };
+        let (stream_arn, shard_id) = (stream.to_string(), shard.to_string());
+        GetShardIterator { stream_arn, shard_id, shard_iterator_type, sequence_number }
+    }
+}
+
 impl Service {
-    /// Lists the streams that can be read, in the order of their tables' names.
-    pub async fn list_streams(
-        &self,
-        request: &ListStreams,
-        cx: &CallContext,
-    ) -> Result<ListStreamsAnswer> {
-        let tables = match &request.table_name {
-            Some(name) => self.table_record(name, cx).await?.into_iter().collect(),
-            None => self.records(cx).tables().await?,
-        };
-        let start = request.exclusive_start_stream_arn.as_deref().map(str::parse::<StreamArn>);
-        let start = start.transpose().map_err(|_| Error::validation("Invalid StreamArn"))?;
-        let after = start.map(|arn| (arn.table_name, arn.label));
-        let limit = request.limit.map_or(LIST_TABLES_MAX, |limit| limit as usize);
-        let mut streams: Vec<StreamSummary> = tables
-            .iter()
-            .flat_map(|table| self.readable(table).map(|stream| stream.arn(&table.name)))
-            .filter(|arn| {
-                after
-                    .as_ref()
-                    .is_none_or(|after| (&arn.table_name, &arn.label) > (&after.0, &after.1))
-            })
-            .take(limit + 1)
-            .map(|arn| StreamSummary {
-                stream_arn: arn.to_string(),
-                table_name: arn.table_name,
-                stream_label: arn.label,
-            })
-            .collect();
-        let more = streams.len() > limit;
-        streams.truncate(limit);
-        let last = streams.last().filter(|_| more).map(|stream| stream.stream_arn.clone());
-        Ok(ListStreamsAnswer { streams, last_evaluated_stream_arn: last })
-    }
-
-    /// The streams of a table that may still have records.
-    fn readable<'a>(
-        &self,
-        table: &'a TableRecord,
-    ) -> impl Iterator<Item = &'a StreamRecord> + use<'a> {
-        let (now_ms, kept_ms) = (self.clock.wall_ms(), self.ended_streams_kept_ms());
-        table.settings.streams.iter().filter(move |stream| {
-            let ended = stream.ended_ms;
-            ended.is_none_or(|ended| now_ms < ended.saturating_add(kept_ms))
-        })
-    }
-
-    /// Describes a stream and its shards.
-    pub async fn describe_stream(
-        &self,
-        request: &DescribeStream,
-        cx: &CallContext,
-    ) -> Result<DescribeStreamAnswer> {
-        let unknown = || no_stream(&request.stream_arn);
-        let arn: StreamArn = request.stream_arn.parse().map_err(|_| unknown())?;
-        let table = self.table_record(&arn.table_name, cx).await?.ok_or_else(unknown)?;
-        let stream = self.readable(&table).find(|stream| label(stream.begun_ms) == arn.label);
-        let stream = *stream.ok_or_else(unknown)?;
-        let after = request.exclusive_start_shard_id.as_deref().map(str::parse::<ShardId>);
-        let after = after.transpose().map_err(|_| Error::validation("Invalid ShardId"))?;
-        let limit = request.limit.map_or(LIST_TABLES_MAX, |limit| limit as usize);
-        let mut groups: Vec<u64> = table.partitions.iter().map(|it| it.group.0).collect();
-        groups.sort_unstable();
-        groups.retain(|group| after.is_none_or(|after| *group > after.0));
-        let more = groups.len() > limit;
-        groups.truncate(limit);
-        let shards = groups.iter().map(|group| shard(*group, &stream));
-        let shards: Vec<Shard> = shards.collect();
-        let last = shards.last().filter(|_| more).map(|shard| shard.shard_id.clone());
-        let status = match (stream.ended_ms, table.settings.taken_up < stream.version) {
-            (None, true) => StreamStatus::Enabling,
-            (None, false) => StreamStatus::Enabled,
-            (Some(_), true) => StreamStatus::Disabling,
-            (Some(_), false) => StreamStatus::Disabled,
-        };
-        Ok(DescribeStreamAnswer {
-            stream: StreamDescription {
-                stream_arn: arn.to_string(),
-                stream_label: arn.label,
-                status,
-                view: stream.view,
-                created_ms: stream.begun_ms,
-                table_name: table.name,
-                key_schema: table.key_schema,
-                shards,
-                last_evaluated_shard_id: last,
-            },
-        })
-    }
-
     /// Returns a position in a shard.
     pub async fn get_shard_iterator(
         &self,
         request: &GetShardIterator,
         cx: &CallContext,
     ) -> Result<GetShardIteratorAnswer> {
-        let stream = request.stream_arn.parse().map_err(|_| no_stream(&request.stream_arn))?;
+        let stream: StreamArn =
+            request.stream_arn.parse().map_err(|_| no_stream(&request.stream_arn))?;
         let shard = request.shard_id.parse().map_err(|_| no_shard())?;
         let (kind, given_ms) = (request.shard_iterator_type, self.clock.wall_ms());
         let since = start_time(request, cx.target.is_none().then_some(given_ms))?;
         let given = request.sequence_number.as_deref().filter(|_| since.is_none());
         let given = given.map(str::parse::<SequenceNumber>);
         let given = given.transpose().map_err(|_| invalid("Invalid SequenceNumber"))?;
-        let given = given.map(position).unwrap_or_default();
+        let given = given.unwrap_or_default();
+        let start = match (since, kind) {
+            (Some(ms), _) => Start::Time(ms),
+            (None, ShardIteratorType::TrimHorizon) => Start::TrimHorizon,
+            (None, ShardIteratorType::Latest) => Start::Latest,
+            (None, ShardIteratorType::AtSequenceNumber) => Start::At(given),
+            (None, ShardIteratorType::AfterSequenceNumber) => Start::At(following(given)),
+        };
+        let place = match cx.target {
+            Some(_) => self.own_iterator(&stream, shard, start, cx).await?,
+            None => self.lineage_of(&stream, shard, cx).await?.iterator(shard, start).await?,
+        };
+        Ok(GetShardIteratorAnswer { shard_iterator: place.to_string() })
+    }
+
+    /// Returns a position in the change log of one partition.
+    fn own_iterator<'a>(
+        &'a self,
+        stream: &'a StreamArn,
+        shard: ShardId,
+        start: Start,
+        cx: &'a CallContext,
+    ) -> BoxFuture<'a, Result<ShardIterator>> {
+        let given_ms = self.clock.wall_ms();
         let read = move |stream: &StreamArn, _: &PartitionSpec, of: &StreamShard<'_>| {
-            let next = match (since, kind) {
-                (Some(ms), _) => of.since(ms, APART_MAX_MS)?,
-                (None, ShardIteratorType::TrimHorizon) => ChangePosition::default(),
-                (None, ShardIteratorType::Latest) => of.end(),
-                (None, ShardIteratorType::AtSequenceNumber) => given,
-                (None, ShardIteratorType::AfterSequenceNumber) => given.next(),
+            let next = match start {
+                Start::Time(ms) => of.since(ms, APART_MAX_MS)?,
+                Start::TrimHorizon => ChangePosition::default(),
+                Start::Latest => of.end(),
+                Start::At(given) => position(given),
             };
             if of.has_lost(next) {
                 return Err(trimmed().into());
@@ -161,8 +128,14 @@ impl Service {
             let place = ShardIterator { stream, shard, next, given_ms };
             Ok(GetShardIteratorAnswer { shard_iterator: place.to_string() })
         };
-        let answer = self.read_shard(request, &stream, shard, cx, read).await;
-        answer.map_err(|error| if since.is_some() { retryable(error) } else { error })
+        Box::pin(async move {
+            let request = start.request(stream, shard);
+            match self.read_shard(&request, stream, shard, cx, read).await {
+                Ok(answer) => answered(&answer.shard_iterator),
+                Err(error) if matches!(start, Start::Time(_)) => Err(retryable(error)),
+                Err(error) => Err(error),
+            }
+        })
     }
 
     /// Returns which images the records of a stream contain. `None` if the table or its stream does
@@ -210,8 +183,23 @@ impl Service {
             .shard_iterator
             .parse()
             .map_err(|_| Error::validation("Invalid ShardIterator"))?;
-        let now_ms = self.clock.wall_ms();
         let limit = request.limit.map_or(GET_RECORDS_MAX, |limit| limit as usize);
+        match cx.target {
+            Some(_) => self.own_records(&place, limit, cx).await,
+            None => {
+                self.lineage_of(&place.stream, place.shard, cx).await?.read(&place, limit).await
+            }
+        }
+    }
+
+    /// Reads from the change log of one partition. At its split, the next position is [`END`].
+    fn own_records<'a>(
+        &'a self,
+        place: &'a ShardIterator,
+        limit: usize,
+        cx: &'a CallContext,
+    ) -> BoxFuture<'a, Result<GetRecordsAnswer>> {
+        let now_ms = self.clock.wall_ms();
         let (from, shard, given_ms) = (position(place.next), place.shard, place.given_ms);
         let own = Region::new(&self.config.region);
         let read = move |stream: &StreamArn, spec: &PartitionSpec, of: &StreamShard<'_>| {
@@ -225,15 +213,32 @@ impl Service {
             let records =
                 read.changes.into_iter().map(|(at, change)| record(spec, of, own, at, change));
             let next = (!of.is_over(read.next)).then(|| {
-                let (stream, next) = (stream.clone(), number(read.next));
-                ShardIterator { stream, shard, next, given_ms: now_ms }.to_string()
+                let next = if of.has_reached_split(read.next) { END } else { number(read.next) };
+                ShardIterator { stream: stream.clone(), shard, next, given_ms: now_ms }.to_string()
             });
             Ok(GetRecordsAnswer {
                 records: records.collect::<Result<_, _>>()?,
                 next_shard_iterator: next,
             })
         };
-        self.read_shard(request, &place.stream, shard, cx, read).await
+        let request =
+            GetRecords { shard_iterator: place.to_string(), limit: limit.try_into().ok() };
+        Box::pin(async move { self.read_shard(&request, &place.stream, shard, cx, read).await })
+    }
+
+    /// Finds the partition of a shard, which may be split or retired.
+    async fn locate_shard(
+        &self,
+        stream: &StreamArn,
+        shard: ShardId,
+        cx: &CallContext,
+    ) -> Result<(Arc<Table>, usize)> {
+        let find = |table: &Table| table.index_of_group(GroupId(shard.0)).ok_or_else(no_shard);
+        let found = self.prepare_for_any_table(&stream.table_name, cx, find).await;
+        found.map_err(|error| match error.code() {
+            Some(ErrorCode::TableNotFound) => no_stream(&stream.to_string()),
+            _ => error,
+        })
     }
 
     /// Reads from a shard, on the leader of its partition.
@@ -251,14 +256,10 @@ impl Service {
     ) -> Result<O::Answer> {
         let begun = begun_ms(&stream.label).ok_or_else(|| no_stream(&stream.to_string()))?;
         let locate = || async move {
-            let find = |table: &Table| {
-                table.partitions().iter().position(|it| it.group.0 == shard.0).ok_or_else(no_shard)
-            };
-            let found = self.prepare_for_any_table(&stream.table_name, cx, find).await;
-            let (table, index) = found.map_err(|error| match error.code() {
-                Some(ErrorCode::TableNotFound) => no_stream(&stream.to_string()),
-                _ => error,
-            })?;
+            let (table, index) = self.locate_shard(stream, shard, cx).await?;
+            if table.partition_at(index).members.is_empty() {
+                return Err(unavailable("The shard has just been trimmed: try again"));
+            }
             Ok(Located::at(table, index, ()))
         };
         let read = &read;
@@ -279,7 +280,7 @@ impl Service {
                     }
                 })
             };
-            self.read_here(&replica, Freshness::Strong, cx, read).await
+            self.read_items_here(&replica, Freshness::Strong, Items::Changes, cx, read).await
         };
         let call = PartitionCall::of(request, Freshness::Strong, serve);
         self.router.route(cx, locate, call).await
@@ -318,16 +319,13 @@ fn number(position: ChangePosition) -> SequenceNumber {
     SequenceNumber { index: position.index, ordinal: position.ordinal }
 }
 
-/// Describes a shard. Only the partition knows where it begins and ends, so the sequence numbers
-/// are the widest bounds.
-fn shard(group: u64, stream: &StreamRecord) -> Shard {
-    let last = SequenceNumber { index: u64::MAX, ordinal: u32::MAX };
-    Shard {
-        shard_id: ShardId(group).to_string(),
-        parent_shard_id: None,
-        starting_sequence_number: Some(SequenceNumber::default().to_string()),
-        ending_sequence_number: stream.ended_ms.map(|_| last.to_string()),
-    }
+fn following(last: SequenceNumber) -> SequenceNumber {
+    number(position(last).next())
+}
+
+/// Parses a position or an id from a node's answer.
+pub(super) fn answered<T: FromStr>(text: &str) -> Result<T> {
+    text.parse().map_err(|_| Error::internal("invalid position in a shard"))
 }
 
 /// Converts a change to a record of the stream.

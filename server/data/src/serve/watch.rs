@@ -22,6 +22,7 @@ use self::changes::{Shards, next_changes};
 use crate::context::CallContext;
 use crate::errors::unavailable;
 use crate::serve::Service;
+use crate::serve::streams::answered;
 
 /// How often to check whether all partitions have started the stream.
 const START_PAUSE: Duration = Duration::from_millis(20);
@@ -53,15 +54,15 @@ impl Service {
                 table.name
             )));
         }
-        let stream = stream.arn(&table.name);
-        let mut shards = Vec::with_capacity(table.partitions.len());
-        for partition in &table.partitions {
-            let shard = ShardId(partition.group.0);
-            let next = match request.from {
-                WatchFrom::Oldest => SequenceNumber::default(),
-                WatchFrom::Items | WatchFrom::Now => self.end_of(&stream, shard, cx).await?,
-            };
-            shards.push((shard, next));
+        let (record, stream) = (stream, stream.arn(&table.name));
+        let mut shards = Vec::new();
+        if request.from == WatchFrom::Oldest {
+            shards = self.oldest_positions(table, &record, cx).await?;
+        } else {
+            for partition in &table.partitions {
+                let shard = ShardId(partition.group.0);
+                shards.push((shard, self.end_of(&stream, shard, cx).await?));
+            }
         }
         let copying = (request.from == WatchFrom::Items).then(Vec::new);
         let has_all_items = copying.is_none();
@@ -108,9 +109,7 @@ impl Service {
             sequence_number: None,
         };
         let place = self.get_shard_iterator(&request, cx).await?.shard_iterator;
-        let place: ShardIterator =
-            place.parse().map_err(|_| Error::internal("invalid position in a shard"))?;
-        Ok(place.next)
+        Ok(answered::<ShardIterator>(&place)?.next)
     }
 
     /// Reads a page of items.

@@ -12,7 +12,7 @@ use stator_model::api::{
 };
 use stator_model::schema::StreamView;
 use stator_model::shape::{Document, Field};
-use stator_model::stream::{ShardId, StartTime, StreamArn};
+use stator_model::stream::{ChildShards, ShardId, StartTime, StreamArn};
 
 use super::answer::{Stored, to_json, without_nulls};
 use super::description::key_schema;
@@ -54,13 +54,16 @@ pub(super) fn describe_stream(mut fields: Fields<'_>) -> stator_model::Result<De
     {
         return Err(invalid(format_args!("{name} of ShardFilter cannot be null")));
     }
-    // `ShardFilter` asks for a shard's children, but partitions never split. Return an empty list
-    // by starting after the highest possible shard id.
-    let is_filtered = filter.is_some();
-    let start = fields.text("ExclusiveStartShardId");
-    // As in DynamoDB, an invalid `ExclusiveStartShardId` also gives an empty list.
-    let is_invalid = start.as_ref().is_some_and(|id| id.parse::<ShardId>().is_err());
-    let start = if is_filtered || is_invalid { Some(ShardId(u64::MAX).to_string()) } else { start };
+    // As in DynamoDB, an invalid id gives an empty list: no shard follows the highest id.
+    let parse = |id: String| id.parse().unwrap_or(ShardId(u64::MAX));
+    let parent = filter.and_then(|mut filter| filter.text("ShardId")).map(parse);
+    let after = fields.text("ExclusiveStartShardId").map(parse);
+    let start = match parent {
+        Some(parent) => {
+            Some(ChildShards { parent, after: after.unwrap_or(ShardId(0)) }.to_string())
+        }
+        None => after.map(|after| after.to_string()),
+    };
     Ok(DescribeStream {
         stream_arn: fields.text("StreamArn").unwrap_or_default(),
         limit: fields.number("Limit"),

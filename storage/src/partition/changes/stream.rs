@@ -1,5 +1,5 @@
 //! A stream in one partition: the changes in its change log from the entry that enabled the stream
-//! to the one that disabled it.
+//! to the one that disabled it, or that split the partition.
 
 use stator_model::schema::StreamView;
 
@@ -9,6 +9,7 @@ use crate::engine::Reader;
 use crate::error::Result;
 use crate::item::Region;
 use crate::machine::GroupId;
+use crate::partition::lineage::Lineage;
 use crate::partition::settings::{Settings, Stream};
 
 /// A stream of a partition that can be read.
@@ -19,6 +20,8 @@ pub struct StreamShard<'a> {
     log: ChangeLog,
     /// The last entry whose changes may be read.
     through: u64,
+    /// The entry that has split the partition.
+    split: Option<u64>,
     own_region: Option<Region>,
 }
 
@@ -36,10 +39,11 @@ impl<'a> StreamShard<'a> {
     ) -> Result<Option<Self>> {
         let settings = Settings::read(reader, group)?;
         let Some(&stream) = settings.stream(label) else { return Ok(None) };
-        let through = stream.last.map_or(through, |last| last.min(through));
+        let split = Lineage::of(reader, group)?.end_of(group).map(|split| split.index);
+        let through = stream.last.or(split).map_or(through, |last| last.min(through));
         let log = ChangeLog::read(reader, group)?;
         let own_region = settings.regions.map(|regions| regions.own);
-        Ok(Some(Self { reader, group, stream, log, through, own_region }))
+        Ok(Some(Self { reader, group, stream, log, through, split, own_region }))
     }
 
     /// The stream's settings.
@@ -120,6 +124,13 @@ impl<'a> StreamShard<'a> {
     #[must_use]
     pub fn is_over(&self, next: ChangePosition) -> bool {
         self.stream.last.is_some_and(|last| next.index > last)
+    }
+
+    /// Whether the partition split before this position, so that later changes are in its children.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_reached_split(&self, next: ChangePosition) -> bool {
+        self.split.is_some_and(|split| next.index > split)
     }
 }
 

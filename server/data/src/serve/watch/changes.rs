@@ -5,7 +5,7 @@ use stator_model::limits::GET_RECORDS_BYTES_MAX;
 use stator_model::stream::{SequenceNumber, ShardId, ShardIterator, StreamArn, WatchPlace};
 use stator_model::{Error, ErrorKind, Result};
 
-use crate::serve::streams::bytes_of;
+use crate::serve::streams::{answered, bytes_of};
 
 /// The shards of streams.
 pub(super) trait Shards {
@@ -52,11 +52,12 @@ pub(super) async fn next_changes(source: &impl Shards, place: WatchPlace) -> Res
         }
     }
     // Fail only if every remaining shard was unavailable.
-    if let Some(error) = failure.filter(|_| left.is_empty() && read.is_empty()) {
+    if let Some(error) = failure.filter(|_| left.is_empty() && read.is_empty() && ended.is_empty())
+    {
         return Err(error);
     }
     if !ended.is_empty() {
-        let children = children(&source.list(&stream).await?, &ended);
+        let children = children(&source.list(&stream).await?, &ended)?;
         answer.is_all &= children.is_empty();
         left.extend(children);
     }
@@ -67,12 +68,16 @@ pub(super) async fn next_changes(source: &impl Shards, place: WatchPlace) -> Res
     Ok(answer)
 }
 
-/// The starts of the shards that continue those that have ended (R69).
-fn children(shards: &[Shard], ended: &[String]) -> Vec<(ShardId, SequenceNumber)> {
+/// The starts of the shards that continue those that have ended (R69). Unlike the oldest position,
+/// they exclude the parent, and fail if changes are trimmed.
+fn children(shards: &[Shard], ended: &[String]) -> Result<Vec<(ShardId, SequenceNumber)>> {
     let is_child =
         |shard: &&Shard| shard.parent_shard_id.as_ref().is_some_and(|it| ended.contains(it));
-    let ids = shards.iter().filter(is_child).filter_map(|shard| shard.shard_id.parse().ok());
-    ids.map(|id| (id, SequenceNumber::default())).collect()
+    let start = |shard: &Shard| -> Result<(ShardId, SequenceNumber)> {
+        let first = shard.starting_sequence_number.as_deref().unwrap_or_default();
+        Ok((answered(&shard.shard_id)?, answered(first)?))
+    };
+    shards.iter().filter(is_child).map(start).collect()
 }
 
 /// Whether an error is temporary, so that the shard can be read later.
@@ -89,6 +94,8 @@ mod tests {
 
     use super::*;
 
+    const FIRST: SequenceNumber = SequenceNumber { index: 7, ordinal: 0 };
+
     /// Shard 1 has split into 2 and 3, and 2 into 4. Each parent ends at its second read.
     #[derive(Default)]
     struct Split(RefCell<Vec<u64>>);
@@ -100,6 +107,7 @@ mod tests {
             (shard, next): (ShardId, SequenceNumber),
             _: usize,
         ) -> Result<GetRecordsAnswer> {
+            assert_eq!(next == FIRST, shard.0 > 1, "a child starts at its first number");
             let is_open = shard.0 > 2 || !self.0.borrow().contains(&shard.0);
             self.0.borrow_mut().push(shard.0);
             let next = ShardIterator { stream: stream.clone(), shard, next, given_ms: 0 };
@@ -112,6 +120,7 @@ mod tests {
             let shard = |(own, parent): (u64, Option<u64>)| Shard {
                 shard_id: name(own),
                 parent_shard_id: parent.map(name),
+                starting_sequence_number: Some(FIRST.to_string()),
                 ..Shard::default()
             };
             Ok([(1, None), (2, Some(1)), (3, Some(1)), (4, Some(2))].map(shard).into())

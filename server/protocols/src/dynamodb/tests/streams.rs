@@ -37,6 +37,18 @@ fn nothing_follows_an_invalid_shard_id() {
 }
 
 #[test]
+fn a_filter_asks_for_the_children_of_a_shard() {
+    let [parent, after] = [1, 2].map(|number| ShardId(number).to_string());
+    let filter = json!({"Type": "CHILD_SHARDS", "ShardId": parent});
+    let body = json!({"StreamArn": ARN, "ShardFilter": filter, "ExclusiveStartShardId": after});
+    let Ok(Request::DescribeStream(request)) = read("DescribeStream", &body) else {
+        panic!("{body}");
+    };
+    request.validate().expect("valid");
+    assert_eq!(request.exclusive_start_shard_id, Some(format!("{parent}/{after}")));
+}
+
+#[test]
 fn invalid_requests() {
     const CLAUSE: &str = "failed to satisfy constraint: Member must";
     let invalid = |problem: &str| format!("One or more parameter values were invalid: {problem}");

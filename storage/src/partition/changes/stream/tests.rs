@@ -91,3 +91,28 @@ fn a_time_before_all_changes_returns_the_very_beginning() {
     assert_eq!(indexes(&read), [FIRST + 4]);
     assert_eq!(shard.since(102, 10).unwrap(), shard.end());
 }
+
+#[test]
+fn a_parent_reaches_its_split_only_after_its_last_change() {
+    let mut leader = Leader::on_memory();
+    configure(&mut leader, 1, &[(5, true)]);
+    leader.propose_each([put("a", 1, 1), put("a", 1, 2)]);
+    leader.apply_all();
+    leader.split();
+    let entry = leader.applier.mark().unwrap().index;
+    let open = |group, through| {
+        StreamShard::open(leader.engine.as_ref(), group, 5, through).unwrap().unwrap()
+    };
+    for (through, limit, is_last) in
+        [(entry - 1, 2, false), (entry, 1, false), (entry + 9, 2, true)]
+    {
+        let parent = open(ORDER.parent, through);
+        let read = parent.read(ChangePosition::default(), limit, usize::MAX).unwrap().unwrap();
+        assert_eq!((read.changes.len(), parent.has_reached_split(read.next)), (limit, is_last));
+        assert!(!parent.is_over(read.next) && read.next.index <= entry + 1);
+    }
+    for child in ORDER.children.map(|group| open(group, entry)) {
+        assert_eq!(child.end(), ChangePosition::of(entry + 1));
+        assert!(!child.has_reached_split(child.end()) && !child.has_lost(child.end()));
+    }
+}

@@ -196,8 +196,6 @@ impl PartitionEvaluator {
             (settings.regions.as_ref().is_some_and(|it| it.has_new()), SplitRefusal::RegionJoining),
             (settings.archive.as_ref().is_some_and(|it| !it.has_base()), SplitRefusal::FirstBase),
             (self.splitting.lineage().splits.len() >= ANCESTORS_MAX, SplitRefusal::TooLarge),
-            // Shards would not end.
-            (!settings.streams.is_empty(), SplitRefusal::Unsupported),
         ];
         refusals.into_iter().find_map(|(applies, refusal)| applies.then_some(refusal))
     }

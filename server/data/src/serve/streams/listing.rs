@@ -1,0 +1,186 @@
+//! ListStreams and DescribeStream, which need only the catalog.
+
+use std::collections::BTreeMap;
+
+use stator_catalog::records::TableRecord;
+use stator_catalog::settings::{StreamRecord, label};
+use stator_catalog::splits::{SplitState, change_state};
+use stator_consensus::GroupId;
+use stator_model::api::{
+    DescribeStream, DescribeStreamAnswer, ListStreams, ListStreamsAnswer, Shard, StreamDescription,
+    StreamStatus, StreamSummary,
+};
+use stator_model::limits::LIST_TABLES_MAX;
+use stator_model::stream::{ChildShards, SequenceNumber, ShardId, StreamArn};
+use stator_model::{Error, Result};
+
+use super::lineage::{END, OLDEST, after_split, parent_in};
+use super::no_stream;
+use crate::context::CallContext;
+use crate::errors::unavailable;
+use crate::serve::Service;
+
+impl Service {
+    /// Lists the streams that can be read, in the order of their tables' names.
+    pub async fn list_streams(
+        &self,
+        request: &ListStreams,
+        cx: &CallContext,
+    ) -> Result<ListStreamsAnswer> {
+        let tables = match &request.table_name {
+            Some(name) => self.table_record(name, cx).await?.into_iter().collect(),
+            None => self.records(cx).tables().await?,
+        };
+        let start = request.exclusive_start_stream_arn.as_deref().map(str::parse::<StreamArn>);
+        let start = start.transpose().map_err(|_| Error::validation("Invalid StreamArn"))?;
+        let after = start.map(|arn| (arn.table_name, arn.label));
+        let limit = request.limit.map_or(LIST_TABLES_MAX, |limit| limit as usize);
+        let mut streams: Vec<StreamSummary> = tables
+            .iter()
+            .flat_map(|table| self.readable(table).map(|stream| stream.arn(&table.name)))
+            .filter(|arn| {
+                after
+                    .as_ref()
+                    .is_none_or(|after| (&arn.table_name, &arn.label) > (&after.0, &after.1))
+            })
+            .take(limit + 1)
+            .map(|arn| StreamSummary {
+                stream_arn: arn.to_string(),
+                table_name: arn.table_name,
+                stream_label: arn.label,
+            })
+            .collect();
+        let more = streams.len() > limit;
+        streams.truncate(limit);
+        let last = streams.last().filter(|_| more).map(|stream| stream.stream_arn.clone());
+        Ok(ListStreamsAnswer { streams, last_evaluated_stream_arn: last })
+    }
+
+    /// The streams of a table that may still have records.
+    fn readable<'a>(
+        &self,
+        table: &'a TableRecord,
+    ) -> impl Iterator<Item = &'a StreamRecord> + use<'a> {
+        let (now_ms, kept_ms) = (self.clock.wall_ms(), self.ended_streams_kept_ms());
+        table.settings.streams.iter().filter(move |stream| {
+            let ended = stream.ended_ms;
+            ended.is_none_or(|ended| now_ms < ended.saturating_add(kept_ms))
+        })
+    }
+
+    /// Describes a stream and its shards.
+    pub async fn describe_stream(
+        &self,
+        request: &DescribeStream,
+        cx: &CallContext,
+    ) -> Result<DescribeStreamAnswer> {
+        let unknown = || no_stream(&request.stream_arn);
+        let arn: StreamArn = request.stream_arn.parse().map_err(|_| unknown())?;
+        let mut table = self.table_record(&arn.table_name, cx).await?.ok_or_else(unknown)?;
+        let stream = self.readable(&table).find(|stream| label(stream.begun_ms) == arn.label);
+        let stream = *stream.ok_or_else(unknown)?;
+        let (wanted_parent, after) = selection(request)?;
+        if cx.lists_shards_once {
+            table =
+                Box::pin(self.fix_stream(table, stream.begun_ms, cx)).await?.ok_or_else(unknown)?;
+        }
+        let limit = request.limit.map_or(LIST_TABLES_MAX, |limit| limit as usize);
+        let shows_parents = !cx.lists_shards_once;
+        let mut shards: Vec<Shard> = shard_ends(&table, &stream, shows_parents)
+            .into_iter()
+            .filter(|(group, _)| after.is_none_or(|after| group.0 > after.0))
+            .filter_map(|(group, end)| {
+                let parent = parent_in(&table, stream.begun_ms, group).filter(|_| shows_parents);
+                let parent_id = parent.map(|parent| ShardId(parent.partition.group.0));
+                (wanted_parent.is_none() || wanted_parent == parent_id).then(|| Shard {
+                    shard_id: ShardId(group.0).to_string(),
+                    parent_shard_id: parent_id.map(|id| id.to_string()),
+                    starting_sequence_number: Some(parent.map_or(OLDEST, after_split).to_string()),
+                    ending_sequence_number: end.map(|end| end.to_string()),
+                })
+            })
+            .take(limit + 1)
+            .collect();
+        let more = shards.len() > limit;
+        shards.truncate(limit);
+        let last = shards.last().filter(|_| more).map(|shard| shard.shard_id.clone());
+        let status = match (stream.ended_ms, table.settings.taken_up < stream.version) {
+            (None, true) => StreamStatus::Enabling,
+            (None, false) => StreamStatus::Enabled,
+            (Some(_), true) => StreamStatus::Disabling,
+            (Some(_), false) => StreamStatus::Disabled,
+        };
+        Ok(DescribeStreamAnswer {
+            stream: StreamDescription {
+                stream_arn: arn.to_string(),
+                stream_label: arn.label,
+                status,
+                view: stream.view,
+                created_ms: stream.begun_ms,
+                table_name: table.name,
+                key_schema: table.key_schema,
+                shards,
+                last_evaluated_shard_id: last,
+            },
+        })
+    }
+
+    /// Stops a table's splits for a reader that would miss new shards (R72). Returns its record
+    /// once no split is in progress, or `None` if it has been deleted.
+    async fn fix_stream(
+        &self,
+        table: TableRecord,
+        begun_ms: u64,
+        cx: &CallContext,
+    ) -> Result<Option<TableRecord>> {
+        let is_settled = |table: &TableRecord| table.lineage.state.reservations.is_empty();
+        if !table.is_fixed(begun_ms) {
+            let fix = |state: &mut SplitState| {
+                if !state.fixed_streams.contains(&begun_ms) {
+                    state.fixed_streams.push(begun_ms);
+                }
+            };
+            // The caller has sent a read, which it may repeat after any failure of this write.
+            if let Err(error) = change_state(&self.records(cx), &table, fix).await {
+                tracing::debug!(%error, "cannot mark a stream as fixed");
+                return Err(unavailable("The stream's reader cannot be registered: try again"));
+            }
+        } else if is_settled(&table) {
+            return Ok(Some(table));
+        }
+        let (name, id) = (table.name.as_str(), table.id);
+        let settled = || async move {
+            let current = self.table_record(name, cx).await.ok()?.filter(|it| it.id == id);
+            current.as_ref().is_none_or(is_settled).then_some(current)
+        };
+        let current = self.poll_catalog(self.hold_limit(cx), settled).await;
+        current.ok_or_else(|| unavailable("A shard of the stream is splitting: try again"))
+    }
+}
+
+/// The shard whose children a request asks for, and the shard after which its page starts.
+fn selection(request: &DescribeStream) -> Result<(Option<ShardId>, Option<ShardId>)> {
+    let Some(text) = &request.exclusive_start_shard_id else { return Ok((None, None)) };
+    if let Ok(ChildShards { parent, after }) = text.parse::<ChildShards>() {
+        return Ok((Some(parent), Some(after)));
+    }
+    Ok((None, Some(text.parse().map_err(|_| Error::validation("Invalid ShardId"))?)))
+}
+
+/// The groups that have a shard, each with its last sequence number if it is closed. Children
+/// have higher ids, so a listing that shows the end of a parent also reaches them.
+fn shard_ends(
+    table: &TableRecord,
+    stream: &StreamRecord,
+    shows_parents: bool,
+) -> BTreeMap<GroupId, Option<SequenceNumber>> {
+    // A partition that has not confirmed the stream's end may have unrecorded children.
+    let is_disabled = stream.ended_ms.is_some() && table.settings.taken_up >= stream.version;
+    let current = table.partitions.iter().map(|it| (it.group, is_disabled.then_some(END)));
+    let parents = table.lineage.parents.iter();
+    parents
+        .filter(|it| shows_parents && it.split.streams.contains(&stream.begun_ms))
+        .map(|it| (it.partition.group, Some(SequenceNumber { index: it.split.index, ordinal: 0 })))
+        .chain(current)
+        .collect()
+}

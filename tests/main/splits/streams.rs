@@ -1,0 +1,221 @@
+//! Streams across splits (R69), also for readers that list the shards only once (R72).
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures::{StreamExt as _, TryStreamExt as _};
+use stator::{Client, KeyType, ShardIteratorType, Since, StreamView, WatchFrom};
+use stator_model::api::{GetRecordsAnswer, Record, Shard, Watch};
+use stator_model::stream::{ChildShards, WatchPlace};
+use stator_model::{ErrorKind, Item};
+use stator_proto::v1;
+use stator_proto::v1::stator_client::StatorClient;
+use stator_test_support::wait::{PATIENCE, Wait};
+use tokio::time::timeout;
+
+use super::{client_of, describe, release_streams, split, start};
+use crate::in_process::Cluster;
+
+const TABLE: &str = "orders";
+const KEYS: usize = 16;
+
+/// Creates the table, and returns the ARN of its stream.
+async fn create(client: &Client) -> String {
+    let create = client.create_table().table_name(TABLE).partition_key("id", KeyType::S);
+    create.partitions(1).stream(StreamView::NewImage).send().await.expect("created");
+    latest_stream(client).await
+}
+
+async fn latest_stream(client: &Client) -> String {
+    client.wait_until_active(TABLE).await.expect("active");
+    let mut listed = client.list_streams().table_name(TABLE).send().await.expect("listed");
+    listed.streams.pop().expect("a stream").stream_arn
+}
+
+async fn enable(client: &Client) -> String {
+    let update = client.update_table().table_name(TABLE).start_stream(StreamView::NewImage);
+    update.send().await.expect("enabled");
+    latest_stream(client).await
+}
+
+async fn write(client: &Client, round: i64) {
+    for id in 0..KEYS {
+        let put = client.put_item().table_name(TABLE).item("id", id.to_string());
+        put.item("round", round).send().await.expect("written");
+    }
+}
+
+/// Writes rounds 0 to 2, into one, two and four partitions.
+async fn write_and_split(cluster: &Cluster, client: &Client) {
+    write(client, 0).await;
+    for (round, partitions) in [(1, 2), (2, 4)] {
+        split(&cluster.any(), TABLE, partitions).await;
+        write(client, round).await;
+    }
+}
+
+async fn shards(client: &Client, arn: &str) -> Vec<Shard> {
+    client.describe_stream().stream_arn(arn).send().await.expect("described").stream.shards
+}
+
+/// Reads a shard from `TRIM_HORIZON` to its end.
+async fn read_closed(client: &Client, arn: &str, shard: &Shard) -> Vec<Item> {
+    let first = client.get_shard_iterator().stream_arn(arn).shard_id(&shard.shard_id).send();
+    let mut next = Some(first.await.expect("an iterator").shard_iterator);
+    let (mut items, wait) = (Vec::new(), Wait::start());
+    while let Some(iterator) = next {
+        wait.again(format!("{shard:?} does not end at {iterator}")).await;
+        let page = client.get_records().shard_iterator(iterator).send().await.expect("read");
+        items.extend(page.records.into_iter().filter_map(|change| change.new_image));
+        next = page.next_shard_iterator;
+    }
+    items
+}
+
+fn image(record: &Record) -> Item {
+    record.new_image.as_ref().expect("an image").decode().expect("an item")
+}
+
+/// Checks that each key has exactly these rounds, in order.
+#[track_caller]
+fn assert_rounds(items: &[Item], rounds: &[i64]) {
+    let mut found: BTreeMap<String, Vec<i64>> = BTreeMap::new();
+    for item in items {
+        let round = item["round"].as_n().and_then(|it| it.to_i64()).expect("a round");
+        found.entry(format!("{:?}", item["id"])).or_default().push(round);
+    }
+    assert!(found.len() == KEYS && found.values().all(|it| it == rounds), "{found:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_reader_gets_each_change_once_and_in_order() {
+    let cluster = start(3, |_| ()).await;
+    let client = client_of(&cluster).await;
+    let arn = create(&client).await;
+    let early = client.follow(TABLE, Since::Oldest).await.expect("follows");
+    write_and_split(&cluster, &client).await;
+    for changes in [early, client.follow(TABLE, Since::Oldest).await.expect("follows")] {
+        let items = changes.take(3 * KEYS).map_ok(|change| change.new_image.expect("an image"));
+        let items = timeout(PATIENCE, items.try_collect::<Vec<_>>()).await;
+        assert_rounds(&items.expect("all changes").expect("read"), &[0, 1, 2]);
+    }
+
+    let mut watch = Watch { table_name: TABLE.into(), from: WatchFrom::Oldest, place: None };
+    let (mut items, wait) = (Vec::new(), Wait::start());
+    while items.len() < 3 * KEYS {
+        wait.again(format!("{} changes at {watch:?}", items.len())).await;
+        let page = client.execute(watch.clone()).await.expect("watched");
+        items.extend(page.records.iter().map(image));
+        watch.place = page.place;
+    }
+    assert_rounds(&items, &[0, 1, 2]);
+
+    let listed = shards(&client, &arn).await;
+    let closed = listed.iter().filter(|it| it.ending_sequence_number.is_some()).count();
+    assert_eq!((listed.len(), closed), (7, 3), "{listed:?}");
+    let parent = listed[0].shard_id.parse().expect("an id");
+    let filter = ChildShards { parent, after: parent }.to_string();
+    let children = client.describe_stream().stream_arn(&arn).exclusive_start_shard_id(filter);
+    assert_eq!(children.send().await.expect("described").stream.shards, listed[1..3]);
+    assert!(listed[0].ending_sequence_number < listed[1].starting_sequence_number);
+
+    client.update_table().table_name(TABLE).stop_stream().send().await.expect("disabled");
+    client.wait_until_active(TABLE).await.expect("active");
+    items.clear();
+    for shard in &listed {
+        items.extend(read_closed(&client, &arn, shard).await);
+    }
+    assert_rounds(&items, &[0, 1, 2]);
+
+    let later = shards(&client, &enable(&client).await).await;
+    assert!(later.len() == 4 && later.iter().all(|it| it.parent_shard_id.is_none()), "{later:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_released_reader_fixes_the_stream_and_reads_ancestors_through_current_shards() {
+    let cluster = start(3, |_| ()).await;
+    let client = client_of(&cluster).await;
+    let arn = create(&client).await;
+    write_and_split(&cluster, &client).await;
+
+    let mut old = StatorClient::connect(cluster.endpoint(1)).await.expect("connects");
+    let request = v1::DescribeStreamRequest { stream_arn: arn.clone(), ..Default::default() };
+    let listed = old.describe_stream(request).await.expect("described").into_inner();
+    let listed = listed.stream.expect("a stream").shards;
+    assert!(
+        listed.len() == 4 && listed.iter().all(|it| it.parent_shard_id.is_none()),
+        "{listed:?}"
+    );
+    assert!(describe(&cluster.any(), TABLE).await.has_fixed_stream);
+
+    let (mut items, mut positions) = (Vec::new(), Vec::new());
+    for shard in listed {
+        let request = v1::GetShardIteratorRequest {
+            stream_arn: arn.clone(),
+            shard_id: shard.shard_id,
+            shard_iterator_type: v1::ShardIteratorType::TrimHorizon.into(),
+            sequence_number: None,
+        };
+        let first = old.get_shard_iterator(request).await.expect("an iterator").into_inner();
+        let mut request =
+            v1::GetRecordsRequest { shard_iterator: first.shard_iterator, limit: Some(1) };
+        for _ in 0..=3 * KEYS {
+            let page = old.get_records(request.clone()).await.expect("read").into_inner();
+            let page = GetRecordsAnswer::try_from(page).expect("valid");
+            request.shard_iterator = page.next_shard_iterator.expect("an open shard");
+            let [record] = &page.records[..] else { break };
+            items.push(image(record));
+        }
+        positions.push(request);
+    }
+    assert_rounds(&items, &[0, 1, 2]);
+
+    release_streams(&cluster.any(), TABLE).await;
+    split(&cluster.any(), TABLE, 8).await;
+    for request in positions {
+        let upgraded = client.get_records().shard_iterator(&request.shard_iterator).send().await;
+        assert_eq!(upgraded.expect("read").next_shard_iterator, None);
+        let refusal = old.get_records(request).await.expect_err("the shard has split");
+        assert!(refusal.message().contains("upgrade the client"), "{refusal}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_trimmed_child_fails_only_a_reader_that_comes_from_its_parent() {
+    let cluster = start(1, |config| config.stream_retention = Duration::from_millis(200)).await;
+    let client = client_of(&cluster).await;
+    let arn = create(&client).await;
+    split(&cluster.any(), TABLE, 2).await;
+    write(&client, 0).await;
+    let (listed, wait) = (shards(&client, &arn).await, Wait::start());
+    let first = listed[1].starting_sequence_number.clone().expect("a first number");
+    loop {
+        let request = client.get_shard_iterator().stream_arn(&arn).shard_id(&listed[1].shard_id);
+        let request = request.shard_iterator_type(ShardIteratorType::AtSequenceNumber);
+        match request.sequence_number(&first).send().await {
+            Err(error) if error.kind() == ErrorKind::TrimmedDataAccess => break,
+            other => wait.again(format!("{other:?}")).await,
+        }
+    }
+    let watch = Watch { table_name: TABLE.into(), from: WatchFrom::Oldest, place: None };
+    let place = client.execute(watch).await.expect("begun").place;
+    let begun: WatchPlace = place.as_ref().expect("a place").parse().expect("valid");
+    assert_eq!(begun.shards.len(), 2, "it skips the parent: {begun:?}");
+    assert!(read_closed(&client, &arn, &listed[0]).await.is_empty());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_first_stream_of_a_new_cluster_is_not_fixed() {
+    for is_enabled_later in [false, true] {
+        let cluster = Cluster::start(1, |_| ()).await;
+        let client = client_of(&cluster).await;
+        if is_enabled_later {
+            cluster.create_table(TABLE).await;
+            enable(&client).await;
+        } else {
+            create(&client).await;
+        }
+        let state = describe(&cluster.any(), TABLE).await;
+        assert!(!state.has_fixed_stream, "enabled later: {is_enabled_later}: {state:?}");
+    }
+}
