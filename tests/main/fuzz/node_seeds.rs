@@ -182,7 +182,6 @@ fn peers() -> Vec<(&'static str, Vec<Call>)> {
     let (operation, request) = encode_request(get.into()).expect("a request");
     let forward = wire::ForwardRequest {
         needs_leader: false,
-        lists_shards_once: false,
         operation: operation.into(),
         request,
         request_id: "name".into(),

@@ -178,7 +178,6 @@ impl Router {
             returns_usage: table_name.is_some(),
             trace_parent: span.as_ref().map(|span| span.as_parent()).unwrap_or_default(),
             needs_leader,
-            lists_shards_once: cx.lists_shards_once,
         };
         let sent = self.send_to_leader(peers, to, message, left);
         let answer = match effect {

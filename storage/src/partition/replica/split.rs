@@ -185,12 +185,10 @@ pub enum SplitRefusal {
     IndexLags = 13,
     /// The children's first state exceeds an entry, or they would have too many ancestors.
     TooLarge = 14,
-    /// The table uses a feature that cannot follow a split.
-    Unsupported = 15,
 }
 
 impl SplitRefusal {
-    const TEXTS: [(Self, &str); 15] = [
+    const TEXTS: [(Self, &str); 14] = [
         (Self::NotLeader, "the node does not lead the partition"),
         (Self::Interrupted, "the leader changed or was overloaded"),
         (Self::Busy, "the node is splitting another partition"),
@@ -205,7 +203,6 @@ impl SplitRefusal {
         (Self::Locked, "a transaction holds a lock"),
         (Self::IndexLags, "a global index lags"),
         (Self::TooLarge, "the partition has too many sources or ancestors"),
-        (Self::Unsupported, "the table uses a feature that prevents splits"),
     ];
 
     /// The refusal with this number, if this version knows it.

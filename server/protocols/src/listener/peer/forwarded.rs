@@ -77,7 +77,6 @@ impl PeerService {
         if message.returns_usage {
             cx = cx.with_capacity(ReturnConsumedCapacity::Indexes);
         }
-        cx.lists_shards_once = message.lists_shards_once;
         let needs_leader = message.needs_leader;
         cx.target = message.target.map(|it| Target { group: GroupId(it.group), needs_leader });
         let room = cx.page_room();
