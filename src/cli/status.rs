@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde_json::json;
-use stator_proto::v1::{DescribeClusterResponse, PartitionDescription};
+use stator_proto::v1::{DescribeClusterResponse, PartitionDescription, TableSplits};
 use stator_server::advice::{Level, counted, findings, founding, partition_name, region_lags};
 
 use super::copies;
@@ -139,6 +139,7 @@ fn json(cluster: &DescribeClusterResponse, polled: &[serde_json::Value]) -> Resu
     let problems = problems.filter(|it| it.level < Level::Info).map(|it| it.to_string());
     let counted = cluster.copies.as_ref();
     let tables = copies::require_complete(counted).ok().map(|counted| &counted.tables);
+    let splits: Vec<_> = cluster.splits.iter().map(table_splits).collect();
     print(json!({
         "cluster_id": cluster.cluster_id,
         "asked": polled,
@@ -160,9 +161,33 @@ fn json(cluster: &DescribeClusterResponse, polled: &[serde_json::Value]) -> Resu
         "backup_failures": cluster.backup_failures,
         "backup_store_warnings": cluster.backup_store_warnings,
         "settings_backup_problem": cluster.settings_backup_problem,
+        "splits": splits,
         "partition_count": cluster.partition_count,
         "partitions": cluster.partitions.iter().map(partition).collect::<Vec<_>>(),
     }))
+}
+
+fn table_splits(table: &TableSplits) -> serde_json::Value {
+    let state = table.state.clone().unwrap_or_default();
+    let splits = table.splits.iter().map(|split| {
+        json!({
+            "parent": split.parent,
+            "children": [split.lower_child, split.upper_child],
+            "reason": split.reason,
+            "complete": split.is_complete,
+            "time_ms": split.time_ms,
+        })
+    });
+    json!({
+        "table": table.table_name,
+        "partitions": state.partitions,
+        "wanted_partitions": state.wanted_partitions,
+        "automatic": state.is_automatic,
+        "fixed_stream": state.has_fixed_stream,
+        "obstacle": state.obstacle,
+        "blocked": table.is_blocked,
+        "latest": splits.collect::<Vec<_>>(),
+    })
 }
 
 fn partition(partition: &PartitionDescription) -> serde_json::Value {
@@ -180,6 +205,7 @@ fn partition(partition: &PartitionDescription) -> serde_json::Value {
         "group": partition.group,
         "name": partition_name(partition),
         "table": partition.table_name,
+        "has_split": partition.is_parent,
         "leader": partition.leader_node_id,
         "differs_at": (partition.differs_at > 0).then_some(partition.differs_at),
         "replicas": replicas.collect::<Vec<_>>(),
@@ -262,7 +288,11 @@ fn text(cluster: &DescribeClusterResponse, output: Output) -> Result<(), Failure
         output.columns(&rows)?;
     }
     let rest: Vec<_> = cluster.partitions.iter().filter_map(problem_of).collect();
-    let partitions = counted(cluster.partition_count, "partition");
+    let mut partitions = counted(cluster.partition_count, "partition");
+    let parents = cluster.partitions.iter().filter(|partition| partition.is_parent).count();
+    if parents > 0 {
+        partitions = format!("{partitions} (including {})", counted(parents, "split parent"));
+    }
     if rest.is_empty() {
         let behind = if are_all_known { "no replica lags" } else { "but replicas are missing" };
         return print(format_args!("{partitions}, all with a leader, {behind}"));

@@ -3,6 +3,7 @@
 mod backups;
 mod indexes;
 mod operations;
+mod operators;
 mod regions;
 mod streams;
 

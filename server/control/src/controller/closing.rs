@@ -123,7 +123,8 @@ fn may_abandon(cluster: &ClusterState, table: &TableRecord, open: &[&PartitionRe
     let is_independent = |partition: PartitionState<'_>| {
         partition.leader().is_some_and(|(_, it)| it.serves && !it.lock_homes.contains(&table.id))
     };
-    open.iter().all(is_lost) || cluster.records.is_ok() && cluster.partitions().all(is_independent)
+    let mut current = cluster.partitions().filter(|partition| !partition.is_parent);
+    open.iter().all(is_lost) || cluster.records.is_ok() && current.all(is_independent)
 }
 
 #[cfg(test)]

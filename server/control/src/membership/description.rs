@@ -5,12 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use stator_catalog::archives::{Document, SETTINGS_UPLOAD};
 use stator_catalog::nodes::NodeState;
 use stator_catalog::records::{CATALOG_GROUP, NodeRecord};
+use stator_catalog::splits::SplitTiming;
 use stator_consensus::NodeId;
 use stator_model::Result;
 use stator_proto::peer::v1 as wire;
 use stator_proto::v1;
 use stator_server_data::context::CallContext;
-use stator_server_data::formats::{FIRST, NEWEST};
+use stator_server_data::formats::{FIRST, NEWEST, WITH_SPLITS};
 use stator_server_data::liveness::UNREACHABLE_AFTER;
 
 use super::Membership;
@@ -18,6 +19,7 @@ use crate::status::copies::count_copies;
 use crate::status::damage::read_risks;
 use crate::status::moves::evacuations;
 use crate::status::partitions::describe_partitions;
+use crate::status::splits::describe_splits;
 use crate::status::state::ClusterState;
 
 /// A description has at most so many failures of backups and restores.
@@ -27,6 +29,16 @@ impl Membership {
     /// Reads the catalog, and asks all nodes for their replicas.
     pub async fn cluster_state(&self, cx: &CallContext) -> ClusterState {
         ClusterState::read(&self.service, &self.status, || known_nodes(self), cx).await
+    }
+
+    /// The tables with splits to report. Empty if this cluster cannot split.
+    pub fn table_splits(&self, cluster: &ClusterState) -> Vec<v1::TableSplits> {
+        if self.peers.is_none() || self.catalog.written_format() < WITH_SPLITS {
+            return Vec::new();
+        }
+        let now_ms = self.resources.runtime.clock.wall_ms();
+        let timing = SplitTiming::new(now_ms, self.service.stream_retention_ms());
+        describe_splits(cluster, &timing, 4 << 30)
     }
 }
 
@@ -142,6 +154,7 @@ pub async fn describe_state(
         backups: membership
             .status
             .describe_backups(cluster, ignored_clock_jump.map_or(0, |it| it.ahead_ms)),
+        splits: membership.table_splits(cluster),
         backup_risks,
         backup_store_warnings: cluster.store_warnings(),
         ignored_clock_jump,

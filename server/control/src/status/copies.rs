@@ -64,7 +64,7 @@ fn count_table<'a>(
         copies_setting: table.copies.map(u32::from),
         ..v1::TableCopies::default()
     };
-    let partitions = std::iter::once(table).chain(indexes).flat_map(|it| cluster.partitions_of(it));
+    let partitions = std::iter::once(table).chain(indexes).flat_map(|it| cluster.groups_of(it));
     let counts = partitions.map(|partition| count_partition(&partition, &mut total));
     let worst = counts.min_by_key(|it| (it.copies >= it.wanted, it.losses_survived, it.copies));
     if let Some(PartitionCopies { copies, wanted, losses_survived }) = worst {

@@ -11,6 +11,7 @@ pub(crate) mod damage;
 pub(crate) mod lag;
 pub(crate) mod moves;
 pub(crate) mod partitions;
+pub(crate) mod splits;
 pub mod state;
 pub mod stored_logs;
 #[cfg(test)]

@@ -23,14 +23,17 @@ pub struct PartitionState<'a> {
     pub(super) cluster: &'a ClusterState,
     pub table: &'a TableRecord,
     pub group: u64,
+    /// Whether the catalog has recorded its split.
+    pub is_parent: bool,
     /// The newest members that the catalog or a replica knows.
     pub members: Configuration,
 }
 
 impl ClusterState {
-    /// The partitions of the catalog and of all tables that are not being deleted.
+    /// The partitions of the catalog and of all tables that are not being deleted, including split
+    /// parents that still have replicas (R76).
     pub fn partitions(&self) -> impl Iterator<Item = PartitionState<'_>> {
-        self.tables().flat_map(|table| self.partitions_of(table))
+        self.tables().flat_map(|table| self.groups_of(table))
     }
 
     /// The number of items in a table and their size, as far as their nodes answer.
@@ -39,16 +42,32 @@ impl ClusterState {
         sizes.fold((0, 0), |sum, size| (sum.0 + size.0, sum.1 + size.1))
     }
 
+    /// The current partitions of a table.
     pub fn partitions_of<'a>(
         &'a self,
         table: &'a TableRecord,
     ) -> impl Iterator<Item = PartitionState<'a>> {
-        table.partitions.iter().map(move |record| PartitionState {
-            cluster: self,
-            table,
-            group: record.group.0,
-            members: self.newest_members(record),
-        })
+        table.partitions.iter().map(move |record| self.partition(table, record, false))
+    }
+
+    /// The split parents of a table that still have replicas, and then its current partitions.
+    pub fn groups_of<'a>(
+        &'a self,
+        table: &'a TableRecord,
+    ) -> impl Iterator<Item = PartitionState<'a>> {
+        let parents =
+            table.live_parents().map(move |it| self.partition(table, &it.partition, true));
+        parents.chain(self.partitions_of(table))
+    }
+
+    fn partition<'a>(
+        &'a self,
+        table: &'a TableRecord,
+        record: &PartitionRecord,
+        is_parent: bool,
+    ) -> PartitionState<'a> {
+        let members = self.newest_members(record);
+        PartitionState { cluster: self, table, group: record.group.0, is_parent, members }
     }
 
     /// Replicas report committed configurations, so the one with the highest index is the newest.
@@ -86,9 +105,8 @@ impl PartitionState<'_> {
     /// children, so that no node gives up an engine that they need (R65).
     fn lacks_data(&self, node: NodeId, status: &wire::GroupStatus) -> bool {
         use wire::ReplicaRole::{Lacking, Stopped};
-        let is_current = || self.table.partitions.iter().any(|it| it.group.0 == self.group);
         let split = status.splits.last().and_then(Split::decode);
-        let unrecorded = split.filter(|it| it.order.parent.0 == self.group && is_current());
+        let unrecorded = split.filter(|it| it.order.parent.0 == self.group && !self.is_parent);
         let mut children = unrecorded.into_iter().flat_map(|split| split.order.children);
         status.role() == Lacking
             || children.any(|child| {
@@ -182,6 +200,7 @@ impl PartitionState<'_> {
         let learners = self.learners().map(|learner| describe((u32::MAX, learner)));
         v1::PartitionDescription {
             group: self.group,
+            is_parent: self.is_parent,
             table_name: self.table.name.clone(),
             leader_node_id: leader.map(|(node, _)| node.0),
             replicas: (0..).zip(self.members.voters()).map(describe).collect(),

@@ -9,6 +9,7 @@ mod copies;
 mod nodes;
 mod requests;
 mod security;
+mod splits;
 mod stop;
 mod tables;
 #[cfg(test)]
@@ -26,6 +27,7 @@ pub use self::copies::{
     ADD_NODE, is_under_replicated, missing_copies, solution_in, upgrade_advice,
 };
 pub use self::nodes::{address, founding, node_troubles};
+pub use self::splits::{split_text, splits_of};
 pub use self::stop::{StopCheck, StopVerdict};
 pub use self::tables::unavailable_tables;
 
@@ -87,6 +89,7 @@ pub fn findings(cluster: &DescribeClusterResponse, now_ms: u64) -> Vec<Finding> 
     all.extend(nodes::findings(cluster));
     all.extend(requests::findings(cluster));
     all.extend(drains(cluster));
+    all.extend(cluster.splits.iter().flat_map(splits::findings));
     all.extend(clocks(cluster));
     all.extend(security::findings(cluster, now_ms));
     all.extend(transactions(cluster));

@@ -38,8 +38,9 @@ fn tables_with(
     cluster: &DescribeClusterResponse,
     is: impl Fn(&PartitionDescription) -> bool,
 ) -> BTreeMap<u32, &str> {
-    let tables =
-        cluster.partitions.iter().filter(|it| is(it)).filter_map(|it| table_of(cluster, it));
+    // No request for items needs a split parent.
+    let current = cluster.partitions.iter().filter(|it| !it.is_parent);
+    let tables = current.filter(|it| is(it)).filter_map(|it| table_of(cluster, it));
     tables.filter(|it| !it.in_transition).map(|it| (it.table_id, &*it.table_name)).collect()
 }
 

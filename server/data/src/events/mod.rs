@@ -76,6 +76,9 @@ impl Events {
     /// Reports the differences between two records with one name.
     pub(crate) fn compare_tables(&self, old: Option<&TableRecord>, new: Option<&TableRecord>) {
         tables::changes(old, new).into_iter().for_each(|text| self.info(text));
+        if let (Some(old), Some(new)) = (old, new) {
+            tables::splits(old, new).into_iter().for_each(|text| self.info(text));
+        }
     }
 
     /// Reports how the catalog's nodes have changed since the last call.

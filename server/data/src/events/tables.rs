@@ -5,6 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use stator_catalog::records::TableRecord;
 use stator_model::schema::TableStatus;
 
+use crate::advice::{split_text, splits_of};
+
 /// Returns one line for each change that an operator cares about.
 pub(super) fn changes(old: Option<&TableRecord>, new: Option<&TableRecord>) -> Vec<String> {
     // The entries of an index are a table too, but their table reports them.
@@ -31,6 +33,17 @@ pub(super) fn changes(old: Option<&TableRecord>, new: Option<&TableRecord>) -> V
     }
 }
 
+/// Returns one line for each split that only the new record of a table or an index has.
+pub(super) fn splits(old: &TableRecord, new: &TableRecord) -> Vec<String> {
+    if old.id != new.id || old.lineage.parents.len() == new.lineage.parents.len() {
+        return Vec::new();
+    }
+    let known: BTreeSet<_> = old.lineage.parents.iter().map(|it| it.partition.group.0).collect();
+    let all = splits_of(new, usize::MAX).into_iter().rev();
+    let added = all.filter(|it| it.is_complete && !known.contains(&it.parent));
+    added.map(|split| split_text(&new.name, &split)).collect()
+}
+
 /// The settings of a table, each with the words that follow its name.
 fn settings(record: &TableRecord) -> BTreeMap<String, String> {
     let table = record.describe();
@@ -46,6 +59,7 @@ fn settings(record: &TableRecord) -> BTreeMap<String, String> {
             switch(record.settings.archive.as_ref().is_some_and(|it| it.recovery.is_some())),
         ),
         ("deletion protection", switch(table.deletion_protection)),
+        ("automatic splitting", switch(!record.lineage.state.is_manual)),
         ("the copies", copies),
     ];
     let indexes = table.global_indexes.iter();

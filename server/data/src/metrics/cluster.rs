@@ -1,6 +1,9 @@
 //! Gauges about the whole cluster, as this node sees it.
 
 use prometheus_client::metrics::family::Family;
+use stator_catalog::records::TableRecord;
+use stator_catalog::splits::SplitReason;
+use stator_proto::v1::TableSplits;
 
 use super::{Level, Registration};
 
@@ -10,6 +13,9 @@ pub struct ClusterMetrics {
     nodes: Levels,
     table_items: Levels,
     table_bytes: Levels,
+    table_partitions: Levels,
+    splits: Levels,
+    splitting_tables: Levels,
     regions: Levels,
 }
 
@@ -20,6 +26,13 @@ impl ClusterMetrics {
             table_items: t
                 .plain("table_items", "Items in a table, as last counted with the copies"),
             table_bytes: t.plain("table_size_bytes", "Size of the items in a table"),
+            table_partitions: t
+                .plain("table_partitions", "Current partitions of a table or a global index"),
+            splits: t.plain("splits", "Complete splits of the tables and indexes that exist"),
+            splitting_tables: t.plain(
+                "splitting_tables",
+                "Tables and indexes whose splits are running or blocked",
+            ),
             regions: t.plain(
                 "region_reachable",
                 "Whether this node reaches a region that it sends writes to",
@@ -35,6 +48,22 @@ impl ClusterMetrics {
     pub fn tables(&self, sizes: &[(&str, (u64, u64))]) {
         replace(&self.table_items, "table", sizes.iter().map(|(name, size)| (*name, size.0)));
         replace(&self.table_bytes, "table", sizes.iter().map(|(name, size)| (*name, size.1)));
+    }
+
+    /// Counts the partitions and the splits of all tables and global indexes.
+    pub fn splits(&self, tables: &[&TableRecord], described: &[TableSplits]) {
+        use SplitReason::{Command, Load, Size, Unknown};
+        let partitions = tables.iter().map(|it| (it.name.as_str(), it.partitions.len() as u64));
+        replace(&self.table_partitions, "table", partitions);
+        let counts = [Size, Load, Command, Unknown].map(|reason| {
+            let parents = tables.iter().flat_map(|table| &table.lineage.parents);
+            (reason.name(), parents.filter(|it| it.split.reason == reason).count() as u64)
+        });
+        replace(&self.splits, "reason", counts);
+        let running = tables.iter().filter(|it| !it.lineage.state.reservations.is_empty()).count();
+        let blocked = described.iter().filter(|it| it.is_blocked).count();
+        let states = [("running", running as u64), ("blocked", blocked as u64)];
+        replace(&self.splitting_tables, "state", states);
     }
 
     pub fn regions<'a>(&self, reachable: impl Iterator<Item = (&'a str, bool)>) {

@@ -39,6 +39,8 @@ impl Source {
                 let tables = records.tables.values().filter(|it| it.settings.index_of.is_none());
                 let sizes: Vec<_> = tables.map(|it| (&*it.name, cluster.size_of(it))).collect();
                 metrics.cluster.tables(&sizes);
+                let all: Vec<_> = records.tables.values().collect();
+                metrics.cluster.splits(&all, &membership.table_splits(&cluster));
             }
             metrics.copies(count_copies(&cluster), clock.wall_ms());
             // Every node reports all its replicas for a count, so large clusters count less often.

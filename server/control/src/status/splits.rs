@@ -1,0 +1,96 @@
+//! Describes the splits of all tables, and finds those that are due but cannot begin.
+
+use stator_catalog::records::{CATALOG_TABLE, TableRecord};
+use stator_catalog::splits::{SplitTiming, describe};
+use stator_proto::v1;
+use stator_server_data::advice::splits_of;
+
+use super::state::ClusterState;
+
+/// A table lists so many complete splits, for this long.
+const RECENT_MAX: usize = 3;
+const RECENT_MS: u64 = 3_600_000;
+const TABLES_MAX: usize = 100;
+
+/// Omits the tables with nothing to report. A partition should split above `split_bytes`.
+pub(crate) fn describe_splits(
+    cluster: &ClusterState,
+    timing: &SplitTiming,
+    split_bytes: u64,
+) -> Vec<v1::TableSplits> {
+    let of_table = |table: &TableRecord| {
+        let state = describe(table, timing);
+        let is_large = || cluster.partitions_of(table).any(|it| it.size().1 > split_bytes);
+        let is_wanted = state.wanted_partitions.is_some();
+        let is_blocked =
+            state.obstacle.is_some() && (is_wanted || state.is_automatic && is_large());
+        let mut splits = splits_of(table, RECENT_MAX);
+        splits.retain(|it| !it.is_complete || timing.now_ms.abs_diff(it.time_ms) < RECENT_MS);
+        let is_held = is_blocked || state.has_fixed_stream || !state.is_automatic;
+        (is_held || is_wanted || !splits.is_empty()).then(|| v1::TableSplits {
+            table_name: table.name.clone(),
+            state: Some(state.into()),
+            splits,
+            is_blocked,
+        })
+    };
+    let tables = cluster.tables().filter(|table| table.id != CATALOG_TABLE);
+    let mut tables: Vec<_> = tables.filter_map(of_table).collect();
+    tables.sort_by_key(|table| (!table.is_blocked, table.splits.is_empty()));
+    tables.truncate(TABLES_MAX);
+    tables
+}
+
+#[cfg(test)]
+mod tests {
+    use stator_catalog::nodes::NodeState;
+    use stator_catalog::partitions::{SplitRecord, StoredPartition};
+    use stator_catalog::splits::SplitReason;
+    use stator_consensus::{GroupId, NodeId};
+    use stator_model::schema::StreamView;
+
+    use super::*;
+    use crate::status::copies::count_copies;
+    use crate::status::moves::evacuations;
+    use crate::status::testing::{cluster, table};
+
+    #[test]
+    fn a_fixed_stream_blocks_only_a_split_that_is_due() {
+        let mut music = table("music", 1, 1);
+        music.settings = music.settings.with_stream(StreamView::KeysOnly, 1, 1000);
+        let mut cluster = cluster(1, &[music, table("films", 2, 1)]);
+        cluster.replica(1, 1).size_bytes = 100;
+        for (split_bytes, is_blocked) in [(100, false), (99, true)] {
+            let tables = describe_splits(&cluster, &SplitTiming::new(5, 1000), split_bytes);
+            let tables = Vec::from_iter(tables.iter().map(|it| (&*it.table_name, it.is_blocked)));
+            assert_eq!(tables, [("music", is_blocked)]);
+        }
+    }
+
+    #[test]
+    fn a_parent_counts_for_drains_and_copies_but_has_no_items() {
+        let mut music = table("music", 1, 3);
+        let partition = music.partitions[0].clone();
+        let split = SplitRecord {
+            hash: 100,
+            children: [GroupId(2), GroupId(3)],
+            index: 9,
+            members: partition.members.clone(),
+            streams: Vec::new(),
+            reason: SplitReason::Size,
+            time_ms: 0,
+        };
+        music.apply([StoredPartition { partition, split: Some(split) }]);
+        let mut cluster = cluster(4, std::slice::from_ref(&music));
+        (1..=3).for_each(|node| cluster.replica(node, 1).item_count = 5);
+        assert_eq!(cluster.size_of(&music), (0, 0));
+        cluster.replica(2, 1).cannot_apply = true;
+        assert_eq!(count_copies(&cluster).tables[0].copies, 2);
+        cluster.set_state(3, NodeState::Draining);
+        assert_eq!(evacuations(&cluster)[&NodeId(3)].replicas_left, 4, "with the catalog");
+
+        let at = |now_ms| describe_splits(&cluster, &SplitTiming::new(now_ms, 0), u64::MAX);
+        assert_eq!(at(1)[0].splits[0].reason, "size");
+        assert!(at(RECENT_MS).is_empty());
+    }
+}

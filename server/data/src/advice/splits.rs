@@ -1,0 +1,94 @@
+//! The findings about splits: their reasons, their progress, and their obstacles.
+
+use std::cmp::Reverse;
+
+use stator_catalog::records::TableRecord;
+use stator_catalog::splits::SplitReason;
+use stator_consensus::GroupId;
+use stator_proto::v1::{PartitionSplit, TableSplits};
+
+use super::{Finding, Level, time};
+
+/// A table's splits in progress, and then up to `complete_max` others, the newest first.
+pub fn splits_of(table: &TableRecord, complete_max: usize) -> Vec<PartitionSplit> {
+    let split =
+        |parent: GroupId, children: [GroupId; 2], reason: SplitReason, time_ms| PartitionSplit {
+            parent: parent.0,
+            lower_child: children[0].0,
+            upper_child: children[1].0,
+            reason: reason.name().to_owned(),
+            is_complete: false,
+            time_ms,
+        };
+    let mut parents: Vec<_> = table.lineage.parents.iter().collect();
+    parents.sort_by_key(|it| Reverse((it.split.time_ms, it.partition.group)));
+    let complete = parents.into_iter().take(complete_max).map(|it| PartitionSplit {
+        is_complete: true,
+        ..split(it.partition.group, it.split.children, it.split.reason, it.split.time_ms)
+    });
+    // A reservation outlasts the record of its split by a moment.
+    let open = table.lineage.state.reservations.iter();
+    let open = open.filter(|it| table.current(it.parent).is_some());
+    open.map(|it| split(it.parent, it.children, it.reason, it.time_ms)).chain(complete).collect()
+}
+
+/// Describes a split in one line.
+pub fn split_text(table_name: &str, split: &PartitionSplit) -> String {
+    let groups = [split.parent, split.lower_child, split.upper_child];
+    let [parent, lower, upper] = groups.map(|group| GroupId(group).name_in(table_name));
+    let verb = if split.is_complete { "split" } else { "began to split" };
+    format!("partition {parent} {verb} into {lower} and {upper} (reason: {})", split.reason)
+}
+
+pub(super) fn findings(table: &TableSplits) -> Vec<Finding> {
+    let (name, Some(state)) = (&table.table_name, &table.state) else { return Vec::new() };
+    let mut all = Vec::new();
+    if let Some(why) =
+        state.obstacle.as_ref().filter(|_| table.is_blocked || state.has_fixed_stream)
+    {
+        let advice = match state.has_fixed_stream {
+            true => format!(
+                ". Upgrade its gRPC readers, and then run `stator table splits {name} --release-streams`"
+            ),
+            false => String::new(),
+        };
+        all.push(match table.is_blocked {
+            true => Level::Warning.of(format!("{name} should split, but {why}{advice}")),
+            false => Level::Info.of(format!("{name} does not split, because {why}{advice}")),
+        });
+    }
+    if !state.is_automatic {
+        all.push(Level::Info.of(format!("automatic splits of {name} are disabled")));
+    }
+    if let Some(wanted) = state.wanted_partitions {
+        let count = state.partitions;
+        all.push(Level::Info.of(format!("{name} has {count} of {wanted} requested partitions")));
+    }
+    for split in &table.splits {
+        all.push(Level::Info.of(format!("{} at {}", split_text(name, split), time(split.time_ms))));
+    }
+    all
+}
+
+#[cfg(test)]
+mod tests {
+    use stator_proto::v1::SplitsDescription;
+
+    use super::*;
+
+    #[test]
+    fn a_fixed_stream_names_its_command_and_warns_only_if_a_split_is_due() {
+        for (is_blocked, level) in [(false, Level::Info), (true, Level::Warning)] {
+            let state = Some(SplitsDescription {
+                is_automatic: true,
+                has_fixed_stream: true,
+                obstacle: Some("a reader is old".to_owned()),
+                ..Default::default()
+            });
+            let table_name = "music".to_owned();
+            let all = findings(&TableSplits { table_name, state, is_blocked, splits: Vec::new() });
+            assert_eq!((all.len(), all[0].level), (1, level));
+            assert!(all[0].text.ends_with("`stator table splits music --release-streams`"));
+        }
+    }
+}
