@@ -35,6 +35,10 @@ pub trait Component: Send + 'static {
     fn is_quick(&self, _events: &[Self::Event]) -> bool {
         false
     }
+
+    /// Receives the duration of each step on the component's own thread.
+    #[doc(hidden)]
+    fn record_step(&self, _took_ns: u64) {}
 }
 
 /// Whether every event has a size, and all sizes together are at most `bytes_max`. For
@@ -114,10 +118,13 @@ impl<C: Component> Shared<C> {
             if drained == Drained::Closed {
                 return;
             }
-            it.due_ns = it.component.step(&mut it.events, self.clock.now());
-            let due_ns = it.due_ns;
+            let now = self.clock.now();
+            let begun_ns = now.monotonic_ns;
+            it.due_ns = it.component.step(&mut it.events, now);
+            let (due_ns, ended_ns) = (it.due_ns, self.clock.monotonic_ns());
+            it.component.record_step(ended_ns.saturating_sub(begun_ns));
             drop(running);
-            let wait = due_ns.map(|due_ns| due_ns.saturating_sub(self.clock.monotonic_ns()));
+            let wait = due_ns.map(|due_ns| due_ns.saturating_sub(ended_ns));
             inbox.wait(wait.map(Duration::from_nanos));
         }
     }

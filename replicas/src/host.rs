@@ -223,6 +223,10 @@ impl Component for HostLoop {
         self.next_tick_ns.min(retry_ns.or(self.next_tick_ns))
     }
 
+    fn record_step(&self, took_ns: u64) {
+        self.links.replicas.load.add_busy(took_ns);
+    }
+
     /// Only a few small events are quick: reads, settings, writes of single items, and small
     /// transactions. Turns that serve a lagging follower from the disk are not.
     fn is_quick(&self, events: &[HostEvent]) -> bool {

@@ -33,7 +33,7 @@
 //! - [`feeds`]: fills global indexes and other regions. [`upkeep`]: deletes expired items, old
 //!   changes and tombstones.
 //! - [`archive`]: uploads partitions to the backup store, and restores them.
-//! - `splits`: splits the partitions that this node leads.
+//! - `splits`: splits the partitions that this node leads. `load`: measures their use.
 //! - `supervisor`: starts and stops the background work of leaders.
 //! - [`wiring`]: connects the loops. [`runtime`]: runs the tasks.
 //! - [`mailbox`], [`clock`], [`component`], [`between_writes`]: drive the loops. [`recorder`]:
@@ -71,6 +71,8 @@ pub mod flusher;
 pub mod host;
 pub mod inventory;
 pub mod lifecycle;
+#[doc(hidden)]
+pub mod load;
 pub mod mailbox;
 pub mod reads;
 pub mod recorder;

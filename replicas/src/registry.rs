@@ -115,6 +115,8 @@ impl Replica {
 pub struct Replicas {
     /// What the replica of the catalog has recently applied, if this node has one.
     pub catalog_changes: CatalogChanges,
+    #[doc(hidden)]
+    pub load: crate::load::LoadMeter,
     running: RwLock<BTreeMap<GroupId, Arc<Replica>>>,
     /// Replicas that stopped on a fault, with the reason.
     failed: RwLock<BTreeMap<GroupId, String>>,

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde::{Deserialize, Serialize};
-use stator_server::config::ServeArgs;
+use stator_server::config::{ServeArgs, SplitSettings};
 use stator_server::{Node, Sockets, telemetry};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
@@ -37,6 +37,9 @@ const UNREADY_EVERY: Duration = Duration::from_secs(30);
 pub(crate) struct Serve {
     #[command(flatten)]
     settings: ServeArgs,
+
+    #[command(flatten)]
+    splits: SplitSettings,
 
     /// Print one line of JSON when the node is ready, instead of text
     #[arg(long)]
@@ -94,6 +97,8 @@ pub(super) fn raise_open_files() {
 /// Runs a node until it is asked to stop.
 pub(crate) async fn run(serve: Serve) -> Result<(), Failure> {
     let config = serve.settings.clone().load(variables()).map_err(Failure::usage)?;
+    let file = serve.settings.config.as_deref();
+    let split_size = serve.splits.load_size(file, variables()).map_err(Failure::usage)?;
     let filter = telemetry::with_requests(&config.log_filter, config.log_requests);
     telemetry::install(config.log_format, &filter).map_err(Failure::usage)?;
     if !serve.parent_pipe {
@@ -118,6 +123,7 @@ pub(crate) async fn run(serve: Serve) -> Result<(), Failure> {
     let node = started
         .inspect_err(|error| report_removal(error.was_removed()))
         .map_err(Failure::refused)?;
+    node.set_split_size(split_size);
     node.limit_log();
     let line = ready_line(&node, certs_dir.is_some());
     if !serve.json {

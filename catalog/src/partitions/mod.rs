@@ -16,6 +16,7 @@ mod tests;
 use std::collections::BTreeMap;
 
 use stator_consensus::{GroupId, Member};
+use stator_storage::partition::split::Split;
 
 pub use self::client::page;
 pub use self::item::{KIND, assemble, table_name_of};
@@ -83,6 +84,12 @@ impl Parent {
 }
 
 impl SplitRecord {
+    pub fn of(split: &Split, reason: SplitReason, time_ms: u64) -> Self {
+        let (hash, children, index) = (split.order.at, split.order.children, split.index);
+        let (members, streams) = (split.members.clone(), split.streams.clone());
+        Self { hash, children, index, members, streams, reason, time_ms }
+    }
+
     /// The children's first records. Their version is never 0, so no replica is a founder (R65).
     pub fn children_of(&self, parent: &PartitionRecord) -> [PartitionRecord; 2] {
         let child = |group, range| PartitionRecord {

@@ -4,12 +4,15 @@
 //! retires the parent. Each step can be repeated, and two controllers may run at once.
 //!
 //! - `state`: the reservations and switches in a table's record.
+//! - `choice`, `heat`: which partitions split.
 //! - `plan`: the decisions. `steps`: the writes to the catalog. `pass`: the calls to the nodes.
 //!
 //! *Invariant:* a reservation stays until the parent's record has a split, or the parent's log has
 //! cancelled the order. So the catalog knows every group that can exist.
 
+mod choice;
 mod description;
+mod heat;
 mod pass;
 mod plan;
 mod state;
@@ -17,7 +20,9 @@ mod steps;
 #[cfg(test)]
 mod tests;
 
+pub use self::choice::{Choice, Chooser};
 pub use self::description::describe;
+pub use self::heat::{HotPartition, NodeSurvey};
 pub use self::pass::{Parents, SplitPass, has_work};
 pub(crate) use self::plan::are_descendants_safe;
 pub use self::plan::{Obstacle, SplitTiming, obstacle, partitions_max};

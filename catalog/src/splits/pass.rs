@@ -1,6 +1,6 @@
 //! Takes the next step for each reservation and each parent of a table.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use futures::future::join_all;
 use stator_consensus::{GroupId, NodeId};
@@ -8,13 +8,15 @@ use stator_model::Result;
 use stator_storage::partition::split::{Split, SplitAnswer, SplitOrder};
 
 use super::plan::{cancelling_obstacle, is_expired, may_retire, partitions_max};
-use super::steps::{record, retire};
-use super::{Reservation, SplitState, SplitTiming, store_state};
+use super::steps::{record, reserve, retire};
+use super::{Choice, Reservation, SplitState, SplitTiming, store_state};
 use crate::moves::{NodeReport, ReplicaReport, ReplicaState};
 use crate::partitions::Parent;
 use crate::reconcile::{Cluster, remove};
 use crate::records::TableRecord;
 
+/// How many tables advance concurrently.
+const TABLES_AT_ONCE: usize = 32;
 /// How many parents of a table retire in one pass.
 const RETIRED_AT_ONCE: usize = 16;
 
@@ -50,6 +52,45 @@ pub fn has_work(table: &TableRecord, timing: &SplitTiming) -> bool {
 }
 
 impl<'a, C: Cluster, P: Parents> SplitPass<'a, C, P> {
+    /// Advances all tables, and then reserves a chosen split for each node that leads none. Returns
+    /// whether no split is in progress or chosen.
+    pub async fn run(
+        &self,
+        tables: &mut [TableRecord],
+        choose: &(dyn Fn(&TableRecord) -> Vec<Choice> + Sync),
+    ) -> Result<bool> {
+        for some in tables.chunks_mut(TABLES_AT_ONCE) {
+            let mut steps = Vec::new();
+            for table in some {
+                steps.push(self.advance(table));
+            }
+            join_all(steps).await.into_iter().collect::<Result<Vec<_>>>()?;
+        }
+        let (mut busy, mut is_done) = (BTreeSet::new(), true);
+        for table in &*tables {
+            for reservation in &table.lineage.state.reservations {
+                is_done = false;
+                busy.extend(self.leader(table, reservation.parent));
+            }
+        }
+        for table in tables {
+            for Choice { parent, hash, reason } in choose(table) {
+                is_done = false;
+                let is_moving = table.current(parent).is_some_and(|it| !it.learners.is_empty());
+                let Some(leader) = self.leader(table, parent) else { continue };
+                if is_moving || busy.contains(&leader) {
+                    continue;
+                }
+                let records = self.cluster.records();
+                if !reserve(&records, table, (parent, hash), reason, &self.timing).await? {
+                    break;
+                }
+                busy.insert(leader);
+            }
+        }
+        Ok(is_done)
+    }
+
     /// Takes the next steps for a table of any status, and updates `table`. Returns whether a
     /// record has changed.
     pub async fn advance(&self, table: &mut TableRecord) -> Result<bool> {

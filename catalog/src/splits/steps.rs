@@ -65,17 +65,10 @@ pub async fn record(
     split: &Split,
     now_ms: u64,
 ) -> Result<bool> {
-    let SplitOrder { parent, at, children } = split.order;
+    let SplitOrder { parent, children, .. } = split.order;
     let reservation = table.reservation(parent).filter(|it| it.children == children);
-    let record = SplitRecord {
-        hash: at,
-        children,
-        index: split.index,
-        members: split.members.clone(),
-        streams: split.streams.clone(),
-        reason: reservation.map_or(SplitReason::Unknown, |it| it.reason),
-        time_ms: now_ms,
-    };
+    let reason = reservation.map_or(SplitReason::Unknown, |it| it.reason);
+    let record = SplitRecord::of(split, reason, now_ms);
     let partition = table.current(parent).filter(|it| {
         (it.first_hash, it.last_hash) == (split.first_hash, split.last_hash) && record.fits(it)
     });

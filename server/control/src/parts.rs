@@ -22,6 +22,7 @@ use stator_server_data::throttling::Admission;
 use tokio::sync::Notify;
 
 use crate::backups::Backups;
+use crate::controller::splits::SplitLeader;
 use crate::membership::Membership;
 use crate::regions::Regions;
 use crate::status::StatusReader;
@@ -60,6 +61,7 @@ pub struct NodeParts {
     pub backups: Arc<Backups>,
     pub status: Arc<StatusReader>,
     pub membership: Arc<Membership>,
+    pub splits: Arc<SplitLeader>,
     pub verify: Arc<Verify>,
     pub snapshots: ReceivedSnapshots,
     pub loops: LoopHandles,

@@ -19,6 +19,7 @@ use stator_replicas::snapshots::outgoing::Order;
 use stator_replicas::wiring::{BatchSizes, LoopHandles, LoopOptions, connect};
 use stator_replicas::{Replicas, Resources};
 use stator_server_control::backups::{Backups, archives};
+use stator_server_control::controller::splits::SplitLeader;
 use stator_server_control::entry::Entry;
 use stator_server_control::membership::Membership;
 use stator_server_control::membership::own_id::NodeIdentity;
@@ -194,6 +195,7 @@ pub(super) fn assemble_node(
         #[cfg(feature = "server")]
         activity: activity::Activity::new(catalog.clone(), status.clone()),
         verify: Verify::new(&handles, state.clone(), status.clone(), service.clone(), dir.clone()),
+        splits: SplitLeader::new(super::tasks::upkeep_of(&membership), catalog.clone()),
         request_ids: RequestIds::new(incarnation, random()),
         slow_log: SlowLog::new(identity.own.0, config.slow_request),
         snapshots: ReceivedSnapshots::new(resources.snapshots.clone(), resources.replicas.clone()),

@@ -6,6 +6,7 @@ use stator_server_control::cleanup::CleanupJob;
 use stator_server_control::controller::moves::MoveJob;
 use stator_server_control::controller::records::RecordJob;
 use stator_server_control::controller::replicas::ReplicaJob;
+use stator_server_control::controller::splits::SplitJob;
 use stator_server_control::indexes::IndexJob;
 use stator_server_control::jobs::{Runner, Task};
 use stator_server_control::parts::NodeParts;
@@ -53,6 +54,9 @@ pub(super) fn tasks(node: &NodeParts) -> Vec<Task> {
         tasks.push(
             jobs.task("the moves of replicas", MoveJob::new(replicas(), node.verify.clone())),
         );
+        let (own, chooser) = (node.splits.clone(), Default::default());
+        let splits = SplitJob { replicas: replicas(), own, chooser };
+        tasks.push(jobs.task("the control of splits", splits));
         let records = RecordJob { catalog: node.catalog.clone(), service: service.clone() };
         tasks.push(jobs.task("the upkeep of records", records));
     }

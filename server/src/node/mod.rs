@@ -32,6 +32,7 @@ mod tasks;
 
 use std::convert::Infallible;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use stator_model::api::{AnswerDetails, ConsumedCapacity, RequestOptions, ReturnConsumedCapacity};
@@ -39,6 +40,7 @@ use stator_model::{Answer, Request, Result};
 use stator_replicas::mailbox::Mailbox;
 use stator_server_control::entry::Entry;
 use stator_server_control::parts::NodeParts;
+use stator_server_data::config::ByteSize;
 use stator_server_data::context::Caller;
 pub use stator_server_data::errors::StartError;
 
@@ -81,6 +83,12 @@ impl Node {
     ) -> Result<Answer> {
         let cx = self.entry.context(Caller::Embedder, request_id, timeout);
         self.entry.answer(request, request.estimated_bytes(), &cx).await
+    }
+
+    /// Sets the size above which partitions split; 4 GiB by default. The node that leads the
+    /// catalog decides, so call this on every node, right after its start.
+    pub fn set_split_size(&self, size: ByteSize) {
+        self.inner.splits.split_bytes.store(size.bytes(), Ordering::Relaxed);
     }
 
     /// Answers a request like [`Node::call`], and also returns the capacity that it consumed, by

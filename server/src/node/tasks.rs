@@ -10,6 +10,7 @@ use stator_replicas::upkeep::Upkeep;
 use stator_replicas::upkeep::changes::ChangeRetention;
 use stator_server_control::feeds::FeedRoutes;
 use stator_server_control::jobs::Task;
+use stator_server_control::membership::Membership;
 use stator_server_control::parts::NodeParts;
 use stator_server_control::{recovery, upkeep};
 use stator_server_data::runtime::fatal_on_panic;
@@ -81,10 +82,9 @@ impl Node {
     }
 }
 
-/// The supervisor of the tasks for the partitions that this node leads.
-fn leader_tasks(node: &NodeParts) -> Vec<Task> {
-    let NodeParts { config, service, status, resources, .. } = node;
-    let upkeep = Upkeep {
+pub(super) fn upkeep_of(node: &Membership) -> Upkeep {
+    let Membership { config, service, status, resources, .. } = node;
+    Upkeep {
         node: resources.clone(),
         service: service.clone(),
         feeds: status.feeds.clone(),
@@ -92,7 +92,13 @@ fn leader_tasks(node: &NodeParts) -> Vec<Task> {
             age: config.stream_retention,
             budget_bytes: config.change_log_budget.bytes(),
         },
-    };
+    }
+}
+
+/// The supervisor of the tasks for the partitions that this node leads.
+fn leader_tasks(node: &NodeParts) -> Vec<Task> {
+    let NodeParts { service, status, resources, .. } = node;
+    let upkeep = upkeep_of(&node.membership);
     let routes = FeedRoutes {
         clock: node.clock.clone(),
         catalog: node.catalog.clone(),

@@ -14,9 +14,9 @@ use stator_server_data::catalog::table::Table;
 use stator_server_data::serve::Service;
 use tokio::time::Instant;
 
-use crate::status::StatusReader;
 use crate::status::partitions::PartitionState;
 use crate::status::state::ClusterState;
+use crate::status::{StatusReader, has_split};
 
 /// How long a partition may take to answer.
 const CALL_TIMEOUT: Duration = Duration::from_secs(1);
@@ -121,7 +121,11 @@ fn may_abandon(cluster: &ClusterState, table: &TableRecord, open: &[&PartitionRe
     };
     // Only a leader knows the locks of its partition.
     let is_independent = |partition: PartitionState<'_>| {
-        partition.leader().is_some_and(|(_, it)| it.serves && !it.lock_homes.contains(&table.id))
+        // The locks of a split partition are in its children, which the catalog may lack.
+        partition.is_parent
+            || partition.leader().is_some_and(|(_, it)| {
+                it.serves && !has_split(it) && !it.lock_homes.contains(&table.id)
+            })
     };
     let mut current = cluster.partitions().filter(|partition| !partition.is_parent);
     open.iter().all(is_lost) || cluster.records.is_ok() && current.all(is_independent)

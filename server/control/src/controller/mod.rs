@@ -1,8 +1,10 @@
 //! The jobs that place replicas: `replicas` creates and removes them, and `moves` replaces and moves
 //! them. Their plans are in [`stator_catalog`]. `records` keeps the catalog tidy.
+//! `splits` divides partitions.
 
 mod closing;
 mod comparisons;
 pub mod moves;
 pub mod records;
 pub mod replicas;
+pub mod splits;

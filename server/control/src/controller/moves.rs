@@ -202,7 +202,7 @@ impl Groups for MoveJob {
     }
 }
 
-fn from_report(report: wire::ReplicaStatusResponse) -> NodeReport {
+pub(super) fn from_report(report: wire::ReplicaStatusResponse) -> NodeReport {
     let replicas = report.groups.into_iter().map(|status| {
         let state = match status.role() {
             wire::ReplicaRole::Leader => ReplicaState::Leads,

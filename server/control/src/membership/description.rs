@@ -78,7 +78,7 @@ pub async fn describe_routes(
         table_id: table.record.id,
         key_schema: Some(table.schema().clone().into()),
         hash_name: stator_model::key::HASH_NAME.to_owned(),
-        generation: table.partitions().iter().map(|it| it.generation).max().unwrap_or(0),
+        generation: 1 + table.record.lineage.parents.len() as u64,
         nodes: nodes.collect(),
         partitions,
     })

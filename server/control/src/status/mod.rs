@@ -55,6 +55,12 @@ pub(crate) type Statuses = BTreeMap<NodeId, Vec<wire::GroupStatus>>;
 /// Reports this node's health. That needs all parts of the node, which are created later.
 pub type HealthSource = Box<dyn Fn() -> Option<NodeHealth> + Send + Sync>;
 
+/// Whether a replica's partition has split. Its state then says nothing about its hashes (R66).
+pub(crate) fn has_split(status: &wire::GroupStatus) -> bool {
+    let splits = stator_server_data::wire::reported_splits(status);
+    splits.last().is_some_and(|split| split.order.parent.0 == status.group)
+}
+
 /// Reads the states of replicas, on this node and on others.
 pub struct StatusReader {
     pub peers: Option<Arc<Peers>>,
@@ -355,7 +361,7 @@ impl StatusReader {
         is: fn(&wire::GroupStatus) -> bool,
     ) -> bool {
         let statuses = self.statuses_of(table).await;
-        let those = statuses.values().flatten().filter(|status| is(status));
+        let those = statuses.values().flatten().filter(|it| is(it) && !has_split(it));
         let those: BTreeSet<u64> = those.map(|status| status.group).collect();
         table.partitions.iter().all(|partition| those.contains(&partition.group.0))
     }

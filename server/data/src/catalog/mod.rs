@@ -4,6 +4,7 @@
 //! `serve::records` reads and writes the records, and `controller` acts on them. The crate
 //! `stator-catalog` defines them.
 
+pub(crate) mod corrections;
 pub mod state;
 pub mod table;
 pub(crate) mod table_cache;

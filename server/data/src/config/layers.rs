@@ -6,18 +6,21 @@ use std::path::Path;
 
 use super::names;
 use super::value::Value;
-use super::{AccessKeys, AdminListen, ConfigError, NodeConfig, PartialConfig};
+use super::{AccessKeys, AdminListen, ConfigError, NodeConfig, PartialConfig, SplitSettings};
 use crate::text;
 
 /// The maximum size of a file of settings or access keys.
 const FILE_BYTES_MAX: u64 = 1 << 20;
+
+/// [`PartialConfig`] only checks this setting, and [`SplitSettings`] reads it.
+const SPLIT_SIZE: &str = "split_size";
 
 /// Generates the code that handles each setting. A field that is missing in the list does not
 /// compile.
 macro_rules! settings {
     ($($name:ident)+) => {
         /// The names of all settings.
-        pub(super) const NAMES: &[&str] = &[$(stringify!($name)),+];
+        pub(super) const NAMES: &[&str] = &[$(stringify!($name),)+ SPLIT_SIZE];
 
         impl PartialConfig {
             /// Combines two sources: these settings override those of `base`.
@@ -29,6 +32,7 @@ macro_rules! settings {
             fn set_toml(&mut self, name: &str, value: &toml::Value) -> Result<(), Problem> {
                 match name {
                     $(stringify!($name) => self.$name = Some(Value::from_toml(value)?),)+
+                    SPLIT_SIZE => _ = SplitSettings::from_toml(value)?,
                     _ => return Err(Problem::Unknown),
                 }
                 Ok(())
@@ -37,6 +41,7 @@ macro_rules! settings {
             fn set_text(&mut self, name: &str, text: &str) -> Result<(), Problem> {
                 match name {
                     $(stringify!($name) => self.$name = Some(Value::parse(text)?),)+
+                    SPLIT_SIZE => _ = SplitSettings::parse(text)?,
                     _ => return Err(Problem::Unknown),
                 }
                 Ok(())
@@ -91,10 +96,7 @@ impl PartialConfig {
     /// # Errors
     /// The file cannot be read, or [`PartialConfig::from_toml`] refuses its content.
     pub fn from_file(file: &Path) -> Result<Self, ConfigError> {
-        let text = read(file).map_err(|error| {
-            ConfigError::text(format!("cannot read config = {}: {error}", file.display()))
-        })?;
-        Self::from_toml(&text).map_err(|error| error.at(file.display()))
+        Self::from_toml(&read_config(file)?).map_err(|error| error.at(file.display()))
     }
 
     /// Reads the settings in environment variables, whose names start with `STATOR_`. An empty
@@ -224,6 +226,41 @@ pub fn load(
     let file = file.map(PartialConfig::from_file).transpose()?.unwrap_or_default();
     let environment = PartialConfig::from_env(variables.iter().cloned())?;
     flags.over(environment).over(file).build_with(&variables)
+}
+
+impl SplitSettings {
+    /// Returns the split size. The order of precedence is these flags, environment, file, default.
+    ///
+    /// # Errors
+    /// The file cannot be read, or the size is invalid.
+    pub fn load_size(
+        mut self,
+        file: Option<&Path>,
+        variables: impl IntoIterator<Item = (String, String)>,
+    ) -> Result<super::ByteSize, ConfigError> {
+        let variables: Vec<_> = names::prefixed_variables(variables).collect();
+        let named = |name: &str| variables.iter().find(|it| it.1.eq_ignore_ascii_case(name));
+        if let (None, Some((variable, _, text))) = (self.split_size, named(SPLIT_SIZE)) {
+            self =
+                Self::parse(text).map_err(|allowed| ConfigError::new(variable, text, allowed))?;
+        }
+        let file = file.or_else(|| named("config").map(|it| Path::new(&it.2)));
+        if let (None, Some(file)) = (self.split_size, file) {
+            let text = read_config(file)?;
+            let table: toml::Table = text.parse().map_err(|error| not_toml(&text, &error))?;
+            if let Some(value) = table.get(SPLIT_SIZE) {
+                self =
+                    Self::from_toml(value).map_err(|it| ConfigError::new(SPLIT_SIZE, value, it))?;
+            }
+        }
+        Ok(self.split_size.unwrap_or(Self::DEFAULT_SIZE))
+    }
+}
+
+fn read_config(file: &Path) -> Result<String, ConfigError> {
+    read(file).map_err(|error| {
+        ConfigError::text(format!("cannot read config = {}: {error}", file.display()))
+    })
 }
 
 /// The access keys in a file.

@@ -31,6 +31,7 @@ pub use self::layers::load;
 pub use self::memory::MemoryPlan;
 pub use self::names::{check_variables, ignored_variables};
 pub use self::partial::PartialConfig;
+pub use self::splits::SplitSettings;
 #[doc(hidden)]
 pub use self::validate::{is_address, is_name};
 pub use self::value::{
@@ -46,6 +47,7 @@ mod layers;
 mod memory;
 mod names;
 mod partial;
+mod splits;
 #[cfg(test)]
 mod tests;
 mod validate;

@@ -25,7 +25,7 @@ use prometheus_client::registry::Registry;
 
 #[cfg(feature = "server")]
 #[doc(hidden)]
-pub use self::process::resident_bytes;
+pub use self::process::{cpu_time, resident_bytes};
 use self::registration::Registration;
 pub use self::requests::{Outcome, RequestGuard, RequestKind};
 pub use stator_replicas::SnapshotStep;

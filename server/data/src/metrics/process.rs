@@ -41,9 +41,7 @@ impl Process {
         if let Some(bytes) = resident_bytes() {
             self.resident_bytes.set(bytes);
         }
-        if let Ok(time) = Duration::try_from(clock_gettime(ClockId::ProcessCPUTime)) {
-            raise_seconds(&self.cpu_seconds, time);
-        }
+        raise_seconds(&self.cpu_seconds, cpu_time());
         let directory = if cfg!(target_os = "linux") { "/proc/self/fd" } else { "/dev/fd" };
         if let Ok(files) = std::fs::read_dir(directory) {
             // Do not count the descriptor that reads the directory.
@@ -51,6 +49,12 @@ impl Process {
         }
         self.files_max.set(getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX >> 1));
     }
+}
+
+/// The CPU time that this process has used.
+#[doc(hidden)]
+pub fn cpu_time() -> Duration {
+    Duration::try_from(clock_gettime(ClockId::ProcessCPUTime)).unwrap_or_default()
 }
 
 /// The memory that this process uses, if the operating system reports it.

@@ -67,6 +67,10 @@ methods! {
     pub fn describe_logs(DescribeLogsRequest) -> DescribeLogsResponse;
     /// Makes a replica on a node continue at a higher index.
     pub fn skip_lost_writes(SkipLostWritesRequest) -> SkipLostWritesResponse;
+    /// Orders the leader of a partition to split it, or cancels that order.
+    pub fn split_partition(SplitPartitionRequest) -> SplitPartitionResponse;
+    /// Asks a node for its load, and for the partitions that may need a split.
+    pub fn survey_splits(SurveySplitsRequest) -> SurveySplitsResponse;
     /// Makes a node remove replicas.
     pub fn remove_replicas(RemoveReplicasRequest) -> RemoveReplicasResponse;
     /// Reads the states of a node's replicas.

@@ -71,6 +71,15 @@ impl<'a> Attempts<'a> {
         self.retries.cx
     }
 
+    /// Starts again if the request has passed from a parent to its child.
+    pub(super) fn set_generation(&mut self, generation: u64) {
+        let generation = generation as u16;
+        if self.candidates.generation.is_some_and(|last| last != generation) {
+            *self = Self::new(self.cx());
+        }
+        self.candidates.generation = Some(generation);
+    }
+
     pub const fn count(&mut self) {
         self.retries.attempts += 1;
     }
@@ -106,12 +115,14 @@ pub struct Candidates {
     last: Option<NodeId>,
     /// A node that did not answer. It is avoided even if other nodes still name it as the leader.
     silent: Option<NodeId>,
-    next_member: usize,
+    next_member: u32,
+    /// The low bits of the partition's generation. Every request's future contains this struct.
+    generation: Option<u16>,
 }
 
 impl Candidates {
     pub(super) const fn new() -> Self {
-        Self { named: None, last: None, silent: None, next_member: 0 }
+        Self { named: None, last: None, silent: None, next_member: 0, generation: None }
     }
 
     /// Records the leader that the last answer named. If this node cannot reach that leader, clears
@@ -142,14 +153,14 @@ impl Candidates {
         let next = known.or_else(|| {
             let count = members.len();
             let node_at = |index: usize| members[index].node;
-            let mut in_turn = (0..count).map(|step| (self.next_member + step) % count);
+            let mut in_turn = (0..count).map(|step| (self.next_member as usize + step) % count);
             let index = in_turn
                 .find(|&at| answers(node_at(at)) && (Some(node_at(at)) != self.last || count == 1))
                 // If no other member is left, retry the previous node or, as a last resort, the one
                 // that did not answer.
                 .or_else(|| (0..count).find(|&at| answers(node_at(at))))
                 .or_else(|| (0..count).find(|&at| can_serve(node_at(at))))?;
-            self.next_member = index + 1;
+            self.next_member = index as u32 + 1;
             Some(node_at(index))
         });
         self.last = next;

@@ -24,6 +24,7 @@ use stator_model::error::Applied;
 use stator_model::{Answer, Error, ErrorKind, Request};
 use stator_proto::operation::{Effect, decode_answer, encode_request};
 use stator_proto::peer::v1 as wire;
+use stator_storage::partition::split::Split;
 use tokio::time::Instant;
 
 use super::attempts::Candidate;
@@ -425,6 +426,9 @@ impl Router {
             }
             Some(Received::NotHere(not_here)) if not_here.stale_route => Attempt::StaleRoute,
             Some(Received::NotHere(not_here)) => {
+                if let Some(split) = Split::decode(&response.split) {
+                    self.learn(&split);
+                }
                 Attempt::NotHere(not_here.leader_node_id.map(NodeId))
             }
             None => {

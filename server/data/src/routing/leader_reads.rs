@@ -22,7 +22,12 @@ impl Router {
     /// Records writes to the partition keys with these hashes, if this node answers the client.
     pub(crate) fn record_writes(&self, group: GroupId, hashes: &[u64], cx: &CallContext) {
         if self.peers.is_some() && cx.target.is_none() && group != CATALOG_GROUP {
-            self.state.writes.record(group, hashes, self.clock.monotonic_ns());
+            let now_ns = self.clock.monotonic_ns();
+            // When a correction expires, reads may return to a parent whose local replica lags.
+            let parent = |child: &GroupId| self.state.corrections.parent_of(*child, now_ns);
+            for group in std::iter::successors(Some(group), parent) {
+                self.state.writes.record(group, hashes, now_ns);
+            }
         }
     }
 
@@ -44,6 +49,11 @@ impl Router {
         here: Option<&Replica>,
         cx: &CallContext,
     ) -> Option<u64> {
+        if let Some(child) = here.filter(|it| it.spec.generation > 1)
+            && let Some(split) = child.splits().last()
+        {
+            self.state.writes.inherit(split.order.parent, group, hash);
+        }
         let written_ns = self.state.writes.unconfirmed(group, hash, readable_index(here))?;
         Some((written_ns + PATIENCE_NS).min(cx.arrived_ns.midpoint(cx.deadline_ns)))
     }

@@ -20,6 +20,7 @@ mod gather;
 mod leader_reads;
 mod leaders;
 mod own_writes;
+mod redirects;
 
 use std::num::NonZeroU64;
 use std::sync::Arc;
@@ -40,6 +41,7 @@ pub(crate) use self::gather::gather;
 pub use self::leader_reads::leader_progress;
 use self::leaders::KnownLeaders;
 use self::own_writes::OwnWrites;
+use crate::catalog::corrections::Corrections;
 use crate::catalog::state::Catalog;
 use crate::catalog::table::Table;
 use crate::clock::Clock;
@@ -226,6 +228,7 @@ pub struct Router {
 pub struct RoutingState {
     pub leaders: KnownLeaders,
     writes: OwnWrites,
+    corrections: Corrections,
     /// A round-robin counter that picks the relay node when this node cannot reach a leader.
     next_relay: AtomicUsize,
 }
@@ -311,9 +314,12 @@ impl Router {
                     Attempt::NoAnswer(node) => Miss::NoAnswer(node),
                     Attempt::StaleRoute => Miss::StaleRoute,
                 };
-                self.evaluate(&mut attempts, &table, partition, miss)?;
-                if miss == Miss::StaleRoute
-                    && is_conclusive
+                let is_redirected = self.is_redirected(&table, partition.group, cx);
+                // A reader of a parent's changes still needs its leader.
+                if !is_redirected || cx.target.is_none() && miss != Miss::StaleRoute {
+                    self.evaluate(&mut attempts, &table, partition, miss)?;
+                }
+                if (is_redirected || miss == Miss::StaleRoute && is_conclusive)
                     && let Some(result) = (call.if_outdated)()
                 {
                     return Ok(result);
@@ -378,6 +384,7 @@ impl Router {
         if can_read_here && here.as_deref().is_some_and(has_data) {
             return here.map_or(Destination::Unknown, Destination::Here);
         }
+        attempts.set_generation(partition.generation);
         attempts.count();
         if is_for_another {
             return Destination::Unknown;
@@ -415,7 +422,7 @@ impl Router {
         match miss {
             Miss::NotHere(_) | Miss::StaleRoute if is_forwarded => {
                 if miss == Miss::StaleRoute {
-                    self.catalog.tables.remove(&table.record.name);
+                    self.drop_stale_table(table, partition.group, attempts.cx());
                 }
                 return Err(not_here(leader));
             }
@@ -426,7 +433,7 @@ impl Router {
                 attempts.candidates.set_named(leader, is_unreachable);
             }
             Miss::NoAnswer(node) => attempts.candidates.set_silent(node),
-            Miss::StaleRoute => self.catalog.tables.remove(&table.record.name),
+            Miss::StaleRoute => self.drop_stale_table(table, partition.group, attempts.cx()),
         }
         Ok(())
     }

@@ -64,6 +64,14 @@ impl OwnWrites {
         }
     }
 
+    /// Counts a write to `parent` as one to `child`. The coordinator of a transaction follows a
+    /// split without notifying the node that answers the client.
+    pub(super) fn inherit(&self, parent: GroupId, child: GroupId, hash: Option<u64>) {
+        if let Some(written_ns) = self.unconfirmed(parent, hash, u64::MAX) {
+            self.record(child, hash.as_slice(), written_ns);
+        }
+    }
+
     /// The time of the last write to a key's slot, or 0.
     pub(super) fn written_ns(&self, group: GroupId, hash: u64) -> u64 {
         self.slots.get().map_or(0, |slots| slots[slot(group, hash)].load(Ordering::Relaxed))
@@ -148,6 +156,19 @@ mod tests {
         writes.confirm(GROUP, 2002, &leader(20, &[]), 10);
         assert_eq!((at(19)[0], at(20)), (None, [None; 3]));
         assert_eq!(at(0)[0], Some(1000), "a rebuilt replica");
+    }
+
+    #[test]
+    fn a_child_confirms_the_writes_of_its_parent_once() {
+        let (writes, parent) = (OwnWrites::default(), GroupId(6));
+        let read = || {
+            writes.inherit(parent, GROUP, Some(1));
+            writes.unconfirmed(GROUP, Some(1), 10)
+        };
+        writes.record(parent, &[1], 1000);
+        assert_eq!(read(), Some(1000));
+        writes.confirm(GROUP, 1001, &leader(10, &[]), 10);
+        assert_eq!(read(), None);
     }
 
     #[test]

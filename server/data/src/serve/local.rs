@@ -10,6 +10,7 @@ use stator_consensus::{Answer as HostAnswer, Event, Refusal};
 use stator_model::error::{Applied, Retry};
 use stator_model::key::Key;
 use stator_model::{Error, ErrorKind, Result};
+use stator_replicas::load::LoadMeter;
 use stator_replicas::mailbox::Refused;
 use stator_replicas::reads::{NotRead, ReadRequest};
 use stator_replicas::{Claim, HostEvent, HostMailbox, Replica, Token};
@@ -71,6 +72,9 @@ impl Service {
         if let Err(error) = self.admission.admit_write(replica, &request) {
             return Attempt::Done(Err(error));
         }
+        if LoadMeter::selects(cx.arrived_ns) {
+            self.replicas.load.sample(group, request.keys().into_iter().map(Key::hash));
+        }
         self.fetch(replica, || request.keys(), cx).await;
         let deadline_ns = cx.deadline_ns;
         let may_linger = !self.is_in_memory
@@ -131,6 +135,9 @@ impl Service {
         read: impl Fn() -> F + Send + Sync,
     ) -> impl Future<Output = Attempt<T>> {
         let freshness = if cx.needs_leader() { Freshness::Strong } else { freshness };
+        if LoadMeter::selects(cx.arrived_ns) {
+            items.sample(&self.replicas.load, replica);
+        }
         let request = LocalRead { service: self, items, cx };
         replica.read_checked(freshness, request, read).map(move |read| match read {
             Ok(result) => self.check_read(replica, result),
@@ -296,6 +303,14 @@ pub(super) enum Items<'a> {
 }
 
 impl Items<'_> {
+    fn sample(self, load: &LoadMeter, replica: &Replica) {
+        match self {
+            Self::Keys(keys) => load.sample(replica.spec.group, keys.iter().map(Key::hash)),
+            Self::Hashes(first, last) if first == last => load.sample(replica.spec.group, [first]),
+            _ => {}
+        }
+    }
+
     fn ranges(self, table_id: u32) -> Vec<KeyRange> {
         let only = |key| {
             let start = item_key(table_id, key);

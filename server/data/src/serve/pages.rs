@@ -132,7 +132,10 @@ impl Service {
         if let Some(target) = cx.target {
             let index = table.partitions().iter().position(|known| known.group == target.group);
             let Some(index) = index else {
-                self.catalog.tables.remove(&from.name);
+                if self.router.learn_from_replica(&table, target.group) {
+                    return Ok(None);
+                }
+                self.router.drop_stale_table(&table, target.group, cx);
                 return Err(not_here(None));
             };
             return self.scan_partition(&table, index, request, from, cx).await;

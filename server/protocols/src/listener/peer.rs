@@ -251,6 +251,21 @@ impl Peer for PeerService {
         Ok(Response::new(wire::RemoveReplicasResponse {}))
     }
 
+    async fn split_partition(
+        &self,
+        request: tonic::Request<wire::SplitPartitionRequest>,
+    ) -> Result<Response<wire::SplitPartitionResponse>, Status> {
+        Ok(Response::new(self.node.splits.split(request.into_inner()).await))
+    }
+
+    async fn survey_splits(
+        &self,
+        request: tonic::Request<wire::SurveySplitsRequest>,
+    ) -> Result<Response<wire::SurveySplitsResponse>, Status> {
+        let _permit = self.node.admission.status_read().await;
+        Ok(Response::new(self.node.splits.survey(request.into_inner().split_bytes).await))
+    }
+
     async fn change_members(
         &self,
         request: tonic::Request<wire::ChangeMembersRequest>,

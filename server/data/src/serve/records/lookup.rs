@@ -153,7 +153,7 @@ impl Service {
         let now_ns = self.clock.monotonic_ns();
         let left = cx.left(now_ns);
         let (timeout, cached) = match self.catalog.tables.get(name, now_ns) {
-            CachedTable::Fresh(table) => return Ok(table),
+            CachedTable::Fresh(table) => return Ok(self.router.corrected(table, now_ns)),
             CachedTable::Stale(table) => (REFRESH_TIMEOUT.min(left / 4), Some(table)),
             CachedTable::Missing => (left / 2, None),
         };
@@ -177,7 +177,7 @@ impl Service {
             let record = match self.table_record(name, &lookup).await {
                 Ok(record) => record,
                 Err(error) => match cached {
-                    Some(table) => return Ok(table.clone()),
+                    Some(table) => return Ok(self.with_splits(table.clone(), cx)),
                     None => Some(self.table_record_here(name).ok_or(error)?),
                 },
             };
@@ -190,8 +190,16 @@ impl Service {
             };
             let table = Arc::new(Table { record });
             self.catalog.tables.insert(table.clone(), ticket, self.clock.monotonic_ns());
-            Ok(table)
+            Ok(self.with_splits(table, cx))
         })
+    }
+
+    /// Adds the splits that this node has seen, and those that lead to the request's target.
+    pub(in crate::serve) fn with_splits(&self, table: Arc<Table>, cx: &CallContext) -> Arc<Table> {
+        if let Some(target) = cx.target {
+            self.router.learn_from_replica(&table, target.group);
+        }
+        self.router.corrected(table, self.clock.monotonic_ns())
     }
 
     /// Reads a table's record from the catalog's leader.

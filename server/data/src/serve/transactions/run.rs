@@ -77,6 +77,7 @@ impl Service {
         token: Option<Token>,
         cx: &CallContext,
     ) -> Result<Outcome> {
+        use_one_record_per_table(items);
         let partitions = by_partition(items);
         let mut shares = partitions.iter().map(|positions| {
             let Planned { table, key, .. } = &items[positions[0]];
@@ -96,14 +97,33 @@ impl Service {
             Some(Reply::Verdict(Verdict::Replayed)) => Ok(replayed(&partitions, &units)),
             Some(_) => Err(other_answer()),
             None => {
-                items.iter().for_each(|item| self.catalog.tables.remove(item.table_name()));
+                let used: Vec<_> = items.iter().map(|it| (it.table.clone(), it.group())).collect();
+                if !Box::pin(self.router.find_splits(&used, cx)).await {
+                    items.iter().for_each(|item| self.catalog.tables.remove(item.table_name()));
+                }
                 Ok(Outcome::Outdated)
             }
         }
     }
 }
 
-/// Returns the positions of each partition's items. The first position of all is 0.
+/// The position of the first item with the same table as the one at `at`.
+fn first_of_table<P>(items: &[Planned<P>], at: usize) -> usize {
+    items.iter().position(|it| it.table.record.id == items[at].table.record.id).unwrap_or(at)
+}
+
+/// Records from before and after a split would give one partition two shares.
+fn use_one_record_per_table<P>(items: &mut [Planned<P>]) {
+    for at in 1..items.len() {
+        let first = first_of_table(items, at);
+        if !Arc::ptr_eq(&items[first].table, &items[at].table) {
+            items[at].table = items[first].table.clone();
+        }
+    }
+}
+
+/// Returns the positions of each partition's items. The first position of all is 0. The partitions
+/// of a table are adjacent, so a replay after a split charges each table the same units.
 fn by_partition<P>(items: &[Planned<P>]) -> Vec<Vec<usize>> {
     let mut partitions: Vec<(GroupId, Vec<usize>)> = Vec::new();
     for (at, item) in items.iter().enumerate() {
@@ -113,6 +133,7 @@ fn by_partition<P>(items: &[Planned<P>]) -> Vec<Vec<usize>> {
             None => partitions.push((group, vec![at])),
         }
     }
+    partitions.sort_by_key(|(_, positions)| first_of_table(items, positions[0]));
     partitions.into_iter().map(|(_, positions)| positions).collect()
 }
 

@@ -85,7 +85,10 @@ impl PeerService {
         let asked = cx.target.filter(|_| needs_leader && matches!(result, Answered::Answer(_)));
         let replica = asked.and_then(|target| self.node.resources.replicas.get(target.group));
         let (progress, usage) = (replica.as_deref().and_then(leader_progress), cx.usage_to_wire());
-        wire::ForwardResponse { scanned_bytes, usage, progress, ..response(result) }
+        let refused = cx.target.filter(|_| matches!(result, Answered::NotHere(_)));
+        let split = refused.and_then(|it| self.node.resources.replicas.get(it.group)?.split());
+        let split = split.map(|split| split.encode()).unwrap_or_default();
+        wire::ForwardResponse { scanned_bytes, usage, progress, split, ..response(result) }
     }
 
     /// Forwards a request for a node that cannot reach the leader.

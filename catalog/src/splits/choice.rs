@@ -1,0 +1,166 @@
+//! Chooses the partitions to split, and explains why needed splits do not happen (R70). Does no IO.
+
+use std::collections::{BTreeMap, BinaryHeap};
+use std::time::Duration;
+
+use stator_consensus::{GroupId, NodeId};
+use stator_storage::partition::split::{SplitAnswer, SplitRefusal};
+
+use super::heat::{Heat, NodeSurvey};
+use super::{Obstacle, SplitReason, SplitTiming, obstacle, partitions_max};
+use crate::records::{PartitionRecord, TableRecord};
+
+/// Load causes no split of a table with so many partitions for each node.
+const PARTITIONS_PER_NODE: usize = 4;
+/// After a refusal, a partition is not chosen for this long. It can move meanwhile, and its node
+/// can split others.
+const AUTOMATIC_PAUSE: Duration = Duration::from_secs(30);
+const COMMAND_PAUSE: Duration = Duration::from_secs(5);
+/// Refusals are reported once they have continued for this long.
+const REPORT_AFTER: Duration = Duration::from_secs(5);
+const FORGET_AFTER: Duration = Duration::from_secs(120);
+
+/// A partition that should split.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Choice {
+    pub parent: GroupId,
+    /// The first hash of the upper child.
+    pub hash: u64,
+    pub reason: SplitReason,
+}
+
+struct Refusals {
+    why: SplitRefusal,
+    first: Duration,
+    last: Duration,
+}
+
+/// What a controller remembers between passes. Times are those of its monotonic clock.
+#[derive(Default)]
+pub struct Chooser {
+    /// The partitions above the split size, by table id.
+    large: BTreeMap<u32, Vec<GroupId>>,
+    heat: Heat,
+    refused: BTreeMap<GroupId, Refusals>,
+}
+
+impl Chooser {
+    /// Records the answers of all nodes to one survey.
+    pub fn set_surveys(&mut self, surveys: &BTreeMap<NodeId, NodeSurvey>, now: Duration) {
+        self.heat.update(surveys);
+        self.refused.retain(|_, it| now < it.last + FORGET_AFTER);
+        self.large.clear();
+        for group in surveys.values().flat_map(|it| &it.large) {
+            self.large.entry((group.0 >> 32) as u32).or_default().push(*group);
+        }
+    }
+
+    /// Records a leader's answer to an order.
+    pub fn record_answer(&mut self, parent: GroupId, answer: &SplitAnswer, now: Duration) {
+        if let SplitAnswer::Refused(why) = *answer {
+            let first = self.refused.get(&parent).map_or(now, |it| it.first);
+            self.refused.insert(parent, Refusals { why, first, last: now });
+        }
+    }
+
+    /// Whether the surveys have found no large or hot partition.
+    pub fn is_idle(&self) -> bool {
+        self.large.is_empty() && self.heat.lasting().next().is_none()
+    }
+
+    /// The splits that a table can begin, most urgent first.
+    pub fn choose(&self, table: &TableRecord, timing: &SplitTiming, now: Duration) -> Vec<Choice> {
+        let mut choices = self.needed(table);
+        choices.retain(|Choice { parent, reason, .. }| {
+            let is_command = *reason == SplitReason::Command;
+            let pause = if is_command { COMMAND_PAUSE } else { AUTOMATIC_PAUSE };
+            self.refused.get(parent).is_none_or(|it| now >= it.last + pause)
+                && table.reservation(*parent).is_none()
+                && obstacle(table, *reason, timing).is_none()
+        });
+        choices
+    }
+
+    /// Describes what keeps a table from a split that it needs, if that lasts.
+    pub fn problem(&self, table: &TableRecord, timing: &SplitTiming) -> Option<String> {
+        let name = &table.name;
+        let mut hot_keys = self.heat.lasting().filter(|it| it.is_one_key);
+        if let Some(hot) = hot_keys.find(|it| table.current(it.group).is_some()) {
+            return Some(format!(
+                "one partition key of table {name} (hash {:016x}) saturates its node, and no split \
+                 can divide it: the console shows hot keys",
+                hot.median
+            ));
+        }
+        let reserved = table.lineage.state.reservations.iter().map(|it| (it.parent, it.reason));
+        let needed = self.needed(table).into_iter().map(|it| (it.parent, it.reason));
+        needed.chain(reserved).find_map(|(parent, reason)| {
+            let why = match obstacle(table, reason, timing) {
+                Some(it @ (Obstacle::FixedStream | Obstacle::PartitionLimit))
+                    if reason != SplitReason::Command =>
+                {
+                    it.to_string()
+                }
+                _ => {
+                    let refusals = self.refused.get(&parent)?;
+                    (refusals.last >= refusals.first + REPORT_AFTER)
+                        .then(|| refusals.why.to_string())?
+                }
+            };
+            Some(format!("table {name} cannot split by {}: {why}", reason.name()))
+        })
+    }
+
+    fn needed(&self, table: &TableRecord) -> Vec<Choice> {
+        let (mut choices, state) = (wanted(table), &table.lineage.state);
+        if state.is_manual {
+            return choices;
+        }
+        let planned = table.partitions.len() + state.reservations.len();
+        let room = (PARTITIONS_PER_NODE * self.heat.nodes).saturating_sub(planned);
+        let hot = self.heat.lasting().filter(|hot| {
+            self.heat.has_spare_node
+                && !hot.is_one_key
+                && table.current(hot.group).is_some_and(|it| it.can_divide_at(hot.median))
+        });
+        let reason = SplitReason::Load;
+        choices.extend(hot.take(room).map(|it| Choice {
+            parent: it.group,
+            hash: it.median,
+            reason,
+        }));
+        let large = self.large.get(&table.id).into_iter().flatten();
+        choices.extend(large.filter_map(|it| halve(table.current(*it)?, SplitReason::Size)));
+        choices
+    }
+}
+
+fn halve(partition: &PartitionRecord, reason: SplitReason) -> Option<Choice> {
+    let hash = partition.first_hash.midpoint(partition.last_hash).checked_add(1)?;
+    partition.can_divide_at(hash).then_some(Choice { parent: partition.group, hash, reason })
+}
+
+/// The current partitions that split if the widest range is halved until the table has the wanted
+/// number. So the result does not depend on which splits finish first.
+fn wanted(table: &TableRecord) -> Vec<Choice> {
+    let Some(count) = table.lineage.state.wanted_partitions else { return Vec::new() };
+    let mut ranges = BinaryHeap::new();
+    for (at, partition) in table.partitions.iter().enumerate() {
+        let width = partition.last_hash.saturating_sub(partition.first_hash);
+        match table.reservation(partition.group) {
+            Some(_) => ranges.extend([(width / 2, None); 2]),
+            None => ranges.push((width, Some(at))),
+        }
+    }
+    let mut choices = Vec::new();
+    while ranges.len() < partitions_max(table).min(count as usize)
+        && let Some((width, at)) = ranges.pop()
+    {
+        choices.extend(at.and_then(|at| halve(&table.partitions[at], SplitReason::Command)));
+        ranges.extend([(width / 2, None); 2]);
+    }
+    choices
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,127 @@
+//! What each node does for the controller of splits: it carries out orders, and reports the large
+//! and hot partitions that it leads.
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use std::time::Duration;
+
+use stator_catalog::records::CATALOG_GROUP;
+use stator_catalog::splits::HotPartition;
+use stator_consensus::GroupId;
+use stator_model::sync::Mutex;
+use stator_proto::peer::v1 as wire;
+use stator_replicas::Resources;
+use stator_replicas::load::STRIDE;
+use stator_replicas::splits::Splitter;
+use stator_replicas::upkeep::Upkeep;
+use stator_server_data::catalog::state::Catalog;
+use stator_server_data::config::SplitSettings;
+use stator_server_data::formats::WITH_SPLITS;
+use stator_server_data::metrics::cpu_time;
+use stator_server_data::runtime::run_on_storage;
+use stator_server_data::wire::{from_split_order, to_split_answer};
+use stator_storage::partition::split::{SplitAnswer, SplitRefusal};
+use stator_storage::partition::{AppliedRecord, PartitionSpec};
+
+/// Limits each list in a survey.
+const GROUPS_MAX: usize = 1024;
+/// With fewer keys a second, a node reports no load: background work does not justify a split.
+const RATE_MIN: u64 = 1000;
+
+/// Answers the controller's calls.
+pub struct SplitLeader {
+    /// The split size, which applies to all nodes while this one leads the catalog.
+    pub split_bytes: AtomicU64,
+    splitter: Splitter,
+    /// The monotonic time and the process's CPU time at the last survey.
+    surveyed: Mutex<Option<(u64, Duration)>>,
+    catalog: Arc<Catalog>,
+    resources: Arc<Resources>,
+}
+
+impl SplitLeader {
+    pub fn new(upkeep: Upkeep, catalog: Arc<Catalog>) -> Arc<Self> {
+        Arc::new(Self {
+            split_bytes: AtomicU64::new(SplitSettings::DEFAULT_SIZE.bytes()),
+            resources: upkeep.node.clone(),
+            splitter: Splitter::new(upkeep),
+            surveyed: Mutex::default(),
+            catalog,
+        })
+    }
+
+    /// Carries out an order, or cancels it.
+    pub async fn split(
+        &self,
+        request: wire::SplitPartitionRequest,
+    ) -> wire::SplitPartitionResponse {
+        let order = from_split_order(&request);
+        to_split_answer(&if self.catalog.written_format() < WITH_SPLITS {
+            SplitAnswer::Refused(SplitRefusal::Interrupted)
+        } else if request.cancels {
+            self.splitter.cancel(order).await
+        } else {
+            self.splitter.split(order).await
+        })
+    }
+
+    /// Reports the partitions above `split_bytes`, and the load since the last survey.
+    pub async fn survey(&self, split_bytes: u64) -> wire::SurveySplitsResponse {
+        let load = self.take_load();
+        let groups = run_on_storage(&self.resources, move |it| led_groups(it, split_bytes)).await;
+        let (large_groups, split_groups) = groups.unwrap_or_default();
+        wire::SurveySplitsResponse { large_groups, split_groups, ..load }
+    }
+
+    fn take_load(&self) -> wire::SurveySplitsResponse {
+        let Resources { own, replicas, runtime, .. } = &*self.resources;
+        let (now_ns, cpu) = (runtime.clock.monotonic_ns(), cpu_time());
+        let (busy_ns, samples) = replicas.load.take();
+        let Some((last_ns, last_cpu)) = self.surveyed.lock().replace((now_ns, cpu)) else {
+            return wire::SurveySplitsResponse::default();
+        };
+        let elapsed = Duration::from_nanos(now_ns.saturating_sub(last_ns).max(1));
+        if (samples.len() as u64) * STRIDE < RATE_MIN * elapsed.as_secs().max(1) {
+            return wire::SurveySplitsResponse::default();
+        }
+        // Steps take no virtual time, and a simulation must not depend on the real CPU.
+        let cpu = if busy_ns == 0 { Duration::ZERO } else { cpu.saturating_sub(last_cpu) };
+        let cores = std::thread::available_parallelism().map_or(1, |it| it.get() as u32);
+        let busy = Duration::from_nanos(busy_ns).max(cpu / cores);
+        let leads = |group| replicas.get(group).is_some_and(|it| it.is_led_by(*own));
+        let hot = HotPartition::find(samples, leads);
+        wire::SurveySplitsResponse {
+            busy_percent: (100.0 * busy.div_duration_f64(elapsed)) as u32,
+            hot_group: hot.map(|it| it.group.0),
+            median_hash: hot.map_or(0, |it| it.median),
+            is_one_key: hot.is_some_and(|it| it.is_one_key),
+            ..Default::default()
+        }
+    }
+}
+
+/// The led groups that a split would make smaller, largest first, and those that have split.
+fn led_groups(node: &Resources, split_bytes: u64) -> (Vec<u64>, Vec<u64>) {
+    let (mut large, mut split) = (Vec::new(), Vec::new());
+    for replica in node.replicas.all().iter().filter(|it| it.is_led_by(node.own)) {
+        let group @ GroupId(id) = replica.spec.group;
+        if replica.split().is_some() {
+            split.push(id);
+        } else if let Ok(Some(record)) = AppliedRecord::read(node.engine.as_ref(), group)
+            && record.counters.size_bytes > split_bytes
+            && group != CATALOG_GROUP
+            && is_divisible(&replica.spec)
+        {
+            large.push((record.counters.size_bytes, id));
+        }
+    }
+    large.sort_unstable();
+    split.truncate(GROUPS_MAX);
+    (large.into_iter().rev().take(GROUPS_MAX).map(|(_, id)| id).collect(), split)
+}
+
+/// A table has at most 1,024 partitions, so a much narrower one is large because of a few keys.
+/// Halving it again would mostly create empty partitions.
+const fn is_divisible(spec: &PartitionSpec) -> bool {
+    spec.hash_end.saturating_sub(spec.hash_start) > u64::MAX >> 12
+}
