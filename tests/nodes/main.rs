@@ -28,7 +28,7 @@
 //! # Map
 //! [`machine`]: hosts and their time. [`network`]: sockets. [`storage`]: disks and engines. [`cluster`]: nodes and faults. [`round`]: the clients, and what is
 //! checked. The callers and their histories are those of the chaos tests. [`http`]: further
-//! callers, which send requests as SDKs do.
+//! callers, which send requests as SDKs do. [`splits`]: the splits during a round.
 //! [`losses`]: scenarios in which nodes are lost for good, beside full disks and rebuilds.
 //! [`jobs`]: backups, exports and other jobs, while nodes crash or the backup store fails.
 //! [`routes`]: the share of forwarded gets on nine nodes.
@@ -47,6 +47,7 @@ mod network;
 mod round;
 mod routes;
 mod scenario;
+mod splits;
 mod storage;
 
 use std::cell::Cell;

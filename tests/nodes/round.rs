@@ -6,6 +6,7 @@
 //! - A strong read of the global index shows the write that was answered before it.
 //! - Every partition serves again soon after the last fault.
 //! - The global index, the other region and a stream consumer all have the same items as the table.
+//! - The ordered splits finish.
 //! - Every partition has three copies.
 //! - Expired items and deleted tables have been removed.
 
@@ -25,13 +26,14 @@ use crate::cluster::{NODE_OF_OTHER_REGION, NODES, OTHER_REGION, address};
 use crate::coverage::Coverage;
 use crate::http::HttpCallers;
 use crate::machine::World;
+use crate::splits;
 use stator_test_support::keys::key_per_partition;
 use stator_test_support::workload::call_log::CallLog;
 use stator_test_support::workload::callers::{Caller, Callers, TABLE};
 use stator_test_support::workload::record;
 
-const INDEX: &str = "by_last";
-const PARTITIONS: u32 = 3;
+pub(crate) const INDEX: &str = "by_last";
+pub(crate) const PARTITIONS: u32 = 3;
 const EXPIRING: u64 = 20;
 const CALLERS_PAUSE: Duration = Duration::from_millis(60);
 
@@ -92,7 +94,9 @@ async fn clients(seed: u64, world: &World, progress: &Shared) -> Result<usize, S
         }
     });
     let is_over = Arc::new(Mutex::new(false));
-    let changing = tokio::spawn(change_tables(client.clone(), is_over.clone()));
+    let regions = [client.clone(), other_region.clone()];
+    let splitting = tokio::spawn(splits::order(seed, regions.clone()));
+    let changing = tokio::spawn(change_tables(seed, client.clone(), is_over.clone()));
     let reading = tokio::spawn(read_index_strongly(client.clone(), is_over.clone()));
     let calls = CallLog::new();
     let mut rng = Rng::new(seed);
@@ -110,6 +114,9 @@ async fn clients(seed: u64, world: &World, progress: &Shared) -> Result<usize, S
     }
 
     callers.are_served().await?;
+    let wanted = splitting.await.map_err(|error| error.to_string())?;
+    let split = splits::complete(&regions, wanted).await?;
+    progress.lock().coverage.add("split tables and indexes", split);
     callers.stop().await;
     *is_over.lock() = true;
     http_callers.join().await?;
@@ -186,8 +193,9 @@ pub(crate) async fn replicate(
 }
 
 /// Repeatedly creates a table, writes to it and deletes it, until `is_over` is set.
-async fn change_tables(client: Client, is_over: Arc<Mutex<bool>>) -> Result<(), String> {
+async fn change_tables(seed: u64, client: Client, is_over: Arc<Mutex<bool>>) -> Result<(), String> {
     let text = |error: stator::Error| error.to_string();
+    let mut rng = Rng::new(seed);
     for number in 0.. {
         if *is_over.lock() {
             break;
@@ -206,6 +214,11 @@ async fn change_tables(client: Client, is_over: Arc<Mutex<bool>>) -> Result<(), 
             put.send().await.map(drop).map_err(text)
         })
         .await?;
+        if splits::are_enabled(seed) {
+            // The deletion meets a split at any of its steps.
+            _ = client.split_table().table_name(&name).partitions(6).send().await;
+            sleep(Duration::from_millis(rng.below(200))).await;
+        }
         within("a table is deleted", async || {
             match client.delete_table().table_name(&name).send().await {
                 Err(error) if !error.to_string().contains("ResourceNotFound") => Err(text(error)),

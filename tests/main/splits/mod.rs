@@ -5,6 +5,7 @@ mod indexes;
 mod operations;
 mod operators;
 mod regions;
+mod routing;
 mod streams;
 
 use stator::{Client, GrpcTransport};

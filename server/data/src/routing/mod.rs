@@ -315,8 +315,7 @@ impl Router {
                     Attempt::StaleRoute => Miss::StaleRoute,
                 };
                 let is_redirected = self.is_redirected(&table, partition.group, cx);
-                // A reader of a parent's changes still needs its leader.
-                if !is_redirected || cx.target.is_none() && miss != Miss::StaleRoute {
+                if !is_redirected {
                     self.evaluate(&mut attempts, &table, partition, miss)?;
                 }
                 if (is_redirected || miss == Miss::StaleRoute && is_conclusive)

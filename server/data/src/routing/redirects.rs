@@ -51,6 +51,10 @@ impl Router {
         if let Some(target) = cx.target {
             return target.group != group && self.learn_from_replica(table, target.group);
         }
+        // Only a reader of its changes locates a known parent.
+        if table.record.split_parent(group).is_some() {
+            return false;
+        }
         let has_split = |cached: Arc<Table>| cached.record.split_parent(group).is_some();
         self.learn_from_replica(table, group)
             || self.state.corrections.has_split(group, self.clock.monotonic_ns())

@@ -84,7 +84,7 @@ impl SplitLeader {
         if (samples.len() as u64) * STRIDE < RATE_MIN * elapsed.as_secs().max(1) {
             return wire::SurveySplitsResponse::default();
         }
-        // Steps take no virtual time, and a simulation must not depend on the real CPU.
+        // A simulated host has no thread, and must not depend on the real CPU.
         let cpu = if busy_ns == 0 { Duration::ZERO } else { cpu.saturating_sub(last_cpu) };
         let cores = std::thread::available_parallelism().map_or(1, |it| it.get() as u32);
         let busy = Duration::from_nanos(busy_ns).max(cpu / cores);
