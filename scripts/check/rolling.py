@@ -63,9 +63,9 @@ class Node:
         self.address = f"{HOST}:{self.port}"
         self.process: subprocess.Popen[bytes] | None = None
 
-    def start(self, program: str, cluster: str) -> None:
+    def start(self, program: str, *flags: str) -> None:
         ports = [f"--listen={self.address}", f"--admin-listen={HOST}:{self.admin_port}"]
-        command = [program, "serve", f"--data-dir={self.data}", "--log-filter=error", cluster]
+        command = [program, "serve", f"--data-dir={self.data}", "--log-filter=error", *flags]
         self.process = subprocess.Popen([*command, *ports, *SETTINGS], stdout=subprocess.DEVNULL)
 
     def stop(self) -> None:
@@ -139,15 +139,19 @@ class Application:
         return sum(stored.get(key) != item(key) for key in self.written)
 
 
-def create_table(endpoint: str, megabytes: int) -> Application:
-    client = boto3.client(
-        "dynamodb",
+def connect(service: str, endpoint: str) -> Any:
+    return boto3.client(
+        service,
         endpoint_url=endpoint,
         region_name="us-east-1",
         aws_access_key_id="any",
         aws_secret_access_key="any",
         config=Config(retries={"mode": "standard", "total_max_attempts": 3}, proxies={}),
     )
+
+
+def create_table(endpoint: str, megabytes: int) -> Application:
+    client = connect("dynamodb", endpoint)
     client.create_table(
         TableName=TABLE,
         KeySchema=[{"AttributeName": "id", "KeyType": "HASH"}],

@@ -36,8 +36,8 @@ SETTINGS = {
     "clients": (64, "paired rows: run this many callers"),
     "repeats": (1, "backup: back up and restore this often"),
     "tables": (10, "console, local: create this many tables"),
-    "megabytes": (10, "large-node: fill the node with this much"),
-    "value_bytes": (400, "large-node: give each item a value of this length"),
+    "megabytes": (10, "large-node, split: fill the node or the partition with this much"),
+    "value_bytes": (400, "large-node, split: give each item a value of this length"),
     "minutes": (1, "soak: run for this long"),
     "rate": (200, "soak: send this many operations a second"),
 }

@@ -33,7 +33,10 @@ class Failure(Exception):
 
 def run(command: Command, **options: Any) -> str:
     """Runs a command to its end, and returns its output."""
-    ended = subprocess.run(command, capture_output=True, text=True, check=False, **options)
+    try:
+        ended = subprocess.run(command, capture_output=True, text=True, check=False, **options)
+    except subprocess.TimeoutExpired as error:
+        raise Failure(str(error)) from error
     if ended.returncode != 0:
         raise Failure(f"{shlex.join(map(str, command))} failed:\n{ended.stderr.strip()}")
     return str(ended.stdout)

@@ -22,8 +22,8 @@ class Nodes:
     pids: list[int]
     process: Process
 
-    def command(self, *arguments: str) -> str:
-        return run([self.program, *arguments, f"--endpoints={self.endpoints[0]}"])
+    def command(self, *arguments: str, timeout: float | None = None) -> str:
+        return run([self.program, *arguments, f"--endpoints={self.endpoints[0]}"], timeout=timeout)
 
     def create_table(self, name: str, *flags: str) -> None:
         """Creates a table with the key of `stator bench`."""

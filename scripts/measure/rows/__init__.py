@@ -12,6 +12,7 @@ from . import (
     sdks,
     secure,
     shop,
+    split,
 )
 
 _MODULES = (
@@ -21,6 +22,7 @@ _MODULES = (
     client,
     growth,
     large_node,
+    split,
     secure,
     backups,
     console,
