@@ -32,13 +32,13 @@ impl Membership {
     }
 
     /// The tables with splits to report. Empty if this cluster cannot split.
-    pub fn table_splits(&self, cluster: &ClusterState) -> Vec<v1::TableSplits> {
+    fn table_splits(&self, cluster: &ClusterState) -> Vec<v1::TableSplits> {
         if self.peers.is_none() || self.catalog.written_format() < WITH_SPLITS {
             return Vec::new();
         }
         let now_ms = self.resources.runtime.clock.wall_ms();
         let timing = SplitTiming::new(now_ms, self.service.stream_retention_ms());
-        describe_splits(cluster, &timing, 4 << 30)
+        describe_splits(cluster, &timing)
     }
 }
 

@@ -1,4 +1,5 @@
-//! Describes the splits of all tables, and finds those that are due but cannot begin.
+//! Describes the splits of all tables from their records. Only the job knows which partitions are
+//! large or hot, so it reports the obstacles of automatic splits itself.
 
 use stator_catalog::records::{CATALOG_TABLE, TableRecord};
 use stator_catalog::splits::{SplitTiming, describe};
@@ -12,21 +13,18 @@ const RECENT_MAX: usize = 3;
 const RECENT_MS: u64 = 3_600_000;
 const TABLES_MAX: usize = 100;
 
-/// Omits the tables with nothing to report. A partition should split above `split_bytes`.
+/// Omits the tables with nothing to report.
 pub(crate) fn describe_splits(
     cluster: &ClusterState,
     timing: &SplitTiming,
-    split_bytes: u64,
 ) -> Vec<v1::TableSplits> {
     let of_table = |table: &TableRecord| {
         let state = describe(table, timing);
-        let is_large = || cluster.partitions_of(table).any(|it| it.size().1 > split_bytes);
         let is_wanted = state.wanted_partitions.is_some();
-        let is_blocked =
-            state.obstacle.is_some() && (is_wanted || state.is_automatic && is_large());
+        let is_blocked = is_wanted && state.obstacle.is_some();
         let mut splits = splits_of(table, RECENT_MAX);
         splits.retain(|it| !it.is_complete || timing.now_ms.abs_diff(it.time_ms) < RECENT_MS);
-        let is_held = is_blocked || state.has_fixed_stream || !state.is_automatic;
+        let is_held = state.has_fixed_stream || !state.is_automatic;
         (is_held || is_wanted || !splits.is_empty()).then(|| v1::TableSplits {
             table_name: table.name.clone(),
             state: Some(state.into()),
@@ -55,13 +53,13 @@ mod tests {
     use crate::status::testing::{cluster, table};
 
     #[test]
-    fn a_fixed_stream_blocks_only_a_split_that_is_due() {
+    fn a_fixed_stream_blocks_only_a_split_that_is_requested() {
         let mut music = table("music", 1, 1);
         music.settings = music.settings.with_stream(StreamView::KeysOnly, 1, 1000);
-        let mut cluster = cluster(1, &[music, table("films", 2, 1)]);
-        cluster.replica(1, 1).size_bytes = 100;
-        for (split_bytes, is_blocked) in [(100, false), (99, true)] {
-            let tables = describe_splits(&cluster, &SplitTiming::new(5, 1000), split_bytes);
+        for (wanted, is_blocked) in [(None, false), (Some(1), false), (Some(2), true)] {
+            music.lineage.state.wanted_partitions = wanted;
+            let cluster = cluster(1, &[music.clone(), table("films", 2, 1)]);
+            let tables = describe_splits(&cluster, &SplitTiming::new(5, 1000));
             let tables = Vec::from_iter(tables.iter().map(|it| (&*it.table_name, it.is_blocked)));
             assert_eq!(tables, [("music", is_blocked)]);
         }
@@ -89,7 +87,7 @@ mod tests {
         cluster.set_state(3, NodeState::Draining);
         assert_eq!(evacuations(&cluster)[&NodeId(3)].replicas_left, 4, "with the catalog");
 
-        let at = |now_ms| describe_splits(&cluster, &SplitTiming::new(now_ms, 0), u64::MAX);
+        let at = |now_ms| describe_splits(&cluster, &SplitTiming::new(now_ms, 0));
         assert_eq!(at(1)[0].splits[0].reason, "size");
         assert!(at(RECENT_MS).is_empty());
     }

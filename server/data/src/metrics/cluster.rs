@@ -3,7 +3,6 @@
 use prometheus_client::metrics::family::Family;
 use stator_catalog::records::TableRecord;
 use stator_catalog::splits::SplitReason;
-use stator_proto::v1::TableSplits;
 
 use super::{Level, Registration};
 
@@ -15,7 +14,7 @@ pub struct ClusterMetrics {
     table_bytes: Levels,
     table_partitions: Levels,
     splits: Levels,
-    splitting_tables: Levels,
+    splits_in_progress: Level,
     regions: Levels,
 }
 
@@ -29,10 +28,8 @@ impl ClusterMetrics {
             table_partitions: t
                 .plain("table_partitions", "Current partitions of a table or a global index"),
             splits: t.plain("splits", "Complete splits of the tables and indexes that exist"),
-            splitting_tables: t.plain(
-                "splitting_tables",
-                "Tables and indexes whose splits are running or blocked",
-            ),
+            splits_in_progress: t
+                .plain("splits_in_progress", "Splits that have begun in the cluster"),
             regions: t.plain(
                 "region_reachable",
                 "Whether this node reaches a region that it sends writes to",
@@ -51,7 +48,7 @@ impl ClusterMetrics {
     }
 
     /// Counts the partitions and the splits of all tables and global indexes.
-    pub fn splits(&self, tables: &[&TableRecord], described: &[TableSplits]) {
+    pub fn splits(&self, tables: &[&TableRecord]) {
         use SplitReason::{Command, Load, Size, Unknown};
         let partitions = tables.iter().map(|it| (it.name.as_str(), it.partitions.len() as u64));
         replace(&self.table_partitions, "table", partitions);
@@ -60,10 +57,8 @@ impl ClusterMetrics {
             (reason.name(), parents.filter(|it| it.split.reason == reason).count() as u64)
         });
         replace(&self.splits, "reason", counts);
-        let running = tables.iter().filter(|it| !it.lineage.state.reservations.is_empty()).count();
-        let blocked = described.iter().filter(|it| it.is_blocked).count();
-        let states = [("running", running as u64), ("blocked", blocked as u64)];
-        replace(&self.splitting_tables, "state", states);
+        let begun = tables.iter().map(|it| it.lineage.state.reservations.len() as u64);
+        self.splits_in_progress.set(begun.sum());
     }
 
     pub fn regions<'a>(&self, reachable: impl Iterator<Item = (&'a str, bool)>) {

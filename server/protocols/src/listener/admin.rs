@@ -40,7 +40,7 @@ impl Source {
                 let sizes: Vec<_> = tables.map(|it| (&*it.name, cluster.size_of(it))).collect();
                 metrics.cluster.tables(&sizes);
                 let all: Vec<_> = records.tables.values().collect();
-                metrics.cluster.splits(&all, &membership.table_splits(&cluster));
+                metrics.cluster.splits(&all);
             }
             metrics.copies(count_copies(&cluster), clock.wall_ms());
             // Every node reports all its replicas for a count, so large clusters count less often.
