@@ -127,8 +127,7 @@ fn may_abandon(cluster: &ClusterState, table: &TableRecord, open: &[&PartitionRe
                 it.serves && !has_split(it) && !it.lock_homes.contains(&table.id)
             })
     };
-    let mut current = cluster.partitions().filter(|partition| !partition.is_parent);
-    open.iter().all(is_lost) || cluster.records.is_ok() && current.all(is_independent)
+    open.iter().all(is_lost) || cluster.records.is_ok() && cluster.partitions().all(is_independent)
 }
 
 #[cfg(test)]
