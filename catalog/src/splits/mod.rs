@@ -6,6 +6,7 @@
 //! - `state`: the reservations and switches in a table's record.
 //! - `choice`, `heat`: which partitions split.
 //! - `plan`: the decisions. `steps`: the writes to the catalog. `pass`: the calls to the nodes.
+//! - `recovery`: what the recovery from a loss reads and writes.
 //!
 //! *Invariant:* a reservation stays until the parent's record has a split, or the parent's log has
 //! cancelled the order. So the catalog knows every group that can exist.
@@ -15,6 +16,7 @@ mod description;
 mod heat;
 mod pass;
 mod plan;
+mod recovery;
 mod state;
 mod steps;
 #[cfg(test)]
@@ -26,5 +28,6 @@ pub use self::heat::{HotPartition, NodeSurvey};
 pub use self::pass::{Parents, SplitPass, has_work};
 pub(crate) use self::plan::are_descendants_safe;
 pub use self::plan::{Obstacle, SplitTiming, obstacle, partitions_max};
+pub use self::recovery::expire_reservation;
 pub use self::state::{Reservation, SplitReason, SplitState, store_state};
-pub use self::steps::{change_state, record, reserve};
+pub use self::steps::{change_state, record, reserve, retire};

@@ -33,6 +33,8 @@ pub struct SplitTiming {
     pub redirect_ms: u64,
     /// A parent stays this long for a lagging node, which would otherwise need snapshots.
     pub lagging_ms: u64,
+    /// Rises whenever the catalog loses writes (R81).
+    pub catalog_era: u64,
 }
 
 impl SplitTiming {
@@ -44,6 +46,7 @@ impl SplitTiming {
             order_ms: 1_800_000,
             redirect_ms: 10_000,
             lagging_ms: 600_000,
+            catalog_era: 0,
         }
     }
 

@@ -12,6 +12,9 @@ use crate::records::TableRecord;
 
 /// How often a change of the state is tried while others change the table.
 const ATTEMPTS_MAX: usize = 16;
+/// How many group ids each table skips for an era of the catalog, which may have forgotten some.
+const GROUPS_PER_ERA: u64 = 1 << 20;
+const ERA_MAX: u64 = 4_000;
 
 /// Like [`store_state`], but reads the table itself, and again after a conflict. Returns the new
 /// record, or `None` if the table has been deleted.
@@ -42,6 +45,8 @@ pub async fn reserve(
     // A child's id exceeds its parent's, so no parent has the highest one.
     let groups = table.partitions.iter().map(|partition| partition.group.0);
     let last = groups.fold(table.lineage.state.last_group, u64::max);
+    let first_of_era = timing.catalog_era.min(ERA_MAX) * GROUPS_PER_ERA;
+    let last = last.max((parent.0 >> 32 << 32) + first_of_era);
     let children = [1, 2].map(|step| GroupId(last.saturating_add(step)));
     let reservation = Reservation { parent, hash, children, reason, time_ms: timing.now_ms };
     let fits = table.current(parent).is_some_and(|it| {
@@ -65,6 +70,18 @@ pub async fn record(
     split: &Split,
     now_ms: u64,
 ) -> Result<bool> {
+    let Some(to) = recorded(table, split, now_ms) else { return Ok(false) };
+    if !table.lineage.state.has_records
+        && !store_state(records, table, |state| state.has_records = true).await?
+    {
+        return Ok(false);
+    }
+    let from = StoredPartition::current(to.partition.clone());
+    replace(records, table, &from, to).await
+}
+
+/// The record of a current partition after its split.
+pub(super) fn recorded(table: &TableRecord, split: &Split, now_ms: u64) -> Option<StoredPartition> {
     let SplitOrder { parent, children, .. } = split.order;
     let reservation = table.reservation(parent).filter(|it| it.children == children);
     let reason = reservation.map_or(SplitReason::Unknown, |it| it.reason);
@@ -72,18 +89,11 @@ pub async fn record(
     let partition = table.current(parent).filter(|it| {
         (it.first_hash, it.last_hash) == (split.first_hash, split.last_hash) && record.fits(it)
     });
-    let Some(from) = partition.cloned().map(StoredPartition::current) else { return Ok(false) };
-    if !table.lineage.state.has_records
-        && !store_state(records, table, |state| state.has_records = true).await?
-    {
-        return Ok(false);
-    }
-    let to = StoredPartition { split: Some(record), ..from.clone() };
-    replace(records, table, &from, to).await
+    Some(StoredPartition { partition: partition?.clone(), split: Some(record) })
 }
 
 /// Removes all members from a parent's record. Returns false if that has changed.
-pub(super) async fn retire(
+pub async fn retire(
     records: &impl Records,
     table: &mut TableRecord,
     parent: &StoredPartition,

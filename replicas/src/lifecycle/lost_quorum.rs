@@ -11,16 +11,19 @@
 use std::sync::Arc;
 
 use stator_consensus::{Configuration, Event, GroupId, Member, Recovered, ReplicaId, Role};
-use stator_storage::engine::Engine;
+use stator_storage::engine::{Batch, Engine};
 use stator_storage::log::Log;
 use stator_storage::machine::{AppliedMark, Applier as _, Committed, Draft, Evaluator as _};
+use stator_storage::partition::division::put_lineage;
+use stator_storage::partition::spec::ReplicaRecord;
+use stator_storage::partition::split::Split;
 use stator_storage::partition::{
     PartitionApplier, PartitionEvaluator, PartitionRequest, PartitionSpec, TableSettings,
     initialise,
 };
 use tokio::sync::oneshot;
 
-use super::{Lifecycle, NewReplica};
+use super::{Inheritance, Lifecycle, NewReplica};
 use crate::ApplyEvent;
 
 /// A restored group continues at a multiple of this index.
@@ -56,6 +59,17 @@ impl Lifecycle {
         replicas: Vec<NewReplica>,
         settings: TableSettings,
     ) -> Result<Vec<(GroupId, Arc<Configuration>)>, String> {
+        self.restore_quorums_with(replicas, settings, Inheritance::default()).await
+    }
+
+    /// Like [`Self::restore_quorums`], also for tables with splits.
+    #[doc(hidden)]
+    pub async fn restore_quorums_with(
+        self: &Arc<Self>,
+        replicas: Vec<NewReplica>,
+        settings: TableSettings,
+        inheritance: Inheritance,
+    ) -> Result<Vec<(GroupId, Arc<Configuration>)>, String> {
         // A caller that stops waiting must not leave a replica stopped.
         let (lifecycle, (answer, answered)) = (self.clone(), oneshot::channel());
         self.node.runtime.executor.spawn(Box::pin(async move {
@@ -63,7 +77,10 @@ impl Lifecycle {
             let restore_all = async {
                 let mut restored = Vec::new();
                 for NewReplica { spec, .. } in replicas {
-                    restored.push((spec.group, lifecycle.restore_quorum(spec, &settings).await?));
+                    let group = spec.group;
+                    let members = lifecycle.restore_quorum(spec, &settings, &inheritance).await?;
+                    lifecycle.start_children_of(group).await?;
+                    restored.push((group, members));
                 }
                 Ok(restored)
             };
@@ -76,11 +93,16 @@ impl Lifecycle {
         &self,
         wanted: PartitionSpec,
         settings: &TableSettings,
+        inheritance: &Inheritance,
     ) -> Result<Arc<Configuration>, String> {
         let (group, engine, log) = (wanted.group, self.node.engine.clone(), self.node.log.clone());
         let own = Member { replica: ReplicaId(wanted.replica), node: self.node.own };
         let (spec, stored) = match self.node.replicas.get(group) {
             Some(replica) if replica.spec.replica == wanted.replica => {
+                let split = inheritance.splits.iter().find(|it| it.order.parent == group);
+                if let Some(split) = split.filter(|_| !replica.data.is_released()) {
+                    return self.divide(&replica, split.index, inheritance, settings).await;
+                }
                 if !replica.has_other_voters() && replica.is_voter() {
                     return Ok(replica.configuration());
                 }
@@ -100,20 +122,25 @@ impl Lifecycle {
                 {
                     return Err(format!("this node has no such replica of group {}", group.0));
                 }
+                let new = ReplicaRecord { spec: wanted.clone(), is_released: false };
+                let stored = self.settle_before_creating(vec![&wanted]).await?;
+                if let Some(owner) = stored.iter().find(|it| it.conflicts_with(&new)) {
+                    return Err(format!("{} still owns its hashes", owner.spec.name()));
+                }
+                let splits = inheritance.splits.clone();
                 self.node.replicas.note_added(group, index);
                 let (spec, settings) = (Arc::new(wanted.clone()), settings.clone());
                 let evaluator =
                     PartitionEvaluator::new(engine.clone(), spec.clone(), self.known_items.clone());
                 let now_ms = self.node.runtime.clock.wall_ms();
-                let empty = move || create_empty(&engine, spec, own, evaluator, settings, now_ms);
+                let empty =
+                    move || create_empty(&engine, spec, own, evaluator, settings, &splits, now_ms);
                 (wanted, self.node.runtime.run_blocking(empty).await)
             }
         };
         let started = stored.map_err(|_| "the engine failed".to_owned()).and_then(|mark| {
             let mark = mark.map_err(|error| error.to_string())?;
-            let recovered = restored_start(&mark, 0).ok_or("the group has run out of indexes")?;
-            let configuration = recovered.configuration.clone().unwrap_or_default();
-            self.start_replica(spec, recovered, true).map(|()| configuration)
+            self.start_restored(spec, &mark)
         });
         match &started {
             Ok(_) => tracing::warn!(
@@ -123,6 +150,25 @@ impl Lifecycle {
             Err(why) => self.node.replicas.failed(group, why.clone()),
         }
         started
+    }
+
+    /// Starts a replica that has skipped to `mark`, with a new log.
+    pub(super) fn start_restored(
+        &self,
+        spec: PartitionSpec,
+        mark: &AppliedMark,
+    ) -> Result<Arc<Configuration>, String> {
+        let recovered = restored_start(mark, 0).ok_or("the group has run out of indexes")?;
+        let configuration = recovered.configuration.clone().unwrap_or_default();
+        self.start_replica(spec, recovered, true).map(|()| configuration)
+    }
+
+    /// Starts the children that the rest of a log has created, so that the next report has them.
+    pub(super) async fn start_children_of(&self, group: GroupId) -> Result<(), String> {
+        if self.node.replicas.get(group).is_some_and(|replica| replica.data.is_released()) {
+            self.settle([group].into()).await?;
+        }
+        Ok(())
     }
 
     /// Stops a replica, and waits until the applier has released it.
@@ -147,7 +193,7 @@ impl Lifecycle {
 }
 
 /// The position of a group whose only member is `own`, from `index` on.
-fn restored_mark(own: Member, index: u64) -> AppliedMark {
+pub(super) fn restored_mark(own: Member, index: u64) -> AppliedMark {
     let configuration = Configuration { index, members: vec![(own, Role::Voter)] };
     // A term has at least one entry, or ends with a failed election. So no replica has reached this
     // term.
@@ -167,10 +213,16 @@ fn create_empty(
     own: Member,
     mut evaluator: PartitionEvaluator,
     settings: TableSettings,
+    splits: &[Split],
     now_ms: u64,
 ) -> stator_storage::Result<AppliedMark> {
     let mark = restored_mark(own, spec.added_at());
     initialise(engine.as_ref(), &spec, Some(&mark))?;
+    if !splits.is_empty() {
+        let mut batch = Batch::default();
+        put_lineage(&spec, splits, &mut batch);
+        engine.write(&batch)?;
+    }
     let (index, term) = (mark.index + 1, mark.term);
     let mut draft = Draft::new(index, term, now_ms);
     evaluator.begin_leading(term)?;
@@ -200,12 +252,22 @@ pub(super) fn apply_whole_log(
     log: &Log,
     spec: Arc<PartitionSpec>,
 ) -> stator_storage::Result<PartitionApplier> {
+    apply_log_while(engine, log, spec, |_| true)
+}
+
+/// Like [`apply_whole_log`], but stops before the first entry that is not wanted.
+pub(super) fn apply_log_while(
+    engine: &Arc<dyn Engine>,
+    log: &Log,
+    spec: Arc<PartitionSpec>,
+    is_wanted: impl Fn(&Committed) -> bool,
+) -> stator_storage::Result<PartitionApplier> {
     let group = spec.group;
     let mut applier = PartitionApplier::open(engine.clone(), spec)?;
     let (mut applied, last) = (applier.mark()?.index, log.last_index(group).unwrap_or(0));
     while applied < last {
         let entries = log.entries(group, applied + 1..last + 1, READ_BYTES)?.into_iter();
-        let entries: Vec<Committed> = entries.map(Committed::from).collect();
+        let entries: Vec<Committed> = entries.map(Committed::from).take_while(&is_wanted).collect();
         let Some(last_read) = entries.last() else { break };
         applied = last_read.index;
         applier.apply(&entries)?;

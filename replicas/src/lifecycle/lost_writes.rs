@@ -12,7 +12,7 @@ use stator_storage::partition::PartitionSpec;
 use tokio::sync::oneshot;
 
 use super::Lifecycle;
-use super::lost_quorum::{apply_whole_log, index_after_loss, restored_start};
+use super::lost_quorum::{apply_whole_log, index_after_loss};
 use crate::Resources;
 
 impl Lifecycle {
@@ -48,10 +48,10 @@ impl Lifecycle {
         let stored = self.node.runtime.run_blocking(move || skip_stored(&node, &spec, index)).await;
         let started = stored.map_err(|_| "the engine failed".to_owned()).and_then(|mark| {
             let mark = mark.map_err(|error| error.to_string())?;
-            let recovered = restored_start(&mark, 0).ok_or("the group has run out of indexes")?;
-            self.start_replica((*replica.spec).clone(), recovered, true)
+            self.start_restored((*replica.spec).clone(), &mark)
         });
-        started.inspect_err(|why| self.node.replicas.failed(group, why.clone()))
+        started.inspect_err(|why| self.node.replicas.failed(group, why.clone()))?;
+        self.start_children_of(group).await
     }
 }
 

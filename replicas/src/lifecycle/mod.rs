@@ -19,6 +19,7 @@
 //!   could break its promises (R8).
 
 mod create;
+mod division;
 pub mod lost_quorum;
 pub mod lost_writes;
 mod members;
@@ -36,6 +37,8 @@ use stator_storage::partition::{KnownItems, PartitionSpec};
 use tokio::sync::Mutex;
 
 pub use self::create::{NewReplica, create, first_mark};
+#[doc(hidden)]
+pub use self::division::Inheritance;
 pub use self::members::MemberChange;
 #[doc(hidden)]
 pub use self::outdated::TableIds;
@@ -64,6 +67,8 @@ pub struct Lifecycle {
     deleting: Arc<stator_model::sync::Mutex<BTreeSet<GroupId>>>,
     /// The parents whose children may not run yet.
     split_parents: Arc<Rechecks>,
+    /// The parents that wait to be divided.
+    skipped_splits: Rechecks,
 }
 
 impl Lifecycle {
@@ -86,6 +91,7 @@ impl Lifecycle {
             deletion_lock: Arc::default(),
             deleting: Arc::default(),
             split_parents: Arc::default(),
+            skipped_splits: Rechecks::default(),
         }
     }
 

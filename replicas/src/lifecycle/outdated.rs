@@ -44,10 +44,17 @@ impl Lifecycle {
         let tables: Vec<&TableRecord> = tables.collect();
         let existing: BTreeSet<u64> = tables.iter().map(|table| table.id.into()).collect();
         let parents = tables.iter().flat_map(|table| &table.lineage.parents);
+        let split_indexes: BTreeMap<GroupId, u64> =
+            parents.clone().map(|it| (it.partition.group, it.split.index)).collect();
         let current = tables.iter().flat_map(|table| &table.partitions);
         let records: BTreeMap<GroupId, _> =
             parents.map(|it| &it.partition).chain(current).map(|it| (it.group, it)).collect();
         stored.retain(|name| {
+            let split_index = split_indexes.get(&name.group);
+            if split_index.is_some_and(|index| self.has_skipped_split(name.group, *index)) {
+                self.skipped_splits.add(name.group);
+                return false;
+            }
             let id = name.group.0 >> 32;
             let is_outdated = match records.get(&name.group) {
                 // Only a retired parent has no members.

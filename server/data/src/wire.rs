@@ -190,6 +190,11 @@ pub fn reported_splits(status: &wire::GroupStatus) -> Vec<Split> {
     status.splits.iter().take(ANCESTORS_MAX).filter_map(Split::decode).collect()
 }
 
+/// Decodes splits. `None` if one is invalid.
+pub fn from_splits(splits: &[bytes::Bytes]) -> Option<Vec<Split>> {
+    splits.iter().map(Split::decode).collect()
+}
+
 /// Decodes the suspects of a comparison. Nodes of version 0.1.0 send only `mask`, with a bit for
 /// each of the founding `members`.
 pub fn from_suspects(

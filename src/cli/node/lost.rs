@@ -1,6 +1,6 @@
 //! `stator node remove --lost`: names the data that may be lost, asks, and removes the nodes (R33).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use stator_proto::v1::{DescribeClusterResponse, LostPartition, Obstacle};
 
@@ -89,6 +89,12 @@ fn losses(partitions: &[LostPartition]) -> Vec<String> {
     if partitions.is_empty() {
         return vec!["All partitions have a quorum without these nodes: no data is lost.".into()];
     }
+    let (parents, partitions): (Vec<&LostPartition>, Vec<_>) =
+        partitions.iter().partition(|it| it.survivor_node_id == Some(0));
+    let tables: BTreeSet<_> = parents.iter().map(|it| &it.table_name).collect();
+    let changes = tables.into_iter().map(|name| {
+        format!("table {name}: streams and backups may lose unread changes from before a split")
+    });
     // The groups by table, and by whether they have a surviving replica. The catalog's group is 0.
     let mut groups: BTreeMap<(String, bool), Vec<u64>> = BTreeMap::new();
     for LostPartition { table_name, group, survivor_node_id } in partitions {
@@ -107,7 +113,7 @@ fn losses(partitions: &[LostPartition]) -> Vec<String> {
         }
         count => format!("table {name}: ALL ITEMS of {} are lost", counted(count, "partition")),
     });
-    lines.collect()
+    lines.chain(changes).collect()
 }
 
 #[cfg(test)]
@@ -126,11 +132,13 @@ mod tests {
             lost("music", 8, None),
             lost("music", 9, Some(4)),
             lost("stator.catalog", 0, Some(1)),
+            lost("music", 6, Some(0)),
         ];
         let expected = [
             "the catalog: the latest changes of tables and nodes may be lost",
             "table music: ALL ITEMS of 1 partition are lost",
             "table music: the latest writes to 2 partitions may be lost",
+            "table music: streams and backups may lose unread changes from before a split",
         ];
         assert_eq!(losses(&partitions), expected);
         assert!(incomplete_replicas(&partitions).is_some());

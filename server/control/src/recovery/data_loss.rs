@@ -21,6 +21,7 @@ mod replaced;
 mod skips;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use stator_consensus::{GroupId, NodeId, ReplicaId};
@@ -32,6 +33,7 @@ use stator_server_data::dir::runs::StaleMarker;
 use stator_server_data::peers::Peers;
 use stator_server_data::runtime::run_on_storage;
 use stator_storage::log::{GroupRecovery, HardState, Log, Mark, Record, Recovery};
+use stator_storage::partition::spec::read_spec;
 use tokio::time::Instant;
 
 use self::logs::ClusterLogs;
@@ -198,8 +200,8 @@ async fn carry_out(
         let skipped = if done.contains(&group) {
             continue;
         } else if at == node.record.id {
-            let spec = node.status.stored_logs.get(group).and_then(|own| own.spec.clone());
-            let spec = spec.ok_or("the replica is damaged")?;
+            let spec = on_storage(node, move |it| read_spec(it.engine.as_ref(), group)).await?;
+            let spec = Arc::new(spec.ok_or("the replica is damaged")?);
             node.raise_format()?;
             on_storage(node, move |it| skip_stored(it, &spec, index).map(drop)).await
         } else if skips::is_serving(at, answers) {

@@ -4,8 +4,11 @@
 //! The catalog may be one of these partitions, so it is restored first. Each partition continues on
 //! its best surviving replica ([`stator_replicas::lifecycle::lost_quorum`]), and the controller
 //! then adds its other copies. Every step can be repeated.
+//!
+//! The log of a restored partition may create children. So the command records the reported splits,
+//! restores parents before their descendants, and plans again until nothing is left (R81).
 
-mod plan;
+pub(super) mod plan;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -13,12 +16,13 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use stator_catalog::nodes::NodeState;
-use stator_catalog::records::{CATALOG_GROUP, TableRecord};
+use stator_catalog::records::{CATALOG_GROUP, PartitionRecord, TableRecord};
+use stator_catalog::splits;
 use stator_consensus::{Configuration, GroupId, NodeId, ReplicaId};
 use stator_model::{Error, Result};
 use stator_proto::peer::v1 as wire;
 use stator_proto::v1::{self, LostPartition};
-use stator_replicas::lifecycle::{NewReplica, ReplicaName};
+use stator_replicas::lifecycle::{Inheritance, NewReplica, ReplicaName};
 use stator_server_data::dir::MEMBER_CHANGES_FORMAT;
 use stator_server_data::dir::members::KnownNode;
 use stator_server_data::errors::unavailable;
@@ -26,9 +30,10 @@ use stator_server_data::formats::WITH_MEMBER_CHANGES;
 use stator_server_data::peers::CallFailure;
 use stator_server_data::wire::{from_configurations, to_replica_spec, to_table_settings};
 use stator_storage::partition::TableSettings;
+use stator_storage::partition::split::Split;
 use tokio::time::Instant;
 
-use self::plan::{CatalogQuorum, Restoration, plan};
+use self::plan::{CatalogQuorum, Remains, Restoration, plan, unrecorded_splits};
 use crate::membership::Membership;
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(3);
@@ -43,6 +48,19 @@ type AcceptedLosses = BTreeMap<u64, Option<u64>>;
 
 fn is_accepted(loss: &LostPartition, accepted: &AcceptedLosses) -> bool {
     accepted.get(&loss.group).is_some_and(|it| it.is_none() || *it == loss.survivor_node_id)
+}
+
+/// Whether the operator has given up all items of a partition, or of an ancestor.
+fn is_given_up(table: &TableRecord, group: GroupId, confirmed: &[LostPartition]) -> bool {
+    let mut groups = table.ancestors_of(group).map(|it| it.partition.group).chain([group]);
+    groups.any(|group| {
+        confirmed.iter().any(|it| it.group == group.0 && it.survivor_node_id.is_none())
+    })
+}
+
+/// Turns a failed conditional write into an error, so that the steps are repeated.
+fn check_stored(is_stored: bool) -> Result<()> {
+    is_stored.then_some(()).ok_or_else(|| unavailable("the table is being changed"))
 }
 
 impl Membership {
@@ -108,9 +126,10 @@ impl Membership {
         &self,
         replicas: Vec<NewReplica>,
         settings: TableSettings,
+        inheritance: Inheritance,
     ) -> Result<Vec<(GroupId, Arc<Configuration>)>, String> {
         self.raise_format()?;
-        self.lifecycle.restore_quorums(replicas, settings).await
+        self.lifecycle.restore_quorums_with(replicas, settings, inheritance).await
     }
 
     /// Raises the format of the data directory before a replica skips indexes. A cluster without a
@@ -160,7 +179,10 @@ impl LostNodes<'_> {
             true => (service.records(&cx), CatalogQuorum::Present),
             false => (service.stale_records(&cx), CatalogQuorum::Lost),
         };
-        let tables = records.tables().await?;
+        let mut tables = records.tables().await?;
+        for table in &mut tables {
+            unrecorded_splits(table, &reports).iter().for_each(|split| table.assume_split(split));
+        }
         let mut restorations = of_catalog;
         for table in &tables {
             restorations.extend(plan(table, &self.lost, &reports, quorum)?);
@@ -172,7 +194,8 @@ impl LostNodes<'_> {
     /// accepted.
     async fn restore_all(&self, confirmed: &[LostPartition]) -> Result<()> {
         let (service, reports) = (&self.node.service, self.reports().await?);
-        self.restore_table(&service.catalog_table().record, &reports, confirmed).await?;
+        let mut done = BTreeSet::new();
+        self.restore_table(&service.catalog_table().record, &reports, confirmed, &mut done).await?;
         let cx = service.background_context(CALL_TIMEOUT);
         let records = service.records(&cx);
         // The restored catalog may have forgotten ids that are in use.
@@ -202,31 +225,83 @@ impl LostNodes<'_> {
         for node in &self.lost {
             records.set_node_state(*node, NodeState::Removed).await?;
         }
-        for table in records.tables().await? {
-            self.restore_table(&table, &reports, confirmed).await?;
+        loop {
+            let (reports, done_before) = (self.reports().await?, done.len());
+            let cx = service.background_context(CALL_TIMEOUT);
+            for mut table in service.records(&cx).tables().await? {
+                self.record_splits(&mut table, &reports).await?;
+                self.restore_table(&table, &reports, confirmed, &mut done).await?;
+            }
+            if done.len() == done_before {
+                return Ok(());
+            }
+        }
+    }
+
+    async fn record_splits(
+        &self,
+        table: &mut TableRecord,
+        reports: &[wire::ReplicaStatusResponse],
+    ) -> Result<()> {
+        let (service, now_ms) = (&self.node.service, self.node.resources.runtime.clock.wall_ms());
+        for split in unrecorded_splits(table, reports) {
+            let records = service.records(&service.background_context(CALL_TIMEOUT));
+            if !splits::record(&records, table, &split, now_ms).await? {
+                return Err(unavailable(&format!(
+                    "cannot record the split of partition {}: table {} is being changed, or has other partitions",
+                    split.order.parent.0, table.name
+                )));
+            }
         }
         Ok(())
     }
 
+    /// Restores the partitions that wait for no ancestor, and adds them to `done`.
     async fn restore_table(
         &self,
         table: &TableRecord,
         reports: &[wire::ReplicaStatusResponse],
         confirmed: &[LostPartition],
+        done: &mut BTreeSet<GroupId>,
     ) -> Result<()> {
-        let restorations = plan(table, &self.lost, reports, CatalogQuorum::Present)?;
-        if restorations.iter().any(|it| it.is_empty && !confirmed.contains(&it.loss())) {
+        let mut restorations = plan(table, &self.lost, reports, CatalogQuorum::Present)?;
+        restorations.retain(|it| !done.contains(&it.partition.group));
+        let with = |remains: Remains| -> Vec<PartitionRecord> {
+            let found = restorations.iter().filter(|it| it.remains == remains);
+            found.map(|it| it.partition.clone()).collect()
+        };
+        let empty = with(Remains::Nothing);
+        if empty.iter().any(|it| !is_given_up(table, it.group, confirmed)) {
             return Err(unavailable(&format!(
                 "a partition of table {} has no replica left, which was not confirmed: run the command again",
                 table.name
             )));
         }
-        if restorations.iter().any(|restoration| restoration.is_empty) && table.settings.version > 0
-        {
+        if !empty.is_empty() && table.settings.version > 0 {
             self.apply_settings_again(table).await?;
         }
+        let pending: BTreeSet<_> = restorations.iter().map(|it| it.partition.group).collect();
+        let service = &self.node.service;
         for restoration in &restorations {
-            self.restore(restoration).await.map_err(|why| {
+            let group = restoration.partition.group;
+            if table.ancestors_of(group).any(|it| pending.contains(&it.partition.group)) {
+                continue;
+            }
+            done.insert(group);
+            let records = service.records(&service.background_context(CALL_TIMEOUT));
+            match (restoration.remains, table.split_parent(group)) {
+                (Remains::Record, Some(parent)) => {
+                    check_stored(
+                        splits::retire(&records, &mut table.clone(), &parent.stored()).await?,
+                    )?;
+                    continue;
+                }
+                (Remains::Ancestor(_), _) => {
+                    return Err(unavailable("a parent is not divided yet"));
+                }
+                _ => splits::expire_reservation(&records, table, group).await?,
+            }
+            self.restore(restoration, &with(Remains::Ancestor(group))).await.map_err(|why| {
                 unavailable(&format!(
                     "cannot restore a partition of table {} on node {}: {why}",
                     table.name, restoration.node
@@ -243,14 +318,16 @@ impl LostNodes<'_> {
         let mut pending = table.clone();
         pending.settings.taken_up = table.settings.taken_up.min(table.settings.version - 1);
         let cx = service.background_context(CALL_TIMEOUT);
-        match service.records(&cx).change(table, &pending).await? {
-            true => Ok(()),
-            false => Err(unavailable("the table is being changed")),
-        }
+        check_stored(service.records(&cx).change(table, &pending).await?)
     }
 
-    async fn restore(&self, restoration: &Restoration<'_>) -> Result<(), String> {
-        let Restoration { table, partition, node, is_empty } = restoration;
+    async fn restore(
+        &self,
+        restoration: &Restoration<'_>,
+        heirs: &[PartitionRecord],
+    ) -> Result<(), String> {
+        let Restoration { table, partition, node, remains } = restoration;
+        let (is_empty, splits) = (*remains == Remains::Nothing, table.related_splits(partition));
         let Membership { catalog, peers, lifecycle, .. } = self.node;
         let group = partition.group;
         let settings = table.settings.for_partitions();
@@ -259,8 +336,13 @@ impl LostNodes<'_> {
         let restored = match peers.as_ref().filter(|_| *node != self.node.record.id) {
             None => {
                 lifecycle.remove_replicas(earlier.into_iter().collect()).await?;
+                let heirs = heirs.iter().filter_map(|it| table.replica_on(it, *node)).collect();
                 self.node
-                    .restore_here(vec![lifecycle.new_replica(table, partition)?], settings)
+                    .restore_here(
+                        vec![lifecycle.new_replica(table, partition)?],
+                        settings,
+                        Inheritance { splits, heirs },
+                    )
                     .await?
             }
             Some(peers) => {
@@ -274,6 +356,8 @@ impl LostNodes<'_> {
                 let request = wire::RestoreQuorumRequest {
                     specs: vec![to_replica_spec(table, partition, *node)],
                     settings: Some(to_table_settings(&settings)),
+                    splits: splits.iter().map(Split::encode).collect(),
+                    heirs: heirs.iter().map(|it| to_replica_spec(table, it, *node)).collect(),
                 };
                 let restored =
                     peers.restore_quorum(*node, request, RESTORE_TIMEOUT).await.map_err(text)?;

@@ -18,7 +18,7 @@ use stator_proto::operation::Effect;
 use stator_proto::peer::v1 as wire;
 use stator_proto::peer::v1::forward_response::Result as Answered;
 use stator_proto::peer::v1::peer_server::Peer;
-use stator_replicas::lifecycle::{NewReplica, ReplicaName};
+use stator_replicas::lifecycle::{Inheritance, NewReplica, ReplicaName};
 use stator_server_control::entry::Entry;
 use stator_server_control::parts::NodeParts;
 use stator_server_control::recovery::data_loss;
@@ -31,7 +31,8 @@ use stator_server_data::peers::PEER_FORMAT;
 use stator_server_data::peers::grpc::sign;
 use stator_server_data::peers::introduction::{CallerIdentity, Rejection};
 use stator_server_data::wire::{
-    from_member_change, from_replica_spec, from_suspects, from_table_settings, to_configurations,
+    from_member_change, from_replica_spec, from_splits, from_suspects, from_table_settings,
+    to_configurations,
 };
 use tokio_stream::Stream;
 use tonic::metadata::AsciiMetadataValue;
@@ -283,10 +284,19 @@ impl Peer for PeerService {
         &self,
         request: tonic::Request<wire::RestoreQuorumRequest>,
     ) -> Result<Response<wire::ChangeMembersResponse>, Status> {
-        let wire::RestoreQuorumRequest { specs, settings } = request.into_inner();
+        let wire::RestoreQuorumRequest { specs, settings, splits, heirs } = request.into_inner();
         let settings = settings.as_ref().and_then(from_table_settings);
         let settings = settings.ok_or_else(|| Status::invalid_argument("no settings"))?;
-        let restored = self.node.membership.restore_here(self.new_replicas(specs)?, settings).await;
+        let inheritance = Inheritance {
+            splits: from_splits(&splits)
+                .ok_or_else(|| Status::invalid_argument("invalid split"))?,
+            heirs: self.new_replicas(heirs)?.into_iter().map(|heir| heir.spec).collect(),
+        };
+        let restored = self
+            .node
+            .membership
+            .restore_here(self.new_replicas(specs)?, settings, inheritance)
+            .await;
         Ok(Response::new(to_configurations(&restored.map_err(Status::failed_precondition)?)))
     }
 

@@ -261,7 +261,7 @@ pub(in crate::partition) fn stage_deletes(
 
 /// The hashes of a partition that no other replica on this node owns: ranges in order, with both
 /// ends included.
-fn own_hashes<'a>(
+pub(super) fn own_hashes<'a>(
     existing: impl Iterator<Item = &'a PartitionSpec>,
     spec: &PartitionSpec,
 ) -> Vec<(u64, u64)> {

@@ -1,6 +1,8 @@
 //! The state of a replica besides its items, and its start and deletion.
 
 pub mod archive;
+#[doc(hidden)]
+pub mod division;
 pub mod generation;
 #[doc(hidden)]
 pub mod handover;

@@ -1,6 +1,6 @@
 //! Describes the logs of a node, and collects those of all nodes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,6 +11,7 @@ use stator_proto::peer::v1 as wire;
 use stator_replicas::Resources;
 use stator_server_data::peers::Peers;
 use stator_server_data::peers::runs::Phase;
+use stator_storage::partition::lineage::Lineage;
 use stator_storage::partition::{AppliedRecord, ReplicaState};
 
 use super::on_storage;
@@ -19,13 +20,16 @@ use crate::membership::{Membership, roster};
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The logs of all nodes, including this one.
-pub(super) type ClusterLogs = BTreeMap<NodeId, wire::DescribeLogsResponse>;
+pub(in crate::recovery) type ClusterLogs = BTreeMap<NodeId, wire::DescribeLogsResponse>;
 
 /// Reads the logs of all nodes, including those that joined after the copy was made.
 ///
 /// It also spreads the catalog's newest configuration, from which every node learns that table ids
 /// were lost (`serve::records::table_ids`).
-pub(super) async fn ask_all(node: &Membership, peers: &Peers) -> Result<ClusterLogs, String> {
+pub(in crate::recovery) async fn ask_all(
+    node: &Membership,
+    peers: &Peers,
+) -> Result<ClusterLogs, String> {
     let ask = async |other| {
         let members = peers.describe_members(other, Default::default(), CALL_TIMEOUT).await?;
         node.merge_roster(roster::from_wire(members));
@@ -73,6 +77,9 @@ pub async fn describe(
     groups.extend(statuses.iter().map(|status| (GroupId(status.group), Some(status))));
     let wanted = groups.keys().copied().collect();
     let records = on_storage(node, move |resources| read_records(resources, wanted)).await?;
+    for group in records.keys() {
+        groups.entry(*group).or_insert(None);
+    }
     let logs = groups.into_iter().filter_map(|(group, status)| {
         describe_group(node, caller, group, status, records.get(&group))
     });
@@ -84,16 +91,22 @@ pub async fn describe(
     })
 }
 
-/// Reads the applied records of the replicas that have data.
+/// Reads the applied records of the replicas that have data. This includes children without a
+/// log, which their parent's skip has created.
 fn read_records(
     Resources { engine, log, .. }: &Resources,
-    groups: Vec<GroupId>,
+    mut groups: BTreeSet<GroupId>,
 ) -> stator_storage::Result<BTreeMap<GroupId, AppliedRecord>> {
     let mut records = BTreeMap::new();
-    for group in groups {
+    while let Some(group) = groups.pop_first() {
         match AppliedRecord::read(engine.as_ref(), group) {
             Ok(Some(record)) if record.state == ReplicaState::Serving => {
                 records.insert(group, record);
+                let lineage = match Lineage::of(engine.as_ref(), group) {
+                    Err(stator_storage::Error::Corruption { .. }) => continue,
+                    lineage => lineage?,
+                };
+                groups.extend(lineage.end_of(group).into_iter().flat_map(|it| it.order.children));
             }
             Ok(_) | Err(stator_storage::Error::Corruption { .. }) => {}
             Err(error) => return Err(error),
@@ -103,7 +116,7 @@ fn read_records(
     // undo that.
     if records
         .iter()
-        .any(|(group, record)| log.last_index(*group).is_some_and(|last| last < record.mark.index))
+        .any(|(group, record)| log.last_index(*group).is_none_or(|last| last < record.mark.index))
     {
         engine.flush()?;
     }
@@ -119,7 +132,8 @@ fn describe_group(
 ) -> Option<wire::GroupLog> {
     let (log, start) = (&node.resources.log, node.status.stored_logs.get(group));
     let with_term = |index| Some((index, log.term(group, index)?));
-    let mark = log.mark(group)?.index;
+    let is_child = record.is_some_and(|it| it.generation > 1);
+    let mark = log.mark(group).map(|mark| mark.index).or(is_child.then_some(0))?;
     let applied = record.map(|it| (it.mark.index, it.mark.term));
     let committed = [status.map(|it| it.commit_index), start.map(|it| it.commit), Some(mark)];
     let (commit_index, commit_term) =

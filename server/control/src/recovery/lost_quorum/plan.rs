@@ -1,9 +1,9 @@
 //! Decides which partitions have lost their quorum, and where each one continues. Does no IO.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use stator_catalog::records::{CATALOG_GROUP, PartitionRecord, TableRecord};
-use stator_consensus::{Configuration, Member, NodeId, ReplicaId};
+use stator_consensus::{Configuration, GroupId, Member, NodeId, ReplicaId};
 use stator_model::schema::TableStatus;
 use stator_model::{Error, Result};
 use stator_proto::peer::v1 as wire;
@@ -11,6 +11,8 @@ use stator_proto::peer::v1::ReplicaRole;
 use stator_proto::v1::LostPartition;
 use stator_replicas::lifecycle::lost_quorum::index_after_loss;
 use stator_server_data::errors::unavailable;
+use stator_server_data::wire::reported_splits;
+use stator_storage::partition::split::Split;
 
 /// Where a partition without a quorum continues.
 #[derive(Debug)]
@@ -19,8 +21,20 @@ pub(super) struct Restoration<'a> {
     /// The partition, with a replica on `node`.
     pub(super) partition: PartitionRecord,
     pub(super) node: NodeId,
-    /// Whether no complete replica is left, so that the partition starts without items.
-    pub(super) is_empty: bool,
+    pub(super) remains: Remains,
+}
+
+/// What is left of a partition without a quorum.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Remains {
+    /// A complete replica.
+    Replica,
+    /// A replica of this ancestor that has missed its split.
+    Ancestor(GroupId),
+    /// The partition starts without items.
+    Nothing,
+    /// The partition has split and has no complete replica, so it retires.
+    Record,
 }
 
 impl Restoration<'_> {
@@ -29,7 +43,11 @@ impl Restoration<'_> {
         LostPartition {
             table_name: self.table.name.clone(),
             group: self.partition.group.0,
-            survivor_node_id: (!self.is_empty).then_some(self.node.0),
+            survivor_node_id: match self.remains {
+                Remains::Replica | Remains::Ancestor(_) => Some(self.node.0),
+                Remains::Record => Some(0),
+                Remains::Nothing => None,
+            },
         }
     }
 }
@@ -43,7 +61,7 @@ pub(super) enum CatalogQuorum {
 }
 
 /// Plans the restoration of a table's partitions that have no quorum without the `lost` nodes.
-/// `reports` are those of all other nodes.
+/// `reports` are those of all other nodes, and `table` must have the splits in them.
 ///
 /// The result depends only on the arguments, so two operators who run the command at once choose
 /// the same replica.
@@ -56,10 +74,112 @@ pub(super) fn plan<'a>(
     reports: &[wire::ReplicaStatusResponse],
     catalog: CatalogQuorum,
 ) -> Result<Vec<Restoration<'a>>> {
-    let partitions = table.partitions.iter().filter(|_| table.status != TableStatus::Deleting);
-    partitions
+    let partitions = table.groups().filter(|_| table.status != TableStatus::Deleting);
+    let mut planned = partitions
         .filter_map(|partition| plan_partition(table, partition.clone(), lost, reports, catalog))
-        .collect()
+        .collect::<Result<Vec<_>>>()?;
+    // Without a parent's replica, nothing can be inherited.
+    if table.live_parents().next().is_some() {
+        for partition in &table.partitions {
+            plan_inheritance(table, partition, reports, &mut planned)?;
+        }
+    }
+    Ok(planned)
+}
+
+/// The splits of a table that only replicas know, ancestors first.
+pub(super) fn unrecorded_splits(
+    table: &TableRecord,
+    reports: &[wire::ReplicaStatusResponse],
+) -> Vec<Split> {
+    let statuses = reports.iter().flat_map(|report| &report.groups);
+    let statuses = statuses.filter(|status| status.group >> 32 == u64::from(table.id));
+    let splits: BTreeMap<_, _> =
+        statuses.flat_map(reported_splits).map(|it| (it.order.parent, it)).collect();
+    splits.into_values().filter(|it| table.split_parent(it.order.parent).is_none()).collect()
+}
+
+/// Gives a partition without a copy the items of its nearest ancestor that still has them (R81).
+fn plan_inheritance(
+    table: &TableRecord,
+    partition: &PartitionRecord,
+    reports: &[wire::ReplicaStatusResponse],
+    planned: &mut [Restoration<'_>],
+) -> Result<()> {
+    let position = |group: GroupId| planned.iter().position(|it| it.partition.group == group);
+    let heir = position(partition.group);
+    let has_copy = match heir {
+        Some(at) => planned[at].remains == Remains::Replica,
+        None => replicas_of(partition, reports).iter().any(|(_, status)| is_complete(status)),
+    };
+    let source = table.ancestors_of(partition.group).filter(|_| !has_copy).find_map(|ancestor| {
+        let at = position(ancestor.partition.group);
+        let ancestor = at.map_or(&ancestor.partition, |at| &planned[at].partition);
+        let mut replicas = replicas_of(ancestor, reports);
+        replicas.retain(|(_, status)| !has_split(status));
+        Some((at, best_replica(ancestor, &replicas)?))
+    });
+    match (heir, source) {
+        (_, None) | (None, Some((None, _))) => Ok(()),
+        (Some(heir), Some((Some(ancestor), node))) => {
+            planned[ancestor].node = node;
+            let remains = Remains::Ancestor(planned[ancestor].partition.group);
+            let heir = &mut planned[heir];
+            let replica = ReplicaId::added(heir.partition.version, node);
+            let replica = replica.ok_or_else(|| unavailable("a group has run out of indexes"))?;
+            heir.partition.members = vec![Member { replica, node }];
+            (heir.node, heir.remains) = (node, remains);
+            Ok(())
+        }
+        (_, Some((_, node))) => Err(unavailable(&format!(
+            "node {node} has missed a split of table {}, and has the only readable items of partition {}. That partition or its parent \
+             still has a quorum: repair its replicas (see `stator status`) or wait, and run the command again",
+            table.name, partition.group.0
+        ))),
+    }
+}
+
+fn replicas_of<'a>(
+    partition: &PartitionRecord,
+    reports: &'a [wire::ReplicaStatusResponse],
+) -> Vec<(NodeId, &'a wire::GroupStatus)> {
+    let group = partition.group.0;
+    let replicas = reports.iter().filter_map(|report| {
+        Some((NodeId(report.node_id), report.groups.iter().find(|status| status.group == group)?))
+    });
+    replicas.collect()
+}
+
+/// The node of the member with the newest complete data.
+fn best_replica(
+    partition: &PartitionRecord,
+    replicas: &[(NodeId, &wire::GroupStatus)],
+) -> Option<NodeId> {
+    let complete = replicas.iter().filter(|(node, status)| {
+        is_complete(status)
+            && partition.on(*node).is_some_and(|member| member.replica.0 == status.replica_id)
+    });
+    let best = complete.max_by_key(|(node, status)| {
+        let is_sound = !status.suspect_replicas.contains(&status.replica_id);
+        (is_sound, status.last_term, status.last_index, *node)
+    });
+    best.map(|(node, _)| *node)
+}
+
+/// The record of a partition that starts again after a loss, with a new replica on `node`.
+pub(in crate::recovery) fn restarted_on(
+    partition: &PartitionRecord,
+    node: NodeId,
+) -> Option<PartitionRecord> {
+    let version = index_after_loss(partition.version);
+    let members = vec![Member { replica: ReplicaId::added(version, node)?, node }];
+    Some(PartitionRecord {
+        version,
+        members,
+        learners: Vec::new(),
+        shrinks_to: None,
+        ..partition.clone()
+    })
 }
 
 fn plan_partition<'a>(
@@ -69,11 +189,7 @@ fn plan_partition<'a>(
     reports: &[wire::ReplicaStatusResponse],
     catalog: CatalogQuorum,
 ) -> Option<Result<Restoration<'a>>> {
-    let group = partition.group.0;
-    let replicas = reports.iter().filter_map(|report| {
-        Some((NodeId(report.node_id), report.groups.iter().find(|status| status.group == group)?))
-    });
-    let replicas: Vec<_> = replicas.collect();
+    let (group, replicas) = (partition.group.0, replicas_of(&partition, reports));
     let reported =
         replicas.iter().filter_map(|(_, status)| Configuration::decode(&status.configuration));
     let newest = reported
@@ -101,16 +217,8 @@ fn plan_partition<'a>(
             table.name
         ))));
     }
-    let complete = replicas.iter().filter(|(node, status)| {
-        is_complete(status)
-            && partition.on(*node).is_some_and(|member| member.replica.0 == status.replica_id)
-    });
-    let best = complete.max_by_key(|(node, status)| {
-        let is_sound = !status.suspect_replicas.contains(&status.replica_id);
-        (is_sound, status.last_term, status.last_index, *node)
-    });
-    if let Some((node, _)) = best {
-        return Some(Ok(Restoration { table, partition, node: *node, is_empty: false }));
+    if let Some(node) = best_replica(&partition, &replicas) {
+        return Some(Ok(Restoration { table, partition, node, remains: Remains::Replica }));
     }
     if partition.group == CATALOG_GROUP {
         return Some(Err(Error::validation(
@@ -119,13 +227,16 @@ fn plan_partition<'a>(
     }
     let node =
         NodeId(reports.get(usize::try_from(group).ok()?.checked_rem(reports.len())?)?.node_id);
-    partition.version = index_after_loss(partition.version);
-    partition.members = vec![Member { replica: ReplicaId::added(partition.version, node)?, node }];
-    partition.learners.clear();
-    Some(Ok(Restoration { table, partition, node, is_empty: true }))
+    let remains = table.split_parent(partition.group).map_or(Remains::Nothing, |_| Remains::Record);
+    Some(Ok(Restoration { table, partition: restarted_on(&partition, node)?, node, remains }))
 }
 
-fn is_complete(status: &wire::GroupStatus) -> bool {
+/// Whether a replica has applied its partition's split.
+pub(in crate::recovery) fn has_split(status: &wire::GroupStatus) -> bool {
+    status.splits.last().and_then(Split::decode).is_some_and(|it| it.order.parent.0 == status.group)
+}
+
+pub(in crate::recovery) fn is_complete(status: &wire::GroupStatus) -> bool {
     matches!(status.role(), ReplicaRole::Leader | ReplicaRole::Follower | ReplicaRole::Learner)
 }
 
@@ -151,4 +262,4 @@ fn can_elect_leader(
 }
 
 #[cfg(test)]
-mod tests;
+pub(in crate::recovery) mod tests;

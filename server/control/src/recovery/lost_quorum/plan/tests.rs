@@ -1,14 +1,16 @@
-use stator_consensus::{Change, GroupId};
+use stator_consensus::Change;
 use stator_server_data::catalog::table::Table;
+use stator_storage::partition::split::SplitOrder;
 
 use super::*;
 
-const GROUP: u64 = 7 << 32;
+pub(in crate::recovery) const GROUP: u64 = 7 << 32;
 
 /// A table whose only partition has a replica on each of the nodes 1 to `copies`.
 fn table(copies: u64) -> TableRecord {
     let mut record = Table::catalog(&(1..=copies).map(NodeId).collect::<Vec<_>>()).record;
     record.partitions[0].group = GroupId(GROUP);
+    record.id = 7;
     record
 }
 
@@ -126,7 +128,10 @@ fn a_replica_that_is_not_recreated_yet_is_awaited_only_with_a_catalog() {
     uncreated.groups[0].replica_id = 0;
     let (table, lost, reports) = (table(3), [1, 2].map(NodeId).into(), [uncreated]);
     assert!(plan(&table, &lost, &reports, CatalogQuorum::Present).is_err());
-    assert!(plan(&table, &lost, &reports, CatalogQuorum::Lost).unwrap()[0].is_empty);
+    assert_eq!(
+        plan(&table, &lost, &reports, CatalogQuorum::Lost).unwrap()[0].remains,
+        Remains::Nothing
+    );
 }
 
 #[test]
@@ -135,4 +140,62 @@ fn only_a_table_starts_without_items() {
     assert_eq!(survivors(&table(1), &[1], &reports).unwrap(), [None]);
     let error = survivors(&Table::catalog(&[NodeId(1)]).record, &[1], &reports).unwrap_err();
     assert!(error.to_string().contains("cannot be restored"), "{error}");
+}
+
+/// A table whose partition 0 has split into 1 and 2, and 1 into 3 and 4.
+pub(in crate::recovery) fn split_twice(copies: u64) -> (TableRecord, [Split; 2]) {
+    let mut table = table(copies);
+    let splits = [0, 1].map(|number: u64| Split {
+        order: SplitOrder {
+            parent: GroupId(GROUP + number),
+            at: 1 << (63 - number),
+            children: [1, 2].map(|child| GroupId(GROUP + 2 * number + child)),
+        },
+        first_hash: 0,
+        last_hash: u64::MAX >> number,
+        generation: 1 + number,
+        index: 30 + number,
+        term: 6,
+        members: table.partitions[0].members.clone(),
+        last_change: 0,
+        streams: Vec::new(),
+    });
+    splits.iter().for_each(|split| table.assume_split(split));
+    (table, splits)
+}
+
+/// The report of a node with one replica, which has applied `splits`.
+fn holder(node: u64, number: u64, splits: &[Split]) -> wire::ReplicaStatusResponse {
+    let mut report = report(node, ReplicaRole::Follower, 6, (6, 20 + 20 * splits.len() as u64));
+    report.groups[0].group += number;
+    report.groups[0].splits = splits.iter().map(Split::encode).collect();
+    report
+}
+
+#[test]
+fn a_lost_partition_inherits_from_the_nearest_ancestor_with_items() {
+    let (table, splits) = split_twice(5);
+    // The order of the partitions is 0, 1, 3, 4, 2.
+    let beside = |other| survivors(&table, &[1, 2, 3], &[holder(4, 0, &[]), other]).unwrap();
+    assert_eq!(beside(holder(5, 1, &splits[..1])), [4, 5, 5, 5, 4].map(Some));
+    assert_eq!(beside(holder(5, 3, &splits)), [4, 0, 5, 4, 4].map(Some));
+    assert_eq!(beside(holder(5, 0, &splits[..1])), [4, 0, 4, 4, 4].map(Some), "items come first");
+    let released = survivors(&table, &[1, 2, 3, 4], &[holder(5, 0, &splits[..1])]).unwrap();
+    assert_eq!(released, [Some(5), Some(0), None, None, None]);
+}
+
+#[test]
+fn items_in_a_parent_with_a_quorum_are_not_given_up() {
+    let (mut table, splits) = split_twice(3);
+    table.partitions[2].members.truncate(1);
+    let error = survivors(&table, &[1], &[holder(2, 0, &splits[..1]), holder(3, 0, &[])]);
+    assert!(error.unwrap_err().to_string().contains("node 3 has missed a split"));
+}
+
+#[test]
+fn one_descendant_restores_all_forgotten_ancestors() {
+    let (recorded, splits) = split_twice(3);
+    let reports = [holder(3, 4, &splits)];
+    assert_eq!(unrecorded_splits(&table(3), &reports), splits);
+    assert_eq!(unrecorded_splits(&recorded, &reports), []);
 }

@@ -1,0 +1,149 @@
+//! Divides a surviving replica that has missed its partition's split entry for good (R81).
+//!
+//! Its items go to *heirs*: new replicas of those current descendants that have no better copy. An
+//! heir is the only member of its group and skips indexes, so it never passes for a real child.
+
+use std::collections::VecDeque;
+use std::ops::ControlFlow;
+
+use super::lifecycle::{own_hashes, stage_deletes};
+use super::lineage::Lineage;
+use super::record::{AppliedRecord, Counters};
+use super::settings::{self, Settings, TableSettings};
+use super::spec::{PartitionSpec, ReplicaRecord, put_spec};
+use super::split::{ANCESTORS_MAX, Split};
+use crate::engine::{Batch, Direction, Engine, Reader};
+use crate::error::{Error, Result};
+use crate::item::{StoredItem, WALL_SHIFT};
+use crate::key::{hex, partition_ranges};
+use crate::machine::{AppliedMark, GroupId};
+use crate::partition::source;
+use crate::partition::transactions::records::{Record as _, Summary};
+
+const DELETED_KEYS_MAX: usize = 4096;
+
+/// Whether a replica has passed the index of its partition's split entry without splitting. This
+/// happens when an old copy skips lost entries.
+///
+/// # Errors
+/// A fault of the engine, or a corrupt record.
+pub fn has_skipped_split(reader: &dyn Reader, group: GroupId, split_index: u64) -> Result<bool> {
+    // In this order, a replica that applies the entry meanwhile does not count.
+    let is_past = AppliedRecord::read(reader, group)?.is_some_and(|it| it.mark.index > split_index);
+    Ok(is_past && !ReplicaRecord::has_released(reader, group)?)
+}
+
+/// Stores those of `splits` that have led to a partition or ended it. Ancestors come first.
+pub fn put_lineage(spec: &PartitionSpec, splits: &[Split], batch: &mut Batch) {
+    let covers = |it: &&Split| it.first_hash <= spec.hash_start && spec.hash_end <= it.last_hash;
+    let splits = splits.iter().filter(covers).take(ANCESTORS_MAX).cloned().collect();
+    let key = Lineage::key(spec.group);
+    batch.put(key.clone(), Lineage { splits, ..Lineage::default() }.seal(&key));
+}
+
+/// The division of a replica that has complete data and does not run.
+pub struct Division<'a> {
+    /// The replica.
+    pub parent: &'a PartitionSpec,
+    /// The position at which it continues, without hashes.
+    pub mark: &'a AppliedMark,
+    /// The heirs with their first positions. Their ranges are disjoint, and within the parent's.
+    pub heirs: &'a [(PartitionSpec, AppliedMark)],
+    /// The splits of the parent, its ancestors and its descendants.
+    pub splits: &'a [Split],
+    /// The table's current settings.
+    pub table: &'a TableSettings,
+    /// The wall clock.
+    pub now_ms: u64,
+}
+
+impl Division<'_> {
+    /// Deletes the hashes without an heir. Then one batch releases all hashes and creates the heirs.
+    ///
+    /// # Errors
+    /// A fault of the engine, or corrupt data. The call can be repeated.
+    pub fn run(&self, engine: &dyn Engine) -> Result<()> {
+        let (group, mut batch) = (self.parent.group, Batch::default());
+        let record = AppliedRecord::expect(engine, group)?;
+        // The backup store may have later changes, so no history continues.
+        let old = Settings { archive: None, ..Settings::read(engine, group)? };
+        for (heir, mark) in self.heirs {
+            let first = AppliedRecord {
+                mark: mark.clone(),
+                generation: heir.generation,
+                counters: count(engine, heir)?,
+                ..record.clone()
+            };
+            self.stage_heir(engine, heir, &first, &old, &mut batch)?;
+        }
+        let Settings { version, streams, .. } = old.take_up(self.table, record.mark.index, 0);
+        let last = Settings { version, streams, ..Settings::default() };
+        batch.put(settings::key_of(group), last.encode(group));
+        put_lineage(self.parent, self.splits, &mut batch);
+        ReplicaRecord { spec: self.parent.clone(), is_released: true }.put(&mut batch)?;
+        AppliedRecord { mark: self.mark.clone(), counters: Counters::default(), ..record }
+            .put(group, &mut batch);
+        self.delete_other_hashes(engine)?;
+        engine.write(&batch)?;
+        engine.flush()
+    }
+
+    fn stage_heir(
+        &self,
+        reader: &dyn Reader,
+        heir: &PartitionSpec,
+        first: &AppliedRecord,
+        old: &Settings,
+        batch: &mut Batch,
+    ) -> Result<()> {
+        let group = heir.group;
+        let summary = Summary::read(reader, &Summary::key(self.parent.group))?.unwrap_or_default();
+        let time = summary.commit_time.max(self.now_ms << WALL_SHIFT);
+        let mut new = old.take_up(self.table, first.mark.index + 1, time);
+        if let Some(expiry) = &mut new.expiry {
+            expiry.is_queued = first.counters.item_count == 0;
+        }
+        for (name, state) in &source::read(reader, self.parent)? {
+            let region = new.regions.as_ref().and_then(|regions| regions.other(name.region));
+            let overlaps = state.first_hash <= heir.hash_end && heir.hash_start <= state.last_hash;
+            if heir.is_index() || overlaps && region.is_some_and(|it| it.epoch == state.epoch) {
+                let key = name.key(group);
+                batch.put(key.clone(), source::encode(state, &key));
+            }
+        }
+        batch.put(settings::key_of(group), new.encode(group));
+        batch.put(Summary::key(group), summary.seal(&Summary::key(group)));
+        put_lineage(heir, self.splits, batch);
+        first.put(group, batch);
+        put_spec(batch, heir)
+    }
+
+    fn delete_other_hashes(&self, engine: &dyn Engine) -> Result<()> {
+        let parent = self.parent;
+        for (first, last) in own_hashes(self.heirs.iter().map(|(heir, _)| heir), parent) {
+            let mut left: VecDeque<_> =
+                partition_ranges(parent.group, parent.table_id, first, last).of_hashes();
+            while !left.is_empty() {
+                let mut batch = Batch::default();
+                stage_deletes(engine, &mut left, DELETED_KEYS_MAX, &mut batch)?;
+                if !batch.changes.is_empty() {
+                    engine.write(&batch)?;
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+fn count(reader: &dyn Reader, spec: &PartitionSpec) -> Result<Counters> {
+    let mut counters = Counters::default();
+    reader.scan(&spec.items(), Direction::Forward, &mut |key, value| {
+        let size = StoredItem::open(&value, &key)?.item.stored_size().map_err(|error| {
+            Error::corruption(format!("the item {}", hex(&key)), 0, error.to_string())
+        })?;
+        counters.item_count += 1;
+        counters.size_bytes += size as u64;
+        Ok(ControlFlow::Continue(()))
+    })?;
+    Ok(counters)
+}
