@@ -1,5 +1,6 @@
 //! `stator admin`: consistency checks of replicas and indexes, and the cluster's settings.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures::{StreamExt as _, stream};
@@ -17,6 +18,8 @@ use super::verify_index::VerifyIndex;
 const CATALOG_GROUP: u64 = 0;
 /// How many partitions are compared at the same time.
 const CONCURRENCY: usize = 4;
+/// How often the partitions that are new since the last round are compared.
+const ROUNDS_MAX: usize = 8;
 /// The timeout for verifying one partition. It is long, because each replica reads all of its
 /// items.
 const PARTITION_TIMEOUT: Duration = Duration::from_secs(600);
@@ -63,22 +66,32 @@ impl Verify {
             None => connection,
         };
         let transport = &connection.transport;
-        let groups = self.groups(&connection).await?;
+        let mut groups = self.groups(&connection).await?;
         let is_json = self.output.json(Format::Text);
-        let count = groups.len();
-        let mut compared =
-            stream::iter(groups).map(|group| verify(transport, group)).buffered(CONCURRENCY);
-        let (mut different, mut incomplete) = (0, 0);
-        while let Some(partition) = compared.next().await {
-            match partition.verdict() {
-                Verdict::Equal => {}
-                Verdict::Different => different += 1,
-                Verdict::Unspecified | Verdict::Incomplete => incomplete += 1,
+        let (mut seen, mut different, mut incomplete) = (BTreeSet::new(), 0, 0);
+        for _ in 0..ROUNDS_MAX {
+            seen.extend(groups.iter().copied());
+            let mut compared =
+                stream::iter(groups).map(|group| verify(transport, group)).buffered(CONCURRENCY);
+            while let Some(partition) = compared.next().await {
+                match partition.verdict() {
+                    Verdict::Equal => {}
+                    Verdict::Different => different += 1,
+                    Verdict::Unspecified | Verdict::Incomplete => incomplete += 1,
+                }
+                // Print each result immediately, because the comparison of a large table takes long.
+                let line = if is_json { json(&partition).to_string() } else { text(&partition) };
+                unless_closed(print(line))?;
             }
-            // Print each result immediately, because the comparison of a large table takes long.
-            let line = if is_json { json(&partition).to_string() } else { text(&partition) };
-            unless_closed(print(line))?;
+            // A partition that has split meanwhile had no items left to compare.
+            groups = self.groups(&connection).await?;
+            groups.retain(|group| !seen.contains(group));
+            if groups.is_empty() {
+                break;
+            }
         }
+        let count = seen.len() + groups.len();
+        incomplete += groups.len();
         if different + incomplete == 0 {
             return if is_json {
                 Ok(())

@@ -33,7 +33,7 @@ pub struct SplitTiming {
     pub redirect_ms: u64,
     /// A parent stays this long for a lagging node, which would otherwise need snapshots.
     pub lagging_ms: u64,
-    /// Rises whenever the catalog loses writes (R81).
+    /// Rises whenever the catalog loses writes (R85).
     pub catalog_era: u64,
 }
 

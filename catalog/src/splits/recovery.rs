@@ -1,4 +1,4 @@
-//! The records of splits during the recovery from a loss (R81).
+//! The records of splits during the recovery from a loss (R85).
 
 use stator_consensus::GroupId;
 use stator_model::Result;

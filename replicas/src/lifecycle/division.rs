@@ -1,5 +1,5 @@
 //! Gives the items of a survivor that has missed a split to the partitions that have no better copy
-//! (R81).
+//! (R85).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -56,7 +56,7 @@ pub use changes::{change, change_log, stream};
 pub use feeds::{feed, regions, source, tombstone};
 pub use replica::{archive, generation, lifecycle, record, settings, spec};
 #[doc(hidden)]
-pub use replica::{handover, division, lineage, split};
+pub use replica::{division, handover, lineage, split};
 pub use snapshots::{install, snapshot};
 #[doc(hidden)]
 pub use write_path::split_entry;

@@ -4,6 +4,6 @@ mod api;
 mod dynamodb;
 mod faults;
 mod hostile;
-mod membership;
+pub(crate) mod membership;
 mod support;
 pub(crate) mod tables;

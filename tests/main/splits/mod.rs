@@ -4,6 +4,7 @@ mod backups;
 mod indexes;
 mod operations;
 mod operators;
+mod recovery;
 mod regions;
 mod routing;
 mod streams;

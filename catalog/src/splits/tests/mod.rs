@@ -230,3 +230,20 @@ fn two_controllers_split_move_and_delete_a_table() {
     }
     assert!(splits > 30, "only {splits} splits");
 }
+
+#[test]
+fn the_ids_of_a_lost_split_are_not_used_again() {
+    let world = World::new(1);
+    assert!(run(halve(&world, &mut world.catalog.table(), 0, DAY)));
+    let lost = world.catalog.table().lineage.state.reservations[0].order();
+    run(super::expire_reservation(&world.catalog.client(), &world.catalog.table(), lost.parent));
+    let table = advance(&world, DAY);
+    assert!(table.lineage.state.reservations.is_empty() && table.partitions.len() == 1);
+
+    // This catalog has forgotten the reservation.
+    let world = World::new(1);
+    let (mut table, timing) = (world.catalog.table(), SplitTiming { catalog_era: 2, ..at(0) });
+    let place = (lost.parent, lost.at);
+    assert!(run(reserve(&world.catalog.client(), &mut table, place, SplitReason::Size, &timing)));
+    assert!(table.lineage.state.reservations[0].children[0] > lost.children[1]);
+}

@@ -3,6 +3,7 @@
 mod archives;
 mod cluster;
 mod feeds;
+mod losses;
 mod requests;
 
 use std::sync::Arc;

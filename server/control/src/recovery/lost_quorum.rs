@@ -6,7 +6,7 @@
 //! then adds its other copies. Every step can be repeated.
 //!
 //! The log of a restored partition may create children. So the command records the reported splits,
-//! restores parents before their descendants, and plans again until nothing is left (R81).
+//! restores parents before their descendants, and plans again until nothing is left (R85).
 
 pub(super) mod plan;
 

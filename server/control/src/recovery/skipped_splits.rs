@@ -1,4 +1,4 @@
-//! Divides the replicas of an old data directory that predate a recorded split (R35, R81).
+//! Divides the replicas of an old data directory that predate a recorded split (R35, R85).
 //!
 //! A node accepts a loss before it can read the catalog. So a parent may skip its split entry with the
 //! other lost ones, while the catalog lists children that no node has. The node keeps such a replica

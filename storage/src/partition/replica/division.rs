@@ -1,4 +1,4 @@
-//! Divides a surviving replica that has missed its partition's split entry for good (R81).
+//! Divides a surviving replica that has missed its partition's split entry for good (R85).
 //!
 //! Its items go to *heirs*: new replicas of those current descendants that have no better copy. An
 //! heir is the only member of its group and skips indexes, so it never passes for a real child.
@@ -72,6 +72,7 @@ impl Division<'_> {
                 mark: mark.clone(),
                 generation: heir.generation,
                 counters: count(engine, heir)?,
+                complete_from: 0,
                 ..record.clone()
             };
             self.stage_heir(engine, heir, &first, &old, &mut batch)?;

@@ -39,7 +39,7 @@ async fn join(cluster: &mut Cluster, name: &str) {
 }
 
 /// Polls the node with this number until its description of the cluster satisfies `is_reached`.
-async fn wait_until(
+pub(crate) async fn wait_until(
     cluster: &Cluster,
     number: usize,
     what: &str,
@@ -81,7 +81,7 @@ async fn wait_until_empty(node: &Node) {
     }
 }
 
-pub(super) async fn set_state(cluster: &Cluster, node_id: u64, state: NodeState) {
+pub(crate) async fn set_state(cluster: &Cluster, node_id: u64, state: NodeState) {
     let request = v1::SetNodeStateRequest { node_id, state: state.into() };
     let wait = Wait::start().every_ms(50);
     // Ask another node, because this one may be down.

@@ -3,11 +3,11 @@
 mod accepted_loss;
 mod backup_formats;
 mod founding;
-mod healing;
+pub(crate) mod healing;
 pub(crate) mod joining;
 mod lost_disks;
 pub(crate) mod peers;
-mod restored;
+pub(crate) mod restored;
 mod reused_address;
 mod shutdown;
-mod stale;
+pub(crate) mod stale;

@@ -31,7 +31,7 @@ async fn start() -> Cluster {
 }
 
 /// Updates the table, and waits until it is active.
-async fn update(node: &Node, request: UpdateTable) {
+pub(crate) async fn update(node: &Node, request: UpdateTable) {
     call_with_retry(node, UpdateTable { table_name: TABLE.into(), ..request })
         .await
         .expect("updated");

@@ -53,7 +53,7 @@ pub(super) fn copy_of(cluster: &Cluster, number: usize) -> TempDir {
 }
 
 /// Stops nodes, copies their directories, and starts them again.
-pub(super) async fn back_up<const N: usize>(
+pub(crate) async fn back_up<const N: usize>(
     cluster: &mut Cluster,
     numbers: [usize; N],
 ) -> [TempDir; N] {
@@ -69,7 +69,7 @@ pub(super) async fn back_up<const N: usize>(
 }
 
 /// Stops a node, and makes its next start use the backup.
-pub(super) async fn restore(cluster: &mut Cluster, number: usize, backup: &TempDir) {
+pub(crate) async fn restore(cluster: &mut Cluster, number: usize, backup: &TempDir) {
     cluster.stop(number).await;
     cluster.set_up(number, |config| config.data_dir = backup.path().to_owned());
 }
@@ -83,7 +83,7 @@ async fn refusal(cluster: &Cluster, number: usize) -> String {
 }
 
 /// Starts a node that must be refused, and makes its next start accept the loss.
-pub(super) async fn accept_loss(cluster: &mut Cluster, number: usize) {
+pub(crate) async fn accept_loss(cluster: &mut Cluster, number: usize) {
     let why = refusal(cluster, number).await;
     let code = why.split("--accept-data-loss ").nth(1).and_then(|rest| rest.split(';').next());
     assert!(code.is_some(), "{why}");
@@ -91,7 +91,7 @@ pub(super) async fn accept_loss(cluster: &mut Cluster, number: usize) {
 }
 
 /// Reduces the only table, `music`, to one copy. Returns the node that has it.
-pub(super) async fn keep_one_copy(cluster: &Cluster) -> usize {
+pub(crate) async fn keep_one_copy(cluster: &Cluster) -> usize {
     let one_copy = SetTableCopiesRequest { table_name: "music".to_owned(), copies: Some(1) };
     let wait = Wait::start().every_ms(100);
     let mut holders = Vec::new();

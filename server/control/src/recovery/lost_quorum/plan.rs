@@ -99,7 +99,7 @@ pub(super) fn unrecorded_splits(
     splits.into_values().filter(|it| table.split_parent(it.order.parent).is_none()).collect()
 }
 
-/// Gives a partition without a copy the items of its nearest ancestor that still has them (R81).
+/// Gives a partition without a copy the items of its nearest ancestor that still has them (R85).
 fn plan_inheritance(
     table: &TableRecord,
     partition: &PartitionRecord,
