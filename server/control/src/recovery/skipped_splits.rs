@@ -18,8 +18,9 @@ use stator_proto::peer::v1::ReplicaRole;
 use stator_replicas::lifecycle::{Inheritance, NewReplica, ReplicaName};
 
 use super::data_loss::logs::ask_all;
-use super::lost_quorum::plan::{has_split, is_complete, restarted_on};
+use super::lost_quorum::plan::{is_complete, restarted_on};
 use crate::membership::Membership;
+use crate::status::has_split;
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY_PAUSE: Duration = Duration::from_secs(1);

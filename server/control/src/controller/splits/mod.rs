@@ -3,6 +3,7 @@
 //! [`stator_catalog::splits`] decides the steps, and `leader` answers the calls on each node. A pass
 //! polls only the replicas of tables that have work.
 
+mod forgotten;
 mod leader;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -49,6 +50,7 @@ pub struct SplitJob {
 #[derive(Default)]
 pub struct SplitMemory {
     surveyed: Option<Duration>,
+    forgotten: forgotten::Search,
     /// The groups that have split according to the last survey. The catalog may have lost that.
     split: BTreeSet<GroupId>,
     /// The catalog's applied index when no table had work or parents.
@@ -74,6 +76,7 @@ impl Job for SplitJob {
         if catalog.written_format() < WITH_SPLITS {
             return Ok(true);
         }
+        self.record_forgotten(&mut memory.forgotten).await?;
         let now = self.now();
         let is_due = now >= *memory.surveyed.get_or_insert(now) + SURVEY_INTERVAL;
         if is_due {
@@ -102,7 +105,8 @@ impl SplitJob {
     async fn pass(&self, memory: &mut SplitMemory) -> Result<bool> {
         let ReplicaJob { service, resources, .. } = &self.replicas;
         let now_ms = resources.runtime.clock.wall_ms();
-        let timing = SplitTiming::new(now_ms, service.ended_streams_kept_ms());
+        let mut timing = SplitTiming::new(now_ms, service.ended_streams_kept_ms());
+        timing.catalog_era = self.catalog_era();
         let (applied, cx) =
             (service.catalog_applied(), service.background_context(CATALOG_TIMEOUT));
         let select = |all: &TableMirror| self.select(all, applied, &timing, memory);

@@ -14,6 +14,8 @@ use stator_server_data::errors::unavailable;
 use stator_server_data::wire::reported_splits;
 use stator_storage::partition::split::Split;
 
+use crate::status::has_split;
+
 /// Where a partition without a quorum continues.
 #[derive(Debug)]
 pub(super) struct Restoration<'a> {
@@ -229,11 +231,6 @@ fn plan_partition<'a>(
         NodeId(reports.get(usize::try_from(group).ok()?.checked_rem(reports.len())?)?.node_id);
     let remains = table.split_parent(partition.group).map_or(Remains::Nothing, |_| Remains::Record);
     Some(Ok(Restoration { table, partition: restarted_on(&partition, node)?, node, remains }))
-}
-
-/// Whether a replica has applied its partition's split.
-pub(in crate::recovery) fn has_split(status: &wire::GroupStatus) -> bool {
-    status.splits.last().and_then(Split::decode).is_some_and(|it| it.order.parent.0 == status.group)
 }
 
 pub(in crate::recovery) fn is_complete(status: &wire::GroupStatus) -> bool {
