@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use stator::{Client, RetryPolicy, Transport};
 use stator_model::api::{CreateTable, DescribeTable, GetItem, PutItem};
 use stator_model::schema::{KeyAttribute, KeySchema, KeyType, TableStatus};
 use stator_model::{Answer, AttributeValue, EncodedItem, Error, ErrorKind, Item, Request};
@@ -323,4 +324,10 @@ pub(crate) async fn get(node: &Node, table: &str, id: &str) -> Option<String> {
             answer => wait.again(format!("{id} could not be read: {answer:?}")).await,
         }
     }
+}
+
+/// A client that gives a slow read its whole timeout, where others start again after two seconds.
+pub(crate) fn patient_client(transport: impl Transport, mut retry: RetryPolicy) -> Client {
+    retry.read_attempt_timeout = PATIENCE;
+    Client::builder(transport).timeout(PATIENCE).retry(retry).build()
 }

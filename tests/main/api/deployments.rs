@@ -12,7 +12,7 @@ use std::time::Duration;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use stator::{
-    CallOptions, Client, ConsumedCapacity, Database, GrpcTransport, KeyType,
+    CallOptions, Client, ConsumedCapacity, Database, GrpcTransport, KeyType, RetryPolicy,
     ReturnConsumedCapacity, Transport,
 };
 use stator_model::sync::Mutex;
@@ -27,7 +27,7 @@ use tempfile::TempDir;
 use tokio::runtime::Runtime;
 use tokio::sync::OnceCell;
 
-use crate::in_process::{Cluster, small_node};
+use crate::in_process::{Cluster, patient_client, small_node};
 
 /// The general timeout of tests.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
@@ -216,7 +216,7 @@ impl Cluster {
     /// Returns a client that sends requests to the nodes in turn.
     fn round_robin_client(&self) -> Client {
         let nodes = self.endpoints().into_iter().map(single_node_transport).collect();
-        long_timeout_client(RoundRobin { nodes, turn: AtomicUsize::new(0) })
+        patient_client(RoundRobin { nodes, turn: AtomicUsize::new(0) }, RetryPolicy::default())
     }
 }
 

@@ -3,12 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use rustix::process::Signal;
-use stator::{KeyType, Since};
+use stator::{GrpcTransport, KeyType, RetryPolicy, Since};
 use stator_test_support::cluster::cluster;
 use stator_test_support::process::{Database, Running, directory, eventually, signal};
 
 use super::bucket::Bucket;
 use super::*;
+use crate::in_process::patient_client;
 
 const ACCOUNTS: i64 = 8;
 const TABLES: [&str; 2] = ["checking", "savings"];
@@ -29,7 +30,8 @@ pub(super) async fn start_with(
     command.env("AWS_ACCESS_KEY_ID", "dummy").env("AWS_SECRET_ACCESS_KEY", "dummy");
     let supervisor = Running::start(command);
     let endpoints = supervisor.endpoints();
-    let client = Client::connect(endpoints.clone()).expect("connects");
+    let transport = GrpcTransport::builder().endpoints(endpoints.clone()).build().expect("valid");
+    let client = patient_client(transport, RetryPolicy::default());
     (supervisor, Database::at(endpoints.join(",")), client)
 }
 

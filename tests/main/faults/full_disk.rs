@@ -265,7 +265,7 @@ impl FullDiskNode {
         let runtime = Runtime::new().expect("a runtime");
         let client = node.client();
         let mut acknowledged = BTreeSet::new();
-        let has_failed = eventually(|| {
+        let has_failed = (0..100).any(|_| {
             let writers = Writers::start(&runtime, &client);
             let syncs = || metric(&node.process, "stator_log_syncs_total");
             let before = syncs();

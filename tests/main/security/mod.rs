@@ -22,6 +22,8 @@ use stator_test_support::secure::{Signed, dialer, exchange};
 use stator_test_support::wait::until;
 use tempfile::TempDir;
 
+use crate::in_process::patient_client;
+
 /// `stator cluster --secure`, in the default directory. So commands are its administrator.
 struct Secure {
     running: Running,
@@ -37,8 +39,7 @@ fn addresses(urls: &Value) -> Vec<String> {
 
 /// A client that sends each request once.
 fn client_of(transport: GrpcTransportBuilder) -> Client {
-    let client = Client::builder(transport.build().expect("valid")).retry(RetryPolicy::never());
-    client.timeout(stator_test_support::process::PATIENCE).build()
+    patient_client(transport.build().expect("valid"), RetryPolicy::never())
 }
 
 #[expect(clippy::print_stderr, reason = "the logs explain a failed test")]
