@@ -100,7 +100,7 @@ impl Leader {
                 let archive = self.advance(archive.clone(), archive).await?;
                 match end.get(store, &folder).await {
                     Err(Error::Missing(_)) => {
-                        end.put(store, &folder, LOST, Backlog::default()).await?
+                        end.put(store, &folder, LOST, Backlog::default()).await?;
                     }
                     Err(error) if error.is_temporary() => return Err(error.into()),
                     _ => {}

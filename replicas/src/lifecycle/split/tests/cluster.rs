@@ -124,7 +124,7 @@ impl SnapshotTransport for Link {
             let end = loop {
                 match source.read_frame(number, BlockCompression::Off).await? {
                     NextFrame::Frame(frame) => {
-                        file.put(number, &frame.data).expect("a valid frame")
+                        file.put(number, &frame.data).expect("a valid frame");
                     }
                     NextFrame::End(index) => break index,
                 }

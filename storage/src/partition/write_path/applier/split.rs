@@ -74,7 +74,7 @@ impl PartitionApplier {
         for write in writes {
             match write {
                 Write::Plain(change) if is_allowed(EngineKey::decode(change.key())?) => {
-                    batch.changes.push(change)
+                    batch.changes.push(change);
                 }
                 _ => return Err(invalid()),
             }
