@@ -11,6 +11,7 @@
 //! - [`archives`]: the settings and records for backups.
 //! - [`requests`]: the conditional writes that change records. [`client`]: sends them.
 //! - [`mirror`]: a copy of the table records in memory, which is updated record by record.
+//! - `follow`: the call that brings the changed records to a node.
 //! - [`placement`]: chooses the nodes for the replicas of a new table.
 //! - [`reconcile`]: one pass of the controller, which makes the cluster match the records.
 //! - [`moves`]: one pass of the part of the controller that replaces, adds and moves replicas.
@@ -20,6 +21,8 @@
 
 pub mod archives;
 pub mod client;
+#[doc(hidden)]
+pub mod follow;
 pub mod indexes;
 pub mod mirror;
 pub mod moves;

@@ -14,13 +14,14 @@ use crate::placement::loads;
 use crate::records::TableRecord;
 
 /// The records of all tables, including those for the entries of global indexes.
-#[derive(Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TableMirror {
     records: BTreeMap<String, Arc<TableRecord>>,
     /// The names of the tables for which the controller has work, on them or on their indexes.
     unsettled: BTreeSet<String>,
     loads: BTreeMap<NodeId, (usize, usize)>,
     table_count: usize,
+    partition_count: usize,
 }
 
 impl FromIterator<TableRecord> for TableMirror {
@@ -53,6 +54,8 @@ impl TableMirror {
     fn count(&mut self, record: &TableRecord, combine: fn(usize, usize) -> usize) {
         let tables = usize::from(record.settings.index_of.is_none());
         self.table_count = combine(self.table_count, tables);
+        let partitions = record.partitions.len() + record.lineage.state.reservations.len();
+        self.partition_count = combine(self.partition_count, partitions);
         for (node, (replicas, first_ranked)) in loads(record.partitions.iter()) {
             let load = self.loads.entry(node).or_default();
             *load = (combine(load.0, replicas), combine(load.1, first_ranked));
@@ -100,6 +103,12 @@ impl TableMirror {
     /// The number of tables, without those for the entries of indexes.
     pub const fn table_count(&self) -> usize {
         self.table_count
+    }
+
+    /// The number of current partitions of all tables and indexes. Reserved splits count.
+    #[doc(hidden)]
+    pub const fn partition_count(&self) -> usize {
+        self.partition_count
     }
 
     /// The result of [`loads`] for all partitions.
@@ -155,6 +164,10 @@ mod tests {
             mirror.set(name, record);
             let rebuilt: TableMirror = mirror.all().map(|it| TableRecord::clone(it)).collect();
             assert_eq!(mirror, rebuilt);
+            assert_eq!(
+                mirror.partition_count(),
+                mirror.all().flat_map(|it| &it.partitions).count()
+            );
             assert_eq!(*mirror.loads(), loads(mirror.all().flat_map(|it| &it.partitions)));
             (mirror.unsettled().len(), mirror.table_count())
         };

@@ -3,7 +3,7 @@
 //! No record contains a secret. Nodes poll [`AccessSettings::version`], and list the records when it
 //! has changed (S9).
 
-use stator_model::api::{PutItem, UpdateItem, Values};
+use stator_model::api::{GetItem, PutItem, UpdateItem, Values};
 use stator_model::{AttributeValue, Item, Result};
 
 use crate::client::{CatalogClient, CatalogTransport};
@@ -95,7 +95,12 @@ pub enum AccessChange {
 
 impl<T: CatalogTransport> CatalogClient<T> {
     pub async fn access_settings(&self) -> Result<AccessSettings> {
-        let cluster = self.get(record_key("cluster", "cluster")).await?;
+        // Each node polls this twice a second, so the rest of the record stays out.
+        let request = GetItem {
+            projection_expression: Some("access_version, requires_tls, enforces_throughput".into()),
+            ..requests::get(record_key("cluster", "cluster"))
+        };
+        let cluster = self.0.get(request).await?.map(|item| item.decode()).transpose()?;
         Ok(AccessSettings::of(&cluster.unwrap_or_default()))
     }
 

@@ -1,5 +1,7 @@
 //! A catalog in memory for tests, which evaluates the real requests.
 
+pub(crate) mod leader;
+
 use std::collections::BTreeMap;
 use std::task::{Context, Poll, Waker};
 
@@ -14,7 +16,7 @@ use stator_model::{EncodedItem, Error, ErrorKind, Item, Result};
 use crate::client::{CatalogClient, CatalogTransport, ItemFuture};
 use crate::partitions::Lineage;
 use crate::placement::{candidates, place};
-use crate::records::{Fields, TableRecord, catalog_schema, record_key};
+use crate::records::{Fields, NodeRecord, TableRecord, catalog_schema, record_key};
 
 /// Short pages let the catalog change in the middle of a listing.
 const PAGE_ITEMS: usize = 2;
@@ -144,5 +146,17 @@ impl CatalogTransport for &MemoryCatalog {
             let last_evaluated_key = keys.get(PAGE_ITEMS - 1).map(|it| record_key(&it.0, &it.1));
             Ok(QueryAnswer { items, last_evaluated_key, ..QueryAnswer::default() })
         })
+    }
+}
+
+/// The record of an active node in one of three zones.
+pub(crate) fn node_record(id: u64) -> NodeRecord {
+    NodeRecord {
+        id: NodeId(id),
+        address: format!("node-{id}.example.com:7400"),
+        zone: format!("zone-{}", id % 3),
+        version: "0.1.0".to_owned(),
+        incarnation: u64::MAX - id,
+        state: Default::default(),
     }
 }

@@ -1,28 +1,18 @@
 //! Remembers which records of the catalog the last entries have written, so that nodes need not
 //! read all records to find a change.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use stator_catalog::follow::{Journal, Writes};
 use stator_consensus::Configuration;
 use stator_model::sync::Mutex;
 use stator_storage::machine::Committed;
 use stator_storage::partition::entry::Entry;
 
-/// How many written keys are remembered. A node that is further behind reads all records.
-const KEYS_MAX: usize = 4096;
-
 /// The keys that this node's replica of the catalog has recently written.
 #[derive(Default)]
-pub struct CatalogChanges(Mutex<Journal>);
-
-/// Contains every key that the entries after `after` and up to `last` have written.
-#[derive(Default)]
-struct Journal {
-    after: u64,
-    last: u64,
-    keys: VecDeque<(u64, Bytes)>,
-}
+pub struct CatalogChanges(Mutex<Journal<Bytes>>);
 
 /// The changes of the catalog between two entries.
 #[derive(Debug, PartialEq, Eq)]
@@ -37,51 +27,35 @@ impl CatalogChanges {
     /// Records entries that the engine contains. Call this before their writes are answered.
     pub(crate) fn record(&self, entries: &[Committed]) {
         let mut journal = self.0.lock();
-        entries.iter().for_each(|entry| journal.record(entry));
+        for Committed { index, data, .. } in entries {
+            if data.is_empty() || Configuration::is_entry(data) {
+                journal.record(*index, None);
+            } else if let Ok(entry) = Entry::decode(*index, data) {
+                let changes = entry.writes.iter().filter_map(|write| write.change());
+                journal.record(*index, changes.map(|it| Bytes::copy_from_slice(it.key())));
+            } else {
+                journal.restart_after(*index);
+            }
+        }
     }
 
     /// Returns what has changed after entry `index`. `applied` is the replica's applied index,
     /// which a snapshot moves without entries.
     pub fn since(&self, index: u64, applied: u64) -> ChangedKeys {
-        let journal = self.0.lock();
-        let is_known = journal.last >= applied && (journal.after..=journal.last).contains(&index);
-        let later = journal.keys.iter().rev().take_while(|(at, _)| *at > index);
-        ChangedKeys {
-            last: journal.last.max(applied),
-            keys: is_known.then(|| later.map(|(_, key)| key.clone()).collect()),
-        }
-    }
-}
-
-impl Journal {
-    fn record(&mut self, Committed { index, data, .. }: &Committed) {
-        // A gap stands for a restart, a snapshot, or indexes that were skipped after lost writes.
-        if *index != self.last + 1 {
-            self.restart_after(index.saturating_sub(1));
-        }
-        self.last = *index;
-        if data.is_empty() || Configuration::is_entry(data) {
-            return;
-        }
-        let Ok(entry) = Entry::decode(*index, data) else { return self.restart_after(*index) };
-        for change in entry.writes.iter().filter_map(|write| write.change()) {
-            self.keys.push_back((*index, Bytes::copy_from_slice(change.key())));
-            if self.keys.len() > KEYS_MAX
-                && let Some((dropped, _)) = self.keys.pop_front()
-            {
-                self.after = dropped;
-            }
-        }
+        let Writes { last, keys } = self.writes_since(index, applied);
+        ChangedKeys { last, keys: keys.map(|keys| keys.into_iter().map(|(_, key)| key).collect()) }
     }
 
-    fn restart_after(&mut self, index: u64) {
-        self.after = index;
-        self.keys.clear();
+    /// Like [`Self::since`], in the order of the log.
+    #[doc(hidden)]
+    pub fn writes_since(&self, index: u64, applied: u64) -> Writes<Bytes> {
+        self.0.lock().since(index, applied)
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use stator_catalog::follow::KEYS_MAX;
     use stator_storage::partition::entry::{EntryHeader, push, seal};
 
     use super::*;

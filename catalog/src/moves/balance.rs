@@ -1,19 +1,19 @@
 //! Spreads replicas over zones and nodes, and then first ranks over nodes. Leaders follow the first
 //! ranks.
 //!
-//! Nothing begins while a partition is being repaired, or while a node is missing that may come
-//! back for its replicas.
+//! A partition with a missing voter stays as it is, and a node that takes part in a repair begins
+//! no move. The other partitions and nodes do not wait for them (R77).
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use stator_consensus::{Change, NodeId};
 
-use super::plan::{Planner, SLOTS_PER_NODE};
-use super::shares::{Holding, Move, Shares};
+use super::plan::Planner;
+use super::shares::{Holding, Move, MoveLimit, Shares};
 use super::survey::Partition;
 use crate::records::CATALOG_GROUP;
 
-/// How many first ranks move in a pass.
+/// How many first ranks a node gives or takes in a pass.
 const RANKS_AT_ONCE: usize = 64;
 /// A smaller difference between the burdens of two nodes, in bytes, is not worth copying replicas.
 const BURDEN_GAP_MIN: u64 = 1 << 30;
@@ -24,41 +24,67 @@ const LOAD_GAP_MIN: u64 = 500;
 impl<'a> Planner<'a> {
     /// Begins moves that improve the balance.
     pub(super) fn balance(&mut self) {
-        let is_replaced = |node: NodeId| {
-            self.health.lost.contains(&node)
-                || self.partitions.iter().all(|partition| !partition.voters.contains(&node))
-        };
-        if self.is_repairing || !self.health.missing().all(is_replaced) {
+        if self.health.suspects_network() {
             return;
         }
         self.spread_over_zones();
-        while self.moves.len() < SLOTS_PER_NODE {
-            let next = self.shares.next_move(|at, step| self.may_even_out(at, step));
-            let Some((at, step)) = next else { break };
+        self.even_out_counts();
+        while let Some(swap) =
+            self.shares.next_swap(BURDEN_GAP_MIN, &self.busy, |at, it| self.may_even_out(at, it))
+        {
+            swap.into_iter().for_each(|(at, step)| self.begin_move(at, step));
+        }
+        self.spread_first_ranks();
+    }
+
+    fn even_out_counts(&mut self) {
+        let (mut exhausted, mut smallest) = (self.repairing.clone(), BTreeMap::new());
+        loop {
+            let may_pair = |Move { from, to }| {
+                let zone = self.health.zone(to);
+                let bytes = smallest.entry((from, zone));
+                let bytes = || *bytes.or_insert_with(|| self.smallest_movable(from, zone));
+                self.may_begin_on(to) && bytes().is_some_and(|it| self.health.can_take(to, it))
+            };
+            let may_move = |at, step| self.may_even_out(at, step);
+            let next = self.shares.next_move(&self.limit, &mut exhausted, may_pair, may_move);
+            let Some((at, step)) = next else { return };
             self.begin_move(at, step);
         }
-        if self.plan.is_busy {
-            return;
-        }
-        match self.shares.next_swap(BURDEN_GAP_MIN, |at, step| self.may_even_out(at, step)) {
-            Some(swap) => swap.into_iter().for_each(|(at, step)| self.begin_move(at, step)),
-            None => self.spread_first_ranks(),
-        }
+    }
+
+    /// The size of the smallest replica that may move from a node into a zone.
+    fn smallest_movable(&self, from: NodeId, zone: Option<&str>) -> Option<u64> {
+        let is_in_zone =
+            |it: &NodeId| *it != from && zone.is_some() && self.health.zone(*it) == zone;
+        let held = self.shares.held_by(from).map(|at| &self.partitions[at]);
+        let allowed = held.filter(|Partition { voters, .. }| {
+            !voters.iter().any(is_in_zone) || self.health.is_zone_taken(from, voters, from)
+        });
+        allowed.filter(|it| self.is_at_rest(it)).map(|it| it.bytes).min()
+    }
+
+    fn may_begin_on(&self, node: NodeId) -> bool {
+        self.limit.admits(node) && !self.repairing.contains(&node)
     }
 
     /// Moves replicas that share a zone with another one to a zone without any.
     fn spread_over_zones(&mut self) {
         for (at, Partition { voters, .. }) in self.partitions.iter().enumerate() {
-            if self.moves.len() >= SLOTS_PER_NODE {
-                return;
-            }
             let crowded = voters.iter().filter(|it| self.health.is_zone_taken(**it, voters, **it));
             let Some(&from) = crowded.max_by_key(|node| self.shares.of(**node)) else { continue };
+            if !self.may_begin_on(from)
+                || !self.health.has_zone_without(voters)
+                || !self.is_at_rest(&self.partitions[at])
+            {
+                continue;
+            }
             let is_better = |to: &NodeId| {
                 !self.health.is_zone_taken(*to, voters, from)
                     && self.may_move_replica(at, Move { from, to: *to })
             };
-            if let Some(to) = self.shares.ascending().into_iter().find(is_better) {
+            let to = self.shares.ascending().find(is_better);
+            if let Some(to) = to.filter(|to| self.may_begin_on(*to)) {
                 self.begin_move(at, Move { from, to });
             }
         }
@@ -92,7 +118,8 @@ impl<'a> Planner<'a> {
     pub(super) fn begin_move(&mut self, at: usize, step: Move) {
         self.shares.apply(at, step);
         self.moves.insert(self.partitions[at].group(), step);
-        self.plan.is_busy = true;
+        self.limit.add(step);
+        self.mark_busy(&self.partitions[at], &[step.to], false);
     }
 
     fn spread_first_ranks(&mut self) {
@@ -102,20 +129,29 @@ impl<'a> Planner<'a> {
             let nodes = first.copied().into_iter().collect();
             Holding { table: partition.table.id, nodes, weight: partition.load }
         });
-        let mut ranks = Shares::new(self.shares.ascending().into_iter(), holdings.collect());
+        let mut ranks = Shares::new(self.shares.ascending(), holdings.collect());
         let (mut moved, mut steps) = (BTreeSet::new(), Vec::new());
         let may_move = |at: usize, step: Move| {
             self.partitions[at].voters.contains(&step.to) && self.is_at_rest(&self.partitions[at])
         };
-        while steps.len() < RANKS_AT_ONCE {
-            let next = ranks.next_move(|at, step| !moved.contains(&at) && may_move(at, step));
+        let (mut limit, mut exhausted) = (MoveLimit::new(RANKS_AT_ONCE), self.busy.clone());
+        let mut neighbours: BTreeMap<NodeId, BTreeSet<NodeId>> = BTreeMap::new();
+        loop {
+            let may_pair = |Move { from, to }| {
+                let voters = ranks.held_by(from).flat_map(|at| &self.partitions[at].voters);
+                let idle = voters.copied().filter(|node| !self.busy.contains(node));
+                neighbours.entry(from).or_insert_with(|| idle.collect()).contains(&to)
+            };
+            let is_allowed = |at, step| !moved.contains(&at) && may_move(at, step);
+            let next = ranks.next_move(&limit, &mut exhausted, may_pair, is_allowed);
             let Some((at, step)) = next else { break };
             ranks.apply(at, step);
+            limit.add(step);
             moved.insert(at);
             steps.push((at, step));
         }
         if steps.is_empty() {
-            steps.extend(ranks.next_swap(LOAD_GAP_MIN, may_move).into_iter().flatten());
+            steps.extend(ranks.next_swap(LOAD_GAP_MIN, &self.busy, may_move).into_iter().flatten());
         }
         for (at, step) in steps {
             let partition = &self.partitions[at];

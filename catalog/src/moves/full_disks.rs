@@ -8,7 +8,7 @@ use std::cmp::Reverse;
 
 use stator_consensus::NodeId;
 
-use super::plan::{Planner, SLOTS_PER_NODE};
+use super::plan::Planner;
 use super::shares::Move;
 use super::survey::Partition;
 
@@ -25,9 +25,6 @@ impl<'a> Planner<'a> {
             (voters.iter().filter(|node| health.accepts_entries(**node)).count(), Reverse(*bytes))
         });
         for at in affected {
-            if self.moves.len() >= SLOTS_PER_NODE {
-                return;
-            }
             if let Some(step) = self.move_off_full_disk(&partitions[at]) {
                 self.begin_move(at, step);
             }
@@ -44,6 +41,9 @@ impl<'a> Planner<'a> {
         let has_caught_up = |node: &NodeId| partition.has_caught_up(self.health, *node);
         let full = voters.iter().filter(|node| may_begin && self.health.has_full_disk(**node));
         let from = *full.max_by_key(|node| (!has_caught_up(node), self.shares.of(**node)))?;
+        if !self.limit.admits(from) {
+            return None;
+        }
         let staying: Vec<NodeId> = voters.iter().copied().filter(|node| *node != from).collect();
         // The copy would be in vain if the new voters had no quorum.
         let copies = 1 + staying.iter().filter(|node| has_caught_up(node)).count();
@@ -52,6 +52,6 @@ impl<'a> Planner<'a> {
         let is_taken = |node| self.health.is_zone_taken(node, voters, from);
         let accepting = voters.iter().filter(|node| self.health.accepts_entries(**node)).count();
         let may_move = !is_taken(to) || is_taken(from) || 2 * accepting <= voters.len();
-        may_move.then_some(Move { from, to })
+        (may_move && self.limit.admits(to)).then_some(Move { from, to })
     }
 }

@@ -1,11 +1,13 @@
 //! Decides from the reports which nodes are lost, and which can take replicas (R32).
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::OnceLock;
 use std::time::Duration;
 
-use stator_consensus::{GroupId, NodeId};
+use stator_consensus::{Configuration, GroupId, NodeId};
 
 use super::report::{NodeReport, ReplicaReport};
+use super::{NumberedReport, count_step};
 use crate::nodes::{NodeRecord, NodeState};
 
 /// A learner is given up when a majority has missed its node for this long.
@@ -14,7 +16,13 @@ const LEARNER_SILENCE_MAX: Duration = Duration::from_secs(10);
 /// The nodes of the cluster, as one pass sees them.
 pub(super) struct Health<'a> {
     records: BTreeMap<NodeId, &'a NodeRecord>,
-    reports: &'a BTreeMap<NodeId, NodeReport>,
+    reports: BTreeMap<NodeId, &'a NodeReport>,
+    /// For each group, the index of the newest reported configuration, and a node that has it.
+    configurations: OnceLock<BTreeMap<GroupId, (u64, NodeId)>>,
+    /// One active node that answers from each zone.
+    zones: Vec<NodeId>,
+    /// The number of active nodes.
+    pub(super) active_count: usize,
     /// The nodes whose replicas are replaced without a command.
     pub(super) lost: BTreeSet<NodeId>,
     /// Whether replicas are replaced without a command.
@@ -25,15 +33,23 @@ impl<'a> Health<'a> {
     /// `reports` has an entry for each node that answered.
     pub(super) fn new(
         nodes: &'a [NodeRecord],
-        reports: &'a BTreeMap<NodeId, NodeReport>,
+        reports: &'a BTreeMap<NodeId, NumberedReport>,
         replace_after: Option<Duration>,
     ) -> Self {
-        let records = nodes.iter().map(|node| (node.id, node)).collect();
-        let heals = replace_after.is_some();
-        let mut health = Self { records, reports, lost: BTreeSet::new(), heals };
-        // If half of the nodes are missing, a network fault is likelier than their loss.
+        let mut health = Self {
+            records: nodes.iter().map(|node| (node.id, node)).collect(),
+            reports: reports.iter().map(|(node, it)| (*node, &*it.report)).collect(),
+            configurations: OnceLock::new(),
+            zones: Vec::new(),
+            active_count: nodes.iter().filter(|node| node.state == NodeState::Active).count(),
+            lost: BTreeSet::new(),
+            heals: replace_after.is_some(),
+        };
+        let mut zones = BTreeSet::new();
+        let is_first = |it: &NodeId| health.zone(*it).is_none_or(|zone| zones.insert(zone));
+        health.zones = health.active().filter(|it| health.answers(*it)).filter(is_first).collect();
         if let Some(time) = replace_after
-            && 2 * health.missing().count() < health.members().count()
+            && !health.suspects_network()
         {
             let is_lost = |node: &NodeId| {
                 health.is_missed_for(*node, time) && !health.is_in_missing_zone(*node)
@@ -41,6 +57,11 @@ impl<'a> Health<'a> {
             health.lost = health.missing().filter(is_lost).collect();
         }
         health
+    }
+
+    /// Whether half of the nodes are missing. A network fault is then likelier than their loss.
+    pub(super) fn suspects_network(&self) -> bool {
+        2 * self.missing().count() >= self.members().count()
     }
 
     /// The nodes that have not been removed.
@@ -74,6 +95,7 @@ impl<'a> Health<'a> {
 
     /// The state of a node. A founder may not have stored its record yet.
     pub(super) fn state(&self, node: NodeId) -> NodeState {
+        count_step();
         self.records.get(&node).map(|record| record.state).unwrap_or_default()
     }
 
@@ -83,12 +105,26 @@ impl<'a> Health<'a> {
 
     /// The node's report about its replica of a group.
     pub(super) fn replica(&self, node: NodeId, group: GroupId) -> Option<&'a ReplicaReport> {
+        count_step();
         self.reports.get(&node)?.replicas.get(&group)
     }
 
-    /// The reports of all nodes about their replicas of a group.
-    pub(super) fn replicas(&self, group: GroupId) -> impl Iterator<Item = &'a ReplicaReport> {
-        self.reports.values().filter_map(move |report| report.replicas.get(&group))
+    /// The newest committed configuration that a replica reports. After a lost quorum, it may be on
+    /// a node that the record does not list.
+    pub(super) fn newest_configuration(&self, group: GroupId) -> Option<&'a Configuration> {
+        let configurations = self.configurations.get_or_init(|| {
+            let mut newest = BTreeMap::new();
+            for (node, report) in &self.reports {
+                for (group, replica) in &report.replicas {
+                    count_step();
+                    let Some(Configuration { index, .. }) = replica.configuration else { continue };
+                    let known = newest.entry(*group).or_insert((index, *node));
+                    *known = (index, *node).max(*known);
+                }
+            }
+            newest
+        });
+        self.replica(configurations.get(&group)?.1, group)?.configuration.as_ref()
     }
 
     /// Whether a node answers and accepts log entries.
@@ -122,8 +158,17 @@ impl<'a> Health<'a> {
 
     /// Whether two nodes are in the same zone. A node without a zone is a zone of its own.
     pub(super) fn share_zone(&self, one: NodeId, other: NodeId) -> bool {
-        let zone = |node| self.records.get(&node).map(|it| &it.zone).filter(|it| !it.is_empty());
-        one == other || zone(one).is_some_and(|own| zone(other) == Some(own))
+        one == other || self.zone(one).is_some_and(|own| self.zone(other) == Some(own))
+    }
+
+    pub(super) fn zone(&self, node: NodeId) -> Option<&'a str> {
+        count_step();
+        self.records.get(&node).map(|it| it.zone.as_str()).filter(|it| !it.is_empty())
+    }
+
+    /// Whether an active node answers in a zone that contains none of `nodes`.
+    pub(super) fn has_zone_without(&self, nodes: &[NodeId]) -> bool {
+        self.zones.iter().any(|zone| !nodes.iter().any(|node| self.share_zone(*zone, *node)))
     }
 
     /// Whether the zone of `node` contains one of `nodes`, apart from the node `except`.

@@ -22,15 +22,15 @@ pub(super) struct Loads {
 }
 
 impl Loads {
-    /// Begins a new window if the current one is over.
+    /// Begins a new window if the current one is over. Returns whether it has.
     pub(super) fn update<'a>(
         &mut self,
         reports: impl Iterator<Item = &'a NodeReport>,
         now: Duration,
-    ) {
+    ) -> bool {
         let elapsed = self.begun.map_or(WINDOW, |begun| now.saturating_sub(begun));
         if elapsed < WINDOW {
-            return;
+            return false;
         }
         let replicas = reports.flat_map(|report| &report.replicas);
         let leaders = replicas.filter(|(_, replica)| replica.state == ReplicaState::Leads);
@@ -39,6 +39,7 @@ impl Loads {
             Some((*group, index.saturating_sub(*self.applied.get(group)?) / elapsed.as_secs()))
         });
         *self = Self { begun: Some(now), rates: rates.collect(), applied };
+        true
     }
 
     /// The entries per second of a group; 0 if they are unknown.

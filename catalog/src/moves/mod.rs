@@ -16,14 +16,17 @@
 //! - `plan`: the next step of each partition. `balance` and `shares`: the moves that even out the
 //!   nodes.
 //! - `full_disks`: the moves off nodes that refuse writes. `recording`: the writes to the catalog.
+//! - `report_changes`: reports of only the changed replicas. `inputs`: whether anything has changed.
 
 mod balance;
 mod full_disks;
 mod health;
+mod inputs;
 mod load;
 mod plan;
 mod recording;
 mod report;
+mod report_changes;
 mod shares;
 mod survey;
 
@@ -35,12 +38,17 @@ use stator_consensus::{Change, Configuration, GroupId, Member, NodeId, Role};
 use stator_model::Result;
 
 use self::health::Health;
+use self::inputs::Inputs;
 use self::load::Loads;
 use self::plan::Plan;
 use self::recording::{confirm_steps, update_records};
 pub use self::report::{NodeReport, ReplicaReport, ReplicaState};
+#[doc(hidden)]
+pub use self::report_changes::{
+    NumberedReport, ReportCache, ReportChanges, ReportRequest, Reporter,
+};
 use self::shares::Move;
-use self::survey::{Partition, newest_configuration, survey};
+use self::survey::{Partition, survey};
 use crate::nodes::{COPIES_DEFAULT, NodeState};
 use crate::reconcile::{Cluster, REPLICAS_AT_ONCE, Records as _};
 use crate::records::{CATALOG_TABLE, PartitionRecord, TableRecord};
@@ -62,6 +70,22 @@ pub trait Groups {
     /// this `leader` and this `version` of the configuration. Without one, starts a comparison in
     /// the background.
     fn compare(&self, leader: NodeId, group: GroupId, version: u64) -> ComparisonState;
+
+    /// Like `compare`, with the nodes that the comparison burdens.
+    #[doc(hidden)]
+    fn compare_members(&self, leader: NodeId, partition: &PartitionRecord) -> ComparisonState {
+        self.compare(leader, partition.group, partition.version)
+    }
+    /// Like `report`, with a number that shows whether the replicas have changed.
+    #[doc(hidden)]
+    async fn numbered_report(&self, of: NodeId) -> Option<NumberedReport> {
+        Some(NumberedReport { sequence: 0, report: self.report(of).await?.into() })
+    }
+    /// The applied index of the catalog's log, if it is known.
+    #[doc(hidden)]
+    fn catalog_index(&self) -> Option<u64> {
+        None
+    }
 }
 
 /// A change of a group's members, and the configuration that it is meant for (R27).
@@ -102,6 +126,8 @@ pub struct Controller {
     replace_after: Option<Duration>,
     moves: BTreeMap<GroupId, Move>,
     loads: Loads,
+    /// The inputs of the last pass, if it found nothing to do.
+    settled: Option<Inputs>,
     /// The lost nodes that have been logged.
     lost: BTreeSet<NodeId>,
     /// The tables and numbers of copies that have been logged, until the controller has nothing
@@ -124,22 +150,38 @@ impl Controller {
         groups: &impl Groups,
         now: Duration,
     ) -> Result<Progress> {
+        let index = groups.catalog_index();
+        let settled = self.settled.take().filter(|it| Some(it.catalog_index) == index);
         let nodes = cluster.records().all_nodes().await?;
         if nodes.len() < 2 {
             return Ok(Progress::Settled);
         }
         let copies = cluster.records().copies().await?.unwrap_or(COPIES_DEFAULT);
-        let mut tables = cluster.tables().await?;
-        tables.insert(0, groups.catalog());
+        let read_tables = || async {
+            let mut tables = cluster.tables().await?;
+            tables.insert(0, groups.catalog());
+            Result::<_>::Ok(tables)
+        };
+        let tables = if settled.is_none() { Some(read_tables().await?) } else { None };
         let members = nodes.iter().filter(|node| node.state != NodeState::Removed);
-        let reports = members.map(|node| async { Some((node.id, groups.report(node.id).await?)) });
+        let reports =
+            members.map(|it| async { Some((it.id, groups.numbered_report(it.id).await?)) });
         let reports: BTreeMap<_, _> = join_all(reports).await.into_iter().flatten().collect();
-        self.loads.update(reports.values(), now);
+        let has_new_loads = self.loads.update(reports.values().map(|it| &*it.report), now);
         let health = Health::new(&nodes, &reports, self.replace_after);
+        let inputs = Inputs::new(index, &reports, &health);
+        let mut tables = match tables {
+            Some(tables) => tables,
+            None if has_new_loads || inputs != settled => read_tables().await?,
+            None => {
+                self.settled = inputs;
+                return Ok(Progress::Settled);
+            }
+        };
 
         let outdated = tables.clone();
         let has_recorded = update_records(cluster, &mut tables, |partition| {
-            if let Some(newest) = newest_configuration(&health, partition)
+            if let Some(newest) = health.newest_configuration(partition.group)
                 && !newest.is_joint()
             {
                 partition.update(newest);
@@ -147,7 +189,7 @@ impl Controller {
         });
         let has_recorded = has_recorded.await;
         let partitions = survey(&health, &tables, copies, &self.loads);
-        let compare = |leader, group, version| groups.compare(leader, group, version);
+        let compare = |leader, record: &PartitionRecord| groups.compare_members(leader, record);
         let mut plan = plan::plan(&health, &partitions, &mut self.moves, &compare);
         self.log(&health, &plan);
         confirm_steps(cluster, &tables, &mut plan).await;
@@ -166,7 +208,12 @@ impl Controller {
         Ok(match plan.is_busy {
             _ if has_recorded || has_announced || has_changed => Progress::Advanced,
             true => Progress::Waiting,
-            false => Progress::Settled,
+            false => {
+                // A failed comparison expires, and the creation of a learner may have failed.
+                let has_learners = partitions.iter().any(|it| !it.record.learners.is_empty());
+                self.settled = inputs.filter(|_| !plan.has_compared && !has_learners);
+                Progress::Settled
+            }
         })
     }
 
@@ -254,6 +301,12 @@ async fn request(groups: &impl Groups, plan: &Plan) -> bool {
     }
     join_all(calls).await.contains(&true)
 }
+
+/// Counts a look at a node, a replica or a possible move. Tests bound the cost of a pass by it.
+#[cfg(not(test))]
+const fn count_step() {}
+#[cfg(test)]
+use self::tests::count_step;
 
 #[cfg(test)]
 mod tests;

@@ -4,25 +4,25 @@
 //! added as learners, and one joint change makes the goal the voters. A voter that should leave
 //! stays until another node can take its place.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use stator_consensus::{Change, GroupId, NodeId, Role};
 
 use super::health::Health;
-use super::shares::{Holding, Move, Shares};
+use super::shares::{Holding, Move, MoveLimit, Shares};
 use super::survey::{Leader, Partition};
 use super::{ComparisonState, Step};
 use crate::nodes::{NodeState, copies_wanted};
-use crate::records::CATALOG_GROUP;
+use crate::records::{CATALOG_GROUP, PartitionRecord};
 
 /// How many small replicas a node may receive at a time.
 pub(super) const SLOTS_PER_NODE: usize = 8;
-/// How many small replicas the whole cluster may copy at a time.
-const SLOTS_MAX: usize = 32;
+/// How many small replicas a node may send at a time.
+const SLOTS_PER_SOURCE: usize = 16;
 /// A replica of this size takes two slots, because a node receives only four snapshots at a time.
 const LARGE_BYTES: u64 = 16 << 20;
-/// How many partitions are compared while they wait for a slot.
-const COMPARED_AHEAD: usize = 16;
+/// How many of a leader's partitions are compared while they wait for a slot.
+const COMPARED_AHEAD: usize = 8;
 
 /// The decisions of a pass.
 #[derive(Default)]
@@ -36,6 +36,8 @@ pub(super) struct Plan {
     pub(super) raised: BTreeMap<u32, (String, usize)>,
     /// Whether a change is in progress, so that another pass should follow soon.
     pub(super) is_busy: bool,
+    /// Whether the plan depends on a comparison.
+    pub(super) has_compared: bool,
 }
 
 /// Why a voter should leave. The most urgent reason is the last.
@@ -55,6 +57,14 @@ struct Incoming {
     bytes: u64,
 }
 
+/// The copies from the leaders on a node.
+#[derive(Clone, Copy, Default)]
+struct Outgoing {
+    slots: usize,
+    /// How many partitions wait for their comparison or for a slot.
+    waiting: usize,
+}
+
 /// Makes the plan of one pass.
 pub(super) struct Planner<'a> {
     pub(super) health: &'a Health<'a>,
@@ -64,13 +74,16 @@ pub(super) struct Planner<'a> {
     pub(super) moves: &'a mut BTreeMap<GroupId, Move>,
     /// The replicas that each node has when all goals are reached.
     pub(super) shares: Shares,
-    /// Whether a partition is being repaired, or gets another number of copies.
-    pub(super) is_repairing: bool,
+    /// Counts `moves`, once each partition has its step.
+    pub(super) limit: MoveLimit,
+    /// The nodes of the partitions that are being repaired, or get another number of copies.
+    pub(super) repairing: BTreeSet<NodeId>,
+    /// The nodes of all partitions that are changing.
+    pub(super) busy: BTreeSet<NodeId>,
     pub(super) plan: Plan,
-    compare: &'a dyn Fn(NodeId, GroupId, u64) -> ComparisonState,
+    compare: &'a dyn Fn(NodeId, &PartitionRecord) -> ComparisonState,
     incoming: BTreeMap<NodeId, Incoming>,
-    /// How many partitions wait for their comparison or for a slot.
-    waiting: usize,
+    outgoing: BTreeMap<NodeId, Outgoing>,
 }
 
 /// Plans the next steps. `compare` is [`Groups::compare`](super::Groups::compare).
@@ -78,7 +91,7 @@ pub(super) fn plan<'a>(
     health: &'a Health<'a>,
     partitions: &'a [Partition<'a>],
     moves: &'a mut BTreeMap<GroupId, Move>,
-    compare: &'a dyn Fn(NodeId, GroupId, u64) -> ComparisonState,
+    compare: &'a dyn Fn(NodeId, &PartitionRecord) -> ComparisonState,
 ) -> Plan {
     let holdings = partitions.iter().map(|partition| Holding {
         table: partition.table.id,
@@ -91,11 +104,13 @@ pub(super) fn plan<'a>(
         partitions,
         moves,
         shares: Shares::new(nodes, holdings.collect()),
-        is_repairing: false,
+        limit: MoveLimit::new(SLOTS_PER_NODE),
+        repairing: BTreeSet::new(),
+        busy: BTreeSet::new(),
         plan: Plan::default(),
         compare,
         incoming: BTreeMap::new(),
-        waiting: 0,
+        outgoing: BTreeMap::new(),
     };
     planner.count_changes_in_progress();
     // Changes in progress come first, and then the partitions with the fewest voters left.
@@ -109,6 +124,7 @@ pub(super) fn plan<'a>(
             planner.plan_partition(at, leader);
         }
     }
+    planner.moves.values().for_each(|step| planner.limit.add(*step));
     planner.leave_full_disks();
     planner.balance();
     planner.plan
@@ -128,12 +144,29 @@ impl<'a> Planner<'a> {
                 self.shares.apply(at, pending);
                 self.moves.insert(group, pending);
             }
-            self.plan.is_busy |= partition.is_changing;
-            self.is_repairing |= partition.is_changing && pending.is_none();
+            if partition.is_changing {
+                self.mark_busy(partition, &[], pending.is_none());
+            }
             for node in self.learners(partition) {
                 if !partition.is_ready(self.health, node) {
                     self.reserve(node, partition);
                 }
+            }
+        }
+    }
+
+    /// Records that a partition is changing, and gets replicas on the nodes `added`.
+    pub(super) fn mark_busy(
+        &mut self,
+        partition: &Partition<'a>,
+        added: &[NodeId],
+        is_repair: bool,
+    ) {
+        self.plan.is_busy = true;
+        for node in partition.record.replicas().map(|it| it.node).chain(added.iter().copied()) {
+            self.busy.insert(node);
+            if is_repair {
+                self.repairing.insert(node);
             }
         }
     }
@@ -174,8 +207,7 @@ impl<'a> Planner<'a> {
             goal != partition.voters && self.set_voters(partition, leader, goal, &kept)
         };
         if is_in_progress {
-            self.plan.is_busy = true;
-            self.is_repairing |= !self.moves.contains_key(&partition.group());
+            self.mark_busy(partition, &added, !self.moves.contains_key(&partition.group()));
         } else {
             self.moves.remove(&partition.group());
         }
@@ -197,14 +229,14 @@ impl<'a> Planner<'a> {
     /// Whether a partition has as many voters as it should, and none of them has to leave.
     pub(super) fn keeps_its_voters(&self, partition: &Partition<'a>) -> bool {
         let Partition { copies, voters, .. } = partition;
-        voters.len() == copies_wanted(*copies, self.health.active().count(), voters.len())
+        voters.len() == copies_wanted(*copies, self.health.active_count, voters.len())
             && voters.iter().all(|node| self.departure(partition, *node).is_none())
     }
 
     /// The voters that a partition should have, ordered by rank.
     fn goal(&mut self, partition: &Partition<'a>) -> Vec<NodeId> {
         let voters = &partition.voters;
-        let wanted = copies_wanted(partition.copies, self.health.active().count(), voters.len());
+        let wanted = copies_wanted(partition.copies, self.health.active_count, voters.len());
         let mut leaving: Vec<_> =
             voters.iter().filter_map(|it| Some((self.departure(partition, *it)?, *it))).collect();
         let mut learners = self.learners(partition);
@@ -262,8 +294,10 @@ impl<'a> Planner<'a> {
                 && !partition.voters.contains(node)
                 && self.can_take(*node, partition)
         };
-        let targets = self.health.active().filter(is_free);
-        targets.min_by_key(|it| (self.health.is_zone_taken(*it, chosen, *it), self.shares.of(*it)))
+        let mut targets = self.shares.ascending().filter(is_free);
+        let is_apart = |node: &NodeId| !self.health.is_zone_taken(*node, chosen, *node);
+        let apart = self.health.has_zone_without(chosen).then(|| targets.clone().find(is_apart));
+        apart.flatten().or_else(|| targets.next())
     }
 
     /// Whether a node can take a replica of a partition, beside those that it is receiving.
@@ -274,7 +308,11 @@ impl<'a> Planner<'a> {
 
     fn reserve(&mut self, node: NodeId, partition: &Partition<'a>) {
         let incoming = self.incoming.entry(node).or_default();
-        incoming.slots += if partition.bytes >= LARGE_BYTES { 2 } else { 1 };
+        let slots = if partition.bytes >= LARGE_BYTES { 2 } else { 1 };
+        if let Some(leader) = partition.leader {
+            self.outgoing.entry(leader.node).or_default().slots += slots;
+        }
+        incoming.slots += slots;
         incoming.bytes = incoming.bytes.saturating_add(partition.bytes);
     }
 
@@ -292,9 +330,9 @@ impl<'a> Planner<'a> {
             self.incoming.get(node).is_none_or(|incoming| incoming.slots < SLOTS_PER_NODE)
                 && self.health.replica(*node, partition.group()).is_none()
         };
-        let has_slots = added.iter().all(can_begin)
-            && self.incoming.values().map(|incoming| incoming.slots).sum::<usize>() < SLOTS_MAX;
-        if !has_slots && self.waiting >= COMPARED_AHEAD {
+        let outgoing = self.outgoing.get(&leader.node).copied().unwrap_or_default();
+        let has_slots = added.iter().all(can_begin) && outgoing.slots < SLOTS_PER_SOURCE;
+        if !has_slots && outgoing.waiting >= COMPARED_AHEAD {
             return true;
         }
         match self.comparison(partition, leader) {
@@ -310,7 +348,7 @@ impl<'a> Planner<'a> {
                 }
                 self.request(partition, Change::SetLearners(learners));
             }
-            _ => self.waiting += 1,
+            _ => self.outgoing.entry(leader.node).or_default().waiting += 1,
         }
         true
     }
@@ -349,12 +387,13 @@ impl<'a> Planner<'a> {
 
     /// Whether the leader's replica may be copied: copies of a damaged replica would outvote the
     /// healthy ones (R32).
-    fn comparison(&self, partition: &Partition<'a>, leader: Leader<'a>) -> ComparisonState {
+    fn comparison(&mut self, partition: &Partition<'a>, leader: Leader<'a>) -> ComparisonState {
+        self.plan.has_compared = true;
         match partition.voters.len() {
             1 => ComparisonState::Passed,
             // A suspect hands over its leadership by itself.
             _ if partition.is_faulty(self.health, leader.node) => ComparisonState::Pending,
-            _ => (self.compare)(leader.node, partition.group(), partition.record.version),
+            _ => (self.compare)(leader.node, partition.record),
         }
     }
 
@@ -363,6 +402,6 @@ impl<'a> Planner<'a> {
         let Some(leader) = partition.leader else { return };
         let step = Step { group: partition.group(), expected: partition.record.version, change };
         self.plan.steps.entry(leader.node).or_default().push(step);
-        self.plan.is_busy = true;
+        self.mark_busy(partition, &[], false);
     }
 }

@@ -7,7 +7,7 @@ use stator_consensus::{Configuration, GroupId, NodeId, ReplicaId};
 use stator_storage::partition::split::Split;
 
 /// The state of a node.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NodeReport {
     /// All replicas on the node.
     pub replicas: BTreeMap<GroupId, ReplicaReport>,
@@ -20,7 +20,7 @@ pub struct NodeReport {
 }
 
 /// The state of a replica.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ReplicaReport {
     pub replica: ReplicaId,
     pub state: ReplicaState,

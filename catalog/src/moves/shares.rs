@@ -5,9 +5,11 @@
 //! end.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use stator_consensus::NodeId;
+
+use super::count_step;
 
 /// Counts within this percentage of the mean need no move.
 const TOLERANCE_PERCENT: usize = 10;
@@ -17,6 +19,30 @@ const TOLERANCE_PERCENT: usize = 10;
 pub(super) struct Move {
     pub(super) from: NodeId,
     pub(super) to: NodeId,
+}
+
+/// Limits the moves that each node takes part in (R77).
+pub(super) struct MoveLimit {
+    per_node: usize,
+    counts: BTreeMap<NodeId, usize>,
+    total: usize,
+}
+
+impl MoveLimit {
+    pub(super) const fn new(per_node: usize) -> Self {
+        Self { per_node, counts: BTreeMap::new(), total: 0 }
+    }
+
+    pub(super) fn add(&mut self, Move { from, to }: Move) {
+        self.total += 1;
+        for node in [from, to] {
+            *self.counts.entry(node).or_default() += 1;
+        }
+    }
+
+    pub(super) fn admits(&self, node: NodeId) -> bool {
+        self.counts.get(&node).is_none_or(|count| *count < self.per_node)
+    }
 }
 
 /// How much a node holds.
@@ -34,17 +60,24 @@ pub(super) struct Holding {
 }
 
 /// The shares of some nodes. A partition is named by its position in the list of holdings.
+#[derive(Default)]
 pub(super) struct Shares {
     holdings: Vec<Holding>,
     shares: BTreeMap<NodeId, Share>,
+    order: BTreeSet<(Share, NodeId)>,
+    /// The partitions of each node, in ascending order.
+    held: BTreeMap<NodeId, Vec<usize>>,
+    /// The sum of all counts.
+    total: usize,
 }
 
 impl Shares {
     pub(super) fn new(nodes: impl Iterator<Item = NodeId>, holdings: Vec<Holding>) -> Self {
-        let mut shares =
-            Self { holdings, shares: nodes.map(|it| (it, Share::default())).collect() };
-        (0..shares.holdings.len()).for_each(|at| shares.count(at, true));
-        shares
+        let shares = nodes.map(|it| (it, Share::default())).collect();
+        let mut new = Self { holdings, shares, ..Self::default() };
+        (0..new.holdings.len()).for_each(|at| new.count(at, true));
+        new.order = new.shares.iter().map(|(node, share)| (*share, *node)).collect();
+        new
     }
 
     pub(super) fn of(&self, node: NodeId) -> Share {
@@ -52,14 +85,15 @@ impl Shares {
     }
 
     /// The nodes, starting with the one that holds least.
-    pub(super) fn ascending(&self) -> Vec<NodeId> {
-        let mut nodes: Vec<_> = self.shares.keys().copied().collect();
-        nodes.sort_by_key(|node| self.of(*node));
-        nodes
+    pub(super) fn ascending(&self) -> impl Iterator<Item = NodeId> + Clone {
+        self.order.iter().map(|(_, node)| *node).inspect(|_| count_step())
     }
 
     /// Replaces the nodes that hold a partition.
     pub(super) fn assign(&mut self, at: usize, nodes: Vec<NodeId>) {
+        if self.holdings[at].nodes == nodes {
+            return;
+        }
         self.count(at, false);
         self.holdings[at].nodes = nodes;
         self.count(at, true);
@@ -75,41 +109,66 @@ impl Shares {
     fn count(&mut self, at: usize, adds: bool) {
         let Holding { nodes, weight, .. } = &self.holdings[at];
         for node in nodes {
-            let Some(Share { count, weight: sum }) = self.shares.get_mut(node) else { continue };
-            (*count, *sum) = match adds {
-                true => (*count + 1, sum.saturating_add(*weight)),
-                false => (*count - 1, sum.saturating_sub(*weight)),
-            };
+            let Some(share) = self.shares.get_mut(node) else { continue };
+            let is_ordered = self.order.remove(&(*share, *node));
+            let held = self.held.entry(*node).or_default();
+            if adds {
+                held.insert(held.partition_point(|other| *other < at), at);
+                share.weight = share.weight.saturating_add(*weight);
+            } else {
+                held.retain(|other| *other != at);
+                share.weight = share.weight.saturating_sub(*weight);
+            }
+            self.total = self.total + held.len() - share.count;
+            share.count = held.len();
+            if is_ordered {
+                self.order.insert((*share, *node));
+            }
         }
     }
 
     /// The partitions that a node holds.
-    fn held_by(&self, node: NodeId) -> Vec<usize> {
-        (0..self.holdings.len()).filter(|at| self.holdings[*at].nodes.contains(&node)).collect()
+    pub(super) fn held_by(&self, node: NodeId) -> impl Iterator<Item = usize> {
+        self.held.get(&node).into_iter().flatten().copied().inspect(|_| count_step())
     }
 
     /// Finds the next move that evens out the counts, among those that `may_move` allows.
+    ///
+    /// `may_pair` rules out two nodes without a look at each partition. `exhausted` collects the
+    /// nodes that have nothing to give, so that later calls skip them.
     pub(super) fn next_move(
         &self,
+        limit: &MoveLimit,
+        exhausted: &mut BTreeSet<NodeId>,
+        mut may_pair: impl FnMut(Move) -> bool,
         may_move: impl Fn(usize, Move) -> bool,
     ) -> Option<(usize, Move)> {
-        let nodes = self.ascending();
-        let total: usize = self.shares.values().map(|share| share.count).sum();
+        let (nodes, total) = (self.shares.len(), self.total);
+        // While the best nodes may be at their limit, a move past the mean could be undone later.
+        let may_pass_mean = limit.total < limit.per_node;
         let is_uneven = |high: usize, low: usize| {
             high >= low + 2
-                && (100 * high * nodes.len() > (100 + TOLERANCE_PERCENT) * total
-                    || 100 * low * nodes.len() < (100 - TOLERANCE_PERCENT) * total)
+                && (100 * high * nodes > (100 + TOLERANCE_PERCENT) * total
+                    || 100 * low * nodes < (100 - TOLERANCE_PERCENT) * total)
+                && (may_pass_mean || (high * nodes > total && (low + 1) * nodes <= total))
         };
-        nodes.iter().rev().find_map(|&from| {
-            let held = self.held_by(from);
-            let mut targets =
-                nodes.iter().filter(|to| is_uneven(self.of(from).count, self.of(**to).count));
-            targets.find_map(|&to| {
+        for &(high, from) in self.order.iter().rev() {
+            count_step();
+            if !limit.admits(from) || exhausted.contains(&from) {
+                continue;
+            }
+            for to in self.ascending().take_while(|to| is_uneven(high.count, self.of(*to).count)) {
                 let step = Move { from, to };
-                let movable = held.iter().copied().filter(|at| may_move(*at, step));
-                Some((self.best_to_move(movable.collect(), step)?, step))
-            })
-        })
+                if limit.admits(to) && may_pair(step) {
+                    let movable = self.held_by(from).filter(|at| may_move(*at, step));
+                    if let Some(at) = self.best_to_move(movable.collect(), step) {
+                        return Some((at, step));
+                    }
+                }
+            }
+            exhausted.insert(from);
+        }
+        None
     }
 
     /// Chooses a partition of the table that is most uneven between two nodes, with the weight that
@@ -117,9 +176,10 @@ impl Shares {
     fn best_to_move(&self, movable: Vec<usize>, Move { from, to }: Move) -> Option<usize> {
         movable.first()?;
         let mut surplus: BTreeMap<u32, i64> = BTreeMap::new();
-        for Holding { table, nodes, .. } in &self.holdings {
-            *surplus.entry(*table).or_default() +=
-                i64::from(nodes.contains(&from)) - i64::from(nodes.contains(&to));
+        for (node, sign) in [(from, 1), (to, -1)] {
+            for at in self.held_by(node) {
+                *surplus.entry(self.holdings[at].table).or_default() += sign;
+            }
         }
         let (high, low) = (self.of(from), self.of(to));
         let ideal = high.weight.saturating_sub(low.weight) / (high.count - low.count) as u64;
@@ -130,14 +190,15 @@ impl Shares {
     }
 
     /// Finds two opposite moves that correct a large skew: the heaviest node has half as much
-    /// weight again as another, and at least `gap_min` more.
+    /// weight again as another, and at least `gap_min` more. The `busy` nodes do not count.
     pub(super) fn next_swap(
         &self,
         gap_min: u64,
+        busy: &BTreeSet<NodeId>,
         may_move: impl Fn(usize, Move) -> bool,
     ) -> Option<[(usize, Move); 2]> {
-        let mut nodes = self.ascending();
-        nodes.sort_by_key(|node| self.of(*node).weight);
+        let mut nodes: Vec<_> = self.ascending().filter(|node| !busy.contains(node)).collect();
+        nodes.sort_by_cached_key(|node| self.of(*node).weight);
         let heavy = nodes.pop()?;
         let weight = |at: usize| self.holdings[at].weight;
         nodes.into_iter().find_map(|light| {
@@ -148,7 +209,7 @@ impl Shares {
             let (there, back) = (Move { from: heavy, to: light }, Move { from: light, to: heavy });
             let movable = |step: Move| {
                 let may_move = &may_move;
-                self.held_by(step.from).into_iter().filter(move |at| may_move(*at, step))
+                self.held_by(step.from).filter(move |at| may_move(*at, step))
             };
             let small = movable(back).min_by_key(|at| weight(*at))?;
             let gain = |at: usize| weight(at).saturating_sub(weight(small));

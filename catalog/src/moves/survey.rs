@@ -54,16 +54,6 @@ fn reports<'a>(
     record.replicas().filter_map(|it| Some((it.node, health.replica(it.node, record.group)?)))
 }
 
-/// The newest committed configuration that a replica reports. After a lost quorum, it may be on a
-/// node that the record does not list.
-pub(super) fn newest_configuration<'a>(
-    health: &Health<'a>,
-    record: &PartitionRecord,
-) -> Option<&'a Configuration> {
-    let known = health.replicas(record.group).filter_map(|report| report.configuration.as_ref());
-    known.max_by_key(|configuration| configuration.index)
-}
-
 /// Whether a partition must keep its members, because its children may still need them (R66).
 fn is_splitting(
     health: &Health<'_>,
@@ -90,7 +80,7 @@ pub(super) fn survey<'a>(
     let mut partitions = Vec::new();
     for table in tables.iter().filter(|table| table.status != TableStatus::Deleting) {
         let copies = match table.id {
-            CATALOG_TABLE => catalog_copies(copies, health.active().count()),
+            CATALOG_TABLE => catalog_copies(copies, health.active_count),
             _ => table_copies(table, |id| by_id.get(&id).copied(), copies),
         };
         let parents = table.live_parents().map(|parent| (&parent.partition, true));
@@ -101,7 +91,8 @@ pub(super) fn survey<'a>(
             let leader = leaders.max_by_key(|(_, it)| it.term).and_then(|(node, report)| {
                 Some(Leader { node, report, configuration: report.configuration.as_ref()? })
             });
-            let is_changing = newest_configuration(health, record)
+            let is_changing = health
+                .newest_configuration(record.group)
                 .is_some_and(|newest| newest.index > record.version || newest.is_joint());
             let may_step = |leader: &Leader<'_>| {
                 table.status == TableStatus::Active

@@ -1,5 +1,7 @@
 //! Reads tables together with the records of their partitions, and writes those records.
 
+use std::collections::BTreeMap;
+
 use stator_model::api::{PutItem, Query};
 use stator_model::{Item, Result};
 
@@ -36,6 +38,30 @@ impl<T: CatalogTransport> CatalogClient<T> {
         }
         assemble(std::slice::from_mut(&mut table), &items)?;
         Ok(Some(table))
+    }
+
+    /// Reads those of the tables with these ids that exist. Their likely names save a listing.
+    pub async fn tables_by_id(
+        &self,
+        ids: &BTreeMap<u32, Option<String>>,
+    ) -> Result<Vec<TableRecord>> {
+        let mut found = Vec::new();
+        for (id, name) in ids {
+            let Some(name) = name else { break };
+            found.extend(self.table(name).await?.filter(|table| table.id == *id));
+        }
+        if found.len() < ids.len() {
+            found.clear();
+            for kind in ["table", "index"] {
+                for item in self.list(kind, None, None).await? {
+                    let TableRecord { id, name, .. } = TableRecord::from_item(&item)?;
+                    if ids.contains_key(&id) {
+                        found.extend(self.table(&name).await?.filter(|table| table.id == id));
+                    }
+                }
+            }
+        }
+        Ok(found)
     }
 
     /// Reads a table without the records of its partitions.

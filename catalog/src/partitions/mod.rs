@@ -16,6 +16,8 @@ mod tests;
 use std::collections::BTreeMap;
 
 use stator_consensus::{GroupId, Member};
+use stator_model::error::ErrorCode;
+use stator_model::{Error, ErrorKind, Result};
 use stator_storage::partition::split::Split;
 
 pub use self::client::page;
@@ -23,6 +25,21 @@ pub use self::item::{KIND, assemble, table_name_of};
 pub use self::sweep::sweep;
 use crate::records::{PartitionRecord, TableRecord};
 use crate::splits::{SplitReason, SplitState};
+
+/// The current partitions of a cluster. Each node has all their records in memory.
+const CLUSTER_PARTITIONS_MAX: usize = 100_000;
+
+/// Checks that a cluster with `existing` partitions can take `added` more.
+pub fn check_cluster_limit(existing: usize, added: u32) -> Result<()> {
+    if existing.saturating_add(added as usize) <= CLUSTER_PARTITIONS_MAX {
+        return Ok(());
+    }
+    let what = format!(
+        "The cluster has {existing} of at most {CLUSTER_PARTITIONS_MAX} partitions, and cannot add \
+         {added}: delete a table, or ask for fewer partitions"
+    );
+    Err(Error::new(ErrorKind::LimitExceeded, what).with_code(ErrorCode::TooManyTables))
+}
 
 /// The past and planned splits of a table.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

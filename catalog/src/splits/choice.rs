@@ -8,6 +8,7 @@ use stator_storage::partition::split::{SplitAnswer, SplitRefusal};
 
 use super::heat::{Heat, NodeSurvey};
 use super::{Obstacle, SplitReason, SplitTiming, obstacle, partitions_max};
+use crate::partitions::check_cluster_limit;
 use crate::records::{PartitionRecord, TableRecord};
 
 /// Load causes no split of a table with so many partitions for each node.
@@ -42,9 +43,15 @@ pub struct Chooser {
     large: BTreeMap<u32, Vec<GroupId>>,
     heat: Heat,
     refused: BTreeMap<GroupId, Refusals>,
+    is_cluster_full: bool,
 }
 
 impl Chooser {
+    /// Records the number of partitions of all tables.
+    pub fn set_cluster_partitions(&mut self, count: usize) {
+        self.is_cluster_full = check_cluster_limit(count, 1).is_err();
+    }
+
     /// Records the answers of all nodes to one survey.
     pub fn set_surveys(&mut self, surveys: &BTreeMap<NodeId, NodeSurvey>, now: Duration) {
         self.heat.update(surveys);
@@ -75,6 +82,7 @@ impl Chooser {
             let is_command = *reason == SplitReason::Command;
             let pause = if is_command { COMMAND_PAUSE } else { AUTOMATIC_PAUSE };
             self.refused.get(parent).is_none_or(|it| now >= it.last + pause)
+                && !self.is_cluster_full
                 && table.reservation(*parent).is_none()
                 && obstacle(table, *reason, timing).is_none()
         });
@@ -100,6 +108,9 @@ impl Chooser {
                     if reason != SplitReason::Command =>
                 {
                     it.to_string()
+                }
+                _ if self.is_cluster_full => {
+                    "the cluster has the maximum number of partitions".to_owned()
                 }
                 _ => {
                     let refusals = self.refused.get(&parent)?;

@@ -259,6 +259,7 @@ fn membership(
         resources: resources.clone(),
         stored_logs: std::mem::take(&mut storage.stored_logs),
         followers: Default::default(),
+        reporter: Default::default(),
         health: Default::default(),
         newest_format: storage.config.newest_format,
     });

@@ -17,7 +17,8 @@ const INTERNAL: [&str; 6] = [
 ];
 
 /// Other limits: what each bounds, the directory that defines it, and its constant.
-const OTHERS: [(&str, &str, &str); 10] = [
+const OTHERS: [(&str, &str, &str); 11] = [
+    ("Partitions in a cluster", "catalog/src/partitions", "CLUSTER_PARTITIONS_MAX"),
     ("Nodes in a cluster", "server/control/src/membership", "NODES_MAX"),
     ("Nodes of `stator cluster`", "src/cli/cluster", "NODES_MAX"),
     ("Addresses in `--initial-nodes` or `--join`", "server/data/src/config", "NODES_MAX"),

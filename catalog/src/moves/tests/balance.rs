@@ -78,12 +78,29 @@ fn a_new_zone_gets_a_replica_of_every_partition() {
 }
 
 #[test]
-fn nothing_is_balanced_while_a_node_is_missing() {
+fn partitions_with_a_missing_voter_are_not_balanced() {
     let world = cluster(&["", "", ""], 12);
     world.state().join("");
     world.state().kill(2);
     world.settle();
     assert_eq!(world.state().changes, []);
+}
+
+#[test]
+fn a_stalled_repair_does_not_stop_the_balance_of_other_nodes() {
+    let world = World::new(1, &[""; 9]);
+    world.state().create_table(30, 3);
+    (0..3).for_each(|_| world.state().join(""));
+    world.state().stalls = true;
+    let faulty = world.state().tables[1].partitions[0].clone();
+    world.state().partitions().next().unwrap().suspects = vec![faulty.members[2].replica];
+    let mut controller = Controller::new(Some(REPLACE_AFTER));
+    for _ in 0..4 {
+        world.pass(&mut controller);
+    }
+    assert_eq!(world.state().changes[0].group, faulty.group);
+    assert!(world.state().changes.len() > 9, "the limit of eight moves applies to each node");
+    assert!(controller.moves.values().all(|step| faulty.on(step.from).is_none()));
 }
 
 #[test]

@@ -3,14 +3,25 @@
 mod balance;
 mod full_disks;
 mod repairs;
+mod scale;
+mod stubs;
 mod world;
 
+use std::cell::Cell;
 use std::collections::BTreeSet;
 
 use stator_consensus::NodeId;
 
 use self::world::{Group, REPLACE_AFTER, World};
 use super::{Controller, NodeState};
+
+thread_local! {
+    static STEPS: Cell<usize> = const { Cell::new(0) };
+}
+
+pub(super) fn count_step() {
+    STEPS.set(STEPS.get() + 1);
+}
 
 /// A cluster with a node in each of `zones`, and one table with up to three copies.
 fn cluster(zones: &[&str], partitions: u32) -> World {

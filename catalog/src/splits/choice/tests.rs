@@ -79,3 +79,15 @@ fn a_refused_partition_pauses_and_is_reported() {
     assert_eq!(chooser.choose(&table, &TIMING, at(40)), []);
     assert_eq!(chooser.problem(&table, &TIMING), None);
 }
+
+#[test]
+fn a_cluster_stops_splitting_at_100_000_partitions() {
+    let mut table = crate::testing::MemoryCatalog::default().create_table(1, 1);
+    table.lineage.state.wanted_partitions = Some(2);
+    let (mut chooser, timing) = (Chooser::default(), SplitTiming::new(0, 0));
+    for (count, is_full) in [(99_999, false), (100_000, true)] {
+        chooser.set_cluster_partitions(count);
+        assert_eq!(chooser.choose(&table, &timing, Duration::ZERO).is_empty(), is_full);
+        assert_eq!(chooser.problem(&table, &timing).is_some(), is_full);
+    }
+}

@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::verify::{VERIFY_TIME_MAX, Verify};
 
-/// How many comparisons run at the same time.
+/// How many comparisons a node takes part in at the same time.
 const RUNNING_MAX: usize = 4;
 /// How long a result is valid.
 const LIFETIME: Duration = Duration::from_secs(600);
@@ -30,6 +30,8 @@ type Outcome = Arc<OnceLock<(ComparisonState, Instant)>>;
 pub(super) struct Comparisons {
     /// By group, leader and the index of the configuration.
     outcomes: Mutex<BTreeMap<(GroupId, NodeId, u64), Outcome>>,
+    /// The comparisons that may still run on each node.
+    running: Mutex<BTreeMap<NodeId, Vec<Outcome>>>,
     verify: Arc<Verify>,
     service: Arc<Service>,
     executor: Arc<dyn Executor>,
@@ -41,7 +43,7 @@ impl Comparisons {
         service: Arc<Service>,
         executor: Arc<dyn Executor>,
     ) -> Self {
-        Self { outcomes: Mutex::default(), verify, service, executor }
+        Self { outcomes: Mutex::default(), running: Mutex::default(), verify, service, executor }
     }
 
     /// Forgets the comparisons that have ended.
@@ -49,24 +51,35 @@ impl Comparisons {
         self.outcomes.lock().retain(|_, outcome| outcome.get().is_none());
     }
 
-    /// Returns the state of a comparison. Starts it if it is unknown, unless too many run.
+    /// Returns the state of a comparison. Starts it if it is unknown, unless too many run on one
+    /// of its `nodes`.
     pub(super) fn get_or_start(
         &self,
         leader: NodeId,
         group: GroupId,
         version: u64,
+        nodes: Vec<NodeId>,
     ) -> ComparisonState {
         let (mut outcomes, key) = (self.outcomes.lock(), (group, leader, version));
         let is_valid = |it: &Outcome| it.get().is_none_or(|(_, ended)| ended.elapsed() < LIFETIME);
         if let Some(outcome) = outcomes.get(&key).filter(|outcome| is_valid(outcome)) {
             return outcome.get().map_or(ComparisonState::Pending, |(state, _)| *state);
         }
-        if outcomes.values().filter(|outcome| outcome.get().is_none()).count() < RUNNING_MAX {
+        let mut running = self.running.lock();
+        let has_capacity = nodes.iter().all(|node| {
+            let on_node = running.entry(*node).or_default();
+            on_node.retain(|outcome| outcome.get().is_none());
+            on_node.len() < RUNNING_MAX
+        });
+        if has_capacity {
             outcomes.retain(|_, outcome| is_valid(outcome));
             let outcome = outcomes.entry(key).or_default().clone();
+            for node in nodes {
+                running.entry(node).or_default().push(outcome.clone());
+            }
             let (verify, service) = (self.verify.clone(), self.service.clone());
             self.executor.spawn(Box::pin(async move {
-                let state = compare(&verify, &service, group).await;
+                let state = compare(&verify, &service, leader, group).await;
                 outcome.get_or_init(|| (state, Instant::now()));
             }));
         }
@@ -74,9 +87,20 @@ impl Comparisons {
     }
 }
 
-async fn compare(verify: &Verify, service: &Service, group: GroupId) -> ComparisonState {
+async fn compare(
+    verify: &Verify,
+    service: &Service,
+    leader: NodeId,
+    group: GroupId,
+) -> ComparisonState {
     for _ in 0..ATTEMPTS {
-        match verify.verify_partition(group, &service.background_context(VERIFY_TIME_MAX)).await {
+        let cx = service.background_context(VERIFY_TIME_MAX);
+        // The search for another leader asks every node, and only a few may run at once.
+        let compared = match verify.verify_on(leader, group, &cx).await {
+            Some(compared) => Ok(compared),
+            None => verify.verify_partition(group, &cx).await,
+        };
+        match compared {
             Ok(compared) if compared.replicas.is_empty() => {}
             Ok(compared) if may_be_copied(&compared) => return ComparisonState::Passed,
             Ok(compared) => {

@@ -1,7 +1,7 @@
 //! Replaces, adds and moves replicas until every partition has the copies that it should have. Runs
 //! on the node that leads the catalog.
 //!
-//! [`stator_catalog::moves`] decides the steps. A pass polls all replicas of all nodes, so this
+//! [`stator_catalog::moves`] decides the steps. A pass polls every node for its changes, so this
 //! task runs one only when the catalog, the reachable nodes or the full disks have changed, and
 //! then at growing intervals.
 
@@ -10,21 +10,23 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use stator_catalog::moves::{
-    ComparisonState, Controller, Groups, NodeReport, Progress, ReplicaReport, ReplicaState, Step,
+    ComparisonState, Controller, Groups, NodeReport, NumberedReport, Progress, ReportCache, Step,
 };
-use stator_catalog::records::TableRecord;
-use stator_consensus::{Configuration, GroupId, NodeId, ReplicaId};
+use stator_catalog::records::{PartitionRecord, TableRecord};
+use stator_consensus::{Configuration, GroupId, NodeId};
 use stator_model::Result;
+use stator_model::sync::Mutex;
 use stator_proto::peer::v1 as wire;
 use stator_proto::v1::Liveness;
 use stator_replicas::lifecycle::MemberChange;
-use stator_server_data::formats::WITH_MEMBER_CHANGES;
-use stator_server_data::wire::{from_configurations, reported_splits, to_member_change};
+use stator_server_data::formats::{WITH_MEMBER_CHANGES, WITH_SPLITS};
+use stator_server_data::wire::{from_configurations, to_member_change};
 use tokio::time::{Instant, sleep};
 
 use super::comparisons::Comparisons;
 use super::replicas::ReplicaJob;
 use crate::jobs::{self, Job};
+use crate::status::changes::from_report;
 use crate::verify::Verify;
 
 /// How long a node may take to report its state or to request changes.
@@ -67,6 +69,7 @@ pub struct MoveMemory {
 pub struct MoveJob {
     replicas: ReplicaJob,
     comparisons: Comparisons,
+    reports: Mutex<ReportCache>,
 }
 
 impl Job for MoveJob {
@@ -122,6 +125,7 @@ impl Job for MoveJob {
 
     fn resign(&self) {
         self.comparisons.clear();
+        *self.reports.lock() = ReportCache::default();
     }
 }
 
@@ -129,7 +133,33 @@ impl MoveJob {
     pub fn new(replicas: ReplicaJob, verify: Arc<Verify>) -> Self {
         let (service, executor) =
             (replicas.service.clone(), replicas.resources.runtime.executor.clone());
-        Self { replicas, comparisons: Comparisons::new(verify, service, executor) }
+        Self {
+            replicas,
+            comparisons: Comparisons::new(verify, service, executor),
+            reports: Mutex::default(),
+        }
+    }
+
+    /// Makes a call for a node's report, unless the node is known to be unreachable.
+    async fn poll<T>(&self, of: NodeId, call: impl Future<Output = Option<T>>) -> Option<T> {
+        let ReplicaJob { resources, status, .. } = &self.replicas;
+        if of == resources.own {
+            return call.await;
+        }
+        // A call to a dead node would delay every pass. The node's own messages show when it is
+        // back.
+        let (liveness, now_ns) = (&status.liveness, resources.runtime.clock.monotonic_ns());
+        let has_missed_call =
+            matches!(liveness.of(of, now_ns).0, Liveness::Suspect | Liveness::Dead);
+        if has_missed_call && liveness.is_unreachable(of, now_ns) {
+            return None;
+        }
+        let report = call.await;
+        match report {
+            Some(_) => liveness.record_contact(of, resources.runtime.clock.monotonic_ns()),
+            None => liveness.record_missed_call(of),
+        }
+        report
     }
 
     fn observe(&self) -> Observation {
@@ -157,26 +187,23 @@ impl Groups for MoveJob {
         self.replicas.service.catalog_table().record.clone()
     }
 
+    fn catalog_index(&self) -> Option<u64> {
+        self.replicas.service.catalog_applied()
+    }
+
     async fn report(&self, of: NodeId) -> Option<NodeReport> {
-        let ReplicaJob { resources, status, .. } = &self.replicas;
-        let report = async || status.report_of(of, &[], CALL_TIMEOUT).await.ok().map(from_report);
-        if of == resources.own {
-            return report().await;
+        let call = async { self.replicas.status.report_of(of, &[], CALL_TIMEOUT).await.ok() };
+        self.poll(of, call).await.map(from_report)
+    }
+
+    async fn numbered_report(&self, of: NodeId) -> Option<NumberedReport> {
+        let ReplicaJob { catalog, status, .. } = &self.replicas;
+        if catalog.written_format() < WITH_SPLITS {
+            return Some(NumberedReport { sequence: 0, report: self.report(of).await?.into() });
         }
-        // A call to a dead node would delay every pass. The node's own messages show when it is
-        // back.
-        let (liveness, now_ns) = (&status.liveness, resources.runtime.clock.monotonic_ns());
-        let has_missed_call =
-            matches!(liveness.of(of, now_ns).0, Liveness::Suspect | Liveness::Dead);
-        if has_missed_call && liveness.is_unreachable(of, now_ns) {
-            return None;
-        }
-        let report = report().await;
-        match report {
-            Some(_) => liveness.record_contact(of, resources.runtime.clock.monotonic_ns()),
-            None => liveness.record_missed_call(of),
-        }
-        report
+        let request = self.reports.lock().request(of);
+        let answer = self.poll(of, status.report_changes_of(of, request, CALL_TIMEOUT)).await;
+        self.reports.lock().record(of, answer)
     }
 
     async fn change_members(&self, at: NodeId, steps: &[Step]) -> Vec<(GroupId, Configuration)> {
@@ -198,36 +225,12 @@ impl Groups for MoveJob {
     }
 
     fn compare(&self, leader: NodeId, group: GroupId, version: u64) -> ComparisonState {
-        self.comparisons.get_or_start(leader, group, version)
+        self.comparisons.get_or_start(leader, group, version, vec![leader])
     }
-}
 
-pub(super) fn from_report(report: wire::ReplicaStatusResponse) -> NodeReport {
-    let replicas = report.groups.into_iter().map(|status| {
-        let state = match status.role() {
-            wire::ReplicaRole::Leader => ReplicaState::Leads,
-            wire::ReplicaRole::Stopped => ReplicaState::Stopped,
-            wire::ReplicaRole::Lacking | wire::ReplicaRole::Unspecified => ReplicaState::LacksData,
-            _ => ReplicaState::Follows,
-        };
-        let replica = ReplicaReport {
-            replica: ReplicaId(status.replica_id),
-            state,
-            splits: reported_splits(&status),
-            term: status.term,
-            applied: status.applied_index,
-            bytes: status.size_bytes,
-            configuration: Configuration::decode(&status.configuration),
-            differs: status.differs,
-            suspects: status.suspect_replicas.into_iter().map(ReplicaId).collect(),
-        };
-        (GroupId(status.group), replica)
-    });
-    let silences = report.silent_ms.into_iter();
-    NodeReport {
-        replicas: replicas.collect(),
-        silences: silences.map(|(node, ms)| (NodeId(node), Duration::from_millis(ms))).collect(),
-        free_bytes: report.free_bytes,
-        refuses_entries: report.refuses_entries,
+    fn compare_members(&self, leader: NodeId, partition: &PartitionRecord) -> ComparisonState {
+        let nodes = partition.members.iter().map(|member| member.node);
+        let nodes = nodes.filter(|node| !self.replicas.status.is_silent(*node)).collect();
+        self.comparisons.get_or_start(leader, partition.group, partition.version, nodes)
     }
 }

@@ -4,13 +4,14 @@
 //! reads the records of the other nodes, creates the replicas that were assigned to it while it was
 //! down, and removes those that were moved away.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use stator_catalog::records::{CATALOG_GROUP, NodeRecord, catalog_schema, record_key};
 use stator_model::api::{Query, QueryAnswer};
 use stator_model::{Error, Result};
-use stator_replicas::lifecycle::TableIds;
+use stator_replicas::lifecycle::{ReplicaName, TableIds};
 use stator_server_data::context::CallContext;
 use stator_server_data::runtime::run_on_storage;
 use stator_storage::partition::{PartitionSpec, query};
@@ -26,6 +27,8 @@ const ROUND_PAUSE: Duration = Duration::from_secs(3);
 const UNKNOWN_CALLER_PAUSE: Duration = Duration::from_millis(250);
 /// The pause after a round that failed.
 const FAILED_PAUSE: Duration = Duration::from_millis(50);
+/// Replaces `FAILED_PAUSE` once the node serves, because all nodes retry when a leader fails.
+const SERVING_FAILED_PAUSE: Duration = Duration::from_millis(250);
 /// How often to log that this node waits for others.
 const LOG_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -70,7 +73,7 @@ impl Membership {
                         tracing::info!(?others, "waiting for a majority of the catalog's nodes");
                         logged = Some(Instant::now());
                     }
-                    FAILED_PAUSE
+                    if self.state.has_joined() { SERVING_FAILED_PAUSE } else { FAILED_PAUSE }
                 }
             };
             tokio::time::sleep(pause.min(UNKNOWN_CALLER_PAUSE)).await;
@@ -113,10 +116,15 @@ impl Membership {
                 .await;
         }
         self.agree_on_cluster(cx).await?;
-        self.store_own_record(cx).await?;
-        let records = self.service.records(cx);
+        if !self.state.has_joined() {
+            self.store_own_record(cx).await?;
+        }
         if self.peers.is_some() {
-            let nodes = records.all_nodes().await?;
+            let nodes = self.service.read_nodes(cx).await?;
+            // The catalog may have lost this node's record.
+            if !nodes.contains(&self.record) {
+                self.store_own_record(cx).await?;
+            }
             self.status.events.compare_nodes(&nodes);
             nodes.iter().for_each(|record| self.record_node(record.into()));
             self.store_roster().await;
@@ -132,12 +140,22 @@ impl Membership {
         let (service, lifecycle) = (&self.service, &self.lifecycle);
         let records = service.records(cx);
         let stored = lifecycle.stored_replicas();
-        let tables: Vec<_> = service.read_tables(cx, |all| all.all().cloned().collect()).await?;
-        let ids = TableIds {
-            last_assigned: records.last_id("table").await?,
-            last_forgotten: records.last_forgotten_table().await?,
-        };
+        let mut tables: Vec<_> =
+            service.read_tables(cx, |all| all.all().cloned().collect()).await?;
+        let stored_ids: BTreeSet<u32> = stored.iter().map(table_id).collect();
+        tables.retain(|table| {
+            stored_ids.contains(&table.id)
+                || table.groups().any(|it| it.on(self.record.id).is_some())
+        });
         let catalog = service.catalog_table();
+        let known: BTreeSet<u32> =
+            tables.iter().map(|it| it.id).chain([catalog.record.id]).collect();
+        // Without the counters, no replica of an unknown table is removed.
+        let mut ids = TableIds::default();
+        if !stored_ids.is_subset(&known) {
+            ids.last_assigned = records.last_id("table").await?;
+            ids.last_forgotten = records.last_forgotten_table().await?;
+        }
         let outdated = lifecycle.replicas_to_remove(
             stored,
             tables.iter().map(|table| &**table).chain([&catalog.record]),
@@ -145,7 +163,11 @@ impl Membership {
         );
         if !outdated.is_empty() {
             // Data is deleted only on the catalog's own word, never on that of this node's copy.
-            let tables = records.tables().await?;
+            let name_of = |id: u32| tables.iter().find(|it| it.id == id).map(|it| it.name.clone());
+            let mut names: BTreeMap<_, _> =
+                outdated.iter().map(table_id).map(|id| (id, name_of(id))).collect();
+            names.remove(&catalog.record.id);
+            let tables = records.tables_by_id(&names).await?;
             let outdated =
                 lifecycle.replicas_to_remove(outdated, tables.iter().chain([&catalog.record]), ids);
             if let Err(why) = lifecycle.remove_unassigned(outdated).await {
@@ -225,4 +247,8 @@ impl Membership {
         }
         Ok(())
     }
+}
+
+const fn table_id(replica: &ReplicaName) -> u32 {
+    (replica.group.0 >> 32) as u32
 }

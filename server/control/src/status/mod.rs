@@ -6,6 +6,7 @@
 //! [`lag`] knows which followers on this node are catching up.
 
 pub(crate) mod backups;
+pub(crate) mod changes;
 pub mod copies;
 pub(crate) mod damage;
 pub(crate) mod lag;
@@ -22,6 +23,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures::future::join_all;
+use stator_catalog::moves::Reporter;
 use stator_catalog::records::{CATALOG_GROUP, TableRecord};
 use stator_consensus::{Configuration, GroupId, NodeId};
 use stator_proto::peer::v1 as wire;
@@ -78,6 +80,8 @@ pub struct StatusReader {
     pub resources: Arc<Resources>,
     pub stored_logs: stored_logs::StoredLogs,
     pub followers: lag::FollowerLags,
+    /// This node's last report to the controller.
+    pub reporter: stator_model::sync::Mutex<Option<Reporter>>,
     pub health: OnceLock<HealthSource>,
     /// The newest format that this node supports.
     pub newest_format: u32,

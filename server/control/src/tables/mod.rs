@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use stator_catalog::indexes::{IndexRecord, entries_of};
 use stator_catalog::options::TableOptions;
-use stator_catalog::partitions::Lineage;
+use stator_catalog::partitions::{Lineage, check_cluster_limit};
 use stator_catalog::placement::place;
 use stator_catalog::records::TableRecord;
 use stator_catalog::settings::SettingsRecord;
@@ -76,13 +76,14 @@ impl TableOperations {
         if request.stream.is_some() {
             self.service.await_stream_format(cx).await;
         }
-        let (is_taken, count, loads, base_copies) = self
+        let (is_taken, (count, all_partitions), loads, base_copies) = self
             .service
             .read_tables(cx, |tables| {
                 let name = &request.table_name;
                 let base = name.split_once(':').and_then(|(base, _)| tables.get(base));
                 let copies = base.map(|base| base.copies);
-                (tables.get(name).is_some(), tables.table_count(), tables.loads().clone(), copies)
+                let counts = (tables.table_count(), tables.partition_count());
+                (tables.get(name).is_some(), counts, tables.loads().clone(), copies)
             })
             .await?;
         if is_taken {
@@ -100,6 +101,9 @@ impl TableOperations {
         }
         let candidates = self.candidates(nodes, &loads).await?;
         let partitions = request.partitions.unwrap_or(self.config.table_partitions);
+        if settings.index_of.is_none() {
+            check_cluster_limit(all_partitions, partitions)?;
+        }
         // A global index has the copies of its table.
         let setting = base_copies.unwrap_or(copies);
         let factor = self.initial_copies(setting, &candidates, cx).await?;

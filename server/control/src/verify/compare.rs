@@ -216,21 +216,32 @@ impl Verify {
             if let Some(compared) = self.verify_here(group, cx).await {
                 return Ok(compared);
             }
-            let leader = self.leader_of(group).await?;
-            if let (Some(leader), Some(peers)) = (leader, &self.status.peers) {
-                let left = cx.left(now());
-                let deadline_ms = u32::try_from(left.as_millis() * 9 / 10).unwrap_or(u32::MAX);
-                let request = wire::ComparePartitionRequest { group: group.0, deadline_ms };
-                let answer = peers.compare_partition(leader, request, left).await;
-                if let Ok(wire::ComparePartitionResponse { compared: Some(compared) }) = answer {
-                    return Ok(compared);
-                }
+            if let Some(leader) = self.leader_of(group).await?
+                && let Some(compared) = self.verify_on(leader, group, cx).await
+            {
+                return Ok(compared);
             }
             if leader_search.left(now()) <= LEADER_PAUSE {
                 return Err(unavailable("The partition had no leader in time"));
             }
             tokio::time::sleep(LEADER_PAUSE).await;
         }
+    }
+
+    /// Makes a node compare the replicas of a partition. `None` unless it answers as the leader.
+    pub(crate) async fn verify_on(
+        &self,
+        leader: NodeId,
+        group: GroupId,
+        cx: &CallContext,
+    ) -> Option<v1::VerifyPartitionResponse> {
+        if leader == self.resources.own {
+            return self.verify_here(group, cx).await;
+        }
+        let left = cx.left(self.status.now_ns());
+        let deadline_ms = u32::try_from(left.as_millis() * 9 / 10).unwrap_or(u32::MAX);
+        let request = wire::ComparePartitionRequest { group: group.0, deadline_ms };
+        self.status.peers.as_ref()?.compare_partition(leader, request, left).await.ok()?.compared
     }
 
     /// Returns the other node that reports the highest term as leader of a group.

@@ -51,6 +51,10 @@ methods! {
     /// Asks the catalog's leader which tables have changed.
     /// Older versions lack this call.
     pub(crate) fn changed_tables(ChangedTablesRequest) -> ChangedTablesResponse;
+    /// Asks the catalog's leader for the records that have changed. Needs format 7.
+    pub(crate) fn follow_catalog(FollowCatalogRequest) -> FollowCatalogResponse;
+    /// Asks a node for the replicas that have changed since its last report. Needs format 7.
+    pub fn report_changes(ReportChangesRequest) -> ReportChangesResponse;
     /// Makes a node drop its cached records of a table.
     /// Older versions lack this call.
     pub fn invalidate_table(InvalidateTableRequest) -> InvalidateTableResponse;

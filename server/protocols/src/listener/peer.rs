@@ -191,6 +191,26 @@ impl Peer for PeerService {
         Ok(Response::new(changed.unwrap_or_default()))
     }
 
+    async fn follow_catalog(
+        &self,
+        request: tonic::Request<wire::FollowCatalogRequest>,
+    ) -> Result<Response<wire::FollowCatalogResponse>, Status> {
+        let cx = self.node.service.background_context(PARTITION_TIMEOUT);
+        let changed = self.node.service.follow_catalog(request.into_inner(), &cx).await;
+        let refusal = || Status::failed_precondition("this node does not lead the catalog");
+        changed.map(Response::new).ok_or_else(refusal)
+    }
+
+    async fn report_changes(
+        &self,
+        request: tonic::Request<wire::ReportChangesRequest>,
+    ) -> Result<Response<wire::ReportChangesResponse>, Status> {
+        if self.node.state.is_stopping() {
+            return Err(Status::unavailable("this node is stopping"));
+        }
+        Ok(Response::new(self.node.status.report_changes_here(request.into_inner()).await))
+    }
+
     async fn invalidate_table(
         &self,
         request: tonic::Request<wire::InvalidateTableRequest>,

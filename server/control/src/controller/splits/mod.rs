@@ -28,9 +28,9 @@ use stator_server_data::wire::{from_split_answer, to_split_order};
 use stator_storage::partition::split::{SplitAnswer, SplitOrder};
 
 pub use self::leader::SplitLeader;
-use super::moves::from_report;
 use super::replicas::ReplicaJob;
 use crate::jobs::{self, CATALOG_TIMEOUT, Job};
+use crate::status::changes::from_report;
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 /// How often all nodes report their large and hot partitions.
@@ -129,7 +129,8 @@ impl SplitJob {
         timing: &SplitTiming,
         memory: &mut SplitMemory,
     ) -> Vec<TableRecord> {
-        let (chooser, now) = (self.chooser.lock(), self.now());
+        let (mut chooser, now) = (self.chooser.lock(), self.now());
+        chooser.set_cluster_partitions(all.partition_count());
         let split = std::mem::take(&mut memory.split);
         let tables = all.all().filter(|table| {
             has_work(table, timing)

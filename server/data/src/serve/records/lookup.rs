@@ -174,7 +174,7 @@ impl Service {
         Box::pin(async move {
             let ticket = self.catalog.tables.begin_fetch();
             let lookup = cx.for_at_most(timeout, self.clock.monotonic_ns());
-            let record = match self.table_record(name, &lookup).await {
+            let record = match self.refreshed_record(name, cached, &lookup).await {
                 Ok(record) => record,
                 Err(error) => match cached {
                     Some(table) => return Ok(self.with_splits(table.clone(), cx)),

@@ -1,8 +1,9 @@
 //! Reads and writes the catalog's records, which are routed like the items of any other table.
 //!
-//! [`lookup`] finds the table for a request, [`mirror`] keeps a copy of all table records, and
-//! [`polling`] waits for a change.
+//! [`lookup`] finds the table for a request, [`mirror`] keeps a copy of all table records,
+//! [`changes`] carries its updates, and [`polling`] waits for a change.
 
+mod changes;
 pub(super) mod lookup;
 mod mirror;
 mod polling;

@@ -1,0 +1,231 @@
+//! The calls by which a node asks the catalog's leader what has changed (R71).
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use stator_catalog::follow::{
+    ChangeSource, Changes, FollowerTransport, RecordName, Writes, changes_since,
+};
+use stator_catalog::partitions;
+use stator_catalog::records::{CATALOG_GROUP, Fields, TableRecord, catalog_schema, record_key};
+use stator_consensus::NodeId;
+use stator_model::key::Key;
+use stator_model::{EncodedItem, Result};
+use stator_proto::peer::v1 as wire;
+use stator_replicas::Replica;
+use stator_storage::key::primary_key;
+use stator_storage::partition::get;
+
+use super::CatalogRoute;
+use crate::context::{CallContext, Freshness};
+use crate::errors::unavailable;
+use crate::formats::WITH_SPLITS;
+use crate::routing::Attempt;
+use crate::serve::Service;
+
+/// How long the catalog's leader may take to answer.
+const ASK_TIMEOUT: Duration = Duration::from_secs(1);
+/// How often the leader itself is asked before the catalog's other nodes relay the call.
+const DIRECT_ATTEMPTS: usize = 2;
+/// If more tables than this have changed, listing all of them is cheaper than reading each one.
+const NAMES_MAX: usize = 256;
+
+impl FollowerTransport for CatalogRoute<'_> {
+    fn changes(&self, since: u64) -> BoxFuture<'_, Result<Changes>> {
+        Box::pin(async move {
+            let Self { service, cx, .. } = self;
+            if service.catalog.written_format() >= WITH_SPLITS {
+                return service.changed_records(since, cx).await.map(from_wire);
+            }
+            // The leader may run a version that lacks this call, too.
+            let wire::ChangedTablesResponse { index, is_complete, names } =
+                service.changed_tables(since, cx).await.unwrap_or_default();
+            Ok(if is_complete {
+                Changes::Tables { index, names }
+            } else {
+                Changes::Unknown { index }
+            })
+        })
+    }
+
+    fn table_changed(&self, old: Option<&TableRecord>, new: Option<&TableRecord>) {
+        self.service.events.compare_tables(old, new);
+    }
+
+    fn listed(&self) {
+        self.service.metrics.catalog_listed();
+    }
+}
+
+impl Service {
+    /// Asks the catalog's leader for the changed records, if need be through another node.
+    async fn changed_records(
+        &self,
+        since_index: u64,
+        cx: &CallContext,
+    ) -> Result<wire::FollowCatalogResponse> {
+        let mut relays: Vec<Option<NodeId>> = vec![None; DIRECT_ATTEMPTS];
+        relays.extend(self.catalog_configuration().voters().map(|voter| Some(voter.node)));
+        for relay in relays {
+            let leader = self.router.leader_of(CATALOG_GROUP);
+            if relay.is_some() && (relay == leader || relay == Some(self.own)) {
+                continue;
+            }
+            let request = wire::FollowCatalogRequest { since_index, may_relay: true };
+            if let Some(node) = relay.or(leader)
+                && let Some(answer) = self.ask_for_records(node, request, cx).await
+            {
+                return Ok(answer);
+            }
+            // Any routed read waits for a leader, and finds it.
+            self.records(cx).copies().await?;
+        }
+        Err(unavailable("The catalog did not answer in time"))
+    }
+
+    /// Answers another node's call for the changed records. `None` if no leader has answered.
+    pub async fn follow_catalog(
+        &self,
+        request: wire::FollowCatalogRequest,
+        cx: &CallContext,
+    ) -> Option<wire::FollowCatalogResponse> {
+        let node = if request.may_relay { self.router.leader_of(CATALOG_GROUP)? } else { self.own };
+        let request = wire::FollowCatalogRequest { may_relay: false, ..request };
+        self.ask_for_records(node, request, cx).await
+    }
+
+    async fn ask_for_records(
+        &self,
+        node: NodeId,
+        request: wire::FollowCatalogRequest,
+        cx: &CallContext,
+    ) -> Option<wire::FollowCatalogResponse> {
+        if node != self.own {
+            let timeout = ASK_TIMEOUT.min(cx.left(self.clock.monotonic_ns()) / 2);
+            return self.router.peers.as_ref()?.follow_catalog(node, request, timeout).await.ok();
+        }
+        let replica = self.replicas.get(CATALOG_GROUP)?;
+        let source = LocalCatalog { service: self, replica: &replica };
+        let read = || std::future::ready(Ok(changes_since(&source, request.since_index).ok()));
+        let Attempt::Done(Ok(changes)) =
+            self.read_here(&replica, Freshness::Strong, cx, read).await
+        else {
+            return None;
+        };
+        changes.map(to_wire)
+    }
+
+    /// Asks the catalog's leader which tables have changed. `None` if it does not answer.
+    async fn changed_tables(
+        &self,
+        since_index: u64,
+        cx: &CallContext,
+    ) -> Option<wire::ChangedTablesResponse> {
+        let now_ns = self.clock.monotonic_ns();
+        let timeout = ASK_TIMEOUT.min(cx.left(now_ns) / 4);
+        let leader = self.router.leader_of(CATALOG_GROUP)?;
+        if leader == self.own {
+            return self.changed_tables_here(since_index, &cx.for_at_most(timeout, now_ns)).await;
+        }
+        let request = wire::ChangedTablesRequest { since_index };
+        self.router.peers.as_ref()?.changed_tables(leader, request, timeout).await.ok()
+    }
+
+    /// Names the tables whose records have changed. `None` unless this node leads the catalog.
+    pub async fn changed_tables_here(
+        &self,
+        since_index: u64,
+        cx: &CallContext,
+    ) -> Option<wire::ChangedTablesResponse> {
+        let replica = self.replicas.get(CATALOG_GROUP)?;
+        let journal = &self.replicas.catalog_changes;
+        let read = || std::future::ready(Ok(journal.since(since_index, replica.view.applied())));
+        let Attempt::Done(Ok(changed)) =
+            self.read_here(&replica, Freshness::Strong, cx, read).await
+        else {
+            return None;
+        };
+        let names = changed.keys.filter(|_| since_index > 0).and_then(|keys| table_names(&keys));
+        let names = names.filter(|names| names.len() <= NAMES_MAX);
+        let (index, is_complete) = (changed.last, names.is_some());
+        Some(wire::ChangedTablesResponse { index, is_complete, names: names.unwrap_or_default() })
+    }
+}
+
+/// This node's replica of the catalog.
+struct LocalCatalog<'a> {
+    service: &'a Service,
+    replica: &'a Replica,
+}
+
+impl ChangeSource for LocalCatalog<'_> {
+    type Key = Bytes;
+
+    fn writes_since(&self, index: u64) -> Writes<Bytes> {
+        self.service.replicas.catalog_changes.writes_since(index, self.replica.view.applied())
+    }
+
+    fn name_of(&self, key: &Bytes) -> Option<RecordName> {
+        record_name(key)
+    }
+
+    fn read(&self, (kind, id): &RecordName) -> Result<Option<EncodedItem>> {
+        let key = Key::of_key_attributes(&catalog_schema(), &record_key(kind, id))?;
+        let item = get(self.service.engine.as_ref(), &self.replica.spec, &key);
+        item.map_err(|_| unavailable("The catalog cannot be read"))
+    }
+}
+
+fn record_name(engine_key: &Bytes) -> Option<RecordName> {
+    let schema = catalog_schema();
+    let key = primary_key(&schema, engine_key)?.to_attributes(&schema);
+    let fields = Fields(&key);
+    Some((fields.text("kind").ok()?.to_owned(), fields.text("id").ok()?.to_owned()))
+}
+
+/// The tables that have records among these engine keys. `None` if a key cannot be decoded.
+fn table_names(keys: &BTreeSet<Bytes>) -> Option<Vec<String>> {
+    let mut names = BTreeSet::new();
+    for key in keys {
+        let (kind, id) = record_name(key)?;
+        names.extend(match kind.as_str() {
+            "table" | "index" => Some(id),
+            partitions::KIND => Some(partitions::table_name_of(&id).to_owned()),
+            _ => None,
+        });
+    }
+    Some(names.into_iter().collect())
+}
+
+fn to_wire(changes: Changes) -> wire::FollowCatalogResponse {
+    match changes {
+        Changes::Records { index, records, has_more } => {
+            let records = records.into_iter().map(|((kind, id), item)| wire::ChangedRecord {
+                kind,
+                id,
+                item: item.map(EncodedItem::into_bytes),
+            });
+            wire::FollowCatalogResponse {
+                index,
+                is_known: true,
+                records: records.collect(),
+                has_more,
+            }
+        }
+        Changes::Tables { index, .. } | Changes::Unknown { index } => {
+            wire::FollowCatalogResponse { index, ..Default::default() }
+        }
+    }
+}
+
+fn from_wire(answer: wire::FollowCatalogResponse) -> Changes {
+    let wire::FollowCatalogResponse { index, is_known, records, has_more } = answer;
+    let records =
+        records.into_iter().map(|it| ((it.kind, it.id), it.item.map(EncodedItem::from_bytes)));
+    match is_known {
+        true => Changes::Records { index, records: records.collect(), has_more },
+        false => Changes::Unknown { index },
+    }
+}
