@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use futures::FutureExt as _;
 use stator_catalog::indexes::{IndexOf, IndexRecord, entries_of};
 use stator_model::api::{Names, Query, Scan, Select, Values};
 use stator_model::error::ErrorCode;
@@ -69,7 +70,7 @@ impl Service {
                 confirmed.map_or_else(of_table, |(table, of)| entries(&table, false, Some(of)))
             );
         }
-        Ok(entries(&table, Box::pin(self.await_index(&table, index_name, cx)).await, None))
+        Ok(entries(&table, self.await_index(&table, index_name, cx).boxed().await, None))
     }
 
     /// Waits until a global index has every answered write, and follows changes of the table
