@@ -39,13 +39,13 @@ pub const MADE_FOR_TESTS: bool = cfg!(feature = "faults");
 pub use node::fuzz::FuzzService;
 pub use node::{FileStorage, Node, ReplicaChecksum, Sockets, StartError, Storage};
 pub use stator_replicas::mailbox;
-#[cfg(feature = "server")]
-pub use stator_server_control::signature::fuzz_signature;
 #[doc(hidden)]
 pub use stator_server_data::advice;
 #[cfg(feature = "faults")]
 pub use stator_server_data::planted::{PlantedBug, PlantedJobBug, plant, plant_in_jobs};
 pub use stator_server_data::runtime::allow_blocking;
 pub use stator_server_data::{clock, config, dir, metrics, telemetry, text};
+#[cfg(feature = "server")]
+pub use stator_server_protocols::signature::fuzz_signature;
 #[cfg(feature = "server")]
 pub use stator_server_protocols::{admin, dynamodb::fuzz_request};

@@ -9,7 +9,7 @@
 //!
 //! | layer | modules |
 //! |---|---|
-//! | the entry of requests | `entry`, `health`, `parts`, `signature`, `request_head` |
+//! | the entry of requests | `entry`, `health`, `parts` |
 //! | background tasks | `recovery`, `controller`, `upkeep`, `feeds` |
 //! | PartiQL | `statements` |
 //! | who may call, and how much | `identity`, `throttling` |
@@ -51,11 +51,7 @@ pub mod regions;
 #[cfg(not(feature = "server"))]
 #[path = "regions/no_grpc.rs"]
 pub mod regions;
-#[cfg(feature = "server")]
-pub mod request_head;
 pub mod restores;
-#[cfg(feature = "server")]
-pub mod signature;
 #[cfg(feature = "server")]
 pub mod statements;
 pub mod status;

@@ -30,7 +30,8 @@ use stator_server_control::tables::TableOperations;
 use stator_server_control::verify::Verify;
 #[cfg(feature = "server")]
 use stator_server_control::{
-    activity, identity::AccessControl, regions::links::Links, signature, throttling::Limits,
+    activity, identity::AccessControl, identity::FileKeys, regions::links::Links,
+    throttling::Limits,
 };
 use stator_server_data::catalog::state::Catalog;
 use stator_server_data::clock::Clock;
@@ -189,7 +190,7 @@ pub(super) fn assemble_node(
         #[cfg(feature = "server")]
         access: AccessControl::new(&membership, backups.clone(), storage.audit),
         #[cfg(feature = "server")]
-        verifier: Arc::new(signature::Verifier::new(&config, metrics.clone())),
+        file_keys: FileKeys::new(&config),
         #[cfg(feature = "server")]
         limits: Limits::new(router.clone(), service.clone()),
         #[cfg(feature = "server")]

@@ -19,7 +19,7 @@ impl Node {
     /// The settings could not be read, or would turn access keys on or off. The node keeps its
     /// keys, and counts the failure.
     pub fn reload(&self, config: Result<NodeConfig, ConfigError>) -> Result<(), ConfigError> {
-        let reloaded = config.and_then(|it| self.inner.verifier.replace_keys(it.access_keys));
+        let reloaded = config.and_then(|it| self.inner.file_keys.replace_keys(it.access_keys));
         reloaded.inspect_err(|_| self.inner.metrics.reload_failed())
     }
 

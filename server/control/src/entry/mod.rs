@@ -291,8 +291,8 @@ impl Entry {
 
     #[cfg(feature = "server")]
     #[inline]
-    pub fn verifier(&self) -> &Arc<crate::signature::Verifier> {
-        &self.node.verifier
+    pub fn file_keys(&self) -> &crate::identity::FileKeys {
+        &self.node.file_keys
     }
 
     /// Recognizes callers.

@@ -11,6 +11,7 @@
 //!   that everybody is accepted (S8).
 
 mod changes;
+mod file_keys;
 mod keyring;
 mod keys;
 mod refresh;
@@ -32,6 +33,7 @@ use stator_server_data::identity::{Origin, Security, Transport};
 use stator_server_data::peers::Peers;
 use stator_server_data::serve::Service;
 
+pub use self::file_keys::FileKeys;
 pub use self::keyring::Key;
 use self::keyring::Keyring;
 use crate::backups::Backups;

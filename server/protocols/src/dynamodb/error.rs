@@ -9,10 +9,10 @@ use stator_model::expr::ExpressionKind;
 use stator_model::{Error, ErrorKind};
 use stator_proto::json::Encoded;
 use stator_server_control::entry::Failure;
-use stator_server_control::signature::Denial;
 use stator_server_data::metrics::Outcome;
 
 use super::value::is_unreadable;
+use crate::signature::Denial;
 
 /// The maximum length of a message, in bytes. Messages repeat texts of the request, which can be
 /// long.

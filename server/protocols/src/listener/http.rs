@@ -34,7 +34,6 @@ use stator_model::limits::BATCH_BYTES_MAX;
 use stator_proto::operation::Effect;
 use stator_proto::status::from_status;
 use stator_server_control::entry::Entry;
-use stator_server_control::request_head::RequestHead;
 use stator_server_data::runtime::run_blocking;
 use tokio::sync::Semaphore;
 use tonic::Status;
@@ -52,6 +51,7 @@ use super::answers::{self, Outgoing};
 use super::connections::ConnectionState;
 use super::date::add_simulated_date;
 use crate::dynamodb::Refusal;
+use crate::request_head::RequestHead;
 
 const REQUEST_ID: &str = "x-amzn-requestid";
 const CRC32: &str = "x-amz-crc32";

@@ -7,8 +7,6 @@ use bytes::Bytes;
 use stator_proto::metadata::ANSWER_BYTES_DEFAULT;
 use stator_proto::operation::Effect;
 use stator_server_control::entry::{Entry, Failure as _};
-use stator_server_control::request_head::RequestHead;
-use stator_server_control::signature;
 use stator_server_data::context::Caller;
 use stator_server_data::telemetry::log_invalid_request;
 
@@ -17,6 +15,8 @@ use crate::dynamodb::{Call, ClientInfo, Refusal, Region};
 use crate::listener::answers::Reservation;
 use crate::listener::client::reserve_answer;
 use crate::listener::connections::ConnectionState;
+use crate::request_head::RequestHead;
+use crate::signature;
 
 pub(super) const JSON: &str = "application/x-amz-json-1.0";
 /// The content type that some clients use. Their answers get the same type.

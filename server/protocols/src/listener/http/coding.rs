@@ -8,11 +8,11 @@ use flate2::read::{MultiGzDecoder, ZlibDecoder};
 use flate2::write::{GzEncoder, ZlibEncoder};
 use stator_model::Error;
 use stator_model::limits::BATCH_BYTES_MAX;
-use stator_server_control::request_head::RequestHead;
 use stator_server_data::runtime::run_blocking;
 use tokio::sync::Semaphore;
 
 use crate::dynamodb::Refusal;
+use crate::request_head::RequestHead;
 
 /// The minimum size of an answer to compress. For smaller ones, compression takes more time than it
 /// saves.

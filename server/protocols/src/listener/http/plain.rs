@@ -17,7 +17,6 @@ use std::time::Duration;
 
 use httparse::Header;
 use stator_server_control::entry::Entry;
-use stator_server_control::request_head::RequestHead;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::{Instant, Sleep, sleep, timeout_at};
 
@@ -29,6 +28,7 @@ use crate::listener::budget::ArrivingCall;
 use crate::listener::connections::ConnectionState;
 use crate::listener::date::DateCache;
 use crate::listener::incoming::Connection;
+use crate::request_head::RequestHead;
 
 pub const HEADERS_MAX: usize = 32;
 /// The size of the buffer for requests, and so the limit of a head. A longer request counts against

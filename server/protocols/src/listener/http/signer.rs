@@ -5,18 +5,18 @@ use std::sync::Arc;
 use bytes::Bytes;
 use stator_server_control::entry::Entry;
 use stator_server_control::identity::Key;
-use stator_server_control::request_head::RequestHead;
-use stator_server_control::signature::{self, Denial, Opened, Session};
 use stator_server_data::context::{Caller, Identity};
 use stator_server_data::identity::{Origin, Transport};
 use stator_server_data::throttling::Limit;
 
 use crate::dynamodb::Refusal;
 use crate::listener::connections::ConnectionState;
+use crate::request_head::RequestHead;
+use crate::signature::{self, Denial, Opened, Session};
 
 /// Whether the node serves requests without a valid signature.
 pub(super) fn is_open(entry: &Entry) -> bool {
-    !entry.verifier().has_keys() && !entry.access().is_required()
+    !entry.file_keys().has_keys() && !entry.access().is_required()
 }
 
 /// The key that a request names, before its signature is verified.
@@ -51,7 +51,7 @@ impl Signer {
         let refused = |denial| recorded(entry, origin, None, denial);
         let key = match signature::key_id(head).map_err(refused)? {
             None if access.is_required() => return Err(refused(Denial::missing())),
-            Some(id) if !entry.verifier().has_key(&id) => match access.key(&id, origin)? {
+            Some(id) if !entry.file_keys().has_key(&id) => match access.key(&id, origin)? {
                 None if access.is_required() => {
                     return Err(access.refuse(origin, None, access.unknown_key()).into());
                 }
@@ -65,7 +65,7 @@ impl Signer {
 
     /// Whether [`Signer::verify`] has to hash the body.
     pub(super) fn hashes_body(&self, entry: &Entry) -> bool {
-        self.key.is_some() || entry.verifier().has_keys()
+        self.key.is_some() || entry.file_keys().has_keys()
     }
 
     /// Verifies the signature, which makes the connection a client's.
@@ -81,7 +81,7 @@ impl Signer {
     ) -> Result<Verified, Refusal> {
         let (origin, key) = (conn.origin(), self.key.as_deref());
         let signed_by = (key.map(|it| &it.signing), matches!(origin.transport, Transport::Tls(_)));
-        let opened = entry.verifier().open(signed_by, head, body, entry.clock().wall_ms());
+        let opened = signature::verify(entry, signed_by, head, body, entry.clock().wall_ms());
         let Opened { key: id, joined } =
             opened.map_err(|it| recorded(entry, origin_of(conn, head), key, it))?;
         if id.is_some() {

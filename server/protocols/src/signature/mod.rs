@@ -43,7 +43,7 @@ use self::chunks::Chain;
 pub use self::fuzz::fuzz_signature;
 use self::hex::{Hex, unhex};
 pub use self::session::Session;
-pub use self::verifier::Verifier;
+pub use self::verifier::verify;
 use crate::request_head::RequestHead;
 
 const ALGORITHM: &str = "AWS4-HMAC-SHA256";
