@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use stator_catalog::records::CATALOG_GROUP;
+use stator_catalog::records::{CATALOG_GROUP, PartitionRecord, TableRecord};
 use stator_consensus::GroupId;
 use stator_model::ErrorKind;
 use stator_proto::peer::v1::LeaderProgress;
@@ -40,6 +40,20 @@ impl Router {
         hashes.max_by_key(|hash| self.state.writes.written_ns(group, *hash))
     }
 
+    /// Gives a partition the writes of its ancestors, if no local replica can name those.
+    pub(super) fn inherit_writes(
+        &self,
+        table: &TableRecord,
+        child: &PartitionRecord,
+        here: Option<&Replica>,
+    ) {
+        if child.generation > 1 && !here.is_some_and(has_data) {
+            let parents = table.lineage.parents.iter().map(|it| &it.partition);
+            let ancestors = parents.filter(|it| it.covers(child)).map(|it| it.group);
+            self.state.writes.inherit(ancestors, child.group);
+        }
+    }
+
     /// Until when a read waits for a write that this node has answered. `None` if the local replica
     /// is known to have them all. Without a hash, any write to the partition counts.
     pub(crate) fn own_write_deadline(
@@ -49,10 +63,8 @@ impl Router {
         here: Option<&Replica>,
         cx: &CallContext,
     ) -> Option<u64> {
-        if let Some(child) = here.filter(|it| it.spec.generation > 1)
-            && let Some(split) = child.splits().last()
-        {
-            self.state.writes.inherit(split.order.parent, group, hash);
+        if let Some(child) = here.filter(|it| it.spec.generation > 1) {
+            self.state.writes.inherit(child.splits().iter().map(|it| it.order.parent), group);
         }
         let written_ns = self.state.writes.unconfirmed(group, hash, readable_index(here))?;
         Some((written_ns + PATIENCE_NS).min(cx.arrived_ns.midpoint(cx.deadline_ns)))

@@ -277,6 +277,7 @@ impl Router {
                         && !here.as_deref().is_some_and(|it| it.view.serves() && has_data(it))
                     {
                         may_prefer = false;
+                        self.inherit_writes(&table.record, partition, here.as_deref());
                         leader_deadline = self
                             .own_write_deadline(partition.group, hash, here.as_deref(), cx)
                             .or(call.prefers_leader.then_some(0))

@@ -64,11 +64,12 @@ impl OwnWrites {
         }
     }
 
-    /// Counts a write to `parent` as one to `child`. The coordinator of a transaction follows a
-    /// split without notifying the node that answers the client.
-    pub(super) fn inherit(&self, parent: GroupId, child: GroupId, hash: Option<u64>) {
-        if let Some(written_ns) = self.unconfirmed(parent, hash, u64::MAX) {
-            self.record(child, hash.as_slice(), written_ns);
+    /// Counts the writes to `ancestors` as writes to `child`. The coordinator of a transaction
+    /// follows a split without notifying the node that answers the client.
+    pub(super) fn inherit(&self, ancestors: impl Iterator<Item = GroupId>, child: GroupId) {
+        if let Some(last_ns) = ancestors.filter_map(|group| self.with(group, |it| it.last_ns)).max()
+        {
+            self.record(child, &[], last_ns);
         }
     }
 
@@ -124,8 +125,9 @@ impl OwnWrites {
     }
 }
 
+/// Only the table of the group counts, so a key keeps its slot after a split.
 fn slot(group: GroupId, hash: u64) -> usize {
-    xxh3_64_with_seed(&hash.to_le_bytes(), group.0) as usize % SLOTS
+    xxh3_64_with_seed(&hash.to_le_bytes(), group.0 >> 32) as usize % SLOTS
 }
 
 #[cfg(test)]
@@ -159,13 +161,14 @@ mod tests {
     }
 
     #[test]
-    fn a_child_confirms_the_writes_of_its_parent_once() {
-        let (writes, parent) = (OwnWrites::default(), GroupId(6));
+    fn a_child_confirms_the_writes_of_its_ancestors_once() {
+        let (writes, root) = (OwnWrites::default(), GroupId(3));
         let read = || {
-            writes.inherit(parent, GROUP, Some(1));
+            writes.inherit([root, GroupId(5)].into_iter(), GROUP);
             writes.unconfirmed(GROUP, Some(1), 10)
         };
-        writes.record(parent, &[1], 1000);
+        writes.record(root, &[1], 1000);
+        assert_eq!(writes.written_ns(GROUP, 1), 1000, "a batch finds its last written key");
         assert_eq!(read(), Some(1000));
         writes.confirm(GROUP, 1001, &leader(10, &[]), 10);
         assert_eq!(read(), None);

@@ -4,11 +4,13 @@
 //! until the index has them. It then goes to the index's leader, because followers apply later.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
 use stator_consensus::{GroupId, NodeId};
 use stator_proto::peer::v1 as wire;
+use stator_replicas::Replica;
 
 use super::recent_writes::PendingWrite;
 use crate::catalog::table::Table;
@@ -38,8 +40,7 @@ impl Service {
         let Some(mut writes) = self.recent_writes.unconfirmed(id, index, now_ns) else {
             return false;
         };
-        // A partition splits only when its indexes have all its changes.
-        writes.groups.retain(|group| table.record.split_parent(*group).is_none());
+        replace_parents(table, &mut writes.groups);
         if writes.groups.is_empty() {
             return true;
         }
@@ -107,10 +108,59 @@ impl Service {
     pub async fn await_index_here(&self, groups: &[u64], index: &str, limit: Duration) -> Vec<u64> {
         let waits = groups.iter().map(|group| async move {
             let replica = self.replicas.get(GroupId(*group)).filter(|it| it.is_led_by(self.own))?;
-            self.await_finishes(&replica).await;
-            self.feeds.wait_for_index(&replica, index, self.clock.as_ref()).await.then_some(*group)
+            for owner in self.with_led_descendants(replica) {
+                self.await_finishes(&owner).await;
+                if !self.feeds.wait_for_index(&owner, index, self.clock.as_ref()).await {
+                    return None;
+                }
+            }
+            Some(*group)
         });
         let waited = tokio::time::timeout(limit.min(WAIT_MAX), join_all(waits)).await;
         waited.into_iter().flatten().flatten().collect()
+    }
+
+    /// A replica, and its descendants that this node leads. The reader may not know them yet.
+    fn with_led_descendants(&self, replica: Arc<Replica>) -> Vec<Arc<Replica>> {
+        let Some(split) = replica.split() else { return vec![replica] };
+        let mut all = self.replicas.all();
+        all.retain(|it| it.is_led_by(self.own) && it.splits().contains(&split));
+        all
+    }
+}
+
+/// Replaces the split parents in a sorted list by their current descendants. A transaction can
+/// follow a split without notifying the node that answers the client.
+fn replace_parents(table: &Table, groups: &mut Vec<GroupId>) {
+    let mut descendants = Vec::new();
+    for parent in &table.record.lineage.parents {
+        if let Ok(at) = groups.binary_search(&parent.partition.group) {
+            groups.remove(at);
+            descendants.extend(table.record.descendants(&parent.partition).map(|it| it.group));
+        }
+    }
+    groups.append(&mut descendants);
+    groups.sort_unstable();
+    groups.dedup();
+}
+
+#[cfg(test)]
+mod tests {
+    use stator_catalog::partitions::{SplitRecord, StoredPartition};
+    use stator_catalog::splits::SplitReason;
+
+    use super::*;
+
+    #[test]
+    fn a_write_to_a_parent_is_awaited_in_both_children() {
+        let mut table = Table::catalog(&[NodeId(1)]);
+        let (partition, children) = (table.partitions()[0].clone(), [1, 2].map(GroupId));
+        let mut groups = vec![partition.group, children[1]];
+        let (members, streams, reason) = (partition.members.clone(), Vec::new(), SplitReason::Size);
+        let split =
+            SplitRecord { hash: 9, children, index: 1, members, streams, reason, time_ms: 0 };
+        table.record.apply([StoredPartition { partition, split: Some(split) }]);
+        replace_parents(&table, &mut groups);
+        assert_eq!(groups, children);
     }
 }
