@@ -23,6 +23,7 @@ use stator_consensus::{GroupId, NodeId};
 use stator_model::Result;
 use stator_model::sync::Mutex;
 use stator_proto::peer::v1 as wire;
+use stator_replicas::upkeep::UpkeepService as _;
 use stator_server_data::formats::WITH_SPLITS;
 use stator_server_data::wire::{from_split_answer, to_split_order};
 use stator_storage::partition::split::{SplitAnswer, SplitOrder};
@@ -105,7 +106,10 @@ impl SplitJob {
     async fn pass(&self, memory: &mut SplitMemory) -> Result<bool> {
         let ReplicaJob { service, resources, .. } = &self.replicas;
         let now_ms = resources.runtime.clock.wall_ms();
-        let mut timing = SplitTiming::new(now_ms, service.ended_streams_kept_ms());
+        // Retiring deletes changes, so it uses the cutoff of trimming, which ignores clock jumps.
+        let cutoff_ms = service.older_than(service.config.stream_retention);
+        let kept_ms = cutoff_ms.map_or(u64::MAX, |cutoff_ms| now_ms.saturating_sub(cutoff_ms));
+        let mut timing = SplitTiming::new(now_ms, kept_ms);
         timing.catalog_era = self.catalog_era();
         let (applied, cx) =
             (service.catalog_applied(), service.background_context(CATALOG_TIMEOUT));
