@@ -152,23 +152,25 @@ fn halve(partition: &PartitionRecord, reason: SplitReason) -> Option<Choice> {
 }
 
 /// The current partitions that split if the widest range is halved until the table has the wanted
-/// number. So the result does not depend on which splits finish first.
+/// number. So the result does not depend on which splits finish first. A request that doubles the
+/// number halves each of its partitions instead.
 fn wanted(table: &TableRecord) -> Vec<Choice> {
     let Some(count) = table.lineage.state.wanted_partitions else { return Vec::new() };
     let mut ranges = BinaryHeap::new();
     for (at, partition) in table.partitions.iter().enumerate() {
         let width = partition.last_hash.saturating_sub(partition.first_hash);
+        let is_first = Some(partition.group.0) <= table.lineage.state.doubles_through;
         match table.reservation(partition.group) {
-            Some(_) => ranges.extend([(width / 2, None); 2]),
-            None => ranges.push((width, Some(at))),
+            Some(_) => ranges.extend([(false, width / 2, None); 2]),
+            None => ranges.push((is_first, width, Some(at))),
         }
     }
     let mut choices = Vec::new();
     while ranges.len() < partitions_max(table).min(count as usize)
-        && let Some((width, at)) = ranges.pop()
+        && let Some((_, width, at)) = ranges.pop()
     {
         choices.extend(at.and_then(|at| halve(&table.partitions[at], SplitReason::Command)));
-        ranges.extend([(width / 2, None); 2]);
+        ranges.extend([(false, width / 2, None); 2]);
     }
     choices
 }

@@ -27,6 +27,9 @@ pub struct SplitState {
     pub is_manual: bool,
     /// The number of partitions that an operator has asked for, until the table has them.
     pub wanted_partitions: Option<u32>,
+    /// If that number doubles the partitions: their highest group id at the time of the request.
+    /// These partitions split first, so each splits once.
+    pub doubles_through: Option<u64>,
 }
 
 /// A split that may have been ordered, and is neither recorded nor cancelled.
@@ -103,6 +106,14 @@ pub async fn store_state(
 }
 
 impl SplitState {
+    /// Records a request for `count` partitions of `table`. Repeating it changes nothing.
+    pub fn request_partitions(&mut self, table: &TableRecord, count: u32) {
+        if self.wanted_partitions.replace(count) != Some(count) {
+            let last = table.partitions.iter().map(|it| it.group.0).max();
+            self.doubles_through = last.filter(|_| count as usize == 2 * table.partitions.len());
+        }
+    }
+
     /// Omits default values, because every read of the table includes this one.
     pub(crate) fn to_value(&self) -> AttributeValue {
         let reservations = self.reservations.iter().copied().map(Reservation::to_value);
@@ -116,6 +127,7 @@ impl SplitState {
             ("fixed_streams", (!self.fixed_streams.is_empty()).then_some(fixed)),
             ("is_manual", self.is_manual.then(|| true.into())),
             ("wanted_partitions", self.wanted_partitions.map(|count| number(count.into()))),
+            ("doubles_through", self.doubles_through.map(number)),
         ];
         let fields = fields.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?)));
         AttributeValue::M(fields.collect())
@@ -135,6 +147,7 @@ impl SplitState {
             fixed_streams: fields.optional("fixed_streams", Fields::numbers)?.unwrap_or_default(),
             is_manual: fields.0.contains_key("is_manual"),
             wanted_partitions: wanted.transpose().map_err(|_| malformed("wanted_partitions"))?,
+            doubles_through: fields.optional("doubles_through", Fields::number)?,
         })
     }
 }

@@ -20,6 +20,30 @@ fn heated(table: &TableRecord, hash: fn(u64) -> u64, busy: [u32; 2], surveys: us
     chooser
 }
 
+/// Records the table's split with this `number`.
+fn apply(table: &mut TableRecord, Choice { parent, hash, reason }: Choice, number: u64) {
+    let partition = table.current(parent).expect("a partition").clone();
+    let children = [0, 1].map(|it| GroupId((1 << 32) + 2 * number + it));
+    let (members, streams) = (partition.members.clone(), Vec::new());
+    let split = SplitRecord { hash, children, index: 1, members, streams, reason, time_ms: 0 };
+    table.apply([StoredPartition { partition, split: Some(split) }]);
+}
+
+#[test]
+fn doubling_splits_each_partition_once_whatever_its_width() {
+    let mut table = table(1);
+    let parent = table.partitions[0].group;
+    apply(&mut table, Choice { parent, hash: 100, reason: SplitReason::Load }, 1);
+    for number in 2..4 {
+        let before = table.clone();
+        table.lineage.state.request_partitions(&before, 4);
+        let choice = wanted(&table)[0];
+        apply(&mut table, choice, number);
+    }
+    assert_eq!(wanted(&table), []);
+    assert!(table.partitions.iter().all(|it| it.generation == 3));
+}
+
 #[test]
 fn wanted_partitions_get_equal_ranges_in_any_order_of_splits() {
     for seed in 0..20 {
@@ -27,13 +51,7 @@ fn wanted_partitions_get_equal_ranges_in_any_order_of_splits() {
         table.lineage.state.wanted_partitions = Some(64);
         for number in 1..64 {
             let choices = wanted(&table);
-            let Choice { parent, hash, reason } = choices[rng.below(choices.len())];
-            let partition = table.current(parent).expect("a partition").clone();
-            let children = [0, 1].map(|it| GroupId((1 << 32) + 2 * number + it));
-            let (members, streams) = (partition.members.clone(), Vec::new());
-            let split =
-                SplitRecord { hash, children, index: 1, members, streams, reason, time_ms: 0 };
-            table.apply([StoredPartition { partition, split: Some(split) }]);
+            apply(&mut table, choices[rng.below(choices.len())], number);
         }
         assert_eq!(wanted(&table), []);
         let mut widths = table.partitions.iter().map(|it| it.last_hash - it.first_hash);

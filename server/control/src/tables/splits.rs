@@ -28,7 +28,7 @@ impl TableOperations {
         if wanted as usize <= table.partitions.len() {
             return Ok(self.splits_of(&table));
         }
-        let change = |state: &mut SplitState| state.wanted_partitions = Some(wanted);
+        let change = |state: &mut SplitState| state.request_partitions(&table, wanted);
         self.change_splits(&table, change, cx).await
     }
 
