@@ -16,14 +16,16 @@ impl Feeder {
             return Ok(None);
         };
         let parent = self.ask_state(target, origin.order.parent).await?;
-        let is_complete =
-            |place: FeedPlace| place.copying.is_none() && place.next.index > origin.last_change;
+        let next = ChangePosition::of(origin.index.saturating_add(1));
+        // A parent with a later position has skipped its split, and may have had more changes (R85).
+        let is_complete = |place: FeedPlace| {
+            place.copying.is_none() && place.next.index > origin.last_change && place.next <= next
+        };
         if !position_of(&parent).is_some_and(is_complete) {
             return Ok(None);
         }
         // This read also proves that the child still owns its hashes.
         let first = self.read(target.hashes.clone(), None).await?;
-        let next = ChangePosition::of(origin.index.saturating_add(1));
         Ok(first.map(|first| Source {
             place: FeedPlace { next, copying: None }.encode(),
             is_whole: true,

@@ -12,13 +12,14 @@ use stator_model::sync::Mutex;
 use stator_storage::item::Region;
 use stator_storage::partition::split::{SplitAnswer, SplitOrder, SplitRefusal};
 use stator_storage::partition::{
-    Delivery, Follower, Merge, Merged, OtherRegion, PartitionRequest, PartitionSpec, Regions,
-    Source, TableIndex, TableSettings,
+    ChangePosition, Delivery, FeedPlace, Follower, Merge, Merged, OtherRegion, PartitionRequest,
+    PartitionSpec, Regions, Source, TableIndex, TableSettings,
 };
 
 use super::{Cluster, FIRST, ITEMS, LEAVES, PARENT, SECOND, Service, wait_for};
 use crate::Replica;
 use crate::feeds::{FeedTransport, Handover, ReadDelivery, Target};
+use crate::lifecycle::lost_quorum::INDEX_STEP;
 use crate::splits::Splitter;
 use crate::upkeep::{Upkeep, UpkeepService as _};
 
@@ -160,6 +161,16 @@ async fn a_region_that_lacks_a_change_receives_all_items_again() {
     cluster.write(ITEMS..ITEMS + 1).await;
     assert_eq!(split(&upkeep, FIRST).await, Ok(()));
     receiver.expect_versions(&FIRST.children, 2 * ITEMS + 1).await;
+}
+
+#[tokio::test]
+async fn children_do_not_continue_from_a_parent_that_skipped_its_split() {
+    let (_cluster, upkeep, receiver) = start(with_region(false)).await;
+    let _outage = receiver.outage.lock().await;
+    let skipped = FeedPlace { next: ChangePosition::of(INDEX_STEP + 1), copying: None };
+    receiver.sources.lock().get_mut(&(0, PARENT.0)).expect("stored").place = skipped.encode();
+    assert_eq!(split(&upkeep, FIRST).await, Ok(()));
+    receiver.expect_versions(&FIRST.children, 2 * ITEMS).await;
 }
 
 #[tokio::test]
