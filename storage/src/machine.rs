@@ -146,11 +146,6 @@ pub trait Evaluator: Send + 'static {
     fn is_splitting(&self) -> bool {
         false
     }
-
-    /// Receives the configuration in effect, before the requests of a turn are evaluated. `None`
-    /// while the log contains a later one.
-    #[doc(hidden)]
-    fn set_members(&mut self, _configuration: Option<&Arc<Configuration>>) {}
 }
 
 /// A committed entry for the engine.

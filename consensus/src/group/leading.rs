@@ -172,7 +172,6 @@ impl<E: Evaluator, T> Group<E, T> {
             self.refuse_waiting(cx.effects, &Refusal::NotLeader(target));
             return Ok(());
         }
-        self.evaluator.set_members((!self.members.has_pending()).then(|| self.members.current()));
         while leading.ready && !self.waiting.is_empty() && !self.evaluator.is_splitting() {
             let Some(ticket) = self.lease.view().begin_unleased() else { break };
             let index = self.node.raft.raft_log.last_index() + 1;
