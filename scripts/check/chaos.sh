@@ -2,6 +2,7 @@
 # Tests real processes under faults and load, and checks every answer: scripts/check/chaos.sh --minutes 60. For all options: --help
 # Tests whether every node serves again within 30 s after each fault, with small disks and logs: scripts/check/chaos.sh --serving --minutes 10
 # Tests transactions with a bank, under the same faults, crashes of coordinators and replacements of nodes: scripts/check/chaos.sh --bank --minutes 30
+# Tests splits with the bank in a growing table, while nodes are killed and replaced: scripts/check/chaos.sh --splits --minutes 30
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 # Tests build a program that can inject faults. Keep it out of target/release, from where users copy theirs.

@@ -20,6 +20,7 @@
 //!   failures.
 //! - [`members`]: nodes are lost, wiped and drained, and others take their places.
 //! - [`bank`]: transfers and audits in transactions. [`crashes`]: their coordinators crash.
+//! - [`growth`]: the table grows, so that its partitions split while nodes are replaced.
 //! - [`serving`]: whether every node serves again soon after each fault, with small disks and logs.
 //! - [`callers`]: the load. [`record`]: histories. [`replicas`]: compares replicas.
 
@@ -29,6 +30,7 @@ mod bank;
 mod cluster;
 mod crashes;
 mod gray;
+mod growth;
 mod members;
 mod nemesis;
 mod options;
@@ -66,6 +68,8 @@ enum Load {
     Bank,
     /// The same, and a coordinator crashes during each replacement of a node.
     BankWithCrashes,
+    /// The same, and the table grows and splits. Only for rounds that replace nodes.
+    BankWithSplits,
 }
 
 impl Load {
@@ -143,7 +147,13 @@ fn play_seed(long: &Long, seed: u64) -> bool {
         let name = format!("every node serves again, seed {seed}");
         return play(&name, keep, |dir| Box::pin(serving::run(run, dir)));
     }
-    let load = if long.bank { Load::BankWithCrashes } else { Load::Plain };
+    let load = if long.splits {
+        Load::BankWithSplits
+    } else if long.bank {
+        Load::BankWithCrashes
+    } else {
+        Load::Plain
+    };
     if let Some(count) = long.replacements(seed) {
         let departures = long.departures().iter().copied().cycle().take(count).collect();
         let name = format!("{count} nodes are replaced, seed {seed}");
@@ -225,7 +235,7 @@ async fn round(
     };
     let survived = survived.await;
     callers.stop().await;
-    let summary = check_history(dir, &endpoints, call_log, survived).await?;
+    let summary = check_history(dir, &endpoints, call_log, survived.map(|()| PARTITIONS)).await?;
     cluster.check_nodes().await?;
     cluster.stop_all().await?;
     println!("  {} faults; {summary}", plan.len());
@@ -234,27 +244,29 @@ async fn round(
 
 /// Checks that all partitions serve, that their replicas are equal, and that the history is
 /// linearizable. Returns a summary. The history is saved even if the cluster has not `survived` its
-/// faults.
+/// faults. Otherwise `survived` has the number of partitions.
 async fn check_history(
     dir: &Path,
     endpoints: &[String],
     call_log: Arc<CallLog>,
-    survived: Result<(), String>,
+    survived: Result<u32, String>,
 ) -> Result<String, String> {
     let served = match survived {
-        Ok(()) => {
+        Ok(partitions) => {
             let last = Caller::new(0, endpoints, CALL, &call_log);
-            last.finish(&keys::key_per_partition(PARTITIONS)).await
+            // Splits make the ranges unequal, so it takes more keys to reach the narrow ones.
+            let ranges = if partitions == PARTITIONS { PARTITIONS } else { 1024 };
+            last.finish(&keys::key_per_partition(ranges)).await.map(|()| partitions)
         }
         Err(why) => Err(why),
     };
     let (records, wrong) = call_log.close();
     record::save(dir, &records).map_err(|error| error.to_string())?;
-    served?;
+    let partitions = served?;
     if let Some(what) = wrong.first() {
         return Err(format!("{} wrong answers, such as: {what}", wrong.len()));
     }
-    let items = replicas::verify(dir, endpoints, PARTITIONS as usize)?;
+    let items = replicas::verify(dir, endpoints, partitions as usize)?;
     let records = record::load(dir)?;
     record::check(&records)?;
     record::try_checker(&records)?;

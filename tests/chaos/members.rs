@@ -24,6 +24,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::cluster::alarm_in;
 use crate::crashes::{self, crash_coordinator};
+use crate::growth::{Growth, SPLIT_SIZE};
 use crate::plan::Kind;
 use crate::{Load, PARTITIONS, check_history, close_bank};
 
@@ -68,6 +69,7 @@ struct Node {
 
 struct Cluster<'a> {
     dir: &'a Path,
+    load: Load,
     /// The running nodes, oldest first.
     nodes: VecDeque<Node>,
     balancers: [Front; NODES],
@@ -85,13 +87,14 @@ pub(crate) async fn run(
 ) -> Result<(), String> {
     let balancers = std::array::from_fn(|_| Front::new());
     let mut crashes = VecDeque::new();
-    if load == Load::BankWithCrashes {
+    if matches!(load, Load::BankWithCrashes | Load::BankWithSplits) {
         crashes.extend(Kind::CRASHES);
         // Each seed pairs the steps with other departures.
         crashes.rotate_left((seed / 3 % 3) as usize);
     }
     std::fs::write(dir.join(FAULTS), "").map_err(|error| error.to_string())?;
-    let mut cluster = Cluster { dir, nodes: VecDeque::new(), balancers, directories: 0, crashes };
+    let mut cluster =
+        Cluster { dir, load, nodes: VecDeque::new(), balancers, directories: 0, crashes };
     let endpoints = cluster.endpoints();
     cluster.add(Front::new());
     callers::create(&endpoints, PARTITIONS).await;
@@ -102,13 +105,18 @@ pub(crate) async fn run(
         let bank = load.open_bank(&endpoints, seed).await?;
         (1..NODES).for_each(|_| cluster.add(Front::new()));
         cluster.wait_until_healed().await?;
+        let growth = (load == Load::BankWithSplits).then(|| Growth::start(&endpoints));
         for (round, departure) in (1..).zip(&departures) {
             let begun = Instant::now();
             cluster.replace_oldest(*departure, &mut rng).await?;
             println!("  {round}: {departure:?}, three copies again after {:.1?}", begun.elapsed());
         }
+        let partitions = match growth {
+            Some(growth) => growth.finish().await?,
+            None => PARTITIONS,
+        };
         callers.are_served().await?;
-        close_bank(bank, dir).await
+        close_bank(bank, dir).await.map(|()| partitions)
     };
     let survived = survived.await;
     callers.stop().await;
@@ -131,7 +139,7 @@ impl Cluster<'_> {
 
     fn start(&mut self, data: String, front: Front) {
         let others: Vec<_> = self.nodes.iter().map(|node| node.front.relay.address).collect();
-        let process = serve(self.dir, &data, &front, &others);
+        let process = serve(self.dir, self.load, &data, &front, &others);
         let id = process.ready["node"].as_u64().expect("a node id");
         self.nodes.push_back(Node { id, data, front, process });
         self.update_balancers();
@@ -194,7 +202,7 @@ impl Cluster<'_> {
         if code != Some(crashes::EXIT_CODE) || alarm_in(&log).is_some() {
             return Err(format!("node {} ended for another reason: {log}", node.id));
         }
-        node.process = serve(self.dir, &node.data, &node.front, &[]);
+        node.process = serve(self.dir, self.load, &node.data, &node.front, &[]);
         self.update_balancers();
         Ok(())
     }
@@ -235,7 +243,7 @@ impl Cluster<'_> {
 }
 
 /// Starts the process of a node, which joins `others` if its directory is empty.
-fn serve(dir: &Path, data: &str, front: &Front, others: &[SocketAddr]) -> Running {
+fn serve(dir: &Path, load: Load, data: &str, front: &Front, others: &[SocketAddr]) -> Running {
     // The node is not ready until the others reach it, so its port must be known first.
     let listen = std::net::TcpListener::bind("127.0.0.1:0").and_then(|it| it.local_addr());
     let listen = listen.expect("a free port");
@@ -245,6 +253,9 @@ fn serve(dir: &Path, data: &str, front: &Front, others: &[SocketAddr]) -> Runnin
     command.args(["--listen", &listen.to_string(), "--admin-listen", "127.0.0.1:0"]);
     command.arg("--advertise").arg(front.relay.address.to_string());
     command.env("STATOR_FAULTS", FAULTS);
+    if load == Load::BankWithSplits {
+        command.args(["--split-size", SPLIT_SIZE]);
+    }
     for other in others {
         command.arg("--join").arg(other.to_string());
     }

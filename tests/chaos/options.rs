@@ -54,6 +54,11 @@ pub(crate) struct Long {
     #[arg(long, conflicts_with_all = ["check", "regions", "serving"])]
     pub(crate) bank: bool,
 
+    /// Run the bank in a growing table whose partitions split at 1 MiB. Each round replaces nine
+    /// nodes, or as many as --replace says, and fails if no partition splits
+    #[arg(long, conflicts_with_all = ["nodes", "plan", "check", "regions", "serving", "seconds", "faults"])]
+    pub(crate) splits: bool,
+
     /// Replace this many nodes one after another in each round
     #[arg(long, value_name = "COUNT", conflicts_with_all = ["nodes", "plan", "check", "regions", "serving", "seconds", "faults"])]
     pub(crate) replace: Option<usize>,
@@ -117,7 +122,7 @@ impl Long {
     /// How many nodes the round of a seed replaces, if it is such a round.
     pub(crate) fn replacements(&self, seed: u64) -> Option<usize> {
         let is_mixed = self.bank && self.faults.is_empty() && self.plan.is_none();
-        self.replace.or((is_mixed && seed % 3 == 1).then_some(6))
+        self.replace.or(self.splits.then_some(9)).or((is_mixed && seed % 3 == 1).then_some(6))
     }
 
     /// The ways in which nodes leave.

@@ -50,13 +50,13 @@ impl Shared {
     }
 }
 
-fn connect(endpoints: &[String], is_direct: bool, timeout: Duration) -> Client {
+pub(crate) fn connect(endpoints: &[String], is_direct: bool, timeout: Duration) -> Client {
     let transport = GrpcTransport::builder().endpoints(endpoints.to_vec()).direct(is_direct);
     Client::builder(transport.build().expect("endpoints")).timeout(timeout).build()
 }
 
 /// Repeats a call until it succeeds, for up to [`PATIENCE`].
-async fn persist<T, F>(what: &str, call: impl Fn() -> F) -> Result<T, String>
+pub(crate) async fn persist<T, F>(what: &str, call: impl Fn() -> F) -> Result<T, String>
 where
     F: Future<Output = stator::Result<T>>,
 {
