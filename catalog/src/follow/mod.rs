@@ -132,7 +132,8 @@ impl Follower {
                     changed.entry(table).or_default().push(record);
                 }
                 ("node" | "node_state", item) => {
-                    if item.and_then(|item| self.apply_to_node(kind, &item)).is_none() {
+                    let applied = item.and_then(|item| self.apply_to_node(kind, &item));
+                    if applied.is_none() {
                         self.nodes = None;
                     }
                 }
