@@ -66,7 +66,12 @@ async fn moments_before_during_and_after_splits_are_restored_exactly() {
     split(&cluster.any(), "music", 3).await;
     states.push(write(&client, 3).await);
 
+    let window = || client.describe_continuous_backups().table_name("music").send();
     for (moment_ms, expected) in states {
+        let wait = Wait::start();
+        while window().await.expect("described").latest_ms < moment_ms {
+            wait.again(format!("{moment_ms} is not uploaded: {:#?}", files(store.path()))).await;
+        }
         let name = format!("at-{moment_ms}");
         let restore = client.restore_table_to_point_in_time().source_table_name("music");
         restore.target_table_name(&name).moment_ms(moment_ms).send().await.expect("begun");
