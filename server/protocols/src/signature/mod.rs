@@ -150,7 +150,7 @@ fn open(
         (true, _) => (None, None),
         (false, None) => return Err(Denial::missing()),
         (false, Some(authorization)) => {
-            let (key, chain) = verify(keys, head, &authorization, form, body, now_ms)?;
+            let (key, chain) = check_signature(keys, head, &authorization, form, body, now_ms)?;
             (Some(key), chain)
         }
     };
@@ -190,7 +190,7 @@ fn credential_part(credential: Cow<'_, str>, at: usize) -> Option<Cow<'_, str>> 
 }
 
 /// Verifies the signature of a request. Returns the key's id, and the chain for its chunks.
-fn verify(
+fn check_signature(
     keys: &AccessKeys,
     head: &RequestHead<'_>,
     authorization: &Authorization<'_>,
