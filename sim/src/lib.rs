@@ -10,8 +10,8 @@
 //! 1. Safety phase: clients run for at least 60 virtual seconds under crashes, power cuts, network
 //!    faults, pauses, slow and full disks, engine failures, and clock drift and jumps. In 40% of
 //!    the seeds, the members of groups change meanwhile, and from seed 100 on, 12% lose a node for
-//!    good. Some seeds also run transactions, see [`has_transactions`]. Invariants are checked
-//!    throughout.
+//!    good. Some seeds also run transactions, see [`has_transactions`], or split partitions, see
+//!    [`has_splits`]. Invariants are checked throughout.
 //! 2. Liveness phase: all faults end. Each partition must serve again within a time limit and have
 //!    its copies, and replicas must converge.
 //! 3. The history of each item is checked for linearizability, and that of the transactions for
@@ -23,7 +23,7 @@
 //! - `node`: starts, steps and crashes a node, and provides its transports for Raft, snapshots,
 //!   feeds, transactions and the catalog.
 //! - `workload`: clients that read and write items, run transactions, create and delete tables,
-//!   change settings, and move partitions.
+//!   change settings, and move and split partitions.
 //! - `faults`: the faults and their schedule.
 //! - `invariants`: the checks. `serializability` checks operations on several items.
 //! - [`history`], [`requests`], [`rng`]: the linearizability checker, its operations, and random
@@ -59,7 +59,7 @@ pub use invariants::Violation;
 pub use parallel::{all_cores, run_many};
 pub use stator_storage::mutation;
 pub use world::coverage::{Coverage, REQUIRED};
-pub use world::plan::{has_backups, has_transactions};
+pub use world::plan::{FIRST_SPLIT_SEED, has_backups, has_splits, has_transactions};
 pub use world::trace::Sink;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};

@@ -109,7 +109,7 @@ impl World {
             let may_run = |node: usize| {
                 self.nodes[node].process.as_ref().is_none_or(|it| it.replica(*group).is_some())
             };
-            !self.invariants.tables.may_be_deleted(*group) || self.present_nodes().any(may_run)
+            !self.may_be_removed(*group) || self.present_nodes().any(may_run)
         })
     }
 

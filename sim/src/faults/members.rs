@@ -74,7 +74,7 @@ impl World {
         }
     }
 
-    fn crash_within(&mut self, node: usize, within: Ns) {
+    pub(super) fn crash_within(&mut self, node: usize, within: Ns) {
         let at = self.now + self.rng.between(0, within);
         let (kind, downtime) = (CrashKind::PowerCut, self.rng.pick(&[5 * MS, 50 * MS, 1500 * MS]));
         self.queue.push(at, Action::Fault(Fault::Crash { node, kind, downtime }));

@@ -4,6 +4,7 @@ mod blackout;
 pub(crate) mod loss;
 mod members;
 mod schedule;
+mod splits;
 mod targeted;
 mod transactions;
 
@@ -169,9 +170,12 @@ pub(crate) enum TransferFault {
 
 impl World {
     /// Injects a fault. Does nothing in the liveness phase.
-    pub(crate) fn inject(&mut self, fault: Fault) {
+    pub(crate) fn inject(&mut self, mut fault: Fault) {
         if self.phase == Phase::Liveness {
             return;
+        }
+        if let Some(group) = fault.group_mut() {
+            *group = self.draw_current(*group);
         }
         self.trace.record(self.now, format_args!("fault {fault:?}"));
         match fault {

@@ -93,7 +93,7 @@ impl World {
         let links = vec![(leader, other), (other, leader)];
         self.inject(Fault::Links { links, state, for_ns: 4 * SECOND });
         // The cut-off follower can only win while its log is up to date, so avoid writes.
-        self.callers.avoid(group, self.now + 4 * SECOND);
+        self.callers.avoid(self.invariants.splits.root(group), self.now + 4 * SECOND);
         for _ in 0..3 {
             let at = self.now + self.rng.between(800 * MS, 3800 * MS);
             let kind = self.rng.pick(&[CrashKind::Kill, CrashKind::PowerCut]);

@@ -33,7 +33,7 @@ impl World {
         if !self.has_faults() {
             return 0;
         }
-        let group = self.routes.group(home);
+        let group = self.invariants.splits.owner(self.routes.group(home), home.hash);
         match self.rng.below(1000) {
             0 => self.crash_coordinator(node, "coordinators killed before their answer"),
             // The commit reaches the followers, but the coordinator does not learn that.

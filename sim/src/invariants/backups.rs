@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use futures::FutureExt as _;
-use stator_backup::names::{self, Name};
-use stator_backup::{Cut, Error, History, MemoryStore, Part};
+use stator_backup::names::{self, Hashes, Name};
+use stator_backup::{Cut, Error, History, Layout, MemoryStore, Part, contains_key};
 use stator_consensus::GroupId;
 use stator_model::EncodedItem;
 use stator_storage::engine::Change;
@@ -23,7 +23,7 @@ use super::regions::find_difference;
 use super::transactions::check_total;
 use crate::requests::content_of;
 use crate::world::World;
-use crate::world::layout::{GROUPS, TABLE_ID, groups, partition_spec};
+use crate::world::layout::{GROUPS, TABLE_ID, groups};
 
 pub(crate) const ARCHIVE: &str = "stator/sim/archives/1-1";
 /// The partition into which a backup of `BASE_GROUP` is restored.
@@ -38,7 +38,7 @@ type Items = BTreeMap<Bytes, Bytes>;
 #[derive(Default)]
 pub(crate) struct Archived {
     /// The writes in the order of the log: commit time, key and item. The time is 0 before the
-    /// archive begins.
+    /// archive begins. Children add theirs to those of their first ancestor.
     writes: BTreeMap<GroupId, Vec<(u64, Bytes, Option<Bytes>)>>,
     archives: BTreeMap<GroupId, Archive>,
     gaps: BTreeSet<(GroupId, u64, u64)>,
@@ -56,11 +56,16 @@ fn without_table(key: &Bytes) -> Bytes {
 }
 
 impl Archived {
-    pub(crate) fn committed(&mut self, group: GroupId, write: &Write) -> CheckResult {
+    pub(crate) fn committed(
+        &mut self,
+        root: GroupId,
+        group: GroupId,
+        write: &Write,
+    ) -> CheckResult {
         let to_message = |error: stator_storage::Error| error.to_string();
         let Some(change) = write.change() else { return Ok(()) };
         match (EngineKey::decode(change.key()).map_err(to_message)?, change) {
-            (EngineKey::Settings { .. }, Change::Put(_, value)) => {
+            (EngineKey::Settings { group }, Change::Put(_, value)) => {
                 let Settings { archive, restore, .. } =
                     Settings::decode(group, value).map_err(to_message)?;
                 self.gaps
@@ -85,7 +90,7 @@ impl Archived {
                 };
                 let (key, item) =
                     (without_table(change.key()), item.map(|it| it.item.into_bytes()));
-                let writes = self.writes.entry(group).or_default();
+                let writes = self.writes.entry(root).or_default();
                 // Another region's version that equals the item changes only its stamp.
                 let last = || writes.iter().rfind(|it| it.1 == key).and_then(|it| it.2.as_ref());
                 match commit {
@@ -107,8 +112,9 @@ impl Archived {
         last.into_iter().filter_map(|(key, item)| Some((key.clone(), item.clone()?))).collect()
     }
 
-    fn is_in_gap(&self, group: GroupId, moment_ms: u64) -> bool {
-        self.gaps.iter().any(|it| it.0 == group && it.1 < moment_ms && moment_ms < it.2)
+    /// Whether a split parent uploads nothing more.
+    pub(crate) fn has_ended(&self, parent: GroupId) -> bool {
+        !self.archives.contains_key(&parent)
     }
 
     /// Compares the items of a part with the writes. `None` if an old item is lost.
@@ -128,14 +134,21 @@ impl Archived {
             Ok(items)
         });
         match read {
-            Ok(items) => self.compare(group, ms, &items).map(|()| Some(items)),
+            Ok(items) => self.compare(group, part.hashes(), ms, &items).map(|()| Some(items)),
             Err(Error::NotRestorable(_)) if self.has_lost_items => Ok(None),
             Err(error) => Err(error.to_string()),
         }
     }
 
-    fn compare(&self, group: GroupId, moment_ms: u64, items: &Items) -> CheckResult {
-        let expected = self.items_at(group, moment_ms);
+    fn compare(
+        &self,
+        group: GroupId,
+        hashes: Hashes,
+        moment_ms: u64,
+        items: &Items,
+    ) -> CheckResult {
+        let mut expected = self.items_at(group, moment_ms);
+        expected.retain(|key, _| contains_key(hashes, key));
         find_difference(&expected, items).map_or(Ok(()), |key| {
             let (found, expected) = (items.get(key), expected.get(key));
             Err(format!(
@@ -148,8 +161,26 @@ impl Archived {
 
 impl World {
     pub(crate) fn folder_of(&self, group: GroupId) -> String {
-        let spec = partition_spec(group, 0, self.plan.layout);
-        names::partition(ARCHIVE, spec.hash_start, spec.hash_end)
+        let (first, last) = self.hashes_of(group);
+        names::partition(ARCHIVE, first, last)
+    }
+
+    pub(crate) fn hashes_of(&self, group: GroupId) -> Hashes {
+        let spec = self.spec_of(group);
+        (spec.hash_start, spec.hash_end)
+    }
+
+    /// The history of each of these partitions.
+    pub(crate) fn histories(&self, store: &MemoryStore, groups: &[GroupId]) -> Vec<History> {
+        let ranges: Vec<_> = groups.iter().map(|group| self.hashes_of(*group)).collect();
+        let read = async { Layout::read(store, ARCHIVE).await?.histories(store, &ranges).await };
+        at_once(read).expect("listed")
+    }
+
+    fn is_in_gap(&self, group: GroupId, moment_ms: u64) -> bool {
+        let mut gaps = self.invariants.archived.gaps.iter();
+        let is_own = |of| self.invariants.splits.ancestry(group).any(|it| it == of);
+        gaps.any(|it| it.1 < moment_ms && moment_ms < it.2 && is_own(it.0))
     }
 
     /// Checks that each archive has a base, and that the restore has ended.
@@ -179,7 +210,7 @@ impl World {
         let Some(moment_ms) = self.backup_workload.restored_ms else { return Ok(()) };
         let stored = self.stored(RESTORED_GROUP)?.into_iter();
         let items = stored.map(|(key, it)| (without_table(&key), it.item.into_bytes())).collect();
-        archived.compare(BASE_GROUP, moment_ms, &items)
+        archived.compare(BASE_GROUP, names::ALL_HASHES, moment_ms, &items)
     }
 
     /// Draws moments at which a write has committed, a time was closed, or a base begins.
@@ -199,36 +230,39 @@ impl World {
 
     fn check_moments(&mut self, store: &MemoryStore, moments: &[u64]) -> CheckResult {
         let archived = &self.invariants.archived;
-        let history =
-            |group| at_once(History::read(store, &self.folder_of(group))).expect("listed");
-        let histories: Vec<_> = archived.archives.keys().map(|group| history(*group)).collect();
+        let splits = &self.invariants.splits;
+        let mut current: Vec<_> = groups().flat_map(|it| splits.current(it)).collect();
+        let count = current.len();
+        current.retain(|group| archived.archives.contains_key(group));
+        let histories = self.histories(store, &current);
+        let archives = || current.iter().map(|it| (*it, &archived.archives[it])).zip(&histories);
         // A survey must find no damage in a store that has none.
-        for ((&group, archive), history) in archived.archives.iter().zip(&histories) {
+        for ((group, archive), history) in archives() {
             let first_ms = archive.first_ms.max(self.backup_workload.window_ms);
             for (_, ms) in history.periods(first_ms, archive.latest_ms(), archive.gap) {
-                if let (Err(error), false) = (history.plan(ms, ms), archived.is_in_gap(group, ms)) {
+                if let (Err(error), false) = (history.plan(ms, ms), self.is_in_gap(group, ms)) {
                     return Err(format!("a survey misses {ms}: {error}"));
                 }
             }
         }
         for &ms in moments {
             let mut partitions = Vec::new();
-            for ((&group, archive), history) in archived.archives.iter().zip(&histories) {
+            for ((group, archive), history) in archives() {
                 match history.plan(ms, ms) {
                     Ok(part) => {
-                        partitions.extend(archived.read(store, group, &part, ms)?);
+                        partitions.extend(archived.read(store, splits.root(group), &part, ms)?);
                         let is_later = !part.base.ends_with(&archive.first_ms.to_string());
                         self.coverage.increment("moments restored");
                         self.coverage.add("moments restored from a later base", is_later.into());
                     }
                     Err(_) if !(archive.first_ms..=archive.latest_ms()).contains(&ms) => {}
-                    Err(_) if archived.is_in_gap(group, ms) => {
+                    Err(_) if self.is_in_gap(group, ms) => {
                         self.coverage.increment("moments refused inside a gap");
                     }
                     Err(error) => return Err(format!("cannot restore {ms}: {error}")),
                 }
             }
-            if partitions.len() == groups().count() {
+            if partitions.len() == count {
                 let balance = |key| {
                     let item = partitions.iter().find_map(|items| items.get(&key).cloned());
                     Ok(content_of(item.map(EncodedItem::from_bytes).as_ref())?

@@ -18,13 +18,25 @@ use super::CheckResult;
 #[derive(Default)]
 pub(crate) struct Changes(BTreeMap<GroupId, PartitionModel>);
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct PartitionModel {
+    has_split: bool,
     settings: Settings,
     items: BTreeMap<Bytes, EncodedItem>,
 }
 
 impl Changes {
+    pub(crate) fn settings(&mut self, group: GroupId) -> &Settings {
+        &self.0.entry(group).or_default().settings
+    }
+
+    pub(crate) fn split(&mut self, parent: GroupId, children: [GroupId; 2]) {
+        let model = self.0.entry(parent).or_default();
+        let children = children.map(|child| (child, model.clone()));
+        model.has_split = true;
+        self.0.extend(children);
+    }
+
     /// Applies a committed write to the model, and checks its change record.
     pub(crate) fn committed(&mut self, group: GroupId, write: &Write) -> CheckResult {
         let model = self.0.entry(group).or_default();
@@ -32,11 +44,19 @@ impl Changes {
         let key = change.key();
         let to_message = |error: stator_storage::Error| error.to_string();
         match EngineKey::decode(key).map_err(to_message)? {
-            EngineKey::Settings { .. } => {
+            EngineKey::Settings { group } => {
                 if let Change::Put(_, value) = change {
-                    model.settings = Settings::decode(group, value).map_err(to_message)?;
+                    let model = self.0.entry(group).or_default();
+                    let settings = Settings::decode(group, value).map_err(to_message)?;
+                    if model.has_split && settings.version != model.settings.version {
+                        return Err(format!("group {} accepts settings after its split", group.0));
+                    }
+                    model.settings = settings;
                 }
                 return Ok(());
+            }
+            EngineKey::Item { .. } if model.has_split => {
+                return Err(format!("group {} writes {key:x} after its split", group.0));
             }
             EngineKey::Item { .. } => {}
             _ => return Ok(()),

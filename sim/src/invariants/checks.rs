@@ -99,7 +99,9 @@ impl World {
         if self.present_nodes().any(|node| self.nodes[node].process.is_none()) {
             return;
         }
-        for group in initial_groups(self.plan.layout) {
+        let current =
+            initial_groups(self.plan.layout).flat_map(|it| self.invariants.splits.current(it));
+        for group in current.collect::<Vec<_>>() {
             let Some((index, term)) = self.invariants.committed.last(group) else { continue };
             let holds = |member: Member| {
                 self.nodes[node_index(member.node)].process.as_ref().is_none_or(|process| {

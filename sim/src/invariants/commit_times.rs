@@ -24,15 +24,21 @@ pub(crate) struct CommitTimes {
 }
 
 impl CommitTimes {
+    pub(crate) fn inherit(&mut self, parent: GroupId, child: GroupId) {
+        self.clocks.insert(child, self.clocks.get(&parent).copied().unwrap_or_default());
+    }
+
     /// Checks the writes of a committed entry.
     pub(crate) fn committed(&mut self, group: GroupId, writes: &[Write]) -> CheckResult {
         let to_message = |error: stator_storage::Error| error.to_string();
-        let clock = self.clocks.entry(group).or_default();
-        let mut needed = *clock;
+        let mut needed = *self.clocks.entry(group).or_default();
         for change in writes.iter().filter_map(Write::change) {
             match (EngineKey::decode(change.key()).map_err(to_message)?, change) {
-                (EngineKey::Transactions { .. }, Change::Put(key, value)) => {
-                    *clock = Summary::open(key, value).map_err(to_message)?.commit_time;
+                (EngineKey::Transactions { group }, Change::Put(key, value)) => {
+                    let time = Summary::open(key, value).map_err(to_message)?.commit_time;
+                    if self.clocks.insert(group, time) > Some(time) {
+                        return Err(format!("the clock of group {} goes back to {time}", group.0));
+                    }
                 }
                 (EngineKey::Commit { table_id, hash, term, serial }, Change::Put(key, value)) => {
                     let time = CommitRecord::open(key, value).map_err(to_message)?.time;
@@ -55,7 +61,8 @@ impl CommitTimes {
                 _ => {}
             }
         }
-        if *clock < needed {
+        let clock = self.clocks[&group];
+        if clock < needed {
             return Err(format!("the clock of group {} is {clock}, below {needed}", group.0));
         }
         Ok(())

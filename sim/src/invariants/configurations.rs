@@ -5,7 +5,7 @@
 //!   predecessor.
 //! - A replica never uses a configuration that its log proves outdated.
 //! - A leader is a voter.
-//! - A node removes no replica that is still a member, unless its table is deleted.
+//! - A node removes no replica that is still a member, unless its table is deleted or its group retires.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -37,8 +37,12 @@ struct History {
 impl Configurations {
     /// Records the founding members of a partition.
     pub(crate) fn founded(&mut self, partition: &PartitionRecord) {
-        let first = Configuration::founding(partition.members.iter().copied());
-        let history = self.0.entry(partition.group).or_default();
+        self.started(partition.group, Configuration::founding(partition.members.iter().copied()));
+    }
+
+    /// Records the first configuration of a group.
+    pub(crate) fn started(&mut self, group: GroupId, first: Configuration) {
+        let history = self.0.entry(group).or_default();
         history.nodes = first.all().map(|member| node_index(member.node)).collect();
         history.committed = vec![first.into()];
     }

@@ -1,5 +1,5 @@
-//! A global index on one partition of the callers' table. A feed fills the index's single
-//! partition, and at the end of a run it must match the items.
+//! A global index on one partition of the callers' table. A feed fills the index,
+//! and at the end of a run it must match the items.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use stator_consensus::GroupId;
 use stator_model::schema::{GlobalIndex, KeyType};
 use stator_storage::item::StoredItem;
 use stator_storage::key::primary_key;
-use stator_storage::partition::{Settings, TableIndex};
+use stator_storage::partition::TableIndex;
 
 use crate::invariants::CheckResult;
 use crate::invariants::regions::find_difference;
@@ -32,11 +32,10 @@ pub(crate) fn indexes(group: GroupId) -> Vec<TableIndex> {
 impl World {
     /// Checks that the index has exactly the entries that the items imply.
     pub(crate) fn check_index(&self) -> CheckResult {
-        let node = self.voters(BASE_GROUP)[0];
-        let settings = Settings::read(self.nodes[node].engine.as_ref(), BASE_GROUP);
-        if settings.map_err(|error| error.to_string())?.indexes.is_empty() {
+        if self.current_settings(BASE_GROUP)?.iter().any(|it| it.indexes.is_empty()) {
             return Err("the partition has no index in its settings".to_owned());
         }
+        self.check_sources(INDEX_GROUP)?;
         let mut expected = BTreeMap::new();
         for (key, StoredItem { item, .. }) in self.stored(BASE_GROUP)? {
             let key = primary_key(&key_schema(), &key).ok_or("an item without a key")?;

@@ -19,6 +19,7 @@ pub(crate) mod expiry;
 pub(crate) mod indexes;
 pub(crate) mod leaders;
 pub(crate) mod leases;
+pub(crate) mod lineage;
 pub(crate) mod matching;
 pub(crate) mod regions;
 pub(crate) mod replicas;
@@ -58,6 +59,7 @@ pub(crate) struct Invariants {
     pub(crate) replicas: replicas::Replicas,
     pub(crate) acknowledged: acknowledged::Acknowledged,
     pub(crate) eventual_reads: eventual_reads::EventualReads,
+    pub(crate) splits: lineage::Splits,
     pub(crate) stamps: stamps::Stamps,
     pub(crate) tables: tables::Tables,
     pub(crate) changes: changes::Changes,

@@ -13,12 +13,12 @@ use stator_consensus::GroupId;
 use stator_model::EncodedItem;
 use stator_storage::engine::{Direction, Engine};
 use stator_storage::item::{Region, Stamp, StoredItem};
-use stator_storage::partition::{OtherRegion, Regions, Settings};
+use stator_storage::partition::{OtherRegion, Regions, Settings, source};
 
 use crate::invariants::CheckResult;
 use crate::invariants::indexes::{BASE_GROUP, INDEX_GROUP};
 use crate::world::World;
-use crate::world::layout::{GROUPS, partition_spec};
+use crate::world::layout::GROUPS;
 
 /// The replicated partition of the callers' table.
 const LOCAL_GROUP: GroupId = GroupId(1);
@@ -83,10 +83,12 @@ impl World {
     }
 
     fn versions(&self, group: GroupId) -> Result<BTreeMap<Bytes, Version>, String> {
-        let node = self.voters(group)[0];
-        let settings = Settings::read(self.nodes[node].engine.as_ref(), group);
-        let regions = settings.map_err(|error| error.to_string())?.regions;
-        let regions = regions.ok_or("the partition has no regions in its settings")?;
+        self.check_sources(group)?;
+        let all: Option<Vec<_>> =
+            self.current_settings(group)?.into_iter().map(|it| it.regions).collect();
+        let regions = all
+            .and_then(|mut all| all.pop())
+            .ok_or("the partition has no regions in its settings")?;
         // Strip the tag and the table id, which differs between the regions.
         let version = |(key, stored): (Bytes, StoredItem)| {
             (key.slice(1 + 4..), (regions.named(stored.stamp), stored.item))
@@ -94,18 +96,45 @@ impl World {
         Ok(self.stored(group)?.into_iter().map(version).collect())
     }
 
-    /// The items that a group's first voter has, by engine key.
+    /// The current partitions with the hashes of a group, each with the engine of its first voter.
+    fn current_engines(&self, group: GroupId) -> impl Iterator<Item = (GroupId, &dyn Engine)> {
+        let current = self.invariants.splits.current(group).into_iter();
+        current.map(|it| (it, self.nodes[self.voters(it)[0]].engine.as_ref() as &dyn Engine))
+    }
+
+    pub(crate) fn current_settings(&self, group: GroupId) -> Result<Vec<Settings>, String> {
+        let all = self.current_engines(group).map(|(it, engine)| Settings::read(engine, it));
+        all.collect::<Result<_, _>>().map_err(|error| error.to_string())
+    }
+
+    /// Checks that the receivers of a feed have dropped the senders that have split (R68).
+    pub(crate) fn check_sources(&self, group: GroupId) -> CheckResult {
+        for (group, engine) in self.current_engines(group) {
+            let sources = source::read_all(engine, group).map_err(|error| error.to_string())?;
+            if let Some(name) =
+                sources.keys().find(|it| self.invariants.splits.has_split(GroupId(it.group)))
+            {
+                return Err(format!(
+                    "group {} keeps {name:?}, which has split: {sources:?}",
+                    group.0
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// The items with the hashes of a group, by engine key.
     pub(crate) fn stored(&self, group: GroupId) -> Result<Vec<(Bytes, StoredItem)>, String> {
-        let node = self.voters(group)[0];
-        let spec = partition_spec(group, node, self.plan.layout);
-        let engine: &dyn Engine = self.nodes[node].engine.as_ref();
         let mut items = Vec::new();
-        let read = engine.scan(&spec.items(), Direction::Forward, &mut |key, value| {
-            let stored = StoredItem::open(&value, &key)?;
-            items.push((key, stored));
-            Ok(ControlFlow::Continue(()))
-        });
-        read.map_err(|error| error.to_string())?;
+        for (group, engine) in self.current_engines(group) {
+            let spec = self.spec_of(group);
+            let read = engine.scan(&spec.items(), Direction::Forward, &mut |key, value| {
+                let stored = StoredItem::open(&value, &key)?;
+                items.push((key, stored));
+                Ok(ControlFlow::Continue(()))
+            });
+            read.map_err(|error| error.to_string())?;
+        }
         Ok(items)
     }
 }

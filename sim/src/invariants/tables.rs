@@ -21,15 +21,15 @@ use stator_storage::partition::{self, PartitionSpec};
 
 use super::CheckResult;
 use crate::world::World;
-use crate::world::layout::{catalog_spec, initial_groups, node_id};
+use crate::world::layout::{catalog_spec, node_id};
 
 /// The removed replicas and the deleted tables.
 #[derive(Default)]
 pub(crate) struct Tables {
     /// The `added_at` of the last removed replica, by node and group.
     removed: BTreeMap<(usize, GroupId), u64>,
-    /// The groups of the tables that a client has tried to delete.
-    deleted: BTreeSet<GroupId>,
+    /// The ids of the tables that a client has tried to delete.
+    deleted: BTreeSet<u64>,
 }
 
 impl Tables {
@@ -41,11 +41,11 @@ impl Tables {
 
     /// Records that a client is about to delete a table.
     pub(crate) fn deleting(&mut self, table: &TableRecord) {
-        self.deleted.extend(table.groups().map(|partition| partition.group));
+        self.deleted.insert(table.id.into());
     }
 
     pub(crate) fn may_be_deleted(&self, group: GroupId) -> bool {
-        self.deleted.contains(&group)
+        self.deleted.contains(&(group.0 >> 32))
     }
 
     /// Checks that a running replica was not removed earlier.
@@ -125,8 +125,9 @@ impl World {
             let copies = copies.min(self.present_nodes().count());
             table.groups().try_for_each(|it| self.check_copies(it, copies))?;
         }
-        initial_groups(self.plan.layout).try_for_each(|group| self.check_initial_copies(group))?;
+        self.initial_partitions().try_for_each(|it| self.check_initial_copies(it))?;
         tables.extend(self.initial_tables.values().cloned());
+        tables.iter().try_for_each(|table| self.check_splits_ended(table))?;
         for node in self.present_nodes() {
             let state = &self.nodes[node];
             let stored = list_specs(state.engine.as_ref()).map_err(|error| error.to_string())?;
@@ -136,10 +137,22 @@ impl World {
         Ok(())
     }
 
-    /// Checks that an initial group has as many copies as at its start.
-    pub(crate) fn check_initial_copies(&self, group: GroupId) -> CheckResult {
-        let record = &self.initial_tables[&group].partitions[0];
-        self.check_copies(record, self.plan.layout.members(group).len())
+    /// Checks that all splits of a table are recorded or cancelled, and their parents retired.
+    fn check_splits_ended(&self, table: &TableRecord) -> CheckResult {
+        if let Some(reservation) = table.lineage.state.reservations.first() {
+            return Err(format!("{reservation:?} stays"));
+        }
+        let parent = table.groups().find(|it| self.invariants.splits.has_split(it.group));
+        parent.map_or(Ok(()), |it| Err(format!("{it:?} has split, and does not retire")))
+    }
+
+    /// The number of copies with which an initial group or its ancestor has started.
+    pub(crate) fn initial_copies(&self, group: GroupId) -> usize {
+        self.plan.layout.members(self.invariants.splits.root(group)).len()
+    }
+
+    pub(crate) fn check_initial_copies(&self, record: &PartitionRecord) -> CheckResult {
+        self.check_copies(record, self.initial_copies(record.group))
     }
 
     /// Checks that a group has `copies` voters on present nodes and no other members, and that its

@@ -1,5 +1,5 @@
-//! Shows the controller the initial groups beside the tables of the catalog, so that it moves them,
-//! too.
+//! Shows the controller the initial groups beside the tables of the catalog, so that it moves and
+//! splits them, too.
 
 use stator_catalog::nodes::NodeRecord;
 use stator_catalog::partitions::StoredPartition;
@@ -10,6 +10,7 @@ use stator_consensus::{GroupId, NodeId};
 use stator_model::Result;
 
 use crate::world::World;
+use crate::world::layout::TABLE_ID;
 use crate::world::tasks::WorldHandle;
 
 /// A cluster whose records include [`World::initial_tables`], except for the catalog's own.
@@ -26,6 +27,26 @@ impl World {
     ) -> bool {
         let table = self.initial_tables.values_mut().find(|table| table.partitions == from);
         table.map(|table| table.partitions = to).is_some()
+    }
+
+    /// The records of the current partitions of the initial tables.
+    pub(crate) fn initial_partitions(&self) -> impl Iterator<Item = &PartitionRecord> {
+        self.initial_tables.values().flat_map(|table| &table.partitions)
+    }
+}
+
+impl AllTables<'_> {
+    /// Runs a conditional write on the record of an initial table.
+    async fn change_initial(
+        &self,
+        id: u32,
+        change: impl FnOnce(&mut TableRecord) -> bool + Send + 'static,
+    ) -> Result<bool> {
+        self.0.switch_threads().await;
+        let write = move |world: &mut World| {
+            world.initial_tables.values_mut().find(|it| it.id == id).is_some_and(change)
+        };
+        Ok(self.0.with(write).await)
     }
 }
 
@@ -48,7 +69,21 @@ impl Records for AllTables<'_> {
     }
 
     async fn set_split_state(&self, table: &TableRecord, to: &SplitState) -> Result<bool> {
-        self.0.records().set_split_state(table, to).await
+        if table.id < TABLE_ID {
+            return self.0.records().set_split_state(table, to).await;
+        }
+        let (from, to) = (table.clone(), to.clone());
+        let change = move |stored: &mut TableRecord| {
+            let state = &mut stored.lineage.state;
+            let fits = *state == from.lineage.state
+                && (state.has_records || stored.partitions == from.partitions);
+            fits.then(|| *state = to).is_some()
+        };
+        self.change_initial(table.id, change).await
+    }
+
+    async fn is_active(&self, table: &TableRecord) -> Result<bool> {
+        Ok(table.id >= TABLE_ID || self.0.records().is_active(table).await?)
     }
 
     async fn set_partition(
@@ -57,7 +92,24 @@ impl Records for AllTables<'_> {
         from: &StoredPartition,
         to: &StoredPartition,
     ) -> Result<bool> {
-        self.0.records().set_partition(table, from, to).await
+        if to.partition.members.is_empty() {
+            let group = to.partition.group;
+            self.0.update(move |world| {
+                world.trace.record(world.now, format_args!("group {} retires", group.0));
+                world.invariants.splits.retiring.insert(group);
+            });
+            self.0.count("parents retired");
+        }
+        if table.id < TABLE_ID {
+            return self.0.records().set_partition(table, from, to).await;
+        }
+        let (from, to) = (from.clone(), to.clone());
+        let change = move |stored: &mut TableRecord| {
+            let fits = stored.stored_partitions().any(|it| it == from);
+            stored.apply(fits.then_some(to));
+            fits
+        };
+        self.change_initial(table.id, change).await
     }
 
     async fn dropped(&self) -> Result<Vec<(u32, Vec<PartitionRecord>)>> {
@@ -92,6 +144,10 @@ impl Records for AllTables<'_> {
 impl Cluster for AllTables<'_> {
     fn records(&self) -> impl Records {
         *self
+    }
+
+    fn writes_partition_records(&self) -> bool {
+        self.0.has_splits
     }
 
     async fn outlast_leases(&self) {

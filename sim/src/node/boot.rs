@@ -13,6 +13,7 @@ use stator_replicas::lifecycle::{Lifecycle, create, first_mark};
 use stator_replicas::runtime::{Executor as _, Runtime};
 use stator_replicas::snapshots::files::SnapshotFiles;
 use stator_replicas::snapshots::outgoing::{self, Order};
+use stator_replicas::splits::Splitter;
 use stator_replicas::upkeep::Upkeep;
 use stator_replicas::wiring::{LoopOptions, connect};
 use stator_replicas::{Replicas, Resources};
@@ -162,6 +163,7 @@ impl World {
             resources,
             endpoint: endpoint.clone(),
             observer,
+            splitter: None,
             fatal,
             interrupted_reads: Vec::new(),
             is_suspended: false,
@@ -221,6 +223,12 @@ impl World {
             feeds: Arc::default(),
             retention: self.plan.retention,
         };
+        if let Some(process) = self.nodes[*node].process.as_mut().filter(|_| world.has_splits) {
+            process.splitter = Some(Arc::new(Splitter::new(upkeep.clone())));
+            let own = endpoint.clone();
+            world.start(async move { own.lifecycle.start_children().await });
+            world.start(endpoint.clone().control_splits());
+        }
         let mut supervisor = upkeep.supervisor(endpoint.clone());
         if self.plan.layout.backups {
             supervisor = self.archives(world).add_to(supervisor, upkeep);
@@ -240,7 +248,7 @@ impl World {
         if self.plan.layout.moves {
             world.start(endpoint.clone().move_replicas(self.plan.loss.is_some()));
         }
-        if self.plan.layout.moves || endpoint.lifecycle.is_rebuilding() {
+        if self.plan.layout.moves || world.has_splits || endpoint.lifecycle.is_rebuilding() {
             world.start(endpoint.clone().follow_initial_tables());
         }
         if endpoint.lifecycle.is_rebuilding() {

@@ -113,6 +113,10 @@ impl Cluster for WorldHandle {
         self.catalog()
     }
 
+    fn writes_partition_records(&self) -> bool {
+        self.has_splits
+    }
+
     async fn close(&self, table: &TableRecord) -> bool {
         !self.has_transactions || self.close_table(table).await
     }
@@ -166,6 +170,9 @@ impl Cluster for WorldHandle {
             let serve =
                 |to: Arc<Endpoint>| async move { to.submit(group, request, CALL_TIMEOUT).await };
             let outcome = self.call(node_index(at), serve).await?.ok()?;
+            if matches!(outcome, PartitionOutcome::Held(_)) {
+                return None;
+            }
             assert!(matches!(outcome, PartitionOutcome::Done), "settings are refused: {outcome:?}");
             self.count("settings applied");
             Some(group)

@@ -85,10 +85,7 @@ impl Groups for RemoteGroups<'_> {
     }
 
     async fn report(&self, of: NodeId) -> Option<NodeReport> {
-        let node = node_index(of);
-        let serve =
-            |to: Arc<Endpoint>| async move { to.world.with(move |it| it.report(node)).await };
-        self.world.call(node, serve).await?
+        self.world.report_of(node_index(of)).await
     }
 
     async fn change_members(&self, at: NodeId, steps: &[Step]) -> Vec<(GroupId, Configuration)> {
@@ -102,6 +99,15 @@ impl Groups for RemoteGroups<'_> {
     /// No fault damages data silently, and the invariants compare the replicas all the time.
     fn compare(&self, _: NodeId, _: GroupId, _: u64) -> ComparisonState {
         ComparisonState::Passed
+    }
+}
+
+impl WorldHandle {
+    /// Asks a node for its report.
+    pub(crate) async fn report_of(&self, node: usize) -> Option<NodeReport> {
+        let serve =
+            |to: Arc<Endpoint>| async move { to.world.with(move |it| it.report(node)).await };
+        self.call(node, serve).await?
     }
 }
 
@@ -124,6 +130,7 @@ impl World {
                 term: status.term,
                 applied: replica.view.applied(),
                 configuration: Some(configuration).filter(|it| it.index >= replica.spec.added_at()),
+                splits: replica.splits().to_vec(),
                 ..ReplicaReport::default()
             };
             Some((replica.spec.group, report))

@@ -68,6 +68,27 @@ impl Endpoint {
         }
     }
 
+    /// Like [`Endpoint::submit`], but waits while a split holds the request (R63).
+    pub(crate) async fn submit_past_split(
+        &self,
+        group: GroupId,
+        request: PartitionRequest,
+        timeout: Ns,
+    ) -> Result<PartitionOutcome, Refusal> {
+        let deadline_ns = self.now_ns() + timeout;
+        let outcome = self.submit(group, request, timeout).await?;
+        if !matches!(outcome, PartitionOutcome::Held(_)) {
+            return Ok(outcome);
+        }
+        self.world.count("requests held by a split");
+        let (node, replica) = (self.transactions(), self.replica(group)?);
+        node.write_after_locks(&replica, outcome, deadline_ns).await.map_err(|why| match why {
+            Failure::NotHere(leader) => Refusal::NotLeader(leader),
+            _ if why.is_uncertain() => Refusal::Uncertain,
+            _ => Refusal::Expired,
+        })
+    }
+
     pub(crate) fn read_call(&self, timeout: Ns) -> ReadCall<'_> {
         ReadCall {
             endpoint: self,
@@ -217,8 +238,9 @@ impl WorldHandle {
         group: GroupId,
         request: PartitionRequest,
     ) -> stator_model::Result<PartitionOutcome> {
-        let serve =
-            move |to: Arc<Endpoint>| async move { to.submit(group, request, CALL_TIMEOUT).await };
+        let serve = move |to: Arc<Endpoint>| async move {
+            to.submit_past_split(group, request, CALL_TIMEOUT).await
+        };
         self.call_leader(group, serve).await
     }
 }

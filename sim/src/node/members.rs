@@ -6,6 +6,7 @@ use stator_catalog::records::TableRecord;
 use stator_consensus::{Change, Configuration, GroupId, Role};
 use stator_replicas::lifecycle::{MemberChange, ReplicaName, TableIds};
 use stator_storage::log::Record;
+use stator_storage::partition::entry::is_split;
 
 use crate::node::endpoint::Endpoint;
 use crate::world::World;
@@ -115,16 +116,19 @@ impl World {
         }
     }
 
-    /// Checks a tombstone, or records a configuration entry, that a node's log has staged.
+    /// Checks a tombstone, or notices a configuration or a split, that a node's log has staged.
     pub(crate) fn observe_membership_record(&mut self, node: usize, record: &Record) {
         match *record {
             Record::Tombstone { group, added_at } => {
                 self.trace.record(self.now, format_args!("{node} logs {record:?}"));
-                if !self.invariants.tables.may_be_deleted(group) {
+                if !self.may_be_removed(group) {
                     let result =
                         self.invariants.configurations.check_removal(group, node, added_at);
                     self.check("configurations", result);
                 }
+            }
+            Record::Entry { ref entry, .. } if is_split(&entry.data) => {
+                self.disturb_split_entry(node)
             }
             Record::Entry { group, ref entry } => {
                 if let Some(proposed) = Configuration::decode(&entry.data).map(Arc::new)
@@ -139,6 +143,10 @@ impl World {
 
     fn count_change(&mut self, group: GroupId, before: &Configuration, after: &Configuration) {
         self.coverage.increment("configurations committed");
+        self.coverage.add(
+            "changes of a split parent's members",
+            self.invariants.splits.has_split(group).into(),
+        );
         if self.invariants.configurations.record_nodes(group) {
             self.coverage.increment("partitions that return to a node");
         }

@@ -1,7 +1,7 @@
 //! A simulated node: its durable state, its process, and the transports that connect it to the
 //! world.
 
-mod all_tables;
+pub(crate) mod all_tables;
 mod boot;
 mod catalog;
 mod controller;
@@ -15,6 +15,7 @@ pub(crate) mod outbox;
 mod rebuild;
 pub(crate) mod routing;
 mod snapshots;
+mod splits;
 pub(crate) mod store;
 pub(crate) mod transactions;
 mod upkeep;
@@ -25,6 +26,7 @@ use std::sync::{Arc, OnceLock};
 
 use stator_consensus::{GroupId, GroupStatus};
 use stator_replicas::clock::TestClock;
+use stator_replicas::splits::Splitter;
 use stator_replicas::wiring::Loops;
 use stator_replicas::{Replica, Resources};
 use stator_storage::disk::CrashDisk;
@@ -151,6 +153,8 @@ pub(crate) struct Process {
     pub(crate) resources: Arc<Resources>,
     pub(crate) endpoint: Arc<Endpoint>,
     pub(crate) observer: Arc<Observer>,
+    /// Set in runs with splits.
+    pub(crate) splitter: Option<Arc<Splitter>>,
     /// The fatal error that the process has reported, if any.
     pub(crate) fatal: Arc<OnceLock<String>>,
     /// Strong reads that an injected engine failure holds until the engine is reopened. Dropping a

@@ -13,15 +13,15 @@ use stator_storage::item::StoredItem;
 use stator_storage::key::EngineKey;
 use stator_storage::log::{Log, Record};
 use stator_storage::machine::Committed;
-use stator_storage::partition::entry::{Entry, Write, asks_for_sums};
+use stator_storage::partition::entry::{Entry, Write, asks_for_sums, is_split};
 use stator_storage::partition::{PartitionChecksum, PartitionEvaluator};
 
 use crate::faults::{CrashKind, Fault};
+use crate::invariants::CheckResult;
 use crate::invariants::backlog::Backlog;
 use crate::invariants::backups::RESTORED_GROUP;
 use crate::invariants::comparison::{Sample, sample};
 use crate::invariants::indexes::INDEX_GROUP;
-use crate::invariants::{CheckResult, Invariants};
 use crate::requests::last_write;
 use crate::world::time::MS;
 use crate::world::{Action, World};
@@ -288,9 +288,11 @@ impl World {
         let text = format_args!("{node} applied group {} up to {}", group.0, last.index);
         self.trace.record(self.now, text);
         for entry in entries {
-            if let Err((invariant, message)) = record_committed(&mut self.invariants, group, entry)
-            {
+            if let Err((invariant, message)) = record_committed(self, group, entry) {
                 self.violated(invariant, message);
+            }
+            if is_split(&entry.data) {
+                self.disturb_children(node);
             }
             if asks_for_sums(&entry.data) {
                 self.compute_checksum(node, group, entry.index);
@@ -311,12 +313,15 @@ impl World {
 /// Checks an applied entry, and records its writes if no replica has applied it before. The error
 /// names the violated invariant.
 fn record_committed(
-    invariants: &mut Invariants,
+    world: &mut World,
     group: GroupId,
     entry: &Committed,
 ) -> Result<(), (&'static str, String)> {
-    let is_new =
-        invariants.committed.applied(group, entry).map_err(|message| ("committed", message))?;
+    let is_new = world
+        .invariants
+        .committed
+        .applied(group, entry)
+        .map_err(|message| ("committed", message))?;
     if !is_new || entry.data.is_empty() || Configuration::is_entry(&entry.data) {
         return Ok(());
     }
@@ -326,11 +331,19 @@ fn record_committed(
     if decoded.header.term != entry.term {
         return Ok(());
     }
+    if is_split(&entry.data) {
+        world.split_committed(group, &decoded.writes).map_err(|message| ("lineage", message))?;
+    }
+    let invariants = &mut world.invariants;
+    let root = invariants.splits.root(group);
     invariants.transactions.committed(&decoded.writes).map_err(|message| ("no_fault", message))?;
     let times = invariants.commit_times.committed(group, &decoded.writes);
     times.map_err(|message| ("commit_times", message))?;
     for write in &decoded.writes {
-        invariants.archived.committed(group, write).map_err(|message| ("backups", message))?;
+        invariants
+            .archived
+            .committed(root, group, write)
+            .map_err(|message| ("backups", message))?;
         invariants.changes.committed(group, write).map_err(|message| ("changes", message))?;
         let Some(change) = write.change() else { continue };
         if !matches!(EngineKey::decode(change.key()), Ok(EngineKey::Item { .. })) {
@@ -347,7 +360,7 @@ fn record_committed(
             continue;
         }
         // Skip the stamp and write id checks for index entries and restored items, which are copies.
-        if group == INDEX_GROUP || group == RESTORED_GROUP {
+        if root == INDEX_GROUP || group == RESTORED_GROUP {
             continue;
         }
         // Skip conflict records, which rewrite the existing version with its old stamp and write

@@ -65,7 +65,9 @@ impl World {
             let is_being_deleted = self.invariants.tables.may_be_deleted(group)
                 && (!self.plan.transactions || self.closed.contains(&group))
                 && voters.iter().any(|voter| voter.state == VoterState::Unreachable);
-            is_being_deleted || check_sources(node_id(node), &voters).is_ok()
+            is_being_deleted
+                || self.invariants.splits.retiring.contains(&group)
+                || check_sources(node_id(node), &voters).is_ok()
         })
     }
 

@@ -60,8 +60,12 @@ impl WorldHandle {
         let (group, end) =
             self.with(move |world| (world.routes.group(&place), world.now + timeout)).await;
         loop {
-            let (leader, left) =
-                self.with(move |it| (it.draw_leader(group), end.saturating_sub(it.now))).await;
+            let hash = to.hash;
+            let locate = move |world: &mut World| {
+                let group = world.draw_route(group, hash);
+                (group, world.draw_leader(group), end.saturating_sub(world.now))
+            };
+            let (group, leader, left) = self.with(locate).await;
             if left == 0 {
                 return Err(Error::new(ErrorKind::Unavailable, "no leader").into());
             }

@@ -81,7 +81,14 @@ impl WorldHandle {
                 return true;
             }
             let place = Place { table_id: table.id, table_name: table.name.as_str().into(), hash };
-            let reply = self.call_partition(&place, Call::Close, SECOND).await;
+            let serve = move |ArrivedCall { endpoint, replica, deadline_ns }| async move {
+                // A child is closed once its parent's split is recorded.
+                if replica.spec.group != group {
+                    return Ok(Reply::Closed(false));
+                }
+                endpoint.transactions().serve(&replica, Call::Close, deadline_ns).await
+            };
+            let reply = self.route(&place, SECOND, serve).await;
             if reply == Ok(Reply::Closed(true)) {
                 self.update(move |world| _ = world.closed.insert(group));
                 self.count("partitions closed");

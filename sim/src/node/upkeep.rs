@@ -19,6 +19,7 @@ use stator_storage::partition::{
 use crate::invariants::indexes::INDEX_GROUP;
 use crate::invariants::regions;
 use crate::node::endpoint::{CALL_TIMEOUT, Endpoint, answer_of};
+use crate::world::World;
 use crate::world::time::{MS, SECOND};
 
 impl UpkeepService for Endpoint {
@@ -34,9 +35,11 @@ impl UpkeepService for Endpoint {
             PartitionRequest::Archive(ArchiveStep::Load { .. }) => "entries of a restore",
             PartitionRequest::Archive(ArchiveStep::Restart(_)) => "gaps in archives",
             PartitionRequest::Archive(_) => "steps of archives",
+            PartitionRequest::Split(..) => "steps of splits",
             _ => "items expired",
         };
-        let written = self.world.within_timeout(self.submit(replica.spec.group, request, SECOND));
+        let written =
+            self.world.within_timeout(self.submit_past_split(replica.spec.group, request, SECOND));
         Box::pin(async move {
             let outcome = written.await?.ok()?;
             self.world.count(event);
@@ -60,12 +63,31 @@ impl UpkeepService for Endpoint {
     }
 }
 
+impl World {
+    /// The receivers of a partition's feed, as their table's record lists them.
+    fn recorded_targets(&self, from: &PartitionSpec) -> Vec<Target> {
+        let region = regions::counterpart(self.invariants.splits.root(from.group));
+        let (first, last) = region.map_or((0, u64::MAX), |_| (from.hash_start, from.hash_end));
+        let partitions = self.initial_tables[&region.unwrap_or(INDEX_GROUP)].partitions.iter();
+        let targets = partitions.map(|it| Target {
+            group: it.group.0,
+            hashes: it.first_hash.max(first)..=it.last_hash.min(last),
+            endpoints: Vec::new(),
+        });
+        targets.filter(|it| !it.hashes.is_empty()).collect()
+    }
+}
+
 impl FeedTransport for Endpoint {
     fn targets<'a>(
         &'a self,
         from: &'a PartitionSpec,
         _: &'a Follower,
     ) -> BoxFuture<'a, Result<Vec<Target>>> {
+        if self.world.has_splits {
+            let from = from.clone();
+            return Box::pin(self.world.with(move |world| Ok(world.recorded_targets(&from))));
+        }
         let (group, hashes) = match regions::counterpart(from.group) {
             Some(other) => (other.0, from.hash_start..=from.hash_end),
             None => (INDEX_GROUP.0, 0..=u64::MAX),

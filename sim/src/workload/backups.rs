@@ -4,7 +4,9 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use stator_backup::{History, Manifest, Part, Pinned, Store as _, document, names};
+use stator_backup::{
+    GarbageScan, History, Layout, Manifest, Part, Pinned, Store as _, common_end_ms, names,
+};
 use stator_storage::partition::{PartitionRequest, Settings, TableSettings};
 
 use crate::invariants::backups::{ARCHIVE, RESTORED_GROUP, at_once};
@@ -24,7 +26,7 @@ pub(crate) struct BackupWorkload {
     pub(crate) down_until: Ns,
     /// Whether the store is switched off, because the run has all that it checks.
     pub(crate) is_over: bool,
-    /// Backups of `BASE_GROUP`, with their moments.
+    /// The parts of the backups of `BASE_GROUP`, with their moments.
     pub(crate) backups: Vec<(u64, Part)>,
     /// The moment of the backup that is restored.
     pub(crate) restored_ms: Option<u64>,
@@ -41,7 +43,10 @@ impl World {
             while store.world.with(|world| world.has_faults()).await {
                 store.world.delay_between(500 * MS, 4 * SECOND).await;
                 store.world.update(World::draw_backup_event);
-                clean(&store).await;
+                match store.world.has_splits {
+                    true => clean_archive(&store).await,
+                    false => clean(&store).await,
+                };
             }
         });
     }
@@ -54,16 +59,25 @@ impl World {
         }
     }
 
+    /// Advances the period of recovery. Returns its start, and the objects of the backups.
+    fn begin_cleanup(&mut self) -> (Option<u64>, Pinned) {
+        let (workload, mut pinned) = (&mut self.backup_workload, Pinned::default());
+        workload.window_ms = agreed_ms_max(self.now) - WINDOW_MS;
+        workload.backups.iter().for_each(|(_, part)| pinned.add(part));
+        (Some(workload.window_ms), pinned)
+    }
+
     /// Pins the last moment of `BASE_GROUP`, if it has one.
-    fn take_backup(&mut self) -> Option<(u64, Part)> {
+    fn take_backup(&mut self) -> Option<(u64, Vec<Part>)> {
         let store = &self.backup_workload.bucket.objects;
-        let history = at_once(History::read(store, &self.folder_of(BASE_GROUP))).ok()?;
-        let moment_ms = history.latest_ms(u64::MAX)?;
+        let histories = self.histories(store, &self.invariants.splits.current(BASE_GROUP));
+        let moment_ms = common_end_ms(&histories, ARCHIVE, u64::MAX).ok()?;
         // A cleanup that has listed the store already keeps only its window.
         let is_kept = moment_ms >= self.backup_workload.window_ms;
-        let backup = (moment_ms, history.plan(moment_ms, moment_ms).ok().filter(|_| is_kept)?);
-        self.backup_workload.backups.push(backup.clone());
-        Some(backup)
+        let layout = at_once(Layout::read(store, ARCHIVE)).ok().filter(|_| is_kept)?;
+        let parts = at_once(layout.plan(store, self.hashes_of(BASE_GROUP), [moment_ms; 2])).ok()?;
+        self.backup_workload.backups.extend(parts.iter().map(|it| (moment_ms, it.clone())));
+        Some((moment_ms, parts))
     }
 
     /// Tells the leader of `RESTORED_GROUP` which manifest to load.
@@ -72,12 +86,10 @@ impl World {
         if self.backup_workload.restored_ms.is_none()
             && is_time
             && !self.invariants.archived.has_lost_items
-            && let Some((moment_ms, part)) = self.take_backup()
+            && let Some((moment_ms, parts)) = self.take_backup()
         {
-            let manifest = Manifest { moment_ms, about: Default::default(), parts: vec![part] };
-            self.backup_workload
-                .bucket
-                .insert(MANIFEST, &document::encode(&manifest).expect("JSON"));
+            let manifest = Manifest { moment_ms, about: Default::default(), parts };
+            at_once(manifest.put(&self.backup_workload.bucket.objects, MANIFEST)).expect("stored");
             self.backup_workload.restored_ms = Some(moment_ms);
         }
         let settings = Settings::read(self.nodes[node].engine.as_ref(), RESTORED_GROUP);
@@ -92,18 +104,27 @@ impl World {
 /// Deletes the garbage of each partition, until the store fails.
 async fn clean(store: &FaultyStore) -> Option<()> {
     for group in groups() {
-        let begin = move |world: &mut World| {
-            let window_ms = agreed_ms_max(world.now) - WINDOW_MS;
-            world.backup_workload.window_ms = window_ms;
-            (world.folder_of(group), window_ms, world.backup_workload.backups.clone())
-        };
-        let (folder, window_ms, backups) = store.world.with(begin).await;
-        let mut pinned = Pinned::default();
-        backups.iter().for_each(|(_, part)| pinned.add(part));
-        for name in History::read(store, &folder).await.ok()?.garbage(Some(window_ms), &pinned) {
-            store.delete(&name).await.ok()?;
-            store.world.count("objects cleaned up");
-        }
+        let begin = move |world: &mut World| (world.folder_of(group), world.begin_cleanup());
+        let (folder, (window_ms, pinned)) = store.world.with(begin).await;
+        delete(store, History::read(store, &folder).await.ok()?.garbage(window_ms, &pinned))
+            .await?;
+    }
+    Some(())
+}
+
+/// Like [`clean`], for folders that overlap.
+async fn clean_archive(store: &FaultyStore) -> Option<()> {
+    let (window_ms, pinned) = store.world.with(World::begin_cleanup).await;
+    let mut scan = GarbageScan::start(store, ARCHIVE).await.ok()?;
+    loop {
+        delete(store, scan.next(store, window_ms, &pinned).await.ok()??).await?;
+    }
+}
+
+async fn delete(store: &FaultyStore, names: Vec<String>) -> Option<()> {
+    for name in names {
+        store.delete(&name).await.ok()?;
+        store.world.count("objects cleaned up");
     }
     Some(())
 }

@@ -6,7 +6,7 @@ use stator_storage::partition::{PartitionOutcome, WriteError};
 use crate::history::Output;
 use crate::requests::content_of;
 use crate::workload::callers::{CallResult, Reply, write_outcomes};
-use crate::world::layout::{node_index, output_of};
+use crate::world::layout::{ItemName, node_index, output_of};
 use crate::world::time::{MS, Ns, SECOND};
 use crate::world::{Action, Phase, World};
 
@@ -42,10 +42,13 @@ impl World {
     /// Sends a call to the presumed leader.
     pub(crate) fn send_attempt(&mut self, call: u64) {
         let attempt = self.callers.id();
+        let Some(pending) = self.callers.calls.get(&call) else { return };
+        let first = &self.callers.items[pending.parts[0].item].name;
+        let group = self.draw_route(first.group, first.key.hash());
         let Some(pending) = self.callers.calls.get_mut(&call) else { return };
         self.callers.attempts.remove(&pending.attempt);
         pending.attempt = attempt;
-        let group = pending.group;
+        pending.group = group;
         self.callers.attempts.insert(attempt, call);
         // Sometimes pick a random node, so that callers find a new leader while the old one still
         // has requests.
@@ -77,14 +80,20 @@ impl World {
         let Some(call) = self.callers.attempts.get(&attempt) else { return };
         let Some(call) = self.callers.calls.get(call) else { return };
         let left = call.until.saturating_sub(self.now);
-        let item = self.callers.items[call.parts[0].item].name.clone();
+        let item =
+            ItemName { group: call.group, ..self.callers.items[call.parts[0].item].name.clone() };
+        let has_split = self.invariants.splits.has_split(item.group);
         let write = call.request.clone();
         self.start_on(node, |endpoint| async move {
             if let Some(request) = write {
-                let result = endpoint.submit(item.group, request, left).await;
+                let result = endpoint.submit_past_split(item.group, request, left).await;
                 endpoint.world.update(move |world| world.answer_write(attempt, result));
             } else {
                 let read = endpoint.read_strongly(Some(attempt), &item, left).await;
+                if has_split && read.is_ok() {
+                    let message = format!("group {} serves a read after its split", item.group.0);
+                    endpoint.world.update(|world| world.violated("lineage", message));
+                }
                 let reply = read.map_or_else(Reply::Refused, Reply::Found);
                 endpoint.world.update(move |world| world.reply(attempt, reply));
             }
@@ -129,6 +138,8 @@ impl World {
                 let outcomes = pending.parts.iter().zip(write_outcomes(outcome)).enumerate();
                 let outputs = outcomes.map(|(at, (part, outcome))| match outcome {
                     Err(WriteError::NoRoom) if at > 0 || !self.plan.fits_every_item() => Ok(None),
+                    // A split has divided the batch.
+                    Err(WriteError::Moved { .. }) if at > 0 && self.plan.layout.splits => Ok(None),
                     _ => output_of(part.input, outcome).map(Some),
                 });
                 outputs.collect()

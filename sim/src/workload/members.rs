@@ -6,13 +6,13 @@
 
 use std::sync::Arc;
 
-use stator_catalog::records::{CATALOG_GROUP, TableRecord};
+use stator_catalog::records::{CATALOG_GROUP, PartitionRecord, TableRecord};
 use stator_consensus::{Change, Configuration, GroupId, Member, NodeId};
 use stator_replicas::lifecycle::{MemberChange, ReplicaName};
 
 use crate::node::endpoint::Endpoint;
 use crate::rng::Rng;
-use crate::world::layout::{GROUPS, initial_groups, node_id, node_index};
+use crate::world::layout::{GROUPS, node_id, node_index};
 use crate::world::plan::SAFETY_NS;
 use crate::world::tasks::WorldHandle;
 use crate::world::time::{MS, SECOND};
@@ -26,8 +26,8 @@ const STEPS_MAX: u64 = 16;
 #[derive(Clone)]
 enum Order {
     Change(MemberChange),
-    /// Creates the node's replica of the table's only partition.
-    Create(Box<TableRecord>),
+    /// Creates the node's replica of a partition.
+    Create(Box<TableRecord>, PartitionRecord),
     Remove(ReplicaName),
 }
 
@@ -49,13 +49,13 @@ impl World {
     /// whose record is outdated.
     pub(crate) fn finish_moves(&mut self) {
         self.queue.push(self.now + 200 * MS, Action::FinishMoves);
-        for group in initial_groups(self.plan.layout)
-            .filter(|group| self.check_initial_copies(*group).is_err())
-        {
+        let unfinished =
+            self.initial_partitions().filter(|it| self.check_initial_copies(it).is_err());
+        for group in unfinished.map(|it| it.group) {
             let mut target = self.voters(group);
             let others: Vec<_> = self.node_range().filter(|it| !target.contains(it)).collect();
             target.extend(others);
-            target.truncate(self.plan.layout.members(group).len());
+            target.truncate(self.initial_copies(group));
             let (world, target) = (self.tasks.handle(None), node_ids(&target));
             world.clone().start(async move {
                 step(&world, group, &target).await;
@@ -78,17 +78,22 @@ impl World {
     /// Copies a configuration into the group's record, and orders nodes to create and remove their
     /// replicas.
     fn record_members(&mut self, group: GroupId, configuration: &Configuration) {
-        let Some(table) = self.initial_tables.get_mut(&group) else { return };
-        let former: Vec<Member> = table.partitions[0].replicas().copied().collect();
-        table.partitions[0].update(configuration);
-        let table = table.clone();
-        let record = &table.partitions[0];
+        let mut tables = self.initial_tables.values_mut();
+        let Some(table) = tables.find(|it| it.current(group).is_some()) else { return };
+        let record =
+            table.partitions.iter_mut().find(|it| it.group == group).expect("it is current");
+        let former: Vec<Member> = record.replicas().copied().collect();
+        record.update(configuration);
+        let (record, table) = (record.clone(), table.clone());
         for member in former.iter().filter(|it| record.on(it.node) != Some(**it)) {
             let name = ReplicaName { group, added_at: member.replica.added_at() };
             self.send_order(node_index(member.node), &Order::Remove(name));
         }
         for learner in record.learners.iter().filter(|it| !former.contains(it)) {
-            self.send_order(node_index(learner.node), &Order::Create(table.clone().into()));
+            self.send_order(
+                node_index(learner.node),
+                &Order::Create(table.clone().into(), record.clone()),
+            );
         }
     }
 
@@ -104,7 +109,7 @@ impl World {
                 if delay > 0 {
                     world.count(match order {
                         Order::Change(_) => "late requests to change members",
-                        Order::Create(_) => "late orders to create a replica",
+                        Order::Create(..) => "late orders to create a replica",
                         Order::Remove(_) => "late orders to remove a replica",
                     });
                 }
@@ -119,8 +124,8 @@ impl Endpoint {
     async fn obey(self: Arc<Self>, order: Order) {
         match order {
             Order::Change(change) => drop(self.change_members(vec![change]).await),
-            Order::Create(table) => {
-                let _ = self.lifecycle.create_replica(&table, &table.partitions[0], false).await;
+            Order::Create(table, partition) => {
+                let _ = self.lifecycle.create_replica(&table, &partition, false).await;
                 self.check_running_replicas();
             }
             Order::Remove(name) => drop(self.remove_replicas(vec![name]).await),
@@ -141,9 +146,11 @@ async fn operate(world: WorldHandle, mut rng: Rng) {
             1 => GroupId(rng.between(GROUPS + 1, GROUPS + 2)),
             _ => GroupId(rng.between(1, GROUPS)),
         };
-        let mut targets = world
-            .with(move |world| vec![world.draw_voters(), node_ids(&world.voters(group))])
-            .await;
+        let draw = move |world: &mut World| {
+            let group = world.draw_current(group);
+            (group, vec![world.draw_voters(), node_ids(&world.voters(group))])
+        };
+        let (group, mut targets) = world.with(draw).await;
         // Half of the moves return to the former nodes at once.
         targets.truncate(1 + rng.index(2));
         for target in targets {
@@ -169,7 +176,10 @@ async fn step(world: &WorldHandle, group: GroupId, target: &[NodeId]) -> bool {
     let is_done = change.is_none();
     world.update(move |world| {
         world.record_members(group, &configuration);
-        if let Some(change) = change {
+        // Only late orders reach a partition that splits (R66).
+        let may_move =
+            |it: &TableRecord| it.current(group).is_some() && it.reservation(group).is_none();
+        if let Some(change) = change.filter(|_| world.initial_tables.values().any(may_move)) {
             let change = MemberChange { group, expected: configuration.index, change };
             world.send_order(leader, &Order::Change(change));
         }

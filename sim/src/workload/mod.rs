@@ -1,5 +1,5 @@
 //! The simulated clients. They read and write items, run transactions, create and delete tables,
-//! and change settings.
+//! change settings, and split partitions.
 
 pub(crate) mod backups;
 pub(crate) mod callers;
@@ -8,5 +8,6 @@ pub(crate) mod copies;
 mod members;
 mod reads;
 pub(crate) mod settings;
+mod splits;
 mod tables;
 pub(crate) mod transactions;

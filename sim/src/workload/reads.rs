@@ -155,15 +155,16 @@ impl World {
 
     /// Reads each contended item from a node, because its data is about to be replaced or was just
     /// replaced.
-    pub(crate) fn read_contended_items(&self, node: usize) {
+    pub(crate) fn read_contended_items(&mut self, node: usize) {
         for item in self.callers.contended_items() {
             self.start_eventual_read(node, item);
         }
     }
 
-    fn start_eventual_read(&self, node: usize, item: usize) {
+    fn start_eventual_read(&mut self, node: usize, item: usize) {
         let (incarnation, item) =
             (self.nodes[node].incarnation, self.callers.items[item].name.clone());
+        let item = ItemName { group: self.draw_route(item.group, item.key.hash()), ..item };
         self.start_on(node, |endpoint| endpoint.read_eventually(incarnation, item));
     }
 }

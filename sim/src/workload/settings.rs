@@ -35,6 +35,12 @@ pub(crate) struct SettingsWorkload {
     written: u64,
 }
 
+impl SettingsWorkload {
+    pub(crate) fn inherit(&mut self, parent: GroupId, child: GroupId) {
+        self.settings.insert(child, self.settings.get(&parent).cloned().unwrap_or_default());
+    }
+}
+
 impl World {
     /// Randomly changes settings and writes expiring items in the groups that a node leads.
     pub(crate) fn run_settings_workload(&mut self, node: usize) {
@@ -46,26 +52,32 @@ impl World {
                 self.start_restore(node);
                 continue;
             }
+            let root = self.invariants.splits.root(group);
             // In the liveness phase, stop changing configured groups that send or receive a feed,
             // so that regions and the index can converge.
             let has_feed =
-                regions::counterpart(group).is_some() || [BASE_GROUP, INDEX_GROUP].contains(&group);
+                regions::counterpart(root).is_some() || [BASE_GROUP, INDEX_GROUP].contains(&root);
             let is_converging = self.phase == Phase::Liveness && has_feed;
             let needs_settings = is_converging && !self.has_feed_settings(node, group);
             if is_converging && !needs_settings {
                 continue;
             }
-            if group == INDEX_GROUP {
+            if root == INDEX_GROUP {
                 // Configure the index partition once. Its entries come from its feed.
                 if !self.has_feed_settings(node, group) {
-                    let regions = regions::regions(group);
+                    let regions = regions::regions(root);
                     let settings =
                         TableSettings { version: 1, regions, ..TableSettings::default() };
                     self.submit_detached(node, group, PartitionRequest::Configure(settings));
                 }
                 continue;
             }
-            if self.rng.chance(15) || needs_settings {
+            // Most splits should meet feeds and archives.
+            let is_due = self.plan.layout.splits
+                && group.0 >> 32 == 0
+                && self.invariants.changes.settings(group).version == 0
+                && self.rng.chance(200);
+            if self.rng.chance(15) || needs_settings || is_due {
                 let settings = self.next_settings(group);
                 self.submit_detached(node, group, PartitionRequest::Configure(settings));
             }
@@ -126,12 +138,13 @@ impl World {
     /// Returns the next settings of a partition: disables its stream if it is enabled, and
     /// otherwise starts a new one.
     fn next_settings(&mut self, group: GroupId) -> TableSettings {
+        let root = self.invariants.splits.root(group);
         let view = StreamView::ALL[self.rng.index(StreamView::ALL.len())];
         let settings = self.settings_workload.settings.entry(group).or_default();
         settings.version += 1;
-        settings.regions = regions::regions(group);
-        settings.indexes = indexes::indexes(group);
-        let is_archived = self.plan.layout.backups && groups().any(|it| it == group);
+        settings.regions = regions::regions(root);
+        settings.indexes = indexes::indexes(root);
+        let is_archived = self.plan.layout.backups && groups().any(|it| it == root);
         settings.archive = is_archived.then(|| ARCHIVE.to_owned());
         // Expiry is off in every fourth version, including the first, so that existing items must
         // be queued when it is enabled.

@@ -1,6 +1,7 @@
 //! Clients that create tables, write to each partition, and delete the tables again. Two of them
 //! compete for the same name.
 
+use stator_catalog::partitions::Lineage;
 use stator_catalog::placement::{candidates, place};
 use stator_catalog::records::TableRecord;
 use stator_catalog::settings::SettingsRecord;
@@ -66,7 +67,7 @@ async fn create(world: &WorldHandle, name: &str, rng: &mut Rng) -> Result<()> {
         settings: first_settings(rng),
         options: None,
         copies: None,
-        lineage: Default::default(),
+        lineage: if world.has_splits { Lineage::of_new_table() } else { Lineage::default() },
         partitions: place(id, rng.between(1, 2) as u32, FOUNDERS, candidates(&[], &tables, nodes)),
     };
     let partitions = record.partitions.clone();

@@ -1,5 +1,6 @@
 //! The initial partitions, their placement on nodes, and the items of the callers' table.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -17,7 +18,7 @@ use stator_storage::item::Region;
 use stator_storage::partition::{self, PartitionSpec, WriteAnswer, WriteError};
 
 use crate::history::{Input, Output};
-use crate::invariants::backups::RESTORED_GROUP;
+use crate::invariants::backups::{ARCHIVE, RESTORED_GROUP};
 use crate::invariants::indexes::{BASE_GROUP, INDEX_GROUP, index};
 use crate::invariants::regions::REMOTE_GROUP;
 use crate::requests::{self, Write};
@@ -51,6 +52,8 @@ pub(crate) struct Layout {
     pub(crate) rank_seed: u64,
     /// Whether the callers' table is archived, and one partition of it is restored.
     pub(crate) backups: bool,
+    /// Whether partitions split.
+    pub(crate) splits: bool,
 }
 
 impl Layout {
@@ -156,6 +159,27 @@ pub(crate) fn partition_spec(group: GroupId, node: usize, layout: Layout) -> Par
     }
 }
 
+/// The first records of the initial groups, by their first group. With splits, the partitions of
+/// the callers' table share one record.
+pub(crate) fn initial_tables(layout: Layout) -> BTreeMap<GroupId, TableRecord> {
+    let mut tables = BTreeMap::<_, TableRecord>::new();
+    for group in initial_groups(layout) {
+        let mut table = initial_table(group, layout);
+        if layout.splits {
+            if let Some(first) = tables.values_mut().find(|it| it.id == table.id) {
+                first.partitions.append(&mut table.partitions);
+                continue;
+            }
+            // The groups of all initial tables share one range of ids.
+            table.lineage.state.last_group = group.0 * 1000;
+            table.settings.archive =
+                (layout.backups && table.id == TABLE_ID).then(|| ARCHIVE_SETTING);
+        }
+        tables.insert(group, table);
+    }
+    tables
+}
+
 /// The first record of an initial group, as a table with one partition.
 pub(crate) fn initial_table(group: GroupId, layout: Layout) -> TableRecord {
     let spec = partition_spec(group, 0, layout);
@@ -206,7 +230,7 @@ const fn replica_id(group: GroupId, node: usize) -> ReplicaId {
     ReplicaId(group.0 * 10 + node as u64 + 1)
 }
 
-/// An item: its name, its key and its partition.
+/// An item: its name, its key and its partition, which may have split.
 #[derive(Clone, Debug)]
 pub(crate) struct ItemName {
     pub(crate) name: Arc<str>,

@@ -26,7 +26,7 @@ use crate::workload::callers::{Callers, Reply};
 use crate::workload::settings::SettingsWorkload;
 use crate::workload::transactions::TransactionWorkload;
 use crate::world::coverage::Coverage;
-use crate::world::layout::{initial_groups, initial_table};
+use crate::world::layout::{initial_groups, initial_tables};
 use crate::world::network::Network;
 use crate::world::plan::{LIVENESS_NS, OPERATIONS_MIN, Plan, SAFETY_NS, SETTLE_NS};
 use crate::world::tasks::Tasks;
@@ -129,7 +129,8 @@ impl World {
             .with_node_loss(seed)
             .with_busy_hosts(seed)
             .with_transactions(seed)
-            .with_backups(seed);
+            .with_backups(seed)
+            .with_splits(seed);
         let nodes = (0..plan.layout.nodes()).map(|node| Node::new(node, &plan, &mut rng)).collect();
         let mut world = Self {
             now: 0,
@@ -137,11 +138,9 @@ impl World {
             network: Network::new(rng.fork()),
             callers: Callers::new(rng.fork(), &plan),
             last_eventual_read: None,
-            tasks: Tasks::new(plan.transactions),
+            tasks: Tasks::new(&plan),
             groups: initial_groups(plan.layout).collect(),
-            initial_tables: initial_groups(plan.layout)
-                .map(|it| (it, initial_table(it, plan.layout)))
-                .collect(),
+            initial_tables: initial_tables(plan.layout),
             rng,
             plan,
             phase: Phase::Safety,
@@ -157,8 +156,8 @@ impl World {
             failure: None,
             blackout: None,
         };
-        for table in world.initial_tables.values() {
-            world.invariants.configurations.founded(&table.partitions[0]);
+        for partition in world.initial_tables.values().flat_map(|it| &it.partitions) {
+            world.invariants.configurations.founded(partition);
         }
         world.trace.record(0, format_args!("seed {seed}, {:?}", world.plan));
         world
@@ -182,6 +181,9 @@ impl World {
         }
         if self.plan.layout.backups {
             self.start_backup_clients();
+        }
+        if self.plan.layout.splits {
+            self.start_split_clients();
         }
         if self.plan.layout.moves {
             match self.plan.loss {
@@ -382,6 +384,9 @@ impl World {
         self.schedule_step(every, node, Step::Upkeep);
         self.request_checksums(node);
         self.run_settings_workload(node);
+        if self.plan.layout.splits {
+            self.check("lineage", self.check_owners(node));
+        }
     }
 
     /// Schedules a step of the node's current process.

@@ -32,16 +32,25 @@ const LARGE_ITEM_BYTES_MAX: usize = 9_500;
 /// them, and no planted bug needs a lost node.
 const FIRST_LOSS_SEED: u64 = 100;
 
-/// Whether a seed runs transactions: every fourth one from 101 on.
+/// The first seed that splits partitions.
+pub const FIRST_SPLIT_SEED: u64 = 10_000;
+
+/// Whether a seed splits partitions.
+#[must_use]
+pub const fn has_splits(seed: u64) -> bool {
+    seed >= FIRST_SPLIT_SEED
+}
+
+/// Whether a seed runs transactions: every fourth one from 101 on, and every second one with splits.
 #[must_use]
 pub const fn has_transactions(seed: u64) -> bool {
-    seed >= FIRST_LOSS_SEED && seed % 4 == 1
+    if has_splits(seed) { seed % 2 == 1 } else { seed >= FIRST_LOSS_SEED && seed % 4 == 1 }
 }
 
 /// Whether a seed archives the callers' table: half of those with transactions, from 125 on.
 #[must_use]
 pub const fn has_backups(seed: u64) -> bool {
-    seed >= 125 && matches!(seed % 16, 1 | 13)
+    if has_splits(seed) { seed % 4 == 1 } else { seed >= 125 && matches!(seed % 16, 1 | 13) }
 }
 
 /// The parameters of a run.
@@ -54,6 +63,8 @@ pub(crate) struct Plan {
     pub(crate) callers: usize,
     /// Whether clients run transactions, and nodes the tasks for them.
     pub(crate) transactions: bool,
+    /// How long a split parent stays at least, while there are faults.
+    pub(crate) parents_kept_ms: u64,
     /// The number of contended items.
     pub(crate) contended: usize,
     /// The number of rarely shared items.
@@ -99,6 +110,7 @@ impl Plan {
             engine_snapshots: rng.chance(500),
             callers: rng.between(5, 8) as usize,
             transactions: false,
+            parents_kept_ms: 0,
             contended: rng.between(2, 6) as usize,
             uncontended: rng.between(30, 80) as usize,
             large_per_mille,
@@ -125,6 +137,7 @@ impl Plan {
                 late: !moves && scenario_rng.chance(300),
                 rank_seed: scenario_rng.next(),
                 backups: false,
+                splits: false,
             },
             blackout: scenario_rng.pick(&[
                 BlackoutTrigger::Any,
@@ -173,6 +186,15 @@ impl Plan {
         if has_backups(seed) {
             self.layout.backups = true;
             self.retention.budget_bytes = self.retention.budget_bytes.max(64 << 10);
+        }
+        self
+    }
+
+    /// Lets partitions split. Nodes then create all replicas in the records, so none starts late.
+    pub(crate) fn with_splits(mut self, seed: u64) -> Self {
+        if has_splits(seed) {
+            (self.layout.splits, self.layout.late) = (true, false);
+            self.parents_kept_ms = Rng::new(seed ^ 0x7370_6c74).pick(&[200, 3_000, 15_000]);
         }
         self
     }

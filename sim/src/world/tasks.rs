@@ -13,6 +13,7 @@ use futures::future::BoxFuture;
 use stator_replicas::runtime::Executor;
 use tokio::sync::oneshot;
 
+use crate::world::plan::Plan;
 use crate::world::time::{MS, Ns, US};
 use crate::world::{Action, World};
 
@@ -47,16 +48,30 @@ pub(crate) struct Tasks {
     sender: mpsc::Sender<Command>,
     commands: mpsc::Receiver<Command>,
     has_transactions: bool,
+    has_splits: bool,
 }
 
 impl Tasks {
-    pub(crate) fn new(has_transactions: bool) -> Self {
+    pub(crate) fn new(plan: &Plan) -> Self {
+        let (has_transactions, has_splits) = (plan.transactions, plan.layout.splits);
         let (sender, commands) = mpsc::channel();
-        Self { running: BTreeMap::new(), last_id: 0, sender, commands, has_transactions }
+        Self {
+            running: BTreeMap::new(),
+            last_id: 0,
+            sender,
+            commands,
+            has_transactions,
+            has_splits,
+        }
     }
 
     pub(crate) fn handle(&self, owner: Owner) -> WorldHandle {
-        WorldHandle { owner, sender: self.sender.clone(), has_transactions: self.has_transactions }
+        WorldHandle {
+            owner,
+            sender: self.sender.clone(),
+            has_transactions: self.has_transactions,
+            has_splits: self.has_splits,
+        }
     }
 
     /// Drops the tasks of a node that has crashed.
@@ -74,8 +89,9 @@ impl Tasks {
 pub(crate) struct WorldHandle {
     owner: Owner,
     sender: mpsc::Sender<Command>,
-    /// A copy from the plan, which a task can read without yielding to other tasks.
+    /// Copies from the plan, which a task can read without yielding to other tasks.
     pub(crate) has_transactions: bool,
+    pub(crate) has_splits: bool,
 }
 
 impl WorldHandle {

@@ -14,11 +14,12 @@ use crate::node::routing::ArrivedCall;
 use crate::node::transactions::failure_of;
 use crate::requests::content_of;
 use crate::serializability::Access;
+use crate::world::layout::ItemName;
 
 impl Client {
     /// Runs a reading transaction. An audit also checks the total of the balances.
     pub(super) async fn read(&self, targets: &[Target], is_audit: bool) -> End {
-        let shares = Shares::of(targets);
+        let shares = Shares::of(&self.0, targets.iter().collect()).await;
         let transaction = shares.transaction(None, |share| {
             Work::Reads(share.iter().map(|at| targets[*at].item.key.bytes().clone()).collect())
         });
@@ -51,6 +52,7 @@ impl Client {
     pub(super) async fn get(&self, target: &Target) -> End {
         let item = target.item.clone();
         let serve = |call: ArrivedCall| async move {
+            let item = ItemName { group: call.replica.spec.group, ..item };
             call.endpoint.read_strongly(None, &item, call.left()).await.map_err(failure_of)
         };
         let (invoked, timeout) = self.begin().await;
@@ -68,17 +70,21 @@ impl Client {
     /// reads each item like a strong get.
     pub(super) async fn scan(&self, targets: &[Target], replica: Option<usize>) -> End {
         let freshness = Freshness::of(replica.is_none());
-        let serve = move |call: ArrivedCall| call.scan(freshness);
+        let serve = move |call: ArrivedCall| async move {
+            let spec = call.replica.spec.clone();
+            Ok((spec, call.scan(freshness).await?))
+        };
+        let group = self.0.owners(&[&targets[0]]).await[0];
         let (invoked, timeout) = self.begin().await;
         let scanned = match replica {
-            Some(node) => self.0.send_call(node, targets[0].item.group, timeout, serve).await,
+            Some(node) => self.0.send_call(node, group, timeout, serve).await,
             None => self.0.route(&targets[0].place, timeout, serve).await,
         };
-        let items = match scanned {
-            Ok(items) => items,
+        let (spec, items) = match scanned {
+            Ok(scanned) => scanned,
             Err(failure) => return self.end_of(&failure),
         };
-        for target in targets {
+        for target in targets.iter().filter(|it| spec.owns(it.place.hash)) {
             let key = Some((*target.item.name).into());
             let found = items.iter().find(|item| item.attribute("pk").is_ok_and(|it| it == key));
             let content = self.check_found(target, found);

@@ -1,5 +1,6 @@
 //! Converts the actions of a request to a call for its home, and to accesses for the history.
 
+use stator_consensus::GroupId;
 use stator_model::EncodedItem;
 use stator_model::api::{ConditionCheck, PutItem, TransactAction};
 use stator_replicas::transactions::{Results, Share, Transaction, Work};
@@ -10,6 +11,7 @@ use crate::requests::{self, Write, id_of};
 use crate::serializability::Access;
 use crate::workload::settings::EXPIRY_ATTRIBUTE;
 use crate::world::layout::{ItemName, TABLE_ID};
+use crate::world::tasks::WorldHandle;
 
 /// An item of this workload.
 #[derive(Clone, Debug)]
@@ -96,6 +98,20 @@ impl Action {
     }
 }
 
+impl WorldHandle {
+    /// The current partition of each item.
+    pub(super) async fn owners(&self, targets: &[&Target]) -> Vec<GroupId> {
+        let items: Vec<_> = targets.iter().map(|it| (it.item.group, it.place.hash)).collect();
+        if !self.has_splits {
+            return items.iter().map(|it| it.0).collect();
+        }
+        self.with(move |world| {
+            items.iter().map(|it| world.invariants.splits.owner(it.0, it.1)).collect()
+        })
+        .await
+    }
+}
+
 /// The items of a transaction, divided by partition. The first share is the home's.
 pub(super) struct Shares<'a> {
     targets: Vec<&'a Target>,
@@ -104,10 +120,10 @@ pub(super) struct Shares<'a> {
 }
 
 impl<'a> Shares<'a> {
-    pub(super) fn of(targets: impl IntoIterator<Item = &'a Target>) -> Self {
-        let (targets, mut shares) = (Vec::from_iter(targets), Vec::<Vec<usize>>::new());
-        for (at, target) in targets.iter().enumerate() {
-            match shares.iter_mut().find(|it| targets[it[0]].item.group == target.item.group) {
+    pub(super) async fn of(world: &WorldHandle, targets: Vec<&'a Target>) -> Self {
+        let (groups, mut shares) = (world.owners(&targets).await, Vec::<Vec<usize>>::new());
+        for (at, group) in groups.iter().enumerate() {
+            match shares.iter_mut().find(|it| groups[it[0]] == *group) {
                 Some(share) => share.push(at),
                 None => shares.push(vec![at]),
             }

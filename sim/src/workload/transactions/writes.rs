@@ -1,7 +1,7 @@
 //! Sends writing transactions and single writes, and records their results.
 
 use stator_model::{Error, ErrorKind};
-use stator_replicas::transactions::{Call, Reply, Verdict, Work};
+use stator_replicas::transactions::{Call, Reply, Transaction, Verdict, Work};
 use stator_storage::partition::{PartitionOutcome, PartitionRequest, WriteError};
 
 use super::requests::{Action, Change, Shares, Target};
@@ -11,7 +11,7 @@ use crate::node::routing::ArrivedCall;
 use crate::requests::last_write;
 use crate::serializability::Access;
 use crate::world::layout::key_schema;
-use crate::world::time::{MS, Ns};
+use crate::world::time::{MS, Ns, SECOND};
 
 /// How often a transaction with a token is sent at most. All tries end before the token expires.
 const TRIES_MAX: usize = 4;
@@ -19,19 +19,13 @@ const TRIES_MAX: usize = 4;
 impl Client {
     /// Runs a transaction. With a token, repeats it while its result is unknown.
     pub(super) async fn transact(&self, actions: &[Action], token: Option<u64>) -> End {
-        let shares = Shares::of(actions.iter().map(|action| &action.target));
-        let transaction = shares.transaction(token, |share| Work::Writes {
-            actions: share.iter().map(|at| actions[*at].to_api()).collect(),
-            prepared: None,
-            is_metered: false,
-            with_collections: false,
-        });
         let ids: Vec<_> = actions.iter().filter_map(Action::id).collect();
         let (mut first_invoked, mut end) = (None, End::Refused);
         for _ in 0..TRIES_MAX {
             let was_committed = end == End::Uncertain && self.is_any_committed(ids.clone()).await;
             let (invoked, timeout) = self.begin().await;
             first_invoked.get_or_insert(invoked);
+            let (shares, transaction) = self.divide(actions, token).await;
             let call = Call::Run(transaction.clone());
             let tried = match self.0.call_partition(&transaction.home.place, call, timeout).await {
                 Ok(Reply::Verdict(Verdict::Replayed)) if end == End::Uncertain => End::Done,
@@ -56,8 +50,45 @@ impl Client {
             }
             self.0.delay_between(MS, 100 * MS).await;
         }
+        if self.0.has_splits && end == End::Done && token.is_some() && !ids.is_empty() {
+            self.0.start(Self(self.0.clone()).repeat_after_split(actions.to_vec(), token));
+        }
         let accesses = actions.iter().flat_map(Action::accesses).collect();
         self.end_write(first_invoked.unwrap_or_default(), end, ids, accesses)
+    }
+
+    async fn divide<'a>(
+        &self,
+        actions: &'a [Action],
+        token: Option<u64>,
+    ) -> (Shares<'a>, Transaction) {
+        let targets = actions.iter().map(|action| &action.target).collect();
+        let shares = Shares::of(&self.0, targets).await;
+        let transaction = shares.transaction(token, |share| Work::Writes {
+            actions: share.iter().map(|at| actions[*at].to_api()).collect(),
+            prepared: None,
+            is_metered: false,
+            with_collections: false,
+        });
+        (shares, transaction)
+    }
+
+    /// If the home of a committed transaction splits soon, checks that its child has the token (R67).
+    async fn repeat_after_split(self, actions: Vec<Action>, token: Option<u64>) {
+        let home = &actions[0].target;
+        let parent = self.0.owners(&[home]).await[0];
+        self.0.delay(|_| 2 * SECOND).await;
+        if !self.0.with(move |it| it.has_faults() && it.invariants.splits.has_split(parent)).await {
+            return;
+        }
+        let call = Call::Run(self.divide(&actions, token).await.1);
+        match self.0.call_partition(&home.place, call, SECOND).await {
+            Ok(Reply::Verdict(Verdict::Replayed)) => self.0.count("tokens found in a child"),
+            Ok(reply) => {
+                self.violated("tokens", format!("after a split, {actions:?} gets {reply:?}"))
+            }
+            Err(_) => {}
+        }
     }
 
     pub(super) async fn write(&self, action: &Action) -> End {
