@@ -212,12 +212,28 @@ pub enum Mutation {
     NewParentOwnsHashes,
     /// R66: a partition splits by an order that it has cancelled.
     CancelledOrderSplits,
+    /// R66: a split parent confirms new settings, such as an index.
+    ParentConfirmsSettings,
+    /// R66: a node removes a child that the catalog does not list yet.
+    UnrecordedChildRemoved,
     /// R67: children do not inherit the bound on the times of tokens.
     TokenBoundNotInherited,
+    /// R68: a partition splits before its index has all its changes.
+    SplitWithoutCatchingUp,
+    /// R68: a child continues a feed whose receiver lacks changes of the parent.
+    AnyPositionInherited,
+    /// R68: the receiver of a feed keeps the source of a split parent.
+    ParentSourceStays,
     /// R73: a partition splits although items are locked.
     SplitWithLocks,
     /// R73: a split parent reports what has become of an attempt.
     ParentAnswersAsk,
+    /// R74: a split parent closes a time after its split.
+    ParentClosesTime,
+    /// R74: a split parent uploads a base, which is empty.
+    ParentCopiesBase,
+    /// R74: a split parent ends its history without its last changes.
+    EndBeforeChanges,
 }
 
 impl Mutation {
@@ -310,6 +326,26 @@ impl Mutation {
         Self::BaseValidEarly,
         Self::GapCrossed,
         Self::OldBaseDeleted,
+        Self::ReadsUntilSplitApplied,
+        Self::EvaluatedBehindSplit,
+        Self::SplitNotFlushed,
+        Self::SnapshotOutlivesSplit,
+        Self::ParentClearsChildren,
+        Self::RemovedChildStarts,
+        Self::ChildAsFounder,
+        Self::NewParentOwnsHashes,
+        Self::CancelledOrderSplits,
+        Self::ParentConfirmsSettings,
+        Self::UnrecordedChildRemoved,
+        Self::TokenBoundNotInherited,
+        Self::SplitWithoutCatchingUp,
+        Self::AnyPositionInherited,
+        Self::ParentSourceStays,
+        Self::SplitWithLocks,
+        Self::ParentAnswersAsk,
+        Self::ParentClosesTime,
+        Self::ParentCopiesBase,
+        Self::EndBeforeChanges,
     ];
 }
 

@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use stator_storage::mutation::{Mutation, planted};
 use stator_storage::partition::split::SplitRefusal;
 use stator_storage::partition::{ChangeLog, Settings, change_log};
 
@@ -58,7 +59,7 @@ impl<'a> Handover<'a> {
     async fn catch_up(&mut self, limit: Duration) -> Result<(), SplitRefusal> {
         let mut lagging = self.feeds()?;
         lagging.retain(|to| !self.skipped.contains(&to.name));
-        if lagging.is_empty() {
+        if lagging.is_empty() || planted(Mutation::SplitWithoutCatchingUp) {
             return Ok(());
         }
         let (node, replica) = (&self.upkeep.node, self.replica);

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use stator_catalog::records::{PartitionRecord, TableRecord};
 use stator_consensus::GroupId;
+use stator_storage::mutation::{Mutation, planted};
 
 use super::{Lifecycle, ReplicaName};
 
@@ -60,7 +61,9 @@ impl Lifecycle {
                 // Only a retired parent has no members.
                 Some(it) => it.members.is_empty() || it.has_removed(self.node.own, name.added_at),
                 // The group may be the child of a split that is not recorded yet (R66).
-                None if existing.contains(&id) => false,
+                None if existing.contains(&id) && !planted(Mutation::UnrecordedChildRemoved) => {
+                    false
+                }
                 // A table that the catalog has forgotten was not deleted, so its data stays.
                 None => ids.last_forgotten < id && id <= ids.last_assigned,
             };

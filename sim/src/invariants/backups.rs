@@ -43,6 +43,8 @@ pub(crate) struct Archived {
     archives: BTreeMap<GroupId, Archive>,
     gaps: BTreeSet<(GroupId, u64, u64)>,
     restore: Option<Restore>,
+    /// How many children have continued their parent's history.
+    continued: u64,
     /// Whether an entry had no room for an old item that a base needs.
     pub(crate) has_lost_items: bool,
 }
@@ -70,6 +72,9 @@ impl Archived {
                     Settings::decode(group, value).map_err(to_message)?;
                 self.gaps
                     .extend(archive.as_ref().and_then(|it| it.gap).map(|it| (group, it.0, it.1)));
+                let has_waited = self.archives.get(&group).and_then(Archive::awaited).is_some();
+                self.continued +=
+                    u64::from(has_waited && archive.as_ref().is_some_and(Archive::has_base));
                 self.archives.extend(archive.map(|archive| (group, archive)));
                 self.restore = restore.or(self.restore.take());
             }
@@ -114,7 +119,7 @@ impl Archived {
 
     /// Whether a split parent uploads nothing more.
     pub(crate) fn has_ended(&self, parent: GroupId) -> bool {
-        !self.archives.contains_key(&parent)
+        self.archives.get(&parent).is_none_or(Archive::has_ended)
     }
 
     /// Compares the items of a part with the writes. `None` if an old item is lost.
@@ -186,7 +191,7 @@ impl World {
     /// Checks that each archive has a base, and that the restore has ended.
     pub(crate) fn check_backups_complete(&self) -> CheckResult {
         let Archived { archives, restore, .. } = &self.invariants.archived;
-        if let Some((group, archive)) = archives.iter().find(|(_, it)| it.start.is_some()) {
+        if let Some((group, archive)) = archives.iter().find(|(_, it)| !it.has_base()) {
             return Err(format!("group {} has no base: {archive:?}", group.0));
         }
         let is_loading = restore.as_ref().is_none_or(|restore| restore.end.is_none());
@@ -199,6 +204,7 @@ impl World {
     pub(crate) fn check_backups(&mut self) -> CheckResult {
         let (bucket, window_ms) =
             (self.backup_workload.bucket.clone(), self.backup_workload.window_ms);
+        self.coverage.add("archives continued by a child", self.invariants.archived.continued);
         let moments = self.draw_moments(&bucket.all);
         self.check_moments(&bucket.all, &moments)?;
         let kept = moments.into_iter().filter(|ms| *ms >= window_ms).chain([window_ms]);

@@ -51,6 +51,14 @@ impl Changes {
                     if model.has_split && settings.version != model.settings.version {
                         return Err(format!("group {} accepts settings after its split", group.0));
                     }
+                    if settings.version == model.settings.version
+                        && settings.streams != model.settings.streams
+                    {
+                        return Err(format!(
+                            "group {} changes its streams without new settings",
+                            group.0
+                        ));
+                    }
                     model.settings = settings;
                 }
                 return Ok(());

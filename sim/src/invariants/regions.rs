@@ -110,7 +110,8 @@ impl World {
     /// Checks that the receivers of a feed have dropped the senders that have split (R68).
     pub(crate) fn check_sources(&self, group: GroupId) -> CheckResult {
         for (group, engine) in self.current_engines(group) {
-            let sources = source::read_all(engine, group).map_err(|error| error.to_string())?;
+            let sources =
+                source::read(engine, &self.spec_of(group)).map_err(|error| error.to_string())?;
             if let Some(name) =
                 sources.keys().find(|it| self.invariants.splits.has_split(GroupId(it.group)))
             {

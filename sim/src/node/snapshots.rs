@@ -40,6 +40,15 @@ impl SnapshotTransport for Endpoint {
                 };
                 snapshot.record_frame(number, &frame);
                 frames.push(frame);
+                if number == 0
+                    && self.world.has_splits
+                    && self.world.with(|world| world.rng.chance(40)).await
+                    && self.world.reserve_split(move |it| it == group).await
+                {
+                    // The partition probably splits before the snapshot is resumed (R64).
+                    self.world.delay_between(300 * MS, 1500 * MS).await;
+                    source.close_view();
+                }
                 // Occasionally simulate a resumed snapshot, which reads the remaining frames from a
                 // newer view of the engine.
                 if self.world.with(|world| world.rng.chance(20)).await {

@@ -8,7 +8,7 @@ use stator_consensus::GroupId;
 use crate::invariants::backups::RESTORED_GROUP;
 use crate::node::all_tables::AllTables;
 use crate::world::World;
-use crate::world::layout::TABLE_ID;
+
 use crate::world::tasks::WorldHandle;
 use crate::world::time::{MS, SECOND};
 
@@ -26,11 +26,16 @@ impl World {
     }
 
     /// Draws a table, one of its partitions, and the dividing hash.
-    fn draw_split(&mut self, tables: &[TableRecord]) -> Option<(TableRecord, (GroupId, u64))> {
+    fn draw_split(
+        &mut self,
+        tables: &[TableRecord],
+        is_wanted: impl Fn(GroupId) -> bool,
+    ) -> Option<(TableRecord, (GroupId, u64))> {
         let small = tables.iter().filter(|table| table.partitions.len() < PARTITIONS_MAX);
         let all: Vec<_> = small
             .flat_map(|table| table.partitions.iter().map(move |it| (table, it)))
             .filter(|(_, it)| it.generation < GENERATION_MAX && it.group != RESTORED_GROUP)
+            .filter(|(_, it)| is_wanted(it.group))
             .collect();
         // Prefer large partitions.
         let drawn = (0..2).filter_map(|_| all.get(self.rng.index(all.len())));
@@ -48,18 +53,27 @@ impl World {
 }
 
 async fn run(world: WorldHandle, splits_initial_tables: bool) {
-    let records = AllTables(&world);
-    loop {
+    while world.with(|world| world.starts_moves()).await {
         world.delay_between(20 * MS, 4 * SECOND).await;
-        if !world.with(|world| world.starts_moves()).await {
-            return;
-        }
-        let Ok(mut tables) = records.tables().await else { continue };
-        tables.retain(|table| (table.id >= TABLE_ID) == splits_initial_tables);
-        let draw = move |world: &mut World| (world.draw_split(&tables), world.draw_split_timing());
-        if let (Some((mut table, at)), timing) = world.with(draw).await {
-            // Ignore errors: injected faults make many reservations fail.
-            let _ = reserve(&records, &mut table, at, SplitReason::Command, &timing).await;
-        }
+        world.reserve_split(move |group| (group.0 >> 32 == 0) == splits_initial_tables).await;
+    }
+}
+
+impl WorldHandle {
+    /// Tries to reserve a split of one of these groups. Returns whether it has.
+    pub(crate) async fn reserve_split(
+        &self,
+        is_wanted: impl Fn(GroupId) -> bool + Send + 'static,
+    ) -> bool {
+        let records = AllTables(self);
+        let Ok(tables) = records.tables().await else { return false };
+        let draw = move |it: &mut World| {
+            (
+                it.draw_split(&tables, is_wanted).filter(|_| it.starts_moves()),
+                it.draw_split_timing(),
+            )
+        };
+        let (Some((mut table, at)), timing) = self.with(draw).await else { return false };
+        reserve(&records, &mut table, at, SplitReason::Command, &timing).await.unwrap_or(false)
     }
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use stator_catalog::archives::ArchiveSetting;
 use stator_catalog::records::{
     CATALOG_GROUP, CATALOG_NAME, CATALOG_TABLE, PartitionRecord, TableRecord, catalog_schema,
 };
@@ -172,8 +173,9 @@ pub(crate) fn initial_tables(layout: Layout) -> BTreeMap<GroupId, TableRecord> {
             }
             // The groups of all initial tables share one range of ids.
             table.lineage.state.last_group = group.0 * 1000;
-            table.settings.archive =
-                (layout.backups && table.id == TABLE_ID).then(|| ARCHIVE_SETTING);
+            table.settings.archive = (layout.backups && table.id == TABLE_ID).then(|| {
+                ArchiveSetting { folder: ARCHIVE.to_owned(), recovery: None, backups: Vec::new() }
+            });
         }
         tables.insert(group, table);
     }

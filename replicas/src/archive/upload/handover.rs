@@ -11,8 +11,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use stator_backup::names::{self, Name};
-use stator_backup::{End, Error, Listing, Mark};
+use stator_backup::{Base, End, Error, Listing, Mark, document};
 use stator_storage::engine::Reader;
+use stator_storage::mutation::{Mutation, planted};
 use stator_storage::partition::PartitionSpec;
 use stator_storage::partition::archive::{Archive, Backlog};
 use stator_storage::partition::handover::Handover;
@@ -87,11 +88,24 @@ impl Leader {
             && archive.has_base()
             && self.history(&archive).await?.is_continued_by(&archive);
         let uploaded = match continues {
+            true if planted(Mutation::EndBeforeChanges) => Uploaded::All(archive),
+            true if planted(Mutation::ParentClosesTime) => {
+                self.upload_through(archive, index, closed_ms + 1000).await?
+            }
             true => self.upload_through(archive, index, closed_ms).await?,
             false => Uploaded::Lost(archive),
         };
         let archive = match uploaded {
             Uploaded::All(archive) => {
+                if planted(Mutation::ParentCopiesBase) {
+                    let name = Name::Base {
+                        from: archive.mark,
+                        through: archive.mark,
+                        valid_ms: closed_ms,
+                    };
+                    document::put(store, &name.below(&folder), &Base::default()).await?;
+                }
+
                 end.put(store, &folder, archive.mark, archive.backlog).await?;
                 archive
             }

@@ -1,6 +1,7 @@
 //! Lets a child continue its parent's feed, without an initial sync (R68).
 
 use stator_model::Result;
+use stator_storage::mutation::{Mutation, planted};
 use stator_storage::partition::{ChangePosition, FeedPlace, Source};
 
 use super::{Feeder, Target, position_of};
@@ -21,7 +22,9 @@ impl Feeder {
         let is_complete = |place: FeedPlace| {
             place.copying.is_none() && place.next.index > origin.last_change && place.next <= next
         };
-        if !position_of(&parent).is_some_and(is_complete) {
+        if !position_of(&parent).is_some_and(is_complete)
+            && !planted(Mutation::AnyPositionInherited)
+        {
             return Ok(None);
         }
         // This read also proves that the child still owns its hashes.

@@ -11,6 +11,7 @@
 use std::ops::RangeInclusive;
 
 use super::{Source, SourceName, Sources, covers, overlap, received_hashes};
+use crate::mutation::{Mutation, planted};
 use crate::partition::spec::PartitionSpec;
 
 /// The bits of a delivery count below the era.
@@ -72,7 +73,9 @@ pub(crate) fn replaced(
     from: SourceName,
     spec: &PartitionSpec,
 ) -> Vec<SourceName> {
-    let Some(stored) = sources.get(&from) else { return Vec::new() };
+    let Some(stored) = sources.get(&from).filter(|_| !planted(Mutation::ParentSourceStays)) else {
+        return Vec::new();
+    };
     let received = received_hashes(spec);
     let is_replaced = |(name, source): &(&SourceName, &Source)| {
         let hashes = overlap(source, &received);

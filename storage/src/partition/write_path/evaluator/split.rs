@@ -79,6 +79,7 @@ impl PartitionRequest {
             (SplitPhase::Split, Self::Transaction(step)) if matches!(**step, Step::Ask(_)) => {
                 !planted(Mutation::ParentAnswersAsk)
             }
+            (SplitPhase::Split, Self::Configure(_)) => !planted(Mutation::ParentConfirmsSettings),
             (SplitPhase::Frozen | SplitPhase::Split, _) => true,
         }
     }
