@@ -1,10 +1,12 @@
 //! Faults at the steps of a split (R63 to R65).
 
 use stator_consensus::GroupId;
+use stator_storage::partition::split::SplitOrder;
 
 use crate::faults::{BlackoutTrigger, Fault, TransferFault};
+use crate::workload::transactions::MEETING_INTERVAL;
 use crate::world::network::Link;
-use crate::world::time::{MS, SECOND};
+use crate::world::time::{MS, Ns, SECOND};
 use crate::world::{Action, World};
 
 impl Fault {
@@ -27,13 +29,23 @@ impl Fault {
 }
 
 impl World {
-    /// Called when the controller orders a split.
-    pub(crate) fn disturb_order(&mut self, group: GroupId) {
+    /// Called when the controller orders a split. Returns how long the order is delayed.
+    pub(crate) fn disturb_order(&mut self, order: SplitOrder) -> Ns {
+        let group = order.parent;
         match self.rng.below(100) {
             0..6 => self.inject(Fault::LaggingFollower { group }),
             6..10 => self.inject_soon(Fault::HandOver { group, variant: TransferFault::None }),
+            10..30 if self.plan.has_operators() && self.plan.layout.spare_nodes > 0 => {
+                self.move_child_from_lagging_node(order)
+            }
+            // The order arrives while items are locked.
+            40.. if self.plan.transactions => {
+                return self.now.next_multiple_of(MEETING_INTERVAL) - self.now
+                    + self.rng.below(3 * MS);
+            }
             _ => {}
         }
+        0
     }
 
     /// Called when a node's log has staged a split entry.
@@ -61,7 +73,11 @@ impl World {
             10..16 => self.inject(Fault::EngineFails { node }),
             16..20 => self.inject_soon(Fault::EngineLost { node }),
             20 => self.inject_soon(Fault::Blackout { at: BlackoutTrigger::Any }),
-            21..50 => self.inject_soon(Fault::Pressure { node }),
+            21..35 => {
+                let at = self.now + self.rng.between(20 * MS, SECOND);
+                self.queue.push(at, Action::Fault(Fault::EngineLost { node }));
+            }
+            35..65 => self.inject_soon(Fault::Pressure { node }),
             _ => {}
         }
     }

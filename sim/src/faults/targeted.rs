@@ -20,7 +20,7 @@ impl World {
     }
 
     /// Picks a random voter of the group that is on none of the nodes `except`.
-    fn draw_voter(&mut self, group: GroupId, except: &[usize]) -> Option<usize> {
+    pub(crate) fn draw_voter(&mut self, group: GroupId, except: &[usize]) -> Option<usize> {
         let mut others = self.voters(group);
         others.retain(|node| !except.contains(node));
         (!others.is_empty()).then(|| self.rng.pick(&others))

@@ -17,7 +17,7 @@ use super::CheckResult;
 /// The records of transactions, as the committed entries have left them.
 #[derive(Default)]
 pub(crate) struct CommitTimes {
-    locks: BTreeMap<Bytes, Lock>,
+    locks: BTreeMap<Bytes, (GroupId, Lock)>,
     /// The commit times of attempts, also after their records are deleted.
     commits: BTreeMap<AttemptId, u64>,
     clocks: BTreeMap<GroupId, u64>,
@@ -46,10 +46,11 @@ impl CommitTimes {
                     needed = needed.max(time);
                 }
                 (EngineKey::Lock { .. }, Change::Put(key, value)) => {
-                    self.locks.insert(key.clone(), Lock::open(key, value).map_err(to_message)?);
+                    self.locks
+                        .insert(key.clone(), (group, Lock::open(key, value).map_err(to_message)?));
                 }
                 (EngineKey::Lock { .. }, Change::Delete(key)) => {
-                    let lock = self.locks.remove(key).ok_or("a lock is released twice")?;
+                    let (_, lock) = self.locks.remove(key).ok_or("a lock is released twice")?;
                     let Some(time) = self.commits.get(&lock.owner.attempt) else { continue };
                     if *time <= lock.prepared {
                         return Err(format!("the commit time {time} is not after {lock:?}"));
@@ -66,6 +67,11 @@ impl CommitTimes {
             return Err(format!("the clock of group {} is {clock}, below {needed}", group.0));
         }
         Ok(())
+    }
+
+    pub(crate) fn check_unlocked(&self, group: GroupId) -> CheckResult {
+        let held = self.locks.values().find(|(holder, _)| *holder == group);
+        held.map_or(Ok(()), |(_, lock)| Err(format!("group {} still has {lock:?}", group.0)))
     }
 
     /// Checks that no partition's clock is after this wall time.

@@ -68,7 +68,7 @@ impl World {
     /// Occasionally asks the leaders on a node to propose a checksum entry.
     pub(crate) fn request_checksums(&mut self, node: usize) {
         for group in self.led_groups(node) {
-            if self.rng.chance(30) {
+            if self.rng.chance(30) && !self.is_winding_down() {
                 self.submit_detached(node, group, PartitionRequest::Sums);
             }
         }

@@ -1,6 +1,7 @@
 //! The committed splits, through which clients and the other invariants find a hash's owner.
 //!
-//! - A partition splits once, with its current voters, and never by a cancelled order (R65, R66).
+//! - A partition splits once, with its current voters and no locks, and never by a cancelled order
+//!   (R65, R66, R73).
 //! - Afterwards it changes no item, accepts no settings and serves no strong read (R63, R66).
 //! - On each node, at most one replica owns a hash (R64).
 
@@ -8,12 +9,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use stator_consensus::{Configuration, GroupId};
 use stator_storage::engine::Change;
-use stator_storage::partition::PartitionSpec;
 use stator_storage::partition::entry::Write;
 use stator_storage::partition::lineage::Lineage;
 use stator_storage::partition::spec::ReplicaRecord;
 use stator_storage::partition::split::{Split, SplitOrder};
 use stator_storage::partition::transactions::records::Record as _;
+use stator_storage::partition::{AppliedRecord, PartitionSpec};
 
 use super::CheckResult;
 use crate::world::World;
@@ -116,6 +117,7 @@ impl World {
         self.trace.record(self.now, format_args!("committed {split:?}"));
         let invariants = &mut self.invariants;
         invariants.splits.committed(split, &invariants.configurations.latest(parent), self.now)?;
+        invariants.commit_times.check_unlocked(parent)?;
         let children = split.order.children;
         for child in children {
             invariants.configurations.started(child, split.configuration());
@@ -130,6 +132,7 @@ impl World {
             }
         }
         self.count_split(split);
+        self.probe_parent(parent);
         self.invariants.changes.split(parent, children);
         Ok(())
     }
@@ -160,6 +163,12 @@ impl World {
         self.invariants.splits.descend(group, hash, is_known)
     }
 
+    /// Whether the catalog fails to record a split. One in three stays unrecorded for a while.
+    pub(crate) fn delays_record(&self, parent: GroupId) -> bool {
+        let split = self.invariants.splits.by_parent.get(&parent);
+        split.is_some_and(|(_, at)| at % 3 == 0 && self.now < at + STALE_ROUTES_NS)
+    }
+
     /// Draws a current partition with some of the hashes of `group`.
     pub(crate) fn draw_current(&mut self, group: GroupId) -> GroupId {
         let splits = &self.invariants.splits;
@@ -184,15 +193,25 @@ impl World {
             || self.invariants.splits.retiring.contains(&group)
     }
 
-    /// Checks that no two running replicas of a node own the same hash.
+    /// Checks that no two running replicas of a node own the same hash, and that no child has data
+    /// from before its split.
     pub(crate) fn check_owners(&self, node: usize) -> CheckResult {
-        let state = &self.nodes[node];
+        let (state, splits) = (&self.nodes[node], &self.invariants.splits);
         let Some(process) = &state.process else { return Ok(()) };
-        let running = process.resources.replicas.groups();
+        let running = process.resources.replicas.all().into_iter().map(|it| it.spec.group);
         let stored = ReplicaRecord::list_siblings(state.engine.as_ref(), running);
         let mut owners = stored.map_err(|error| error.to_string())?;
         owners.retain(|it| !it.is_released && process.replica(it.spec.group).is_some());
         while let Some(ReplicaRecord { spec, .. }) = owners.pop() {
+            let origin =
+                splits.parents.get(&spec.group).map_or(0, |it| splits.by_parent[it].0.index);
+            let applied = AppliedRecord::read(state.engine.as_ref(), spec.group).ok().flatten();
+            if applied.is_some_and(|it| (1..origin).contains(&it.mark.index)) {
+                return Err(format!(
+                    "on node {node}, group {} starts before its split",
+                    spec.group.0
+                ));
+            }
             if let Some(other) = owners.iter().find(|it| it.spec.overlaps(&spec)) {
                 let groups = [other.spec.group.0, spec.group.0];
                 return Err(format!("on node {node}, the groups {groups:?} own the same hashes"));

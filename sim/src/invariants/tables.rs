@@ -125,7 +125,10 @@ impl World {
             let copies = copies.min(self.present_nodes().count());
             table.groups().try_for_each(|it| self.check_copies(it, copies))?;
         }
-        self.initial_partitions().try_for_each(|it| self.check_initial_copies(it))?;
+        self.initial_tables
+            .values()
+            .flat_map(TableRecord::groups)
+            .try_for_each(|it| self.check_initial_copies(it))?;
         tables.extend(self.initial_tables.values().cloned());
         tables.iter().try_for_each(|table| self.check_splits_ended(table))?;
         for node in self.present_nodes() {
@@ -142,7 +145,11 @@ impl World {
         if let Some(reservation) = table.lineage.state.reservations.first() {
             return Err(format!("{reservation:?} stays"));
         }
-        let parent = table.groups().find(|it| self.invariants.splits.has_split(it.group));
+        let may_stay =
+            |group| self.plan.parents_kept_ms.is_none() && table.current(group).is_none();
+        let parent = table
+            .groups()
+            .find(|it| self.invariants.splits.has_split(it.group) && !may_stay(it.group));
         parent.map_or(Ok(()), |it| Err(format!("{it:?} has split, and does not retire")))
     }
 

@@ -92,8 +92,11 @@ impl Records for AllTables<'_> {
         from: &StoredPartition,
         to: &StoredPartition,
     ) -> Result<bool> {
+        let group = to.partition.group;
+        if from.split != to.split && self.0.with(move |world| world.delays_record(group)).await {
+            return Ok(false);
+        }
         if to.partition.members.is_empty() {
-            let group = to.partition.group;
             self.0.update(move |world| {
                 world.trace.record(world.now, format_args!("group {} retires", group.0));
                 world.invariants.splits.retiring.insert(group);

@@ -81,10 +81,13 @@ impl Endpoint {
         self.lifecycle.change_members(changes.await).await
     }
 
-    /// Checks that no removed replica runs.
+    /// Checks that no removed replica runs, and that each hash has one owner.
     pub(crate) fn check_running_replicas(&self) {
         let (node, replicas) = (self.node, self.resources.replicas.all());
         self.world.update(move |world| {
+            if world.plan.layout.splits {
+                world.check("lineage", world.check_owners(node));
+            }
             for spec in replicas.iter().map(|replica| &replica.spec) {
                 if world.groups.insert(spec.group) {
                     world.coverage.increment("partitions created");

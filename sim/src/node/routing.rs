@@ -14,6 +14,7 @@ use stator_storage::partition::transactions::Place;
 use tokio::sync::oneshot;
 
 use crate::node::endpoint::Endpoint;
+use crate::world::World;
 use crate::world::layout::{TABLE_ID, group_of};
 use crate::world::tasks::WorldHandle;
 use crate::world::time::{MS, Ns};

@@ -31,23 +31,26 @@ impl SnapshotTransport for Endpoint {
             let (mut source, to, message) = snapshot.prepare(id).await?;
             let (from, to, group) = (self.node, node_index(to), message.group);
             self.world.update(move |world| world.compare_replica(from, group));
-            let mut frames = Vec::new();
+            let (mut frames, mut spans_split) = (Vec::new(), false);
             let end_index = loop {
                 let number = frames.len() as u64;
                 let frame = match source.read_frame(number, self.compression()).await? {
                     NextFrame::Frame(frame) => frame,
                     NextFrame::End(end_index) => break end_index,
                 };
+                assert!(!spans_split, "a snapshot of group {} is resumed after its split", group.0);
                 snapshot.record_frame(number, &frame);
                 frames.push(frame);
                 if number == 0
                     && self.world.has_splits
-                    && self.world.with(|world| world.rng.chance(40)).await
+                    && self.world.with(|world| world.rng.chance(100)).await
                     && self.world.reserve_split(move |it| it == group).await
                 {
                     // The partition probably splits before the snapshot is resumed (R64).
                     self.world.delay_between(300 * MS, 1500 * MS).await;
                     source.close_view();
+                    let split = self.replica(group).ok().and_then(|it| it.split());
+                    spans_split = split.is_some_and(|it| it.index > source.header.mark.index);
                 }
                 // Occasionally simulate a resumed snapshot, which reads the remaining frames from a
                 // newer view of the engine.

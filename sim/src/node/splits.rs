@@ -23,7 +23,10 @@ use crate::world::time::{MS, SECOND};
 impl World {
     /// Draws the periods for one pass. Some passes cancel all orders.
     pub(crate) fn draw_split_timing(&mut self) -> SplitTiming {
-        let kept_ms = if self.has_faults() { self.plan.parents_kept_ms } else { 0 };
+        let kept_ms = self
+            .plan
+            .parents_kept_ms
+            .map_or(u64::MAX / 2, |ms| if self.has_faults() { ms } else { 0 });
         let mut timing = SplitTiming::new(self.now / MS, kept_ms);
         (timing.redirect_ms, timing.lagging_ms) = (kept_ms, 2 * kept_ms);
         timing.refused_ms = 4_000;
@@ -83,9 +86,8 @@ impl WorldHandle {
         let report = |node| async move { Some((node_id(node), self.report_of(node).await?)) };
         let reports = &join_all(nodes.map(report)).await.into_iter().flatten().collect();
         let pass = SplitPass { cluster, parents: self, reports, timing };
-        for table in &mut tables {
-            pass.advance(table).await?;
-        }
+        let steps: Vec<_> = tables.iter_mut().map(|table| pass.advance(table)).collect();
+        join_all(steps).await;
         Ok(())
     }
 
@@ -110,7 +112,7 @@ impl WorldHandle {
 
 impl Parents for WorldHandle {
     async fn split(&self, at: NodeId, order: SplitOrder) -> Option<SplitAnswer> {
-        self.update(move |world| world.disturb_order(order.parent));
+        self.delay(move |world| world.disturb_order(order)).await;
         self.send_order(at, order, false).await
     }
 

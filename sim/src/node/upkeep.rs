@@ -133,7 +133,9 @@ impl FeedTransport for Endpoint {
                     let _ = network.submit(group, copy).await;
                 });
             }
-            world.rng.between(MS, 300 * MS)
+            // An index that always lags would prevent all splits.
+            let is_quick = world.plan.layout.splits && world.rng.chance(850);
+            world.rng.between(MS, if is_quick { 20 * MS } else { 300 * MS })
         });
         Box::pin(async move {
             travel.await;

@@ -82,7 +82,7 @@ impl World {
         let left = call.until.saturating_sub(self.now);
         let item =
             ItemName { group: call.group, ..self.callers.items[call.parts[0].item].name.clone() };
-        let has_split = self.invariants.splits.has_split(item.group);
+
         let write = call.request.clone();
         self.start_on(node, |endpoint| async move {
             if let Some(request) = write {
@@ -90,10 +90,7 @@ impl World {
                 endpoint.world.update(move |world| world.answer_write(attempt, result));
             } else {
                 let read = endpoint.read_strongly(Some(attempt), &item, left).await;
-                if has_split && read.is_ok() {
-                    let message = format!("group {} serves a read after its split", item.group.0);
-                    endpoint.world.update(|world| world.violated("lineage", message));
-                }
+
                 let reply = read.map_or_else(Reply::Refused, Reply::Found);
                 endpoint.world.update(move |world| world.reply(attempt, reply));
             }

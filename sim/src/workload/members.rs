@@ -9,10 +9,11 @@ use std::sync::Arc;
 use stator_catalog::records::{CATALOG_GROUP, PartitionRecord, TableRecord};
 use stator_consensus::{Change, Configuration, GroupId, Member, NodeId};
 use stator_replicas::lifecycle::{MemberChange, ReplicaName};
+use stator_storage::partition::split::SplitOrder;
 
 use crate::node::endpoint::Endpoint;
 use crate::rng::Rng;
-use crate::world::layout::{GROUPS, node_id, node_index};
+use crate::world::layout::{FOUNDERS, GROUPS, node_id, node_index};
 use crate::world::plan::SAFETY_NS;
 use crate::world::tasks::WorldHandle;
 use crate::world::time::{MS, SECOND};
@@ -61,6 +62,28 @@ impl World {
                 step(&world, group, &target).await;
             });
         }
+    }
+
+    /// Isolates a follower of a partition that is about to split, and moves a child away from it. So
+    /// the node removes the child before it applies the split (R64).
+    pub(crate) fn move_child_from_lagging_node(&mut self, order: SplitOrder) {
+        let is_possible = self.starts_moves() && order.parent.0 >> 32 == 0;
+        let Some(leader) = self.leader_of(order.parent).filter(|_| is_possible) else { return };
+        let Some(lagging) = self.draw_voter(order.parent, &[leader]) else { return };
+        self.inject(self.isolation(lagging, 2500 * MS));
+        let others = self.node_range().filter(|node| *node != lagging);
+        let target: Vec<_> = others.take(FOUNDERS).map(node_id).collect();
+        let world = self.tasks.handle(None);
+        world.clone().start(async move {
+            for _ in 0..STEPS_MAX {
+                if !world.with(|world| world.starts_moves()).await
+                    || step(&world, order.children[0], &target).await
+                {
+                    return;
+                }
+                world.delay_between(50 * MS, 200 * MS).await;
+            }
+        });
     }
 
     /// Draws new voters for a group. The number changes often only in layouts that allow small

@@ -59,7 +59,7 @@ impl World {
                 regions::counterpart(root).is_some() || [BASE_GROUP, INDEX_GROUP].contains(&root);
             let is_converging = self.phase == Phase::Liveness && has_feed;
             let needs_settings = is_converging && !self.has_feed_settings(node, group);
-            if is_converging && !needs_settings {
+            if is_converging && !needs_settings || !has_feed && self.is_winding_down() {
                 continue;
             }
             if root == INDEX_GROUP {
@@ -85,6 +85,12 @@ impl World {
                 self.write_expiring(node, group, 0);
             }
         }
+    }
+
+    /// Whether background requests have ended. After splits, there are so many groups that they would
+    /// never all be at rest.
+    pub(crate) fn is_winding_down(&self) -> bool {
+        self.plan.layout.splits && !self.has_faults()
     }
 
     fn has_feed_settings(&self, node: usize, group: GroupId) -> bool {

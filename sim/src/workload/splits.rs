@@ -1,12 +1,19 @@
 //! A client that reserves splits at random moments and hashes. The controller does the rest.
 
+use std::future::ready;
+use std::sync::Arc;
+
 use stator_catalog::reconcile::Records as _;
 use stator_catalog::records::TableRecord;
 use stator_catalog::splits::{SplitReason, reserve};
 use stator_consensus::GroupId;
+use stator_replicas::reads::Freshness;
+use stator_replicas::transactions::{Call, Failure};
+use stator_storage::partition::transactions::AttemptId;
 
 use crate::invariants::backups::RESTORED_GROUP;
 use crate::node::all_tables::AllTables;
+use crate::node::endpoint::Endpoint;
 use crate::world::World;
 
 use crate::world::tasks::WorldHandle;
@@ -22,6 +29,13 @@ impl World {
         let world = self.tasks.handle(None);
         for splits_initial_tables in [true, false] {
             world.start(run(world.clone(), splits_initial_tables));
+        }
+    }
+
+    /// Sends requests to all replicas of a partition whose split has just been applied somewhere.
+    pub(crate) fn probe_parent(&self, parent: GroupId) {
+        for node in self.node_range() {
+            self.start_on(node, |endpoint| endpoint.probe_parent(parent));
         }
     }
 
@@ -52,9 +66,32 @@ impl World {
     }
 }
 
+impl Endpoint {
+    /// Checks that a split parent serves no strong read, and no step of a transaction (R63, R73).
+    async fn probe_parent(self: Arc<Self>, parent: GroupId) {
+        let Ok(replica) = self.replica(parent) else { return };
+        let report = |what: String| {
+            let message = format!("after its split, group {} answers {what}", parent.0);
+            self.world.update(|world| world.violated("lineage", message));
+        };
+        let read = self.read_call(SECOND).of_items(replica.spec.items());
+        if read.read(&replica, Freshness::Strong, || ready(())).await.is_ok() {
+            report("a strong read".to_owned());
+        }
+        let (table_id, hash) = (replica.spec.table_id, replica.spec.hash_start);
+        let attempt = AttemptId { table_id, hash, term: 1, serial: u64::MAX };
+        for call in [Call::Ask(attempt), Call::Finish(attempt, None), Call::Close] {
+            let reply = self.transactions().serve(&replica, call, self.now_ns() + SECOND).await;
+            if matches!(reply, Ok(_) | Err(Failure::Gone)) {
+                report(format!("{reply:?}"));
+            }
+        }
+    }
+}
+
 async fn run(world: WorldHandle, splits_initial_tables: bool) {
     while world.with(|world| world.starts_moves()).await {
-        world.delay_between(20 * MS, 4 * SECOND).await;
+        world.delay_between(20 * MS, 3 * SECOND).await;
         world.reserve_split(move |group| (group.0 >> 32 == 0) == splits_initial_tables).await;
     }
 }

@@ -128,6 +128,20 @@ pub const REQUIRED: &[&str] = &[
     "banks restored",
     "objects cleaned up",
     "entries of a restore",
+    "splits cancelled",
+    "splits of children",
+    "splits in tables of the catalog",
+    "splits with a stream",
+    "splits with expiry",
+    "splits with an index",
+    "splits of an index",
+    "splits with a region",
+    "splits with an archive",
+    "archives continued by a child",
+    "tokens found in a child",
+    "requests held by a split",
+    "changes of a split parent's members",
+    "parents retired",
 ];
 
 /// The number of times that each named event has occurred.

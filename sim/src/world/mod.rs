@@ -384,9 +384,6 @@ impl World {
         self.schedule_step(every, node, Step::Upkeep);
         self.request_checksums(node);
         self.run_settings_workload(node);
-        if self.plan.layout.splits {
-            self.check("lineage", self.check_owners(node));
-        }
     }
 
     /// Schedules a step of the node's current process.

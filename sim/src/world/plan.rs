@@ -63,8 +63,8 @@ pub(crate) struct Plan {
     pub(crate) callers: usize,
     /// Whether clients run transactions, and nodes the tasks for them.
     pub(crate) transactions: bool,
-    /// How long a split parent stays at least, while there are faults.
-    pub(crate) parents_kept_ms: u64,
+    /// How long a split parent stays at least, while there are faults. `None` if it never retires.
+    pub(crate) parents_kept_ms: Option<u64>,
     /// The number of contended items.
     pub(crate) contended: usize,
     /// The number of rarely shared items.
@@ -110,7 +110,7 @@ impl Plan {
             engine_snapshots: rng.chance(500),
             callers: rng.between(5, 8) as usize,
             transactions: false,
-            parents_kept_ms: 0,
+            parents_kept_ms: None,
             contended: rng.between(2, 6) as usize,
             uncontended: rng.between(30, 80) as usize,
             large_per_mille,
@@ -194,9 +194,19 @@ impl Plan {
     pub(crate) fn with_splits(mut self, seed: u64) -> Self {
         if has_splits(seed) {
             (self.layout.splits, self.layout.late) = (true, false);
-            self.parents_kept_ms = Rng::new(seed ^ 0x7370_6c74).pick(&[200, 3_000, 15_000]);
+            let mut rng = Rng::new(seed ^ 0x7370_6c74);
+            // A small layout loses no engine.
+            self.layout.small &= rng.chance(500);
+            // Operators do not maintain the records of parents.
+            let retires = self.has_operators() || rng.chance(600);
+            self.parents_kept_ms = retires.then(|| rng.pick(&[200, 3_000, 15_000]));
         }
         self
+    }
+
+    /// Whether operators move the initial groups.
+    pub(crate) const fn has_operators(&self) -> bool {
+        self.layout.moves && self.loss.is_none()
     }
 
     /// The padding, in bytes, of each large write that faults use to fill the log.

@@ -7,6 +7,7 @@ use stator_catalog::records::TableRecord;
 use stator_storage::key::item_key;
 use stator_storage::partition::transactions::Place;
 
+use super::MEETING_INTERVAL;
 use super::requests::{Action, Change, Target};
 use crate::history::Input;
 use crate::workload::settings::EXPIRING_ITEMS;
@@ -112,8 +113,8 @@ impl World {
         if self.now < *burst_until {
             return self.rng.between(0, MS);
         }
-        // The clients meet at fixed times.
-        let next = (self.now + 1).next_multiple_of(400 * MS);
+
+        let next = (self.now + 1).next_multiple_of(MEETING_INTERVAL);
         next - self.now + self.rng.between(0, 2 * MS)
     }
 

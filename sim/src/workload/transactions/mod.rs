@@ -27,6 +27,8 @@ use crate::world::tasks::WorldHandle;
 use crate::world::time::{MS, Ns, SECOND};
 
 const CLIENTS: usize = 4;
+/// The clients send requests at the multiples of this time.
+pub(crate) const MEETING_INTERVAL: Ns = 400 * MS;
 /// The longest timeout of a call.
 const TIMEOUT_MAX: Ns = 3 * SECOND;
 /// How many transactions the last client runs alone.
