@@ -9,7 +9,7 @@ use std::fs;
 
 use stator_model::sync::Mutex;
 use stator_sim::mutation::{Mutation, plant};
-use stator_sim::{Violation, has_backups, has_transactions, run};
+use stator_sim::{Violation, has_backups, has_splits, has_transactions, run};
 
 /// The number of seeds to search for each bug.
 const SEEDS: usize = 400;
@@ -67,18 +67,20 @@ fn find(mutation: Mutation, rule: &str, may_find: fn(u64) -> bool) {
     }
 }
 
-/// Defines a test for each bug. Those after the first semicolon need a seed with transactions, and
-/// those after the second one a seed with backups.
+/// Defines a test for each bug. Those after the first semicolon need a seed with transactions,
+/// those after the second one a seed with backups, and the last ones a seed with splits.
 macro_rules! mutations {
     (
         $($name:ident => $mutation:ident,)* ;
         $($in_transaction:ident => $bug:ident,)* ;
-        $($in_backup:ident => $backup_bug:ident,)*
+        $($in_backup:ident => $backup_bug:ident,)* ;
+        $($in_split:ident => $split_bug:ident,)*
     ) => {
         mutations!(
             $($name => $mutation if |_| true,)*
             $($in_transaction => $bug if has_transactions,)*
             $($in_backup => $backup_bug if has_backups,)*
+            $($in_split => $split_bug if has_splits,)*
         );
     };
     ($($name:ident => $mutation:ident if $may_find:expr,)*) => {
@@ -188,4 +190,25 @@ mutations! {
     r58_a_base_valid_from_its_start => BaseValidEarly,
     r59_an_upload_that_crosses_a_gap => GapCrossed,
     r60_the_last_base_before_the_window_deleted => OldBaseDeleted,
+    ;
+    r63_a_read_until_the_split_is_applied => ReadsUntilSplitApplied,
+    r63_a_request_behind_the_split_entry => EvaluatedBehindSplit,
+    r64_children_start_without_a_flush => SplitNotFlushed,
+    r64_a_snapshot_that_outlives_the_split => SnapshotOutlivesSplit,
+    r64_a_parents_snapshot_clears_its_children => ParentClearsChildren,
+    r64_a_removed_child_starts => RemovedChildStarts,
+    r65_a_missed_child_starts_like_a_founder => ChildAsFounder,
+    r65_a_new_replica_of_a_parent_owns_hashes => NewParentOwnsHashes,
+    r66_a_cancelled_order_splits => CancelledOrderSplits,
+    r66_a_parent_confirms_settings => ParentConfirmsSettings,
+    r66_an_unrecorded_child_removed => UnrecordedChildRemoved,
+    r67_children_without_the_bound_on_tokens => TokenBoundNotInherited,
+    r68_a_split_before_the_index_has_caught_up => SplitWithoutCatchingUp,
+    r68_a_child_trusts_any_position => AnyPositionInherited,
+    r68_the_source_of_a_parent_stays => ParentSourceStays,
+    r73_a_split_with_locks => SplitWithLocks,
+    r73_a_parent_answers_ask => ParentAnswersAsk,
+    r74_a_parent_closes_a_later_time => ParentClosesTime,
+    r74_a_parent_copies_a_base => ParentCopiesBase,
+    r74_an_end_before_the_last_changes => EndBeforeChanges,
 }

@@ -3,11 +3,11 @@
 use std::cell::RefCell;
 use std::rc::Rc;
 
-use stator_sim::run;
+use stator_sim::{FIRST_SPLIT_SEED, run};
 
 #[test]
 fn a_seed_run_twice_gives_the_same_trace() {
-    for seed in [3, 1233] {
+    for seed in [3, 1233, FIRST_SPLIT_SEED + 9] {
         let [first, second] = [(); 2].map(|()| {
             let text = Rc::new(RefCell::new(Vec::new()));
             let sink = Rc::clone(&text);

@@ -1,24 +1,22 @@
 //! Runs many seeds. All must pass, and together they must reach the required coverage.
 
-use stator_sim::{Coverage, all_cores, has_transactions, run_many};
+use stator_sim::{Coverage, FIRST_SPLIT_SEED, all_cores, run_many};
 
-/// How many seeds are run unless `STATOR_SIM_SEEDS` says otherwise.
+/// How many seeds without splits are run unless `STATOR_SIM_SEEDS` says otherwise.
 const SEEDS: u64 = 300;
 
 #[test]
 fn seeds_pass_and_reach_everything() {
-    let coverage = run_all(0..count());
+    let coverage = run_all((0..count()).chain(FIRST_SPLIT_SEED..FIRST_SPLIT_SEED + count() / 10));
     assert_eq!(coverage.missing(), [""; 0], "never reached:\n{coverage}");
-    println!("coverage of {} seeds:\n{coverage}", count());
+    println!("coverage:\n{coverage}");
 }
 
-/// Together with the test above, this runs as many seeds with transactions.
+/// Together with the test above, this runs as many seeds with splits. Half have transactions.
 #[test]
 #[ignore = "takes minutes; CI runs it"]
-fn more_seeds_with_transactions_pass() {
-    let seeds = (0..).filter(|seed| has_transactions(*seed));
-    let seeds = seeds.take(usize::try_from(count()).expect("a small number"));
-    let coverage = run_all(seeds.filter(|seed| *seed >= count()));
+fn more_seeds_with_splits_pass() {
+    let coverage = run_all(FIRST_SPLIT_SEED + count() / 10..FIRST_SPLIT_SEED + count());
     assert!(coverage.count("transactions committed") > 0);
 }
 
