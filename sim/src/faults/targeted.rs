@@ -20,7 +20,7 @@ impl World {
     }
 
     /// Picks a random voter of the group that is on none of the nodes `except`.
-    fn draw_voter(&mut self, group: GroupId, except: &[usize]) -> Option<usize> {
+    pub(crate) fn draw_voter(&mut self, group: GroupId, except: &[usize]) -> Option<usize> {
         let mut others = self.voters(group);
         others.retain(|node| !except.contains(node));
         (!others.is_empty()).then(|| self.rng.pick(&others))
@@ -93,7 +93,7 @@ impl World {
         let links = vec![(leader, other), (other, leader)];
         self.inject(Fault::Links { links, state, for_ns: 4 * SECOND });
         // The cut-off follower can only win while its log is up to date, so avoid writes.
-        self.callers.avoid(group, self.now + 4 * SECOND);
+        self.callers.avoid(self.invariants.splits.root(group), self.now + 4 * SECOND);
         for _ in 0..3 {
             let at = self.now + self.rng.between(800 * MS, 3800 * MS);
             let kind = self.rng.pick(&[CrashKind::Kill, CrashKind::PowerCut]);

@@ -17,22 +17,28 @@ use super::CheckResult;
 /// The records of transactions, as the committed entries have left them.
 #[derive(Default)]
 pub(crate) struct CommitTimes {
-    locks: BTreeMap<Bytes, Lock>,
+    locks: BTreeMap<Bytes, (GroupId, Lock)>,
     /// The commit times of attempts, also after their records are deleted.
     commits: BTreeMap<AttemptId, u64>,
     clocks: BTreeMap<GroupId, u64>,
 }
 
 impl CommitTimes {
+    pub(crate) fn inherit(&mut self, parent: GroupId, child: GroupId) {
+        self.clocks.insert(child, self.clocks.get(&parent).copied().unwrap_or_default());
+    }
+
     /// Checks the writes of a committed entry.
     pub(crate) fn committed(&mut self, group: GroupId, writes: &[Write]) -> CheckResult {
         let to_message = |error: stator_storage::Error| error.to_string();
-        let clock = self.clocks.entry(group).or_default();
-        let mut needed = *clock;
+        let mut needed = *self.clocks.entry(group).or_default();
         for change in writes.iter().filter_map(Write::change) {
             match (EngineKey::decode(change.key()).map_err(to_message)?, change) {
-                (EngineKey::Transactions { .. }, Change::Put(key, value)) => {
-                    *clock = Summary::open(key, value).map_err(to_message)?.commit_time;
+                (EngineKey::Transactions { group }, Change::Put(key, value)) => {
+                    let time = Summary::open(key, value).map_err(to_message)?.commit_time;
+                    if self.clocks.insert(group, time) > Some(time) {
+                        return Err(format!("the clock of group {} goes back to {time}", group.0));
+                    }
                 }
                 (EngineKey::Commit { table_id, hash, term, serial }, Change::Put(key, value)) => {
                     let time = CommitRecord::open(key, value).map_err(to_message)?.time;
@@ -40,10 +46,11 @@ impl CommitTimes {
                     needed = needed.max(time);
                 }
                 (EngineKey::Lock { .. }, Change::Put(key, value)) => {
-                    self.locks.insert(key.clone(), Lock::open(key, value).map_err(to_message)?);
+                    self.locks
+                        .insert(key.clone(), (group, Lock::open(key, value).map_err(to_message)?));
                 }
                 (EngineKey::Lock { .. }, Change::Delete(key)) => {
-                    let lock = self.locks.remove(key).ok_or("a lock is released twice")?;
+                    let (_, lock) = self.locks.remove(key).ok_or("a lock is released twice")?;
                     let Some(time) = self.commits.get(&lock.owner.attempt) else { continue };
                     if *time <= lock.prepared {
                         return Err(format!("the commit time {time} is not after {lock:?}"));
@@ -55,10 +62,16 @@ impl CommitTimes {
                 _ => {}
             }
         }
-        if *clock < needed {
+        let clock = self.clocks[&group];
+        if clock < needed {
             return Err(format!("the clock of group {} is {clock}, below {needed}", group.0));
         }
         Ok(())
+    }
+
+    pub(crate) fn check_unlocked(&self, group: GroupId) -> CheckResult {
+        let held = self.locks.values().find(|(holder, _)| *holder == group);
+        held.map_or(Ok(()), |(_, lock)| Err(format!("group {} still has {lock:?}", group.0)))
     }
 
     /// Checks that no partition's clock is after this wall time.
