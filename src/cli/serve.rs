@@ -96,9 +96,8 @@ pub(super) fn raise_open_files() {
 
 /// Runs a node until it is asked to stop.
 pub(crate) async fn run(serve: Serve) -> Result<(), Failure> {
-    let config = serve.settings.clone().load(variables()).map_err(Failure::usage)?;
-    let file = serve.settings.config.as_deref();
-    let split_size = serve.splits.load_size(file, variables()).map_err(Failure::usage)?;
+    let loaded = serve.settings.clone().load_with_splits(serve.splits, variables());
+    let (config, split_size) = loaded.map_err(Failure::usage)?;
     let filter = telemetry::with_requests(&config.log_filter, config.log_requests);
     telemetry::install(config.log_format, &filter).map_err(Failure::usage)?;
     if !serve.parent_pipe {

@@ -2,7 +2,8 @@
 
 use std::path::PathBuf;
 
-use super::{ConfigError, NodeConfig, PartialConfig, load};
+use super::layers::load_with_splits;
+use super::{ByteSize, ConfigError, NodeConfig, PartialConfig, SplitSettings};
 
 /// Run a node.
 ///
@@ -31,6 +32,18 @@ impl ServeArgs {
         self,
         variables: impl IntoIterator<Item = (String, String)>,
     ) -> Result<NodeConfig, ConfigError> {
+        self.load_with_splits(SplitSettings::default(), variables).map(|(config, _)| config)
+    }
+
+    /// Like [`Self::load`], and also returns the split size. `splits` are more flags.
+    ///
+    /// # Errors
+    /// As for [`Self::load`].
+    pub fn load_with_splits(
+        self,
+        splits: SplitSettings,
+        variables: impl IntoIterator<Item = (String, String)>,
+    ) -> Result<(NodeConfig, ByteSize), ConfigError> {
         let variables: Vec<_> = variables.into_iter().collect();
         let named = |variable| {
             let mut given =
@@ -40,10 +53,10 @@ impl ServeArgs {
         let file = self.config.or_else(|| named("STATOR_CONFIG"));
         #[cfg(feature = "faults")]
         let faults = named("STATOR_FAULTS");
-        let config = load(file.as_deref(), variables, self.settings)?;
+        let (config, size) = load_with_splits(file.as_deref(), variables, self.settings, splits)?;
         #[cfg(feature = "faults")]
         let config = NodeConfig { faults, ..config };
-        Ok(config)
+        Ok((config, size))
     }
 }
 

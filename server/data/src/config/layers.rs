@@ -6,7 +6,9 @@ use std::path::Path;
 
 use super::names;
 use super::value::Value;
-use super::{AccessKeys, AdminListen, ConfigError, NodeConfig, PartialConfig, SplitSettings};
+use super::{
+    AccessKeys, AdminListen, ByteSize, ConfigError, NodeConfig, PartialConfig, SplitSettings,
+};
 use crate::text;
 
 /// The maximum size of a file of settings or access keys.
@@ -96,7 +98,7 @@ impl PartialConfig {
     /// # Errors
     /// The file cannot be read, or [`PartialConfig::from_toml`] refuses its content.
     pub fn from_file(file: &Path) -> Result<Self, ConfigError> {
-        Self::from_toml(&read_config(file)?).map_err(|error| error.at(file.display()))
+        read_config(file).map(|(settings, _)| settings)
     }
 
     /// Reads the settings in environment variables, whose names start with `STATOR_`. An empty
@@ -222,45 +224,38 @@ pub fn load(
     variables: impl IntoIterator<Item = (String, String)>,
     flags: PartialConfig,
 ) -> Result<NodeConfig, ConfigError> {
+    load_with_splits(file, variables, flags, SplitSettings::default()).map(|(config, _)| config)
+}
+
+/// Like [`load`], and also returns the split size.
+pub(super) fn load_with_splits(
+    file: Option<&Path>,
+    variables: impl IntoIterator<Item = (String, String)>,
+    flags: PartialConfig,
+    mut splits: SplitSettings,
+) -> Result<(NodeConfig, ByteSize), ConfigError> {
     let variables: Vec<_> = variables.into_iter().collect();
-    let file = file.map(PartialConfig::from_file).transpose()?.unwrap_or_default();
+    let (file, size_in_file) = file.map(read_config).transpose()?.unwrap_or_default();
     let environment = PartialConfig::from_env(variables.iter().cloned())?;
-    flags.over(environment).over(file).build_with(&variables)
-}
-
-impl SplitSettings {
-    /// Returns the split size. The order of precedence is these flags, environment, file, default.
-    ///
-    /// # Errors
-    /// The file cannot be read, or the size is invalid.
-    pub fn load_size(
-        mut self,
-        file: Option<&Path>,
-        variables: impl IntoIterator<Item = (String, String)>,
-    ) -> Result<super::ByteSize, ConfigError> {
-        let variables: Vec<_> = names::prefixed_variables(variables).collect();
-        let named = |name: &str| variables.iter().find(|it| it.1.eq_ignore_ascii_case(name));
-        if let (None, Some((variable, _, text))) = (self.split_size, named(SPLIT_SIZE)) {
-            self =
-                Self::parse(text).map_err(|allowed| ConfigError::new(variable, text, allowed))?;
-        }
-        let file = file.or_else(|| named("config").map(|it| Path::new(&it.2)));
-        if let (None, Some(file)) = (self.split_size, file) {
-            let text = read_config(file)?;
-            let table: toml::Table = text.parse().map_err(|error| not_toml(&text, &error))?;
-            if let Some(value) = table.get(SPLIT_SIZE) {
-                self =
-                    Self::from_toml(value).map_err(|it| ConfigError::new(SPLIT_SIZE, value, it))?;
-            }
-        }
-        Ok(self.split_size.unwrap_or(Self::DEFAULT_SIZE))
+    let config = flags.over(environment).over(file).build_with(&variables)?;
+    let named =
+        names::prefixed_variables(variables).find(|it| it.1.eq_ignore_ascii_case(SPLIT_SIZE));
+    if let (None, Some((variable, _, text))) = (splits.split_size, &named) {
+        splits = SplitSettings::parse(text).map_err(|it| ConfigError::new(variable, text, it))?;
     }
+    Ok((config, splits.split_size.or(size_in_file).unwrap_or(SplitSettings::DEFAULT_SIZE)))
 }
 
-fn read_config(file: &Path) -> Result<String, ConfigError> {
-    read(file).map_err(|error| {
+/// Reads the settings and the split size together, because a pipe can be read only once.
+fn read_config(file: &Path) -> Result<(PartialConfig, Option<ByteSize>), ConfigError> {
+    let text = read(file).map_err(|error| {
         ConfigError::text(format!("cannot read config = {}: {error}", file.display()))
-    })
+    })?;
+    // This also checks the split size.
+    let settings = PartialConfig::from_toml(&text).map_err(|error| error.at(file.display()))?;
+    let table: toml::Table = text.parse().map_err(|error| not_toml(&text, &error))?;
+    let size = table.get(SPLIT_SIZE).and_then(|it| SplitSettings::from_toml(it).ok()?.split_size);
+    Ok((settings, size))
 }
 
 /// The access keys in a file.

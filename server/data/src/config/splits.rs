@@ -34,20 +34,27 @@ fn parse_size(text: &str) -> Result<ByteSize, String> {
 
 #[cfg(test)]
 mod tests {
+    use std::io::Write as _;
+    use std::os::fd::AsRawFd as _;
+    use std::path::PathBuf;
+
     use super::*;
     use crate::config::PartialConfig;
+    use crate::config::layers::load_with_splits;
 
     #[test]
-    fn a_flag_overrides_a_variable_and_that_the_file() {
-        let file = tempfile::NamedTempFile::new().expect("a file");
-        std::fs::write(&file, "split_size = '3MiB'").expect("written");
+    fn a_flag_overrides_a_variable_and_that_a_piped_file() {
         let load = |flag: Option<u64>, variable: &str| {
+            let (reader, mut writer) = std::io::pipe().expect("a pipe");
+            writer.write_all(b"split_size = '3MiB'").expect("written");
+            drop(writer);
+            let file = PathBuf::from(format!("/dev/fd/{}", reader.as_raw_fd()));
             let flags = SplitSettings { split_size: flag.map(ByteSize::mib) };
             let variables = [("STATOR_SPLIT_SIZE".to_owned(), variable.to_owned())];
-            flags.load_size(Some(file.path()), variables).expect("valid").bytes() >> 20
+            let loaded = load_with_splits(Some(&file), variables, PartialConfig::default(), flags);
+            loaded.expect("valid").1.bytes() >> 20
         };
         assert_eq!([load(Some(1), "2MiB"), load(None, "2MiB"), load(None, "")], [1, 2, 3]);
-        assert!(PartialConfig::from_file(file.path()).is_ok());
         assert!(PartialConfig::from_toml("split_size = 0").is_err());
     }
 }
