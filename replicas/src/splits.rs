@@ -11,7 +11,7 @@ use futures::FutureExt as _;
 use futures::channel::oneshot;
 use futures::future::Shared;
 use stator_catalog::records::CATALOG_GROUP;
-use stator_consensus::Role;
+use stator_consensus::{GroupId, Role};
 use stator_model::sync::Mutex;
 use stator_storage::partition::evaluator::{SplitOutcome, SplitStep};
 use stator_storage::partition::split::SplitAnswer::Refused;
@@ -30,7 +30,7 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 const DRAIN_POLL: Duration = Duration::from_millis(10);
 /// How often a run tries to freeze, or to count the same piece, before it gives up its count.
 const TRIES_MAX: u32 = 4;
-/// The pause between two such tries.
+/// The average pause between two such tries.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 type PendingAnswer = Shared<oneshot::Receiver<SplitAnswer>>;
@@ -123,7 +123,7 @@ impl SplitTask {
             tries += 1;
             run.thaw();
             self.wake_requests();
-            self.upkeep.node.runtime.sleep(RETRY_PAUSE).await;
+            self.upkeep.node.runtime.sleep(pause_before_freeze(self.order.parent, tries)).await;
         }
         self.check()?;
         Ok(self.last_step(SplitStep::Propose(run.id())).await)
@@ -213,5 +213,32 @@ fn answer_of(outcome: Option<SplitOutcome>) -> SplitAnswer {
     match outcome {
         Some(SplitOutcome::End(answer)) => answer,
         _ => Refused(SplitRefusal::Interrupted),
+    }
+}
+
+/// Two partitions that drain at once can block each other's transactions. So each pauses for a
+/// different time, which a hash decides.
+fn pause_before_freeze(parent: GroupId, tries: u32) -> Duration {
+    let mix = |it: u64| (it ^ (it >> 32)).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+    let hash = mix(mix(mix(parent.0) ^ u64::from(tries)));
+    RETRY_PAUSE / 2 + RETRY_PAUSE / 256 * u32::from(hash.to_be_bytes()[0])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn two_partitions_do_not_retry_in_step() {
+        let groups = || (0..8_u64).map(|it| GroupId(((1 + it / 4) << 32) + it % 4));
+        let waited = |group, tries: u32| -> Duration {
+            (2..=tries).map(|it| pause_before_freeze(group, it)).sum()
+        };
+        for one in groups() {
+            for other in groups().filter(|it| *it != one) {
+                let gaps = (2..=TRIES_MAX).map(|it| waited(one, it).abs_diff(waited(other, it)));
+                assert!(gaps.max() > Some(5 * DRAIN_POLL), "{one:?} and {other:?}");
+            }
+        }
     }
 }
