@@ -7,6 +7,7 @@ use stator_consensus::{GroupId, Recovered};
 use stator_storage::engine::Engine;
 use stator_storage::log::{GroupRecovery, Recovery};
 use stator_storage::machine::AppliedMark;
+use stator_storage::partition::division::delete_unowned;
 use stator_storage::partition::lineage::Lineage;
 use stator_storage::partition::spec::ReplicaRecord;
 use stator_storage::partition::{AppliedRecord, Deletion, PartitionSpec, ReplicaState};
@@ -85,6 +86,15 @@ impl Inventory {
                 true => recovered_child(known, &record.mark),
                 false => recovered(known, &record),
             };
+            // A divided parent gets its new log only after this deletion, which a crash may have
+            // interrupted (R85).
+            if fresh
+                && stored.is_released
+                && let Ok(held) = &held
+            {
+                let owners = held.iter().filter(|it| !it.is_released).map(|it| &it.spec);
+                delete_unowned(engine, spec, owners)?;
+            }
             inventory.start.push(FoundReplica { spec: stored.spec, recovered, fresh });
         }
         // A split may have survived the end of the process without being durable (R64).

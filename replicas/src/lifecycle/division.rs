@@ -6,10 +6,11 @@ use std::sync::Arc;
 
 use stator_consensus::{Configuration, GroupId, Member, ReplicaId};
 use stator_storage::machine::{AppliedMark, Applier as _, Committed};
-use stator_storage::partition::division::{Division, has_skipped_split};
+use stator_storage::partition::division::Division;
 use stator_storage::partition::entry::is_split;
+use stator_storage::partition::spec::ReplicaRecord;
 use stator_storage::partition::split::Split;
-use stator_storage::partition::{PartitionSpec, TableSettings};
+use stator_storage::partition::{AppliedRecord, PartitionSpec, TableSettings};
 
 use super::Lifecycle;
 use super::lost_quorum::{INDEX_STEP, apply_log_while, index_after_loss, restored_mark};
@@ -26,21 +27,43 @@ pub struct Inheritance {
 }
 
 impl Lifecycle {
-    /// Waits until [`Self::replicas_to_remove`] finds replicas that have skipped their split.
+    /// Waits until [`Self::replicas_to_remove`] finds replicas that may have skipped their split.
     #[doc(hidden)]
     pub async fn skipped_splits(&self) -> BTreeSet<GroupId> {
         self.skipped_splits.take().await
     }
 
-    /// Whether the replica of a parent may have skipped the split entry at `index`. It may then
-    /// have the only copy of its descendants' items.
+    /// Whether the replica of a parent has passed the split entry at `index` without splitting. It may
+    /// then have the only copy of its descendants' items.
     #[doc(hidden)]
     pub fn has_skipped_split(&self, group: GroupId, index: u64) -> bool {
+        self.owns_hashes_at(group, |record| record.mark.index > index)
+    }
+
+    /// Also true if the replica has kept its members since it skipped entries. A directory that
+    /// predates an earlier loss skips to an index below the split entry, and only seems to lag.
+    #[doc(hidden)]
+    pub fn may_have_skipped_split(&self, group: GroupId, index: u64) -> bool {
+        self.owns_hashes_at(group, |record| {
+            let since = record.mark.configuration.as_ref().map_or(0, |it| it.index);
+            record.mark.index > index
+                || record.is_complete() && since > 0 && since.is_multiple_of(INDEX_STEP)
+        })
+    }
+
+    /// Whether a replica has a matching record and has not split. If the engine fails, any replica
+    /// that has ever skipped entries matches.
+    fn owns_hashes_at(&self, group: GroupId, matches: impl Fn(&AppliedRecord) -> bool) -> bool {
         let (replicas, engine) = (&self.node.replicas, self.node.engine.as_ref());
         let has_skipped = self.node.log.last_index(group).is_some_and(|last| last >= INDEX_STEP);
+        // In this order, a replica that applies the split entry meanwhile does not count.
+        let read = || -> stator_storage::Result<bool> {
+            Ok(AppliedRecord::read(engine, group)?.as_ref().is_some_and(matches)
+                && !ReplicaRecord::has_released(engine, group)?)
+        };
         !replicas.was_removed(group)
             && replicas.get(group).is_none_or(|replica| !replica.data.is_released())
-            && has_skipped_split(engine, group, index).unwrap_or(has_skipped)
+            && read().unwrap_or(has_skipped)
     }
 
     /// Divides a replica that lacks the split entry at `index`. It and its heirs become the only
@@ -65,6 +88,10 @@ impl Lifecycle {
         });
         let stored = stored.await.map_err(|_| "the engine failed".to_owned());
         let stored = stored.and_then(|it| it.map_err(|error| error.to_string()));
+        if let Err(why) = &stored {
+            // The heirs may have their items, so no empty replica may replace them.
+            inheritance.heirs.iter().for_each(|heir| replicas.failed(heir.group, why.clone()));
+        }
         // The parent counts as stopped until all heirs run, so that no plan takes them for lost.
         let started = stored.and_then(|(mark, heirs)| {
             for (heir, mark) in heirs {
@@ -115,7 +142,8 @@ fn divide_stored(
     }
     let heirs: Vec<_> = heirs.iter().map(|it| (it.clone(), alone(it, it.added_at()))).collect();
     let now_ms = node.runtime.clock.wall_ms();
-    Division { parent, mark: &mark, heirs: &heirs, splits: &splits, table, now_ms }
+    let has_diverged = applier.mark()?.index >= INDEX_STEP;
+    Division { parent, mark: &mark, heirs: &heirs, splits: &splits, table, has_diverged, now_ms }
         .run(node.engine.as_ref())?;
     tracing::warn!(
         partition = parent.name(),

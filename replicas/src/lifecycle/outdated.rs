@@ -51,7 +51,7 @@ impl Lifecycle {
             parents.map(|it| &it.partition).chain(current).map(|it| (it.group, it)).collect();
         stored.retain(|name| {
             let split_index = split_indexes.get(&name.group);
-            if split_index.is_some_and(|index| self.has_skipped_split(name.group, *index)) {
+            if split_index.is_some_and(|index| self.may_have_skipped_split(name.group, *index)) {
                 self.skipped_splits.add(name.group);
                 return false;
             }

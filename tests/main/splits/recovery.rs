@@ -94,6 +94,22 @@ async fn the_only_copy_from_before_two_splits_keeps_its_items() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_copy_from_before_an_earlier_loss_keeps_its_items() {
+    let mut cluster = filled().await;
+    let holder = keep_one_copy(&cluster).await;
+    let other = cluster.node((holder + 1) % 3);
+    let [older] = back_up(&mut cluster, [holder]).await;
+    let [newer] = back_up(&mut cluster, [holder]).await;
+    for backup in [&newer, &older] {
+        restore(&mut cluster, holder, backup).await;
+        accept_loss(&mut cluster, holder).await;
+        cluster.restart(holder).await;
+        expect_items(&other).await;
+        split(&other, TABLE, 2).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_drain_moves_a_parent() {
     let cluster = filled().await;
     let holder = cluster.node(keep_one_copy(&cluster).await).id();

@@ -64,14 +64,30 @@ async fn divide(
     let table = records().table(&replica.spec.table_name).await.map_err(text)?;
     let Some(mut table) = table else { return Ok(()) };
     let Some(parent) = table.split_parent(group).cloned() else { return Ok(()) };
-    if !lifecycle.has_skipped_split(group, parent.split.index) {
+    if !lifecycle.may_have_skipped_split(group, parent.split.index) {
         return Ok(());
+    }
+    let name = ReplicaName { group, added_at: replica.spec.added_at() };
+    let may_lag = !lifecycle.has_skipped_split(group, parent.split.index);
+    if may_lag && have_descendants_data(node, &table, &parent.partition).await {
+        let is_outdated = parent.is_retired() || parent.partition.has_removed(own, name.added_at);
+        return if is_outdated { lifecycle.remove_replicas(vec![name]).await } else { Ok(()) };
+    }
+    // A replica that only lags cannot serve, and a retired parent sends it nothing more.
+    if may_lag && !replica.view.serves() && !parent.is_retired() {
+        return Err(format!(
+            "it may have the only items of {}, and waits for its leader",
+            replica.spec.name()
+        ));
     }
     if !node.resources.is_complete(&replica) {
         return Err("the replica has no complete data".to_owned());
     }
     let copies = copies(node).await?;
     let orphans = choose_heirs(&table, &parent.partition, own, &copies)?;
+    if may_lag && orphans.is_empty() && !parent.is_retired() {
+        return Ok(());
+    }
     // Each divided replica becomes the parent's only member, so the group must end.
     if !parent.is_retired()
         && !retire(&records(), &mut table, &parent.stored()).await.map_err(text)?
@@ -98,7 +114,21 @@ async fn divide(
         let inheritance = Inheritance { splits: table.related_splits(&parent.partition), heirs };
         node.restore_here(vec![old], table.settings.for_partitions(), inheritance).await?;
     }
-    lifecycle.remove_replicas(vec![ReplicaName { group, added_at: replica.spec.added_at() }]).await
+    lifecycle.remove_replicas(vec![name]).await
+}
+
+/// Whether each descendant has a complete replica. Unlike [`copies`], this works while nodes are down.
+async fn have_descendants_data(
+    node: &Membership,
+    table: &TableRecord,
+    parent: &PartitionRecord,
+) -> bool {
+    let groups: Vec<u64> = table.descendants(parent).map(|it| it.group.0).collect();
+    let nodes: BTreeSet<NodeId> =
+        table.descendants(parent).flat_map(|it| &it.members).map(|it| it.node).collect();
+    let reports = node.status.reports_on(nodes.into_iter(), &groups).await;
+    let statuses = || reports.values().flat_map(|report| &report.groups);
+    groups.iter().all(|group| statuses().any(|it| it.group == *group && is_complete(it)))
 }
 
 /// Asks all nodes for their replicas. Logs also show those that have not started yet.

@@ -16,22 +16,12 @@ use crate::engine::{Batch, Direction, Engine, Reader};
 use crate::error::{Error, Result};
 use crate::item::{StoredItem, WALL_SHIFT};
 use crate::key::{hex, partition_ranges};
-use crate::machine::{AppliedMark, GroupId};
+use crate::machine::AppliedMark;
+use crate::partition::change_log::{self, ChangeLog};
 use crate::partition::source;
 use crate::partition::transactions::records::{Record as _, Summary};
 
 const DELETED_KEYS_MAX: usize = 4096;
-
-/// Whether a replica has passed the index of its partition's split entry without splitting. This
-/// happens when an old copy skips lost entries.
-///
-/// # Errors
-/// A fault of the engine, or a corrupt record.
-pub fn has_skipped_split(reader: &dyn Reader, group: GroupId, split_index: u64) -> Result<bool> {
-    // In this order, a replica that applies the entry meanwhile does not count.
-    let is_past = AppliedRecord::read(reader, group)?.is_some_and(|it| it.mark.index > split_index);
-    Ok(is_past && !ReplicaRecord::has_released(reader, group)?)
-}
 
 /// Stores those of `splits` that have led to a partition or ended it. Ancestors come first.
 pub fn put_lineage(spec: &PartitionSpec, splits: &[Split], batch: &mut Batch) {
@@ -53,15 +43,17 @@ pub struct Division<'a> {
     pub splits: &'a [Split],
     /// The table's current settings.
     pub table: &'a TableSettings,
+    /// Whether the parent may have accepted writes after a loss, which its lost children never had.
+    pub has_diverged: bool,
     /// The wall clock.
     pub now_ms: u64,
 }
 
 impl Division<'_> {
-    /// Deletes the hashes without an heir. Then one batch releases all hashes and creates the heirs.
+    /// Releases all hashes and creates the heirs in one batch, and then calls [`delete_unowned`].
     ///
     /// # Errors
-    /// A fault of the engine, or corrupt data. The call can be repeated.
+    /// A fault of the engine, or corrupt data. The batch may be stored nevertheless.
     pub fn run(&self, engine: &dyn Engine) -> Result<()> {
         let (group, mut batch) = (self.parent.group, Batch::default());
         let record = AppliedRecord::expect(engine, group)?;
@@ -84,9 +76,8 @@ impl Division<'_> {
         ReplicaRecord { spec: self.parent.clone(), is_released: true }.put(&mut batch)?;
         AppliedRecord { mark: self.mark.clone(), counters: Counters::default(), ..record }
             .put(group, &mut batch);
-        self.delete_other_hashes(engine)?;
         engine.write(&batch)?;
-        engine.flush()
+        delete_unowned(engine, self.parent, self.heirs.iter().map(|(heir, _)| heir))
     }
 
     fn stage_heir(
@@ -112,28 +103,40 @@ impl Division<'_> {
                 batch.put(key.clone(), source::encode(state, &key));
             }
         }
+        if self.has_diverged {
+            // No earlier position covers these writes, so feeds start an initial sync.
+            let log = ChangeLog { trimmed: first.mark.index, ..ChangeLog::default() };
+            batch.put(change_log::key_of(group), log.encode(group));
+        }
         batch.put(settings::key_of(group), new.encode(group));
         batch.put(Summary::key(group), summary.seal(&Summary::key(group)));
         put_lineage(heir, self.splits, batch);
         first.put(group, batch);
         put_spec(batch, heir)
     }
+}
 
-    fn delete_other_hashes(&self, engine: &dyn Engine) -> Result<()> {
-        let parent = self.parent;
-        for (first, last) in own_hashes(self.heirs.iter().map(|(heir, _)| heir), parent) {
-            let mut left: VecDeque<_> =
-                partition_ranges(parent.group, parent.table_id, first, last).of_hashes();
-            while !left.is_empty() {
-                let mut batch = Batch::default();
-                stage_deletes(engine, &mut left, DELETED_KEYS_MAX, &mut batch)?;
-                if !batch.changes.is_empty() {
-                    engine.write(&batch)?;
-                }
+/// Deletes those hashes of a released parent that none of `owners` has, and flushes the engine.
+///
+/// # Errors
+/// A fault of the engine. The call can be repeated.
+pub fn delete_unowned<'a>(
+    engine: &dyn Engine,
+    parent: &PartitionSpec,
+    owners: impl Iterator<Item = &'a PartitionSpec>,
+) -> Result<()> {
+    for (first, last) in own_hashes(owners, parent) {
+        let mut left: VecDeque<_> =
+            partition_ranges(parent.group, parent.table_id, first, last).of_hashes();
+        while !left.is_empty() {
+            let mut batch = Batch::default();
+            stage_deletes(engine, &mut left, DELETED_KEYS_MAX, &mut batch)?;
+            if !batch.changes.is_empty() {
+                engine.write(&batch)?;
             }
         }
-        Ok(())
     }
+    engine.flush()
 }
 
 fn count(reader: &dyn Reader, spec: &PartitionSpec) -> Result<Counters> {

@@ -96,7 +96,7 @@ impl Receiver {
     }
 }
 
-fn with_index() -> TableSettings {
+pub(super) fn with_index() -> TableSettings {
     let index = TableIndex { index: GlobalIndex::new("ends", "ends", KeyType::N), epoch: 1 };
     TableSettings { version: 1, indexes: vec![index], ..TableSettings::default() }
 }
