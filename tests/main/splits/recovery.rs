@@ -1,9 +1,11 @@
 //! Tables that have split survive lost quorums, old data directories and drains (R85).
 
+use stator_catalog::records::CATALOG_GROUP;
 use stator_model::api::{StreamSwitch, UpdateTable};
 use stator_model::schema::StreamView;
 use stator_proto::v1::{NodeState, RemoveLostNodesRequest, Verdict, VerifyPartitionRequest};
 use stator_server::Node;
+use stator_test_support::wait::Wait;
 
 use super::{describe, split, start};
 use crate::in_process::{Cluster, get, put};
@@ -18,14 +20,18 @@ const ITEMS: usize = 16;
 /// Three nodes with a table whose stream keeps its parents from retiring.
 async fn filled() -> Cluster {
     let cluster = start(3, |_| {}).await;
+    fill(&cluster).await;
+    cluster.wait_equal().await;
+    cluster
+}
+
+async fn fill(cluster: &Cluster) {
     cluster.create_table(TABLE).await;
     let stream = Some(StreamSwitch::On(StreamView::KeysOnly));
     update(&cluster.any(), UpdateTable { stream, ..UpdateTable::default() }).await;
     for id in 0..ITEMS {
         put(&cluster.any(), TABLE, &id.to_string(), "old").await;
     }
-    cluster.wait_equal().await;
-    cluster
 }
 
 /// Checks that all items are there, and can be written.
@@ -36,14 +42,14 @@ async fn expect_items(node: &Node) {
     }
 }
 
-/// Removes the first two nodes as lost, and returns how many groups continue on the third.
-async fn remove_lost(cluster: &Cluster) -> usize {
-    let mut client = client(cluster, 2).await;
-    let mut request = RemoveLostNodesRequest { node_ids: vec![1, 2], ..Default::default() };
+/// Removes nodes as lost, and returns the survivor of each restored group.
+async fn remove_lost(cluster: &Cluster, asked: usize, node_ids: Vec<u64>) -> Vec<Option<u64>> {
+    let mut client = client(cluster, asked).await;
+    let mut request = RemoveLostNodesRequest { node_ids, ..Default::default() };
     let shown = client.remove_lost_nodes(request.clone()).await.expect("a plan").into_inner();
-    assert!(shown.partitions.iter().all(|it| it.survivor_node_id == Some(3)), "{shown:?}");
     (request.is_confirmed, request.accepted_losses) = (true, shown.partitions);
-    client.remove_lost_nodes(request).await.expect("restored").into_inner().partitions.len()
+    let restored = client.remove_lost_nodes(request).await.expect("restored").into_inner();
+    restored.partitions.iter().map(|it| it.survivor_node_id).collect()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -58,7 +64,8 @@ async fn one_survivor_restores_parents_and_children() {
     }
     cluster.crash(0).await;
     cluster.crash(1).await;
-    assert_eq!(remove_lost(&cluster).await, 6, "the catalog, two parents and three partitions");
+    let survivors = remove_lost(&cluster, 2, vec![1, 2]).await;
+    assert_eq!(survivors, [Some(3); 6], "the catalog, two parents and three partitions");
     expect_items(&cluster.node(2)).await;
 }
 
@@ -71,7 +78,7 @@ async fn a_split_that_no_survivor_knows_is_lost_and_its_ids_are_not_reused() {
     cluster.crash(0).await;
     cluster.crash(1).await;
     cluster.restart(2).await;
-    assert_eq!(remove_lost(&cluster).await, 2);
+    assert_eq!(remove_lost(&cluster, 2, vec![1, 2]).await, [Some(3); 2]);
     let node = cluster.node(2);
     assert_eq!(describe(&node, TABLE).await.partitions, 1);
     split(&node, TABLE, 2).await;
@@ -79,6 +86,49 @@ async fn a_split_that_no_survivor_knows_is_lost_and_its_ids_are_not_reused() {
     let partitions = describe_cluster(&cluster, 2).await.partitions;
     let new = partitions.iter().filter(|it| Some(it.group) > last_lost);
     assert_eq!(new.count(), 2, "{partitions:?}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_survivor_that_missed_a_recorded_split_gives_its_items_to_the_children() {
+    let mut cluster = start(4, |_| {}).await;
+    fill(&cluster).await;
+    let partitions = describe_cluster(&cluster, 0).await.partitions;
+    let parent = partitions.iter().find(|it| it.table_name == TABLE).expect("a partition");
+    let has_table =
+        |number: &usize| parent.replicas.iter().any(|it| it.node_id == *number as u64 + 1);
+    let (holders, others): (Vec<usize>, Vec<usize>) = (0..4).partition(has_table);
+    // The witness has only the catalog, so it remembers the split.
+    let (&[first, second, stale], &[witness @ 0..3]) = (&holders[..], &others[..]) else {
+        panic!("unexpected placement: {partitions:?}");
+    };
+    await_equal(&cluster, parent.group, &holders).await;
+    cluster.stop(stale).await;
+    split(&cluster.node(witness), TABLE, 2).await;
+    await_equal(&cluster, CATALOG_GROUP.0, &[first, second, witness]).await;
+    let lost = vec![cluster.node(first).id(), cluster.node(second).id()];
+    cluster.crash(first).await;
+    cluster.crash(second).await;
+    cluster.restart(stale).await;
+    let survivors = remove_lost(&cluster, witness, lost).await;
+    assert!(survivors.ends_with(&[Some(cluster.node(stale).id()); 3]), "{survivors:?}");
+    assert_eq!(describe(&cluster.node(witness), TABLE).await.partitions, 2);
+    expect_items(&cluster.node(witness)).await;
+}
+
+/// Waits until these nodes have equal replicas of a group.
+async fn await_equal(cluster: &Cluster, group: u64, numbers: &[usize]) {
+    let wait = Wait::start();
+    loop {
+        let mut found = Vec::new();
+        for &number in numbers {
+            let replicas = cluster.node(number).checksums().await.unwrap_or_default();
+            found.push(replicas.into_iter().find(|it| it.group == group));
+        }
+        if found.iter().all(|it| it.is_some() && *it == found[0]) {
+            return;
+        }
+        wait.again(format!("{found:?}")).await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -15,6 +15,7 @@ use tokio::time::timeout;
 
 use super::{client_of, describe, release_streams, split, start};
 use crate::in_process::Cluster;
+use crate::server::membership::healing::wait_until;
 
 const TABLE: &str = "orders";
 const KEYS: usize = 16;
@@ -202,6 +203,30 @@ async fn a_trimmed_child_fails_only_a_reader_that_comes_from_its_parent() {
     let begun: WatchPlace = place.as_ref().expect("a place").parse().expect("valid");
     assert_eq!(begun.shards.len(), 2, "it skips the parent: {begun:?}");
     assert!(read_closed(&client, &arn, &listed[0]).await.is_empty());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_shard_of_a_retired_parent_stays_listed_and_is_trimmed() {
+    let cluster = start(1, |config| config.stream_retention = Duration::from_millis(200)).await;
+    let client = client_of(&cluster).await;
+    let arn = create(&client).await;
+    let parent = shards(&client, &arn).await.remove(0).shard_id;
+    let latest = client.get_shard_iterator().stream_arn(&arn).shard_id(&parent);
+    let early = latest.shard_iterator_type(ShardIteratorType::Latest).send().await;
+    let early = early.expect("an iterator").shard_iterator;
+    write(&client, 0).await;
+    split(&cluster.any(), TABLE, 2).await;
+    wait_until(&cluster, 0, "retired", |seen| {
+        seen.partitions.iter().filter(|it| it.table_name == TABLE).count() == 2
+    })
+    .await;
+
+    let listed = shards(&client, &arn).await;
+    let parents: Vec<_> = listed.iter().map(|it| it.parent_shard_id.as_ref()).collect();
+    assert_eq!(parents, [None, Some(&parent), Some(&parent)], "{listed:?}");
+    assert!(read_closed(&client, &arn, &listed[0]).await.is_empty());
+    let missed = client.get_records().shard_iterator(early).send().await;
+    assert_eq!(missed.expect_err("its changes are deleted").kind(), ErrorKind::TrimmedDataAccess);
 }
 
 #[tokio::test(flavor = "multi_thread")]
