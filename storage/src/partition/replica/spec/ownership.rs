@@ -55,7 +55,10 @@ impl ReplicaRecord {
     }
 
     /// Whether the group's replica on this node has released its hashes.
-    pub(in crate::partition) fn has_released(reader: &dyn Reader, group: GroupId) -> Result<bool> {
+    ///
+    /// # Errors
+    /// A fault of the engine, or a corrupt record.
+    pub fn has_released(reader: &dyn Reader, group: GroupId) -> Result<bool> {
         let Some(value) = reader.get(&key_of(group))? else { return Ok(false) };
         Ok(Self::decode(group, &value)?.is_released)
     }
