@@ -1,6 +1,5 @@
 //! Tables that have split survive lost quorums, old data directories and drains (R85).
 
-use stator_catalog::records::CATALOG_GROUP;
 use stator_model::api::{StreamSwitch, UpdateTable};
 use stator_model::schema::StreamView;
 use stator_proto::v1::{NodeState, RemoveLostNodesRequest, Verdict, VerifyPartitionRequest};
@@ -16,6 +15,7 @@ use crate::server::membership::stale::{accept_loss, back_up, keep_one_copy, rest
 
 const TABLE: &str = "music";
 const ITEMS: usize = 16;
+const CATALOG_GROUP: u64 = 0;
 
 /// Three nodes with a table whose stream keeps its parents from retiring.
 async fn filled() -> Cluster {
@@ -98,13 +98,13 @@ async fn a_survivor_that_missed_a_recorded_split_gives_its_items_to_the_children
         |number: &usize| parent.replicas.iter().any(|it| it.node_id == *number as u64 + 1);
     let (holders, others): (Vec<usize>, Vec<usize>) = (0..4).partition(has_table);
     // The witness has only the catalog, so it remembers the split.
-    let (&[first, second, stale], &[witness @ 0..3]) = (&holders[..], &others[..]) else {
+    let (&[first, second, stale], &[witness]) = (&holders[..], &others[..]) else {
         panic!("unexpected placement: {partitions:?}");
     };
     await_equal(&cluster, parent.group, &holders).await;
     cluster.stop(stale).await;
     split(&cluster.node(witness), TABLE, 2).await;
-    await_equal(&cluster, CATALOG_GROUP.0, &[first, second, witness]).await;
+    await_equal(&cluster, CATALOG_GROUP, &[first, second, witness]).await;
     let lost = vec![cluster.node(first).id(), cluster.node(second).id()];
     cluster.crash(first).await;
     cluster.crash(second).await;

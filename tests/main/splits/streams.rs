@@ -210,11 +210,12 @@ async fn the_shard_of_a_retired_parent_stays_listed_and_is_trimmed() {
     let cluster = start(1, |config| config.stream_retention = Duration::from_millis(200)).await;
     let client = client_of(&cluster).await;
     let arn = create(&client).await;
+    write(&client, 0).await;
     let parent = shards(&client, &arn).await.remove(0).shard_id;
     let latest = client.get_shard_iterator().stream_arn(&arn).shard_id(&parent);
     let early = latest.shard_iterator_type(ShardIteratorType::Latest).send().await;
     let early = early.expect("an iterator").shard_iterator;
-    write(&client, 0).await;
+    write(&client, 1).await;
     split(&cluster.any(), TABLE, 2).await;
     wait_until(&cluster, 0, "retired", |seen| {
         seen.partitions.iter().filter(|it| it.table_name == TABLE).count() == 2
