@@ -132,6 +132,7 @@ async fn an_heir_restarts_its_feeds_only_if_its_parent_has_skipped_entries() {
         let (cluster, inheritance, _) = survivor(&LEAVES).await;
         if has_skipped {
             restore(&cluster, Inheritance::default()).await.expect("restored");
+            cluster.leader(PARENT).await;
         }
         let (node, settings) = (cluster.node(3), super::feeds::with_index());
         let to = Follower::Index(settings.indexes[0].clone());
