@@ -3,7 +3,8 @@
 //! Each node has a small disk and a small log, and clients overwrite the same items repeatedly. So
 //! after a few seconds of absence a node needs snapshots, and the logs and disks fill up. Faults
 //! happen one at a time. After the end of a fault, every node must answer reads and writes of every
-//! partition within [`AGAIN`], and its replicas must be complete and current.
+//! partition within [`AGAIN`], and its replicas must be complete and current. The writers slow down
+//! after half of that time.
 //!
 //! The test is skipped if it cannot mount file systems in memory, which needs root.
 

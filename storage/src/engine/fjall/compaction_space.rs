@@ -155,6 +155,7 @@ mod tests {
             let files = fs::read_dir(open.tables_dir()).expect("listed").flatten();
             files.filter_map(|file| Some(file.metadata().ok()?.len())).sum::<u64>()
         };
+        let is_merged = || open.keyspace.tree.l0_run_count() < 16;
         for round in 0..18_u8 {
             for n in 0..500_u32 {
                 let key = [&n.to_be_bytes()[..], &[round % 4]].concat();
@@ -163,16 +164,13 @@ mod tests {
             let limit = bytes() + open.bytes_to_merge() + open.db.write_buffer_size();
             open.keyspace.rotate_memtable_and_wait().expect("flushed");
             open.merger.note_rotation();
-            for _ in 0..50 {
+            // The last round also watches a slow merge to its end.
+            for _ in (0..15_000).take_while(|look| *look < 50 || round == 17 && !is_merged()) {
                 let now = bytes();
                 assert!(now <= limit + (1 << 20), "{now} bytes, more than {limit}");
                 sleep(Duration::from_millis(2));
             }
         }
-        let mut attempts = 0..3000;
-        while open.keyspace.tree.l0_run_count() >= 16 {
-            assert!(attempts.next().is_some(), "nothing was merged");
-            sleep(Duration::from_millis(10));
-        }
+        assert!(is_merged(), "nothing was merged");
     }
 }
