@@ -6,11 +6,12 @@
 //! - A strong read of the global index shows the write that was answered before it.
 //! - Every partition serves again soon after the last fault.
 //! - The global index, the other region and a stream consumer all have the same items as the table.
+//! - The consumer gets each item's changes in order, also across splits. It may get some again.
 //! - The ordered splits finish.
 //! - Every partition has three copies.
 //! - Expired items and deleted tables have been removed.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -72,10 +73,13 @@ async fn clients(seed: u64, world: &World, progress: &Shared) -> Result<usize, S
     let seen = ConsumedItems::default();
     let consumer = Consumer::new(&client, TABLE, "simulation").lease(Duration::from_secs(2));
     let (stopper, seeing) = (consumer.stopper(), seen.clone());
+    let arrivals = Arc::new(Mutex::new(Vec::new()));
+    let arriving = arrivals.clone();
     let handler = move |changes: Vec<stator::ItemChange>| {
         let mut seen = seeing.lock();
         for change in changes {
             let key = format!("{:?}", change.keys);
+            arriving.lock().push((key.clone(), change.sequence_number));
             match change.new_image {
                 Some(item) => _ = seen.insert(key, item),
                 None => _ = seen.remove(&key),
@@ -136,7 +140,21 @@ async fn clients(seed: u64, world: &World, progress: &Shared) -> Result<usize, S
         return Err(wrong);
     }
     record::check(&records)?;
+    check_order(&arrivals.lock())?;
     Ok(records.iter().filter(|record| record.returned_ns.is_some()).count())
+}
+
+/// Checks that no change first arrives after a later one of its key. Sequence numbers sort as text.
+fn check_order(arrivals: &[(String, String)]) -> Result<(), String> {
+    let mut by_key: BTreeMap<&String, BTreeSet<&String>> = BTreeMap::new();
+    for (key, number) in arrivals {
+        let numbers = by_key.entry(key).or_default();
+        let latest = numbers.last().copied().unwrap_or(number);
+        if numbers.insert(number) && number < latest {
+            return Err(format!("the consumer gets the change {number} of {key} after {latest}"));
+        }
+    }
+    Ok(())
 }
 
 /// Retries `attempt` until it succeeds. Fails after `PATIENCE`, with `what` in the message.
