@@ -437,11 +437,11 @@ impl Engine for SledEngine {
             // Refuse to reopen after a failed sync, because sled may have lost any page.
             open.failed.check()?;
         }
-        let mut last_id = self.last_id.lock();
         self.slot.reopen(|| {
             let (open, highest) = open_or_record_damage(&self.dir, &self.options)?;
             // Never decrease the piece id, because a reader may still hold an id from before the
-            // reopening.
+            // reopening. Lock it only here, because running writes need it to finish.
+            let mut last_id = self.last_id.lock();
             *last_id = highest.max(*last_id);
             *self.unmarked.lock() = true;
             Ok(open)

@@ -237,3 +237,20 @@ fn a_batch_waits_while_writes_are_blocked() {
     });
     assert_eq!(scan(&engine, &all(), Direction::Forward).len(), 1);
 }
+
+#[test]
+fn a_reopening_does_not_block_the_write_that_it_waits_for() {
+    let dir = TempDir::new().unwrap();
+    let engine = engine(dir.path());
+    // A write borrows the database, and then locks `last_id`.
+    let borrowed = engine.slot.get().unwrap();
+    std::thread::scope(|scope| {
+        let reopening = scope.spawn(|| engine.reopen());
+        while engine.slot.get().is_ok() && !reopening.is_finished() {
+            std::thread::yield_now();
+        }
+        drop(engine.last_id.lock());
+        drop(borrowed);
+        reopening.join().unwrap().unwrap();
+    });
+}
