@@ -129,8 +129,10 @@ impl ClusterClock {
     /// The cutoff time for data older than `age_ms`, if the cluster's time is known. Recent forward
     /// jumps are subtracted, because they make earlier writes look older than they are.
     pub fn older_than(&self, age_ms: u64) -> Option<u64> {
+        // Read the time first, so that `jumped_ms` includes every jump that it contains.
+        let agreed_ms = self.agreed_ms()?;
         let jumped_ms = self.state.lock().steady.jumped_ms(self.machine.monotonic_ns(), age_ms);
-        Some(self.agreed_ms()?.saturating_sub(age_ms).saturating_sub(jumped_ms))
+        Some(agreed_ms.saturating_sub(age_ms).saturating_sub(jumped_ms))
     }
 
     /// The jump that the last comparison has not accepted yet.
@@ -344,6 +346,36 @@ mod tests {
         machine.advance_ms(HOUR_MS + 1);
         clock.compare();
         assert_eq!(clock.older_than(HOUR_MS), Some(NOW_MS + 4 * HOUR_MS + 1));
+    }
+
+    /// Runs one comparison while the wall clock is read, as another thread could.
+    struct InterruptedClock(TestClock, Mutex<Option<Arc<ClusterClock>>>);
+
+    impl Clock for InterruptedClock {
+        fn monotonic_ns(&self) -> u64 {
+            self.0.monotonic_ns()
+        }
+
+        fn wall_ms(&self) -> u64 {
+            let pending = self.1.lock().take();
+            if let Some(clock) = pending {
+                clock.compare();
+            }
+            self.0.wall_ms()
+        }
+    }
+
+    #[test]
+    fn a_jump_that_another_thread_accepts_does_not_age_earlier_writes() {
+        let machine = Arc::new(InterruptedClock(TestClock::new(0, NOW_MS), Mutex::default()));
+        let clock =
+            ClusterClock::new(machine.clone(), NodeId(1), vec![NodeId(1)], Steady::default());
+        machine.0.set_wall_ms(NOW_MS + 2 * HOUR_MS);
+        clock.compare();
+        machine.0.advance_ms(2 * HOUR_MS);
+        *machine.1.lock() = Some(clock.clone());
+        assert_eq!(clock.older_than(HOUR_MS), Some(NOW_MS + HOUR_MS), "as without the jump");
+        assert_eq!(clock.agreed_ms(), Some(NOW_MS + 4 * HOUR_MS));
     }
 
     #[test]
