@@ -91,14 +91,16 @@ impl Part {
         self.actions.get(self.results.len()..).unwrap_or_default()
     }
 
-    /// Ends the part because of a conflict about the keys that `is_locked` selects.
+    /// Ends the part because of a conflict about the keys that `is_locked` selects, if any.
+    /// It asks once for each key, because another thread may change the answer.
     pub fn give_way(&mut self, is_locked: impl Fn(&Key) -> bool) {
-        let result = |action: &Action| match is_locked(&action.write.key) {
-            true => Err(Error::transaction_conflict()),
-            false => Ok(Effect::default()),
-        };
-        let results: Vec<_> = self.remaining().iter().map(result).collect();
-        self.results.extend(results);
+        let locked: Vec<_> = self.remaining().iter().map(|it| is_locked(&it.write.key)).collect();
+        if locked.contains(&true) {
+            self.results.extend(locked.into_iter().map(|is_locked| match is_locked {
+                true => Err(Error::transaction_conflict()),
+                false => Ok(Effect::default()),
+            }));
+        }
     }
 
     /// Whether an action has failed, so that the transaction is cancelled.

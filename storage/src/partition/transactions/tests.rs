@@ -1,5 +1,6 @@
 //! Tests of the steps of transactions in one partition, and of their records.
 
+mod claims;
 mod splits;
 mod token_records;
 
@@ -250,19 +251,6 @@ fn readers_do_not_wait_for_a_commit_if_the_engine_shows_whole_batches() {
     let request = PartitionRequest::Transaction(Box::new(Step::Commit(own)));
     leader.evaluator.evaluate(request, &mut leader.draft).unwrap();
     assert_eq!((table.state(), leader.draft.writes), (LockState::Free, 1));
-}
-
-#[test]
-fn a_waiting_request_goes_before_later_transactions() {
-    let mut leader = Leader::on_memory();
-    let table = leader.evaluator.lock_table();
-    let _claim = table.claim(item_key(7, &key("a", 1)), owner(2).begun_ms);
-    let mut prepare = |serial| {
-        let step = Step::Prepare(Some(owner(serial)), part([put("a", 1, 1)]));
-        leader.evaluated(step).results.remove(0).map(drop).map_err(|error| error.kind())
-    };
-    assert_eq!(prepare(3), Err(ErrorKind::TransactionConflict));
-    assert_eq!(prepare(2), Ok(()));
 }
 
 /// R46.

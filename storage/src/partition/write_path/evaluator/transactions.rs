@@ -8,8 +8,6 @@
 
 use bytes::Bytes;
 
-use stator_model::key::Key;
-
 use super::PartitionEvaluator;
 use super::item_changes::PartitionState;
 use crate::engine::Isolation;
@@ -103,12 +101,8 @@ impl PartitionEvaluator {
             return Ok(StepOutcome::Crowded);
         }
         if let Some(Owner { begun_ms, .. }) = owner {
-            let is_claimed = |key: &Key| {
-                self.ledger.table.is_claimed(item_key(self.spec.table_id, key), *begun_ms)
-            };
-            if part.remaining().iter().any(|action| is_claimed(&action.write.key)) {
-                part.give_way(is_claimed);
-            }
+            let table_id = self.spec.table_id;
+            part.give_way(|key| self.ledger.table.is_claimed(item_key(table_id, key), *begun_ms));
         }
         let (mut intents, mut bytes) = (Vec::new(), 0);
         while !part.remaining().is_empty() {
