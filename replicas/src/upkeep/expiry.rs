@@ -163,19 +163,21 @@ async fn queue_items(
     let mut after = known.map(|(_, after)| after);
     let batch = node.batches.expired_items;
     for _ in 0..STEPS_PER_TURN {
+        let Some(ticket) = replica.data.note() else { return true };
         let (engine, spec, from) = (node.engine.clone(), replica.spec.clone(), after.clone());
         let found = node
             .runtime
             .run_blocking(move || next_items(engine.as_ref(), &spec, from, batch))
             .await;
         let items = match found {
-            Ok(Ok(items)) => items,
+            Ok(Ok(items)) if replica.data.holds(ticket) => items,
             Ok(Err(error)) => {
                 tracing::warn!(partition = replica.spec.name(), %error, "cannot read the items of a partition: items there may not expire");
                 progress.queueing = after.map(|after| (version, after));
                 return true;
             }
-            Err(_) => return true,
+            // A reopened engine lacks items until the log is applied again.
+            Ok(Ok(_)) | Err(_) => return true,
         };
         let are_last = items.len() < batch;
         let last = items.last().cloned();
