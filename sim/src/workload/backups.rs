@@ -26,6 +26,8 @@ pub(crate) struct BackupWorkload {
     pub(crate) down_until: Ns,
     /// Whether the store is switched off, because the run has all that it checks.
     pub(crate) is_over: bool,
+    /// When the last cleanup is stopped. A thousand deletions take longer than clients may.
+    pub(crate) cleanup_end: Option<Ns>,
     /// The parts of the backups of `BASE_GROUP`, with their moments.
     pub(crate) backups: Vec<(u64, Part)>,
     /// The moment of the backup that is restored.

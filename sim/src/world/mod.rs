@@ -207,6 +207,7 @@ impl World {
         }
         self.callers.begin_final_calls();
         let deadline = self.now + LIVENESS_NS;
+        self.backup_workload.cleanup_end = Some(deadline - SECOND);
         let is_done = |world: &Self| world.callers.is_done() && world.tasks.clients_have_finished();
         while self.now < deadline && !is_done(self) && self.failure.is_none() {
             self.run_until(self.now + SECOND);
