@@ -2,6 +2,7 @@
 //! leave each state with only the documented commands, and keep the acknowledged writes.
 //!
 //! The seed chooses the scenario, the roles of the nodes, the free space, and the pauses.
+//! From [`FIRST_SCENARIO_SEED`] on, the table also splits shortly before the faults and joins.
 
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -17,9 +18,12 @@ use crate::cluster::{NODES, address};
 use crate::on_all_processors;
 use crate::round::{connect, within};
 use crate::scenario::{self, Step, Steps};
+use crate::splits::{FIRST_SCENARIO_SEED, Splitter};
 
 /// The seeds that `cargo test` runs: one for each scenario.
 pub(crate) const SEEDS: Range<u64> = 0..3;
+/// `cargo test` also runs this seed, which loses a quorum.
+pub(crate) const SEED_WITH_SPLITS: u64 = FIRST_SCENARIO_SEED + 1;
 const TABLE: &str = "music";
 const PARTITIONS: u32 = 3;
 /// Free bytes with a `min_free` of 1 MiB: below half of it, below a quarter, and below all of it.
@@ -28,7 +32,7 @@ const FREE_BYTES: [u64; 3] = [400 << 10, 100 << 10, 900 << 10];
 const NEW_HOSTS: [u8; 3] = [5, 6, 7];
 
 /// Runs the seeds, and returns whether all passed.
-pub(crate) fn run_seeds(seeds: Range<u64>) -> bool {
+pub(crate) fn run_seeds(seeds: impl Iterator<Item = u64> + Send) -> bool {
     let has_failed = AtomicBool::new(false);
     on_all_processors(seeds, |seed| {
         let begun = Instant::now();
@@ -49,17 +53,23 @@ pub(crate) fn run_seeds(seeds: Range<u64>) -> bool {
 
 async fn operate(seed: u64, steps: Steps) -> Result<(), String> {
     let (transport, client) = connect(&(1..=NODES).map(address).collect::<Vec<_>>())?;
-    let mut operator = Operator { transport, client, steps, rng: Rng::new(seed), round: 0 };
+    let splitter = Splitter::for_seed(seed, &client, TABLE, PARTITIONS);
+    let mut operator =
+        Operator { transport, client, steps, splitter, rng: Rng::new(seed), round: 0 };
     let mut nodes = [1, 2, 3];
     operator.rng.shuffle(&mut nodes);
     let free_bytes = FREE_BYTES[(seed / 3 % 3) as usize];
     operator.create(TABLE, PARTITIONS).await?;
     operator.write_all().await?;
+    // The faults meet at least one finished split.
+    operator.order_split().await;
+    operator.complete_splits().await?;
     match seed % 3 {
         0 => lose_node_beside_full_disk(&mut operator, nodes, free_bytes).await?,
         1 => leave_full_disks(&mut operator, nodes, free_bytes).await?,
         _ => lose_quorum_during_rebuild(&mut operator, nodes).await?,
     }
+    operator.complete_splits().await?;
     operator.wait_for("all tables have three copies", |cluster| has_copies(cluster, |_| 3)).await?;
     operator.read_all().await?;
     operator.write_all().await
@@ -132,6 +142,7 @@ async fn lose_quorum_during_rebuild(
         has_copies(cluster, |name| if name == "big" { 2 } else { 3 })
     };
     operator.wait_for("only the big table lacks a copy", lacks_big).await?;
+    operator.order_split().await;
     operator.steps.lock().extend([one, other].map(Step::Lose));
     sleep(Duration::from_secs(1)).await;
 
@@ -165,6 +176,7 @@ struct Operator {
     transport: GrpcTransport,
     client: Client,
     steps: Steps,
+    splitter: Option<Splitter>,
     rng: Rng,
     /// The value of the last acknowledged writes.
     round: u64,
@@ -173,8 +185,30 @@ struct Operator {
 impl Operator {
     /// Takes a step, and pauses for a random time.
     async fn step(&mut self, step: Step) {
+        // A rebuild must copy the big table last, and a new child could wait behind it.
+        if !matches!(step, Step::Rebuild(_)) {
+            self.order_split().await;
+        }
         self.steps.lock().push_back(step);
         sleep(Duration::from_millis(self.rng.between(10, 500))).await;
+    }
+
+    /// If the seed has splits, orders one and lets it run for a random time.
+    async fn order_split(&mut self) {
+        if let Some(splitter) = &mut self.splitter {
+            splitter.order().await;
+            sleep(splitter.random_pause()).await;
+        }
+    }
+
+    async fn complete_splits(&self) -> Result<(), String> {
+        let Some(splitter) = &self.splitter else { return Ok(()) };
+        within("the ordered splits finish", || splitter.try_complete()).await
+    }
+
+    /// A key for each partition that the table can get. No range is halved more than twice.
+    fn keys(&self) -> Vec<String> {
+        key_per_partition(if self.splitter.is_some() { 4 * PARTITIONS } else { PARTITIONS })
     }
 
     async fn create(&self, name: &str, partitions: u32) -> Result<(), String> {
@@ -192,7 +226,7 @@ impl Operator {
     /// Writes an item to each partition.
     async fn write_all(&mut self) -> Result<(), String> {
         self.round += 1;
-        for id in key_per_partition(PARTITIONS) {
+        for id in self.keys() {
             within("a partition takes writes", || async {
                 let put = self.client.put_item().table_name(TABLE).item("id", id.as_str());
                 put.item("round", self.round)
@@ -208,7 +242,7 @@ impl Operator {
 
     /// Checks that each partition has its last acknowledged write.
     async fn read_all(&self) -> Result<(), String> {
-        for id in key_per_partition(PARTITIONS) {
+        for id in self.keys() {
             let get = self.client.get_item().table_name(TABLE).key("id", id).consistent_read(true);
             let item = get.send().await.map_err(|error| error.to_string())?.item;
             if item.as_ref().and_then(|item| item.get("round")?.as_n()?.to_u64())

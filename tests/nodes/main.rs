@@ -22,13 +22,15 @@
 //! cargo test --workspace --profile sim --test nodes -- jobs [FROM TO]
 //! cargo test --workspace --profile sim --test nodes -- jobs calls [NUMBER]   # each store call fails in a run of its own
 //! cargo test --workspace --profile sim --test nodes -- jobs mutations
+//! cargo test --workspace --profile sim --test nodes -- jobs splits
 //! ```
-//! The profile `sim` optimizes the code, and keeps its assertions.
+//! The profile `sim` optimizes the code, and keeps its assertions. `jobs` and `losses` split their
+//! table from seed 1000000 on.
 //!
 //! # Map
 //! [`machine`]: hosts and their time. [`network`]: sockets. [`storage`]: disks and engines. [`cluster`]: nodes and faults. [`round`]: the clients, and what is
 //! checked. The callers and their histories are those of the chaos tests. [`http`]: further
-//! callers, which send requests as SDKs do. [`splits`]: the splits during a round.
+//! callers, which send requests as SDKs do. [`splits`]: the splits during a round or a scenario.
 //! [`losses`]: scenarios in which nodes are lost for good, beside full disks and rebuilds.
 //! [`jobs`]: backups, exports and other jobs, while nodes crash or the backup store fails.
 //! [`routes`]: the share of forwarded gets on nine nodes.
@@ -207,13 +209,15 @@ fn main() -> ExitCode {
         [] => {
             run_seeds(SEEDS)
                 & replay(SEEDS.end)
-                & losses::run_seeds(losses::SEEDS)
+                & losses::run_seeds(losses::SEEDS.chain([losses::SEED_WITH_SPLITS]))
                 & jobs::run_seeds(jobs::SEEDS)
+                & jobs::run_split_archive()
                 & routes::run()
                 & unrecorded_split::run()
         }
         ["routes"] => routes::run(),
         ["jobs"] => jobs::run_seeds(jobs::SEEDS),
+        ["jobs", "splits"] => jobs::run_split_archive(),
         ["jobs", "mutations"] => jobs::find_bugs(),
         ["jobs", "calls"] => jobs::fail_each_call(0..usize::MAX),
         ["jobs", "calls", call] => {

@@ -1,5 +1,5 @@
 //! Runs the jobs of a cluster while nodes crash or the backup store fails, and compares their
-//! results with a model.
+//! results with a model. From [`FIRST_SCENARIO_SEED`] on, each stage also orders a split.
 //!
 //! [`stages`]: the requests and the checks. [`model`]: the expected items. [`api`]: retries.
 //! [`store`]: the backup store and its faults. [`crashes`]: the faults of nodes.
@@ -17,8 +17,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Instant;
 
+use futures::FutureExt as _;
+use futures::future::{BoxFuture, join};
 use object_store::ObjectStore;
 use stator_server::{PlantedJobBug, plant_in_jobs};
+use tokio::time::sleep;
 
 use self::crashes::Crashes;
 use self::journal::Journal;
@@ -27,6 +30,7 @@ use self::store::{FailingStore, Timing};
 use crate::cluster::NODE_OF_OTHER_REGION;
 use crate::on_all_processors;
 use crate::scenario::{self, Step, Steps};
+use crate::splits::{FIRST_SCENARIO_SEED, Splitter};
 
 /// The seeds that `cargo test` runs.
 pub(crate) const SEEDS: Range<u64> = 0..1;
@@ -60,15 +64,21 @@ struct Run {
 }
 
 /// Runs each seed with crashes and with a failing store, and the first one with a lasting failure.
-/// Returns whether all passed.
+/// A seed with splits also restores a split archive. Returns whether all passed.
 pub(crate) fn run_seeds(seeds: Range<u64>) -> bool {
     let stages = &[Stage::EnablePitr, Stage::BlockCleanup];
     let lasting = Plan { seed: seeds.start, faults: Faults::None, stages };
+    let short = (seeds.start.max(FIRST_SCENARIO_SEED)..seeds.end).map(Plan::of_split_archive);
     let plans = seeds.flat_map(|seed| {
         [(Faults::EachKind, Stage::WITH_STORE), (Faults::Crashes, Stage::ALL)]
             .map(|(faults, stages)| Plan { seed, faults, stages })
     });
-    check_all(plans.chain([lasting]))
+    check_all(plans.chain(short).chain([lasting]))
+}
+
+/// The short run with splits that `cargo test` includes. Returns whether it passed.
+pub(crate) fn run_split_archive() -> bool {
+    Plan::of_split_archive(FIRST_SCENARIO_SEED).check().is_some()
 }
 
 /// Gives each store call with one of these numbers a run in which only it fails. A write fails
@@ -104,7 +114,32 @@ fn check_all(plans: impl Iterator<Item = Plan> + Send) -> bool {
     !has_failed.into_inner()
 }
 
+/// Runs a stage, and orders a split at a random moment before or after its start.
+async fn split_during(
+    user: &User,
+    splitter: &mut Splitter,
+    stage: BoxFuture<'_, Result<(), String>>,
+) -> Result<(), String> {
+    let (before_stage, before_order) = (splitter.random_pause(), splitter.random_pause());
+    let running = async {
+        sleep(before_stage).await;
+        stage.await
+    };
+    let ordering = async {
+        sleep(before_order).await;
+        user.api.journal.note("A SPLIT IS ORDERED");
+        splitter.order().await;
+    };
+    join(running, ordering).await.0
+}
+
 impl Plan {
+    /// PITR comes first, so the restore and the export need the objects of parents and children.
+    const fn of_split_archive(seed: u64) -> Self {
+        let stages = &[Stage::EnablePitr, Stage::BackUp, Stage::Restore, Stage::Export];
+        Self { seed, faults: Faults::Crashes, stages }
+    }
+
     fn finds(self, bug: PlantedJobBug, reason: &str) -> bool {
         let is_sound = self.check().is_some();
         plant_in_jobs(Some(bug));
@@ -154,14 +189,27 @@ impl Plan {
         }
         let user = User::create_table(self.faults, store, journal).await?;
         let mut crashes = Crashes::new(self.seed, steps);
+        let mut splitter = user.splitter(self.seed);
         for &stage in self.stages {
             user.api.journal.note(&format!("STAGE {stage:?}"));
             user.store.begin(stage);
-            let result = match self.faults {
-                Faults::Crashes => crashes.during(&user, stage).await,
-                _ => user.run(stage).await,
+            let running = match self.faults {
+                Faults::Crashes => crashes.during(&user, stage).boxed(),
+                _ => user.run(stage),
+            };
+            let result = match &mut splitter {
+                Some(splitter) => split_during(&user, splitter, running).await,
+                None => running.await,
             };
             result.map_err(|why| format!("{stage:?}: {why}"))?;
+            if let (Stage::EnablePitr, Some(splitter)) = (stage, &mut splitter) {
+                // The stage's own split may precede the archive. This one is inside it.
+                splitter.order().await;
+                user.complete_splits(splitter).await?;
+            }
+        }
+        if let Some(splitter) = &splitter {
+            user.complete_splits(splitter).await?;
         }
         if self.faults != Faults::None && crashes.count + user.store.failures() == 0 {
             return Err("no fault was injected".to_owned());

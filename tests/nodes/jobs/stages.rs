@@ -19,7 +19,9 @@ use super::model::{INDEX_KEY, Model};
 use super::store::FailingStore;
 use crate::cluster::{NODE_OF_OTHER_REGION, NODES, address};
 use crate::round::{connect, replicate};
+use crate::splits::Splitter;
 
+const PARTITIONS: u32 = 2;
 const BUCKET: &str = "files";
 const INDEX: &str = "by_shelf";
 const BATCH_ITEMS: usize = 25;
@@ -87,7 +89,7 @@ impl User {
         let api = Api::new(1..=NODES, journal);
         api.until("CreateTable", || async {
             let create = client.create_table().table_name(TABLE).partition_key("id", KeyType::S);
-            match create.partitions(2).send().await {
+            match create.partitions(PARTITIONS).send().await {
                 Err(error) if !error.is_resource_in_use() => Err(error.to_string()),
                 _ => client.wait_until_active(TABLE).await.map_err(|error| error.to_string()),
             }
@@ -130,6 +132,17 @@ impl User {
         let page = self.api.call("ListBackups", &json!({})).await?;
         let backups = page["BackupSummaries"].as_array().into_iter().flatten();
         Ok(backups.map(|backup| text_at(backup, "/BackupArn")).collect())
+    }
+
+    pub(super) fn splitter(&self, seed: u64) -> Option<Splitter> {
+        Splitter::for_seed(seed, &self.client, TABLE, PARTITIONS)
+    }
+
+    /// Waits for the ordered splits, writes to the children, and checks the table.
+    pub(super) async fn complete_splits(&self, splitter: &Splitter) -> Result<(), String> {
+        self.api.until("SplitTable", || splitter.try_complete()).await?;
+        self.change_items().await?;
+        self.check_table(TABLE, &self.items()).await
     }
 
     fn items(&self) -> Model {
