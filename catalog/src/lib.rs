@@ -5,25 +5,32 @@
 //!
 //! - [`records`]: the records, and the items that store them. [`settings`], [`indexes`],
 //!   [`regions`]: parts of a table's record. [`nodes`]: the records of nodes.
+//! - `partitions`: the records of partitions that have moved or split.
 //! - `options`: the billing, capacity, tags and other options in a table's record.
 //! - [`security`]: the records of access keys and of revoked certificates.
 //! - [`archives`]: the settings and records for backups.
 //! - [`requests`]: the conditional writes that change records. [`client`]: sends them.
 //! - [`mirror`]: a copy of the table records in memory, which is updated record by record.
+//! - `follow`: the call that brings the changed records to a node.
 //! - [`placement`]: chooses the nodes for the replicas of a new table.
 //! - [`reconcile`]: one pass of the controller, which makes the cluster match the records.
 //! - [`moves`]: one pass of the part of the controller that replaces, adds and moves replicas.
+//! - `splits`: the part of the controller that splits partitions.
 
 #![allow(missing_docs, reason = "an internal crate: most of its names say it all")]
 
 pub mod archives;
 pub mod client;
+#[doc(hidden)]
+pub mod follow;
 pub mod indexes;
 pub mod mirror;
 pub mod moves;
 pub mod nodes;
 #[doc(hidden)]
 pub mod options;
+#[doc(hidden)]
+pub mod partitions;
 pub mod placement;
 pub mod reconcile;
 pub mod records;
@@ -31,3 +38,7 @@ pub mod regions;
 pub mod requests;
 pub mod security;
 pub mod settings;
+#[doc(hidden)]
+pub mod splits;
+#[cfg(test)]
+mod testing;

@@ -132,6 +132,20 @@ pub trait Evaluator: Send + 'static {
 
     /// This replica stops leading, so the overlay is dropped.
     fn stop_leading(&mut self);
+
+    /// Whether these are the bytes of a split entry. Even busy hosts send its commit and apply it
+    /// at once, because writes wait until a majority has started the children.
+    #[doc(hidden)]
+    fn is_split_entry(&self, _data: &[u8]) -> bool {
+        false
+    }
+
+    /// Whether a split entry is evaluated, and neither applied nor lost. Meanwhile the leader
+    /// evaluates no request and changes no members (R63).
+    #[doc(hidden)]
+    fn is_splitting(&self) -> bool {
+        false
+    }
 }
 
 /// A committed entry for the engine.

@@ -8,9 +8,23 @@
 //! one. Instead, there are bugs that queue too many entries for a stalled engine, and that do not
 //! restore a failed one.
 
-/// A bug that can be planted, with the rule that it breaks.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Mutation {
+/// Defines the enum together with the list of its variants, so that the tests miss no bug.
+macro_rules! mutations {
+    ($($(#[$doc:meta])* $name:ident,)*) => {
+        /// A bug that can be planted, with the rule that it breaks.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+        pub enum Mutation {
+            $($(#[$doc])* $name,)*
+        }
+
+        impl Mutation {
+            /// All bugs.
+            pub const ALL: &[Self] = &[$(Self::$name),*];
+        }
+    };
+}
+
+mutations! {
     /// R1: proposals of a deposed leader are forwarded, accepted and applied.
     NoAuthority,
     /// R2: a follower breaks its promise not to vote or campaign during the leader's lease.
@@ -194,99 +208,46 @@ pub enum Mutation {
     GapCrossed,
     /// R60: the cleanup deletes the last base before the window.
     OldBaseDeleted,
-}
-
-impl Mutation {
-    /// All bugs.
-    pub const ALL: &[Self] = &[
-        Self::NoAuthority,
-        Self::NoPromise,
-        Self::LeaseOverTransfer,
-        Self::LeaseAfterTransfer,
-        Self::OutcomeBeforeApplied,
-        Self::LeaseBeforeApplied,
-        Self::ContextReused,
-        Self::NoSecondLook,
-        Self::EventualUnchecked,
-        Self::AckBeforeSync,
-        Self::VoteBeforeSync,
-        Self::ImageLeavesEarly,
-        Self::BacklogUnbounded,
-        Self::NotRestored,
-        Self::EmptyTakesEntries,
-        Self::MatchesAnything,
-        Self::CommitAsLogged,
-        Self::PersistedBeforeSync,
-        Self::DamageIsTheEnd,
-        Self::HardStateFreed,
-        Self::SyncTriedAgain,
-        Self::JoinerAsFounder,
-        Self::OutdatedConfiguration,
-        Self::SnapshotWithoutMembers,
-        Self::ChangeUncompared,
-        Self::RetiredLeaderStays,
-        Self::LeaseOfOnlyVoterStays,
-        Self::RemovalByGroup,
-        Self::AppliedApart,
-        Self::SnapshotServedEarly,
-        Self::InstallNotRedone,
-        Self::PromiseLostByRestart,
-        Self::SlewIgnored,
-        Self::OutcomeWithoutLease,
-        Self::LeaseFromTheAnswer,
-        Self::GenerationKept,
-        Self::ReadyOvertakes,
-        Self::LeadsEarly,
-        Self::RefusedImageStays,
-        Self::UncertainAsFailed,
-        Self::AnswerAtOnce,
-        Self::RemovedMadeAgain,
-        Self::DeletedBeforeTombstone,
-        Self::SnapshotLossUnreported,
-        Self::HardStateFirst,
-        Self::RecycledRecords,
-        Self::DirectoryNotSynced,
-        Self::DurableUnflushed,
-        Self::InstallBeforeReset,
-        Self::StampOfTheClock,
-        Self::TrimmedTwice,
-        Self::ChangesNumberedByBatch,
-        Self::SettingsWithoutEntry,
-        Self::SumsLate,
-        Self::NeighboursCleared,
-        Self::DeliveredAgain,
-        Self::NoTombstone,
-        Self::MergedTimeIgnored,
-        Self::FormerPlaceStays,
-        Self::LivesForEver,
-        Self::KnownForEver,
-        Self::VersionNotDelivered,
-        Self::SnapshotBlocked,
-        Self::FlushFailureIgnored,
-        Self::WriteIgnoresLock,
-        Self::LocksNotLoaded,
-        Self::VersionsUncompared,
-        Self::AbsentWithoutVersion,
-        Self::OwnCommitTime,
-        Self::CommitInLaterTerm,
-        Self::AbortAfterUncertainCommit,
-        Self::RecordDeletedEarly,
-        Self::PrepareSentTwice,
-        Self::ReadIgnoresLocks,
-        Self::RangeIgnoresLocks,
-        Self::CancelledWithoutToken,
-        Self::TokenNotStored,
-        Self::FilterTrustedEarly,
-        Self::NotClosed,
-        Self::FinishedAtOwnTime,
-        Self::OverwrittenChangeSkipped,
-        Self::ClosedDespiteLock,
-        Self::DeposedLeaderCloses,
-        Self::BaseNotUndone,
-        Self::BaseValidEarly,
-        Self::GapCrossed,
-        Self::OldBaseDeleted,
-    ];
+    /// R63: a parent's lease serves reads of items until its split entry is applied.
+    ReadsUntilSplitApplied,
+    /// R63: a leader evaluates requests behind its split entry.
+    EvaluatedBehindSplit,
+    /// R64: children start before the engine has flushed their split.
+    SplitNotFlushed,
+    /// R64: a snapshot from before a split is resumed after it.
+    SnapshotOutlivesSplit,
+    /// R64: the snapshot of a split parent deletes its children's items.
+    ParentClearsChildren,
+    /// R64: a child starts although the node has removed it.
+    RemovedChildStarts,
+    /// R65: a child that a node has missed starts like a founding replica.
+    ChildAsFounder,
+    /// R65: a new replica of a split parent owns hashes.
+    NewParentOwnsHashes,
+    /// R66: a partition splits by an order that it has cancelled.
+    CancelledOrderSplits,
+    /// R66: a split parent confirms new settings, such as an index.
+    ParentConfirmsSettings,
+    /// R66: a node removes a child that the catalog does not list yet.
+    UnrecordedChildRemoved,
+    /// R67: children do not inherit the bound on the times of tokens.
+    TokenBoundNotInherited,
+    /// R68: a partition splits before its index has all its changes.
+    SplitWithoutCatchingUp,
+    /// R68: a child continues a feed whose receiver lacks changes of the parent.
+    AnyPositionInherited,
+    /// R68: the receiver of a feed keeps the source of a split parent.
+    ParentSourceStays,
+    /// R73: a partition splits although items are locked.
+    SplitWithLocks,
+    /// R73: a split parent reports what has become of an attempt.
+    ParentAnswersAsk,
+    /// R74: a split parent closes a time after its split.
+    ParentClosesTime,
+    /// R74: a split parent uploads a base, which is empty.
+    ParentCopiesBase,
+    /// R74: a split parent ends its history without its last changes.
+    EndBeforeChanges,
 }
 
 #[cfg(feature = "mutations")]

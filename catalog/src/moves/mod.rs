@@ -15,14 +15,18 @@
 //!   second.
 //! - `plan`: the next step of each partition. `balance` and `shares`: the moves that even out the
 //!   nodes.
-//! - `full_disks`: the moves off nodes that refuse writes.
+//! - `full_disks`: the moves off nodes that refuse writes. `recording`: the writes to the catalog.
+//! - `report_changes`: reports of only the changed replicas. `inputs`: whether anything has changed.
 
 mod balance;
 mod full_disks;
 mod health;
+mod inputs;
 mod load;
 mod plan;
+mod recording;
 mod report;
+mod report_changes;
 mod shares;
 mod survey;
 
@@ -32,20 +36,22 @@ use std::time::Duration;
 use futures::future::{join, join_all, join3};
 use stator_consensus::{Change, Configuration, GroupId, Member, NodeId, Role};
 use stator_model::Result;
-use stator_model::schema::TableStatus;
 
 use self::health::Health;
+use self::inputs::Inputs;
 use self::load::Loads;
 use self::plan::Plan;
+use self::recording::{confirm_steps, update_records};
 pub use self::report::{NodeReport, ReplicaReport, ReplicaState};
+#[doc(hidden)]
+pub use self::report_changes::{
+    NumberedReport, ReportCache, ReportChanges, ReportRequest, Reporter,
+};
 use self::shares::Move;
-use self::survey::{Partition, newest_configuration, survey};
+use self::survey::{Partition, survey};
 use crate::nodes::{COPIES_DEFAULT, NodeState};
 use crate::reconcile::{Cluster, REPLICAS_AT_ONCE, Records as _};
 use crate::records::{CATALOG_TABLE, PartitionRecord, TableRecord};
-
-/// How many records of tables are written at the same time.
-const TABLES_AT_ONCE: usize = 16;
 
 /// The controller's interface to the Raft groups, in addition to [`Cluster`].
 #[allow(
@@ -64,6 +70,22 @@ pub trait Groups {
     /// this `leader` and this `version` of the configuration. Without one, starts a comparison in
     /// the background.
     fn compare(&self, leader: NodeId, group: GroupId, version: u64) -> ComparisonState;
+
+    /// Like `compare`, with the nodes that the comparison burdens.
+    #[doc(hidden)]
+    fn compare_members(&self, leader: NodeId, partition: &PartitionRecord) -> ComparisonState {
+        self.compare(leader, partition.group, partition.version)
+    }
+    /// Like `report`, with a number that shows whether the replicas have changed.
+    #[doc(hidden)]
+    async fn numbered_report(&self, of: NodeId) -> Option<NumberedReport> {
+        self.report(of).await.map(NumberedReport::unnumbered)
+    }
+    /// The applied index of the catalog's log, if it is known.
+    #[doc(hidden)]
+    fn catalog_index(&self) -> Option<u64> {
+        None
+    }
 }
 
 /// A change of a group's members, and the configuration that it is meant for (R27).
@@ -104,6 +126,8 @@ pub struct Controller {
     replace_after: Option<Duration>,
     moves: BTreeMap<GroupId, Move>,
     loads: Loads,
+    /// The inputs of the last pass, if it found nothing to do.
+    settled: Option<Inputs>,
     /// The lost nodes that have been logged.
     lost: BTreeSet<NodeId>,
     /// The tables and numbers of copies that have been logged, until the controller has nothing
@@ -126,22 +150,39 @@ impl Controller {
         groups: &impl Groups,
         now: Duration,
     ) -> Result<Progress> {
+        let index = groups.catalog_index();
+        let settled = self.settled.take().filter(|it| Some(it.catalog_index) == index);
         let nodes = cluster.records().all_nodes().await?;
         if nodes.len() < 2 {
             return Ok(Progress::Settled);
         }
         let copies = cluster.records().copies().await?.unwrap_or(COPIES_DEFAULT);
-        let mut tables = cluster.tables().await?;
-        tables.insert(0, groups.catalog());
+        let read_tables = || async {
+            let mut tables = cluster.tables().await?;
+            tables.insert(0, groups.catalog());
+            Result::<_>::Ok(tables)
+        };
+        let tables = if settled.is_none() { Some(read_tables().await?) } else { None };
         let members = nodes.iter().filter(|node| node.state != NodeState::Removed);
-        let reports = members.map(|node| async { Some((node.id, groups.report(node.id).await?)) });
+        let reports =
+            members.map(|it| async { Some((it.id, groups.numbered_report(it.id).await?)) });
         let reports: BTreeMap<_, _> = join_all(reports).await.into_iter().flatten().collect();
-        self.loads.update(reports.values(), now);
+        let has_new_loads = self.loads.update(reports.values().map(|it| &*it.report), now);
         let health = Health::new(&nodes, &reports, self.replace_after);
+        let inputs = |has_figures| Inputs::new(index, &reports, &health, has_figures);
+        let current = settled.as_ref().and_then(|it| inputs(it.has_figures));
+        let mut tables = match tables {
+            Some(tables) => tables,
+            None if has_new_loads || current != settled => read_tables().await?,
+            None => {
+                self.settled = settled;
+                return Ok(Progress::Settled);
+            }
+        };
 
         let outdated = tables.clone();
         let has_recorded = update_records(cluster, &mut tables, |partition| {
-            if let Some(newest) = newest_configuration(&health, partition)
+            if let Some(newest) = health.newest_configuration(partition.group)
                 && !newest.is_joint()
             {
                 partition.update(newest);
@@ -149,9 +190,11 @@ impl Controller {
         });
         let has_recorded = has_recorded.await;
         let partitions = survey(&health, &tables, copies, &self.loads);
-        let compare = |leader, group, version| groups.compare(leader, group, version);
-        let plan = plan::plan(&health, &partitions, &mut self.moves, &compare);
+        let compare = |leader, record: &PartitionRecord| groups.compare_members(leader, record);
+        let had_moves = !self.moves.is_empty();
+        let mut plan = plan::plan(&health, &partitions, &mut self.moves, &compare);
         self.log(&health, &plan);
+        confirm_steps(cluster, &tables, &mut plan).await;
 
         let replicas = join(
             create_learners(cluster, &health, &partitions),
@@ -167,7 +210,15 @@ impl Controller {
         Ok(match plan.is_busy {
             _ if has_recorded || has_announced || has_changed => Progress::Advanced,
             true => Progress::Waiting,
-            false => Progress::Settled,
+            false => {
+                // A failed comparison expires, the creation of a learner may have failed, and a move
+                // that was given up may have kept another from beginning.
+                let has_learners = partitions.iter().any(|it| !it.record.learners.is_empty());
+                if !plan.has_compared && !has_learners && !had_moves {
+                    self.settled = inputs(health.watches_figures());
+                }
+                Progress::Settled
+            }
         })
     }
 
@@ -189,50 +240,6 @@ impl Controller {
             self.raised.clear();
         }
     }
-}
-
-/// Applies `update` to the partitions of all tables that are not being deleted, and stores those
-/// that change. A table that cannot be stored stays as it was. Returns whether any was stored.
-async fn update_records(
-    cluster: &impl Cluster,
-    tables: &mut [TableRecord],
-    update: impl Fn(&mut PartitionRecord),
-) -> bool {
-    let mut has_stored = false;
-    for some in tables.chunks_mut(TABLES_AT_ONCE) {
-        let mut writes = Vec::new();
-        for table in some.iter_mut().filter(|table| table.status != TableStatus::Deleting) {
-            let mut partitions = table.partitions.clone();
-            partitions.iter_mut().for_each(&update);
-            if partitions != table.partitions {
-                writes.push(store(cluster, table, partitions));
-            }
-        }
-        has_stored |= join_all(writes).await.contains(&true);
-    }
-    has_stored
-}
-
-/// Replaces the partitions of a table. Returns whether they were stored. The catalog's own table
-/// has no record.
-async fn store(
-    cluster: &impl Cluster,
-    table: &mut TableRecord,
-    partitions: Vec<PartitionRecord>,
-) -> bool {
-    if table.id == CATALOG_TABLE {
-        table.partitions = partitions;
-        return false;
-    }
-    let stored = cluster.records().set_partitions(table, &partitions).await;
-    let is_stored = stored.unwrap_or_else(|error| {
-        tracing::warn!(table = table.name, %error, "cannot record the replicas of a table: will retry");
-        false
-    });
-    if is_stored {
-        table.partitions = partitions;
-    }
-    is_stored
 }
 
 /// Creates the learners that their nodes do not report.
@@ -268,7 +275,7 @@ async fn remove_departed(
 ) {
     let mut departed: BTreeMap<NodeId, Vec<&PartitionRecord>> = BTreeMap::new();
     for (before, after) in outdated.iter().zip(tables).filter(|(it, _)| it.id != CATALOG_TABLE) {
-        for (before, after) in before.partitions.iter().zip(&after.partitions) {
+        for (before, after) in before.groups().zip(after.groups()) {
             for member in before.replicas().filter(|member| health.answers(member.node)) {
                 if after.has_removed(member.node, member.replica.added_at()) {
                     departed.entry(member.node).or_default().push(before);
@@ -299,6 +306,12 @@ async fn request(groups: &impl Groups, plan: &Plan) -> bool {
     }
     join_all(calls).await.contains(&true)
 }
+
+/// Counts a look at a node, a replica or a possible move. Tests bound the cost of a pass by it.
+#[cfg(not(test))]
+const fn count_step() {}
+#[cfg(test)]
+use self::tests::count_step;
 
 #[cfg(test)]
 mod tests;

@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use stator_consensus::{Configuration, GroupId, NodeId, ReplicaId};
+use stator_storage::partition::split::Split;
 
 /// The state of a node.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NodeReport {
     /// All replicas on the node.
     pub replicas: BTreeMap<GroupId, ReplicaReport>,
@@ -19,7 +20,7 @@ pub struct NodeReport {
 }
 
 /// The state of a replica.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ReplicaReport {
     pub replica: ReplicaId,
     pub state: ReplicaState,
@@ -34,6 +35,30 @@ pub struct ReplicaReport {
     pub differs: bool,
     /// The replicas that differed from the majority.
     pub suspects: Vec<ReplicaId>,
+    /// The splits of its ancestors, oldest first, and then its own.
+    #[doc(hidden)]
+    pub splits: Vec<Split>,
+}
+
+impl ReplicaReport {
+    /// Whether two reports differ at most in their figures. `inputs` defines the terms.
+    pub(super) fn has_structure_of(&self, other: &Self) -> bool {
+        let Self {
+            replica,
+            state,
+            term: _,
+            applied: _,
+            bytes: _,
+            configuration,
+            differs,
+            suspects,
+            splits,
+        } = self;
+        (*state == other.state || state.is_working() && other.state.is_working())
+            && (replica, configuration, splits)
+                == (&other.replica, &other.configuration, &other.splits)
+            && (differs, suspects) == (&other.differs, &other.suspects)
+    }
 }
 
 /// What a replica does.
@@ -47,4 +72,11 @@ pub enum ReplicaState {
     LacksData,
     /// It stopped after a fault.
     Stopped,
+}
+
+impl ReplicaState {
+    /// Whether the replica runs, and has complete data.
+    pub(super) const fn is_working(self) -> bool {
+        matches!(self, Self::Leads | Self::Follows)
+    }
 }

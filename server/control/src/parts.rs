@@ -22,6 +22,7 @@ use stator_server_data::throttling::Admission;
 use tokio::sync::Notify;
 
 use crate::backups::Backups;
+use crate::controller::splits::SplitLeader;
 use crate::membership::Membership;
 use crate::regions::Regions;
 use crate::status::StatusReader;
@@ -33,7 +34,7 @@ use crate::verify::Verify;
 pub struct NodeParts {
     pub config: Arc<NodeConfig>,
     #[cfg(feature = "server")]
-    pub verifier: Arc<crate::signature::Verifier>,
+    pub file_keys: crate::identity::FileKeys,
     #[cfg(feature = "server")]
     pub access: Arc<crate::identity::AccessControl>,
     #[cfg(not(feature = "server"))]
@@ -60,6 +61,7 @@ pub struct NodeParts {
     pub backups: Arc<Backups>,
     pub status: Arc<StatusReader>,
     pub membership: Arc<Membership>,
+    pub splits: Arc<SplitLeader>,
     pub verify: Arc<Verify>,
     pub snapshots: ReceivedSnapshots,
     pub loops: LoopHandles,

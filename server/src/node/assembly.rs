@@ -19,6 +19,7 @@ use stator_replicas::snapshots::outgoing::Order;
 use stator_replicas::wiring::{BatchSizes, LoopHandles, LoopOptions, connect};
 use stator_replicas::{Replicas, Resources};
 use stator_server_control::backups::{Backups, archives};
+use stator_server_control::controller::splits::SplitLeader;
 use stator_server_control::entry::Entry;
 use stator_server_control::membership::Membership;
 use stator_server_control::membership::own_id::NodeIdentity;
@@ -29,7 +30,8 @@ use stator_server_control::tables::TableOperations;
 use stator_server_control::verify::Verify;
 #[cfg(feature = "server")]
 use stator_server_control::{
-    activity, identity::AccessControl, regions::links::Links, signature, throttling::Limits,
+    activity, identity::AccessControl, identity::FileKeys, regions::links::Links,
+    throttling::Limits,
 };
 use stator_server_data::catalog::state::Catalog;
 use stator_server_data::clock::Clock;
@@ -188,12 +190,13 @@ pub(super) fn assemble_node(
         #[cfg(feature = "server")]
         access: AccessControl::new(&membership, backups.clone(), storage.audit),
         #[cfg(feature = "server")]
-        verifier: Arc::new(signature::Verifier::new(&config, metrics.clone())),
+        file_keys: FileKeys::new(&config),
         #[cfg(feature = "server")]
         limits: Limits::new(router.clone(), service.clone()),
         #[cfg(feature = "server")]
         activity: activity::Activity::new(catalog.clone(), status.clone()),
         verify: Verify::new(&handles, state.clone(), status.clone(), service.clone(), dir.clone()),
+        splits: SplitLeader::new(super::tasks::upkeep_of(&membership), catalog.clone()),
         request_ids: RequestIds::new(incarnation, random()),
         slow_log: SlowLog::new(identity.own.0, config.slow_request),
         snapshots: ReceivedSnapshots::new(resources.snapshots.clone(), resources.replicas.clone()),
@@ -257,6 +260,7 @@ fn membership(
         resources: resources.clone(),
         stored_logs: std::mem::take(&mut storage.stored_logs),
         followers: Default::default(),
+        reporter: Default::default(),
         health: Default::default(),
         newest_format: storage.config.newest_format,
     });

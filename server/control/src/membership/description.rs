@@ -5,12 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use stator_catalog::archives::{Document, SETTINGS_UPLOAD};
 use stator_catalog::nodes::NodeState;
 use stator_catalog::records::{CATALOG_GROUP, NodeRecord};
+use stator_catalog::splits::SplitTiming;
 use stator_consensus::NodeId;
 use stator_model::Result;
 use stator_proto::peer::v1 as wire;
 use stator_proto::v1;
 use stator_server_data::context::CallContext;
-use stator_server_data::formats::{FIRST, NEWEST};
+use stator_server_data::formats::{FIRST, NEWEST, WITH_SPLITS};
 use stator_server_data::liveness::UNREACHABLE_AFTER;
 
 use super::Membership;
@@ -18,6 +19,7 @@ use crate::status::copies::count_copies;
 use crate::status::damage::read_risks;
 use crate::status::moves::evacuations;
 use crate::status::partitions::describe_partitions;
+use crate::status::splits::describe_splits;
 use crate::status::state::ClusterState;
 
 /// A description has at most so many failures of backups and restores.
@@ -28,6 +30,16 @@ impl Membership {
     pub async fn cluster_state(&self, cx: &CallContext) -> ClusterState {
         ClusterState::read(&self.service, &self.status, || known_nodes(self), cx).await
     }
+
+    /// The tables with splits to report. Empty if this cluster cannot split.
+    fn table_splits(&self, cluster: &ClusterState) -> Vec<v1::TableSplits> {
+        if self.peers.is_none() || self.catalog.written_format() < WITH_SPLITS {
+            return Vec::new();
+        }
+        let now_ms = self.resources.runtime.clock.wall_ms();
+        let timing = SplitTiming::new(now_ms, self.service.stream_retention_ms());
+        describe_splits(cluster, &timing)
+    }
 }
 
 /// Describes which nodes serve a table, for clients that call the leaders directly.
@@ -37,12 +49,13 @@ pub async fn describe_routes(
     cx: &CallContext,
 ) -> Result<v1::DescribeRoutesResponse> {
     let table = membership.service.table(name, cx).await?;
+    membership.refresh_leaders(&table.record).await;
     let mut nodes = BTreeMap::new();
     let mut partitions = Vec::new();
     // A client keeps its own endpoint if the node does not know the address that reaches it.
     let has_endpoints = membership.peers.is_some() && !membership.config.lacks_address();
     for partition in table.partitions() {
-        let leader = membership.router.leader_of(partition.group);
+        let leader = membership.route_leader(partition);
         for member in partition.members.iter().filter(|_| has_endpoints) {
             if let Some(endpoint) = membership.endpoint_of(member.node) {
                 nodes.insert(member.node, endpoint);
@@ -65,7 +78,7 @@ pub async fn describe_routes(
         table_id: table.record.id,
         key_schema: Some(table.schema().clone().into()),
         hash_name: stator_model::key::HASH_NAME.to_owned(),
-        generation: table.partitions().iter().map(|it| it.generation).max().unwrap_or(0),
+        generation: 1 + table.record.lineage.parents.len() as u64,
         nodes: nodes.collect(),
         partitions,
     })
@@ -141,6 +154,7 @@ pub async fn describe_state(
         backups: membership
             .status
             .describe_backups(cluster, ignored_clock_jump.map_or(0, |it| it.ahead_ms)),
+        splits: membership.table_splits(cluster),
         backup_risks,
         backup_store_warnings: cluster.store_warnings(),
         ignored_clock_jump,

@@ -6,11 +6,13 @@
 //! [`lag`] knows which followers on this node are catching up.
 
 pub(crate) mod backups;
+pub(crate) mod changes;
 pub mod copies;
 pub(crate) mod damage;
 pub(crate) mod lag;
 pub(crate) mod moves;
 pub(crate) mod partitions;
+pub(crate) mod splits;
 pub mod state;
 pub mod stored_logs;
 #[cfg(test)]
@@ -21,6 +23,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures::future::join_all;
+use stator_catalog::moves::Reporter;
 use stator_catalog::records::{CATALOG_GROUP, TableRecord};
 use stator_consensus::{Configuration, GroupId, NodeId};
 use stator_proto::peer::v1 as wire;
@@ -54,6 +57,12 @@ pub(crate) type Statuses = BTreeMap<NodeId, Vec<wire::GroupStatus>>;
 /// Reports this node's health. That needs all parts of the node, which are created later.
 pub type HealthSource = Box<dyn Fn() -> Option<NodeHealth> + Send + Sync>;
 
+/// Whether a replica's partition has split. Its state then says nothing about its hashes (R66).
+pub(crate) fn has_split(status: &wire::GroupStatus) -> bool {
+    let splits = stator_server_data::wire::reported_splits(status);
+    splits.last().is_some_and(|split| split.order.parent.0 == status.group)
+}
+
 /// Reads the states of replicas, on this node and on others.
 pub struct StatusReader {
     pub peers: Option<Arc<Peers>>,
@@ -71,6 +80,8 @@ pub struct StatusReader {
     pub resources: Arc<Resources>,
     pub stored_logs: stored_logs::StoredLogs,
     pub followers: lag::FollowerLags,
+    /// This node's last report to the controller.
+    pub reporter: stator_model::sync::Mutex<Option<Reporter>>,
     pub health: OnceLock<HealthSource>,
     /// The newest format that this node supports.
     pub newest_format: u32,
@@ -199,6 +210,7 @@ impl StatusReader {
             needs_leader: self.resources.needs_leader(replica),
             is_catching_up: self.is_catching_up(replica),
             generation: spec.generation,
+            splits: replica.splits().iter().map(|split| split.encode()).collect(),
             item_count: counters.item_count,
             size_bytes: counters.size_bytes,
             serves: serves && replica.view.serves(),
@@ -353,7 +365,7 @@ impl StatusReader {
         is: fn(&wire::GroupStatus) -> bool,
     ) -> bool {
         let statuses = self.statuses_of(table).await;
-        let those = statuses.values().flatten().filter(|status| is(status));
+        let those = statuses.values().flatten().filter(|it| is(it) && !has_split(it));
         let those: BTreeSet<u64> = those.map(|status| status.group).collect();
         table.partitions.iter().all(|partition| those.contains(&partition.group.0))
     }

@@ -8,6 +8,7 @@ mod local_counts;
 pub mod operations;
 #[cfg(feature = "server")]
 mod sharing;
+mod splits;
 mod time_to_live;
 
 use std::sync::Arc;
@@ -15,9 +16,11 @@ use std::time::Duration;
 
 use stator_catalog::indexes::{IndexRecord, entries_of};
 use stator_catalog::options::TableOptions;
+use stator_catalog::partitions::{Lineage, check_cluster_limit};
 use stator_catalog::placement::place;
 use stator_catalog::records::TableRecord;
 use stator_catalog::settings::SettingsRecord;
+use stator_catalog::splits::store_state;
 use stator_model::api::{CreateTable, StreamSwitch, UpdateTable};
 use stator_model::error::ErrorCode;
 use stator_model::limits::TABLES_MAX;
@@ -27,7 +30,7 @@ use stator_server_data::catalog::state::Catalog;
 use stator_server_data::clock::Clock;
 use stator_server_data::config::NodeConfig;
 use stator_server_data::context::CallContext;
-use stator_server_data::formats::{WITH_CHANGES, WITH_FEEDS};
+use stator_server_data::formats::{WITH_CHANGES, WITH_FEEDS, WITH_SPLITS};
 use stator_server_data::metrics::Metrics;
 use stator_server_data::serve::Service;
 
@@ -70,13 +73,17 @@ impl TableOperations {
             Error::new(ErrorKind::ResourceInUse, what).with_code(ErrorCode::TableAlreadyExists)
         };
         let nodes = self.active_nodes(cx).await?;
-        let (is_taken, count, loads, base_copies) = self
+        if request.stream.is_some() {
+            self.service.await_stream_format(cx).await;
+        }
+        let (is_taken, (count, all_partitions), loads, base_copies) = self
             .service
             .read_tables(cx, |tables| {
                 let name = &request.table_name;
                 let base = name.split_once(':').and_then(|(base, _)| tables.get(base));
                 let copies = base.map(|base| base.copies);
-                (tables.get(name).is_some(), tables.table_count(), tables.loads().clone(), copies)
+                let counts = (tables.table_count(), tables.partition_count());
+                (tables.get(name).is_some(), counts, tables.loads().clone(), copies)
             })
             .await?;
         if is_taken {
@@ -94,6 +101,9 @@ impl TableOperations {
         }
         let candidates = self.candidates(nodes, &loads).await?;
         let partitions = request.partitions.unwrap_or(self.config.table_partitions);
+        if settings.index_of.is_none() {
+            check_cluster_limit(all_partitions, partitions)?;
+        }
         // A global index has the copies of its table.
         let setting = base_copies.unwrap_or(copies);
         let factor = self.initial_copies(setting, &candidates, cx).await?;
@@ -109,6 +119,10 @@ impl TableOperations {
             options,
             copies,
             partitions: place(id, partitions, factor, candidates),
+            lineage: match self.catalog.written_format() >= WITH_SPLITS {
+                true => Lineage::of_new_table(),
+                false => Lineage::default(),
+            },
         };
         if !self.service.records(cx).create(&record.to_item()).await? {
             return Err(exists());
@@ -128,13 +142,22 @@ impl TableOperations {
         let changes_settings = request.stream.is_some()
             || request.replica_update.is_some()
             || request.global_index_update.is_some();
+        let needs_split_state = matches!(request.stream, Some(StreamSwitch::On(_)))
+            && self.service.await_stream_format(cx).await;
         // This retry loop cannot use `change_record`, whose callback is synchronous: a replica
         // update calls other regions.
         for _ in 0..ATTEMPTS {
-            let record = self.existing_table(&request.table_name, cx).await?;
+            let mut record = self.existing_table(&request.table_name, cx).await?;
             let is_busy = changes_settings && record.settings.is_updating();
             if record.status != TableStatus::Active || !record.is_open() || is_busy {
                 return Err(busy(&record, "updated"));
+            }
+            // A stream that precedes the table's first split state is fixed (R72).
+            if needs_split_state
+                && record.lineage.state.revision == 0
+                && !store_state(&self.service.records(cx), &mut record, |_| ()).await?
+            {
+                continue;
             }
             let mut new = record.clone();
             new.deletion_protection =

@@ -6,18 +6,23 @@ use std::path::Path;
 
 use super::names;
 use super::value::Value;
-use super::{AccessKeys, AdminListen, ConfigError, NodeConfig, PartialConfig};
+use super::{
+    AccessKeys, AdminListen, ByteSize, ConfigError, NodeConfig, PartialConfig, SplitSettings,
+};
 use crate::text;
 
 /// The maximum size of a file of settings or access keys.
 const FILE_BYTES_MAX: u64 = 1 << 20;
+
+/// [`PartialConfig`] only checks this setting, and [`SplitSettings`] reads it.
+const SPLIT_SIZE: &str = "split_size";
 
 /// Generates the code that handles each setting. A field that is missing in the list does not
 /// compile.
 macro_rules! settings {
     ($($name:ident)+) => {
         /// The names of all settings.
-        pub(super) const NAMES: &[&str] = &[$(stringify!($name)),+];
+        pub(super) const NAMES: &[&str] = &[$(stringify!($name),)+ SPLIT_SIZE];
 
         impl PartialConfig {
             /// Combines two sources: these settings override those of `base`.
@@ -29,6 +34,7 @@ macro_rules! settings {
             fn set_toml(&mut self, name: &str, value: &toml::Value) -> Result<(), Problem> {
                 match name {
                     $(stringify!($name) => self.$name = Some(Value::from_toml(value)?),)+
+                    SPLIT_SIZE => _ = SplitSettings::from_toml(value)?,
                     _ => return Err(Problem::Unknown),
                 }
                 Ok(())
@@ -37,6 +43,7 @@ macro_rules! settings {
             fn set_text(&mut self, name: &str, text: &str) -> Result<(), Problem> {
                 match name {
                     $(stringify!($name) => self.$name = Some(Value::parse(text)?),)+
+                    SPLIT_SIZE => _ = SplitSettings::parse(text)?,
                     _ => return Err(Problem::Unknown),
                 }
                 Ok(())
@@ -91,10 +98,7 @@ impl PartialConfig {
     /// # Errors
     /// The file cannot be read, or [`PartialConfig::from_toml`] refuses its content.
     pub fn from_file(file: &Path) -> Result<Self, ConfigError> {
-        let text = read(file).map_err(|error| {
-            ConfigError::text(format!("cannot read config = {}: {error}", file.display()))
-        })?;
-        Self::from_toml(&text).map_err(|error| error.at(file.display()))
+        read_config(file).map(|(settings, _)| settings)
     }
 
     /// Reads the settings in environment variables, whose names start with `STATOR_`. An empty
@@ -220,10 +224,38 @@ pub fn load(
     variables: impl IntoIterator<Item = (String, String)>,
     flags: PartialConfig,
 ) -> Result<NodeConfig, ConfigError> {
+    load_with_splits(file, variables, flags, SplitSettings::default()).map(|(config, _)| config)
+}
+
+/// Like [`load`], and also returns the split size.
+pub(super) fn load_with_splits(
+    file: Option<&Path>,
+    variables: impl IntoIterator<Item = (String, String)>,
+    flags: PartialConfig,
+    mut splits: SplitSettings,
+) -> Result<(NodeConfig, ByteSize), ConfigError> {
     let variables: Vec<_> = variables.into_iter().collect();
-    let file = file.map(PartialConfig::from_file).transpose()?.unwrap_or_default();
+    let (file, size_in_file) = file.map(read_config).transpose()?.unwrap_or_default();
     let environment = PartialConfig::from_env(variables.iter().cloned())?;
-    flags.over(environment).over(file).build_with(&variables)
+    let config = flags.over(environment).over(file).build_with(&variables)?;
+    let named =
+        names::prefixed_variables(variables).find(|it| it.1.eq_ignore_ascii_case(SPLIT_SIZE));
+    if let (None, Some((variable, _, text))) = (splits.split_size, &named) {
+        splits = SplitSettings::parse(text).map_err(|it| ConfigError::new(variable, text, it))?;
+    }
+    Ok((config, splits.split_size.or(size_in_file).unwrap_or(SplitSettings::DEFAULT_SIZE)))
+}
+
+/// Reads the settings and the split size together, because a pipe can be read only once.
+fn read_config(file: &Path) -> Result<(PartialConfig, Option<ByteSize>), ConfigError> {
+    let text = read(file).map_err(|error| {
+        ConfigError::text(format!("cannot read config = {}: {error}", file.display()))
+    })?;
+    // This also checks the split size.
+    let settings = PartialConfig::from_toml(&text).map_err(|error| error.at(file.display()))?;
+    let table: toml::Table = text.parse().map_err(|error| not_toml(&text, &error))?;
+    let size = table.get(SPLIT_SIZE).and_then(|it| SplitSettings::from_toml(it).ok()?.split_size);
+    Ok((settings, size))
 }
 
 /// The access keys in a file.

@@ -1,6 +1,8 @@
 //! Gauges about the whole cluster, as this node sees it.
 
 use prometheus_client::metrics::family::Family;
+use stator_catalog::records::TableRecord;
+use stator_catalog::splits::SplitReason;
 
 use super::{Level, Registration};
 
@@ -10,6 +12,9 @@ pub struct ClusterMetrics {
     nodes: Levels,
     table_items: Levels,
     table_bytes: Levels,
+    table_partitions: Levels,
+    splits: Levels,
+    splits_in_progress: Level,
     regions: Levels,
 }
 
@@ -20,6 +25,11 @@ impl ClusterMetrics {
             table_items: t
                 .plain("table_items", "Items in a table, as last counted with the copies"),
             table_bytes: t.plain("table_size_bytes", "Size of the items in a table"),
+            table_partitions: t
+                .plain("table_partitions", "Current partitions of a table or a global index"),
+            splits: t.plain("splits", "Complete splits of the tables and indexes that exist"),
+            splits_in_progress: t
+                .plain("splits_in_progress", "Splits that have begun in the cluster"),
             regions: t.plain(
                 "region_reachable",
                 "Whether this node reaches a region that it sends writes to",
@@ -35,6 +45,20 @@ impl ClusterMetrics {
     pub fn tables(&self, sizes: &[(&str, (u64, u64))]) {
         replace(&self.table_items, "table", sizes.iter().map(|(name, size)| (*name, size.0)));
         replace(&self.table_bytes, "table", sizes.iter().map(|(name, size)| (*name, size.1)));
+    }
+
+    /// Counts the partitions and the splits of all tables and global indexes.
+    pub fn splits(&self, tables: &[&TableRecord]) {
+        use SplitReason::{Command, Load, Size, Unknown};
+        let partitions = tables.iter().map(|it| (it.name.as_str(), it.partitions.len() as u64));
+        replace(&self.table_partitions, "table", partitions);
+        let counts = [Size, Load, Command, Unknown].map(|reason| {
+            let parents = tables.iter().flat_map(|table| &table.lineage.parents);
+            (reason.name(), parents.filter(|it| it.split.reason == reason).count() as u64)
+        });
+        replace(&self.splits, "reason", counts);
+        let begun = tables.iter().map(|it| it.lineage.state.reservations.len() as u64);
+        self.splits_in_progress.set(begun.sum());
     }
 
     pub fn regions<'a>(&self, reachable: impl Iterator<Item = (&'a str, bool)>) {

@@ -51,6 +51,10 @@ methods! {
     /// Asks the catalog's leader which tables have changed.
     /// Older versions lack this call.
     pub(crate) fn changed_tables(ChangedTablesRequest) -> ChangedTablesResponse;
+    /// Asks the catalog's leader for the records that have changed. Needs format 7.
+    pub(crate) fn follow_catalog(FollowCatalogRequest) -> FollowCatalogResponse;
+    /// Asks a node for the replicas that have changed since its last report. Needs format 7.
+    pub fn report_changes(ReportChangesRequest) -> ReportChangesResponse;
     /// Makes a node drop its cached records of a table.
     /// Older versions lack this call.
     pub fn invalidate_table(InvalidateTableRequest) -> InvalidateTableResponse;
@@ -67,6 +71,10 @@ methods! {
     pub fn describe_logs(DescribeLogsRequest) -> DescribeLogsResponse;
     /// Makes a replica on a node continue at a higher index.
     pub fn skip_lost_writes(SkipLostWritesRequest) -> SkipLostWritesResponse;
+    /// Orders the leader of a partition to split it, or cancels that order.
+    pub fn split_partition(SplitPartitionRequest) -> SplitPartitionResponse;
+    /// Asks a node for its load, and for the partitions that may need a split.
+    pub fn survey_splits(SurveySplitsRequest) -> SurveySplitsResponse;
     /// Makes a node remove replicas.
     pub fn remove_replicas(RemoveReplicasRequest) -> RemoveReplicasResponse;
     /// Reads the states of a node's replicas.

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use stator_catalog::records::CATALOG_GROUP;
+use stator_catalog::records::{CATALOG_GROUP, PartitionRecord, TableRecord};
 use stator_consensus::GroupId;
 use stator_model::ErrorKind;
 use stator_proto::peer::v1::LeaderProgress;
@@ -22,7 +22,12 @@ impl Router {
     /// Records writes to the partition keys with these hashes, if this node answers the client.
     pub(crate) fn record_writes(&self, group: GroupId, hashes: &[u64], cx: &CallContext) {
         if self.peers.is_some() && cx.target.is_none() && group != CATALOG_GROUP {
-            self.state.writes.record(group, hashes, self.clock.monotonic_ns());
+            let now_ns = self.clock.monotonic_ns();
+            // When a correction expires, reads may return to a parent whose local replica lags.
+            let parent = |child: &GroupId| self.state.corrections.parent_of(*child, now_ns);
+            for group in std::iter::successors(Some(group), parent) {
+                self.state.writes.record(group, hashes, now_ns);
+            }
         }
     }
 
@@ -35,6 +40,20 @@ impl Router {
         hashes.max_by_key(|hash| self.state.writes.written_ns(group, *hash))
     }
 
+    /// Gives a partition the writes of its ancestors, if no local replica can name those.
+    pub(super) fn inherit_writes(
+        &self,
+        table: &TableRecord,
+        child: &PartitionRecord,
+        here: Option<&Replica>,
+    ) {
+        if child.generation > 1 && !here.is_some_and(has_data) {
+            let parents = table.lineage.parents.iter().map(|it| &it.partition);
+            let ancestors = parents.filter(|it| it.covers(child)).map(|it| it.group);
+            self.state.writes.inherit(ancestors, child.group);
+        }
+    }
+
     /// Until when a read waits for a write that this node has answered. `None` if the local replica
     /// is known to have them all. Without a hash, any write to the partition counts.
     pub(crate) fn own_write_deadline(
@@ -44,6 +63,9 @@ impl Router {
         here: Option<&Replica>,
         cx: &CallContext,
     ) -> Option<u64> {
+        if let Some(child) = here.filter(|it| it.spec.generation > 1) {
+            self.state.writes.inherit(child.splits().iter().map(|it| it.order.parent), group);
+        }
         let written_ns = self.state.writes.unconfirmed(group, hash, readable_index(here))?;
         Some((written_ns + PATIENCE_NS).min(cx.arrived_ns.midpoint(cx.deadline_ns)))
     }

@@ -64,6 +64,15 @@ impl OwnWrites {
         }
     }
 
+    /// Counts the writes to `ancestors` as writes to `child`. The coordinator of a transaction
+    /// follows a split without notifying the node that answers the client.
+    pub(super) fn inherit(&self, ancestors: impl Iterator<Item = GroupId>, child: GroupId) {
+        if let Some(last_ns) = ancestors.filter_map(|group| self.with(group, |it| it.last_ns)).max()
+        {
+            self.record(child, &[], last_ns);
+        }
+    }
+
     /// The time of the last write to a key's slot, or 0.
     pub(super) fn written_ns(&self, group: GroupId, hash: u64) -> u64 {
         self.slots.get().map_or(0, |slots| slots[slot(group, hash)].load(Ordering::Relaxed))
@@ -116,8 +125,9 @@ impl OwnWrites {
     }
 }
 
+/// Only the table of the group counts, so a key keeps its slot after a split.
 fn slot(group: GroupId, hash: u64) -> usize {
-    xxh3_64_with_seed(&hash.to_le_bytes(), group.0) as usize % SLOTS
+    xxh3_64_with_seed(&hash.to_le_bytes(), group.0 >> 32) as usize % SLOTS
 }
 
 #[cfg(test)]
@@ -148,6 +158,20 @@ mod tests {
         writes.confirm(GROUP, 2002, &leader(20, &[]), 10);
         assert_eq!((at(19)[0], at(20)), (None, [None; 3]));
         assert_eq!(at(0)[0], Some(1000), "a rebuilt replica");
+    }
+
+    #[test]
+    fn a_child_confirms_the_writes_of_its_ancestors_once() {
+        let (writes, root) = (OwnWrites::default(), GroupId(3));
+        let read = || {
+            writes.inherit([root, GroupId(5)].into_iter(), GROUP);
+            writes.unconfirmed(GROUP, Some(1), 10)
+        };
+        writes.record(root, &[1], 1000);
+        assert_eq!(writes.written_ns(GROUP, 1), 1000, "a batch finds its last written key");
+        assert_eq!(read(), Some(1000));
+        writes.confirm(GROUP, 1001, &leader(10, &[]), 10);
+        assert_eq!(read(), None);
     }
 
     #[test]

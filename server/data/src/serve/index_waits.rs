@@ -4,11 +4,13 @@
 //! until the index has them. It then goes to the index's leader, because followers apply later.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
 use stator_consensus::{GroupId, NodeId};
 use stator_proto::peer::v1 as wire;
+use stator_replicas::Replica;
 
 use super::recent_writes::PendingWrite;
 use crate::catalog::table::Table;
@@ -35,7 +37,10 @@ impl Service {
     /// backlog. Returns whether the read should go to the index's leader.
     pub(super) async fn await_index(&self, table: &Table, index: &str, cx: &CallContext) -> bool {
         let (id, now_ns) = (table.record.id, self.clock.monotonic_ns());
-        let Some(writes) = self.recent_writes.unconfirmed(id, index, now_ns) else { return false };
+        let Some(mut writes) = self.recent_writes.unconfirmed(id, index, now_ns) else {
+            return false;
+        };
+        replace_parents(table, &mut writes.groups);
         if writes.groups.is_empty() {
             return true;
         }
@@ -92,6 +97,16 @@ impl Service {
         if node == self.own {
             return self.await_index_here(&groups, index, limit).await;
         }
+        self.await_index_on_peer(node, groups, index, limit).await
+    }
+
+    async fn await_index_on_peer(
+        &self,
+        node: NodeId,
+        groups: Vec<u64>,
+        index: &str,
+        limit: Duration,
+    ) -> Vec<u64> {
         let Some(peers) = &self.router.peers else { return Vec::new() };
         let timeout_ms = u32::try_from(limit.as_millis()).unwrap_or(u32::MAX);
         let request = wire::AwaitIndexRequest { groups, index_name: index.to_owned(), timeout_ms };
@@ -103,10 +118,70 @@ impl Service {
     pub async fn await_index_here(&self, groups: &[u64], index: &str, limit: Duration) -> Vec<u64> {
         let waits = groups.iter().map(|group| async move {
             let replica = self.replicas.get(GroupId(*group)).filter(|it| it.is_led_by(self.own))?;
-            self.await_finishes(&replica).await;
-            self.feeds.wait_for_index(&replica, index, self.clock.as_ref()).await.then_some(*group)
+            for owner in self.owners_of_hashes(replica) {
+                if !self.await_index_of(&owner, index, limit).await {
+                    return None;
+                }
+            }
+            Some(*group)
         });
         let waited = tokio::time::timeout(limit.min(WAIT_MAX), join_all(waits)).await;
         waited.into_iter().flatten().flatten().collect()
+    }
+
+    /// Waits on the leader of a replica's partition. Another node may lead a child.
+    async fn await_index_of(&self, replica: &Replica, index: &str, limit: Duration) -> bool {
+        if let Some(leader) = replica.view.leader().filter(|it| *it != self.own) {
+            let groups = vec![replica.spec.group.0];
+            let wait = Box::pin(self.await_index_on_peer(leader, groups, index, limit));
+            return !wait.await.is_empty();
+        }
+        self.await_finishes(replica).await;
+        self.feeds.wait_for_index(replica, index, self.clock.as_ref()).await
+    }
+
+    /// A replica, or else its current descendants on this node, which the reader may not know yet.
+    /// Omits those without a leader: a new child has no writes before its first election.
+    fn owners_of_hashes(&self, replica: Arc<Replica>) -> Vec<Arc<Replica>> {
+        let Some(split) = replica.split() else { return vec![replica] };
+        self.replicas.matching(|it| {
+            it.view.leader().is_some() && !it.data.is_released() && it.splits().contains(&split)
+        })
+    }
+}
+
+/// Replaces the split parents in a sorted list by their current descendants. A transaction can
+/// follow a split without notifying the node that answers the client.
+fn replace_parents(table: &Table, groups: &mut Vec<GroupId>) {
+    let mut descendants = Vec::new();
+    for parent in &table.record.lineage.parents {
+        if let Ok(at) = groups.binary_search(&parent.partition.group) {
+            groups.remove(at);
+            descendants.extend(table.record.descendants(&parent.partition).map(|it| it.group));
+        }
+    }
+    groups.append(&mut descendants);
+    groups.sort_unstable();
+    groups.dedup();
+}
+
+#[cfg(test)]
+mod tests {
+    use stator_catalog::partitions::{SplitRecord, StoredPartition};
+    use stator_catalog::splits::SplitReason;
+
+    use super::*;
+
+    #[test]
+    fn a_write_to_a_parent_is_awaited_in_both_children() {
+        let mut table = Table::catalog(&[NodeId(1)]);
+        let (partition, children) = (table.partitions()[0].clone(), [1, 2].map(GroupId));
+        let mut groups = vec![partition.group, children[1]];
+        let (members, streams, reason) = (partition.members.clone(), Vec::new(), SplitReason::Size);
+        let split =
+            SplitRecord { hash: 9, children, index: 1, members, streams, reason, time_ms: 0 };
+        table.record.apply([StoredPartition { partition, split: Some(split) }]);
+        replace_parents(&table, &mut groups);
+        assert_eq!(groups, children);
     }
 }

@@ -10,6 +10,7 @@ use stator_consensus::{Answer as HostAnswer, Event, Refusal};
 use stator_model::error::{Applied, Retry};
 use stator_model::key::Key;
 use stator_model::{Error, ErrorKind, Result};
+use stator_replicas::load::LoadMeter;
 use stator_replicas::mailbox::Refused;
 use stator_replicas::reads::{NotRead, ReadRequest};
 use stator_replicas::{Claim, HostEvent, HostMailbox, Replica, Token};
@@ -37,7 +38,7 @@ pub const FINISH_LINGER: Duration = Duration::from_millis(25);
 
 impl Service {
     /// Submits a write to a replica on this node, which evaluates and replicates it, and waits for
-    /// the outcome. If an item is locked, the write waits for that first (R51).
+    /// the outcome. The write first waits for locks (R51), and for a split (R63).
     pub fn write_here<'a>(
         &'a self,
         replica: &'a Replica,
@@ -45,7 +46,9 @@ impl Service {
         cx: &'a CallContext,
     ) -> impl Future<Output = Attempt<PartitionOutcome>> {
         self.submit_here(replica, request, cx).then(move |attempt| match attempt {
-            Attempt::Done(Ok(locked @ PartitionOutcome::Locked { .. })) => {
+            Attempt::Done(Ok(
+                locked @ (PartitionOutcome::Locked { .. } | PartitionOutcome::Held(_)),
+            )) => {
                 let wait = async move {
                     self.transactions()?.write_after_locks(replica, locked, cx.deadline_ns).await
                 };
@@ -68,6 +71,9 @@ impl Service {
         }
         if let Err(error) = self.admission.admit_write(replica, &request) {
             return Attempt::Done(Err(error));
+        }
+        if LoadMeter::selects(cx.arrived_ns) {
+            self.replicas.load.sample(group, request.keys().into_iter().map(Key::hash));
         }
         self.fetch(replica, || request.keys(), cx).await;
         let deadline_ns = cx.deadline_ns;
@@ -129,6 +135,9 @@ impl Service {
         read: impl Fn() -> F + Send + Sync,
     ) -> impl Future<Output = Attempt<T>> {
         let freshness = if cx.needs_leader() { Freshness::Strong } else { freshness };
+        if LoadMeter::selects(cx.arrived_ns) {
+            items.sample(&self.replicas.load, replica);
+        }
         let request = LocalRead { service: self, items, cx };
         replica.read_checked(freshness, request, read).map(move |read| match read {
             Ok(result) => self.check_read(replica, result),
@@ -289,9 +298,19 @@ pub(super) enum Items<'a> {
     Keys(&'a [Key]),
     /// All items from the first hash to the last one.
     Hashes(u64, u64),
+    /// No items, but the change log, which a split parent still serves.
+    Changes,
 }
 
 impl Items<'_> {
+    fn sample(self, load: &LoadMeter, replica: &Replica) {
+        match self {
+            Self::Keys(keys) => load.sample(replica.spec.group, keys.iter().map(Key::hash)),
+            Self::Hashes(first, last) if first == last => load.sample(replica.spec.group, [first]),
+            _ => {}
+        }
+    }
+
     fn ranges(self, table_id: u32) -> Vec<KeyRange> {
         let only = |key| {
             let start = item_key(table_id, key);
@@ -300,6 +319,7 @@ impl Items<'_> {
         match self {
             Self::Keys(keys) => keys.iter().map(only).collect(),
             Self::Hashes(first, last) => vec![hash_range(table_id, first, last)],
+            Self::Changes => Vec::new(),
         }
     }
 }
@@ -327,6 +347,10 @@ impl ReadRequest for LocalRead<'_> {
         replica: &'a Replica,
     ) -> BoxFuture<'a, Result<(), Self::Error>> {
         self.service.confirm_leadership(replica, self.cx).boxed()
+    }
+
+    fn reads_only_changes(&self) -> bool {
+        matches!(self.items, Items::Changes)
     }
 
     fn await_locks<'a>(
@@ -360,6 +384,7 @@ impl LocalRead<'_> {
         let hash = match self.items {
             Items::Keys(keys) => router.last_written(group, keys.iter().map(Key::hash)),
             Items::Hashes(first, last) => (first == last).then_some(first),
+            Items::Changes => None,
         };
         let deadline_ns = router.own_write_deadline(group, hash, Some(replica), self.cx)?;
         deadline_ns.checked_sub(self.now_ns()).map(Duration::from_nanos)

@@ -18,7 +18,7 @@ use stator_proto::operation::Effect;
 use stator_proto::peer::v1 as wire;
 use stator_proto::peer::v1::forward_response::Result as Answered;
 use stator_proto::peer::v1::peer_server::Peer;
-use stator_replicas::lifecycle::{NewReplica, ReplicaName};
+use stator_replicas::lifecycle::{Inheritance, NewReplica, ReplicaName};
 use stator_server_control::entry::Entry;
 use stator_server_control::parts::NodeParts;
 use stator_server_control::recovery::data_loss;
@@ -31,7 +31,8 @@ use stator_server_data::peers::PEER_FORMAT;
 use stator_server_data::peers::grpc::sign;
 use stator_server_data::peers::introduction::{CallerIdentity, Rejection};
 use stator_server_data::wire::{
-    from_member_change, from_replica_spec, from_suspects, from_table_settings, to_configurations,
+    from_member_change, from_replica_spec, from_splits, from_suspects, from_table_settings,
+    to_configurations,
 };
 use tokio_stream::Stream;
 use tonic::metadata::AsciiMetadataValue;
@@ -190,6 +191,26 @@ impl Peer for PeerService {
         Ok(Response::new(changed.unwrap_or_default()))
     }
 
+    async fn follow_catalog(
+        &self,
+        request: tonic::Request<wire::FollowCatalogRequest>,
+    ) -> Result<Response<wire::FollowCatalogResponse>, Status> {
+        let cx = self.node.service.background_context(PARTITION_TIMEOUT);
+        let changed = self.node.service.follow_catalog(request.into_inner(), &cx).await;
+        let refusal = || Status::failed_precondition("this node does not lead the catalog");
+        changed.map(Response::new).ok_or_else(refusal)
+    }
+
+    async fn report_changes(
+        &self,
+        request: tonic::Request<wire::ReportChangesRequest>,
+    ) -> Result<Response<wire::ReportChangesResponse>, Status> {
+        if self.node.state.is_stopping() {
+            return Err(Status::unavailable("this node is stopping"));
+        }
+        Ok(Response::new(self.node.status.report_changes_here(request.into_inner()).await))
+    }
+
     async fn invalidate_table(
         &self,
         request: tonic::Request<wire::InvalidateTableRequest>,
@@ -251,6 +272,21 @@ impl Peer for PeerService {
         Ok(Response::new(wire::RemoveReplicasResponse {}))
     }
 
+    async fn split_partition(
+        &self,
+        request: tonic::Request<wire::SplitPartitionRequest>,
+    ) -> Result<Response<wire::SplitPartitionResponse>, Status> {
+        Ok(Response::new(self.node.splits.split(request.into_inner()).await))
+    }
+
+    async fn survey_splits(
+        &self,
+        request: tonic::Request<wire::SurveySplitsRequest>,
+    ) -> Result<Response<wire::SurveySplitsResponse>, Status> {
+        let _permit = self.node.admission.status_read().await;
+        Ok(Response::new(self.node.splits.survey(request.into_inner().split_bytes).await))
+    }
+
     async fn change_members(
         &self,
         request: tonic::Request<wire::ChangeMembersRequest>,
@@ -268,10 +304,19 @@ impl Peer for PeerService {
         &self,
         request: tonic::Request<wire::RestoreQuorumRequest>,
     ) -> Result<Response<wire::ChangeMembersResponse>, Status> {
-        let wire::RestoreQuorumRequest { specs, settings } = request.into_inner();
+        let wire::RestoreQuorumRequest { specs, settings, splits, heirs } = request.into_inner();
         let settings = settings.as_ref().and_then(from_table_settings);
         let settings = settings.ok_or_else(|| Status::invalid_argument("no settings"))?;
-        let restored = self.node.membership.restore_here(self.new_replicas(specs)?, settings).await;
+        let inheritance = Inheritance {
+            splits: from_splits(&splits)
+                .ok_or_else(|| Status::invalid_argument("invalid split"))?,
+            heirs: self.new_replicas(heirs)?.into_iter().map(|heir| heir.spec).collect(),
+        };
+        let restored = self
+            .node
+            .membership
+            .restore_here(self.new_replicas(specs)?, settings, inheritance)
+            .await;
         Ok(Response::new(to_configurations(&restored.map_err(Status::failed_precondition)?)))
     }
 
@@ -426,13 +471,15 @@ impl PeerService {
         }
         check_replica_count(specs.len())?;
         let replicas = specs.into_iter().map(|spec| {
+            let is_split = spec.is_split;
             let (table, partition) = from_replica_spec(spec).map_err(Status::invalid_argument)?;
             // Only the founders themselves create the catalog's founding replicas.
             let founds_catalog = partition.group == CATALOG_GROUP && partition.version == 0;
             if founds_catalog || partition.group.0 >> 32 != u64::from(table.id) {
                 return Err(Status::invalid_argument("the partition does not belong to the table"));
             }
-            self.node.lifecycle.new_replica(&table, &partition).map_err(Status::failed_precondition)
+            let replica = self.node.lifecycle.new_replica(&table, &partition);
+            Ok(NewReplica { is_split, ..replica.map_err(Status::failed_precondition)? })
         });
         replicas.collect()
     }

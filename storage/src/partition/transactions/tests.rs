@@ -1,5 +1,7 @@
 //! Tests of the steps of transactions in one partition, and of their records.
 
+mod claims;
+mod splits;
 mod token_records;
 
 use bytes::Bytes;
@@ -41,7 +43,7 @@ fn large(s: i64) -> PreparedWrite {
 
 impl Leader {
     /// Evaluates, proposes and applies a request.
-    fn serve(&mut self, request: PartitionRequest) -> PartitionOutcome {
+    pub(in crate::partition) fn serve(&mut self, request: PartitionRequest) -> PartitionOutcome {
         let outcome = self.evaluator.evaluate(request, &mut self.draft).unwrap().outcome;
         self.propose();
         self.apply_all();
@@ -70,7 +72,7 @@ impl Leader {
         self.get("a", s).map(|item| item["v"].as_n().unwrap().to_i64().unwrap())
     }
 
-    fn lead_next_term(&mut self) {
+    pub(in crate::partition) fn lead_next_term(&mut self) {
         self.evaluator.stop_leading();
         self.evaluator.begin_leading(self.draft.term + 1).unwrap();
         self.draft = Draft::new(self.draft.index, self.draft.term + 1, self.draft.wall_ms);
@@ -249,19 +251,6 @@ fn readers_do_not_wait_for_a_commit_if_the_engine_shows_whole_batches() {
     let request = PartitionRequest::Transaction(Box::new(Step::Commit(own)));
     leader.evaluator.evaluate(request, &mut leader.draft).unwrap();
     assert_eq!((table.state(), leader.draft.writes), (LockState::Free, 1));
-}
-
-#[test]
-fn a_waiting_request_goes_before_later_transactions() {
-    let mut leader = Leader::on_memory();
-    let table = leader.evaluator.lock_table();
-    let _claim = table.claim(item_key(7, &key("a", 1)), owner(2).begun_ms);
-    let mut prepare = |serial| {
-        let step = Step::Prepare(Some(owner(serial)), part([put("a", 1, 1)]));
-        leader.evaluated(step).results.remove(0).map(drop).map_err(|error| error.kind())
-    };
-    assert_eq!(prepare(3), Err(ErrorKind::TransactionConflict));
-    assert_eq!(prepare(2), Ok(()));
 }
 
 /// R46.

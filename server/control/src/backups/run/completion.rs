@@ -60,7 +60,7 @@ impl ArchiveRun<'_> {
         let name =
             names::backup(&backups.cluster_folder(&self.context()).await?, &self.table.name, id);
         let about = serde_json::to_value(&backup).map_err(invalid_json)?;
-        let put = document::put(backups.store()?, &name, &Manifest { about, ..manifest }).await;
+        let put = Manifest { about, ..manifest }.put(backups.store()?, &name).await;
         put.map_err(|error| backups.store_failed(error))?;
         if depends_on_backups(self.table) {
             let stored = document::get::<Manifest>(backups.store()?, &name).await;
@@ -201,8 +201,7 @@ impl ArchiveRun<'_> {
         }
         let progress = self.backups.status.progress_of(self.table).await;
         let is_first_copy = progress.archives().flatten().any(|it| it.latest_ms < it.first_ms);
-        let full = progress.partitions.iter().flatten().find(|it| it.is_store_full);
-        if let Some(why) = full.and_then(|it| it.store_problem.as_ref()) {
+        if let Some(why) = &progress.full_store {
             let mut archive = archive.clone();
             if is_first_copy
                 && self.lacks_copy(&archive).await?

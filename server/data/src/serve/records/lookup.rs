@@ -6,15 +6,17 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use stator_catalog::indexes::kind_of;
+use stator_catalog::partitions;
 use stator_catalog::records::{
     CATALOG_GROUP, CATALOG_TABLE, NodeRecord, TableRecord, catalog_schema, record_key,
 };
 use stator_consensus::{Configuration, NodeId};
+use stator_model::api::QueryAnswer;
 use stator_model::error::ErrorCode;
 use stator_model::key::Key;
 use stator_model::schema::{KeySchema, TableStatus};
 use stator_model::{Error, ErrorKind, Item, Result};
-use stator_storage::partition::get;
+use stator_storage::partition::{get, query};
 
 use crate::catalog::table::Table;
 use crate::catalog::table_cache::CachedTable;
@@ -151,7 +153,7 @@ impl Service {
         let now_ns = self.clock.monotonic_ns();
         let left = cx.left(now_ns);
         let (timeout, cached) = match self.catalog.tables.get(name, now_ns) {
-            CachedTable::Fresh(table) => return Ok(table),
+            CachedTable::Fresh(table) => return Ok(self.router.corrected(table, now_ns)),
             CachedTable::Stale(table) => (REFRESH_TIMEOUT.min(left / 4), Some(table)),
             CachedTable::Missing => (left / 2, None),
         };
@@ -172,10 +174,10 @@ impl Service {
         Box::pin(async move {
             let ticket = self.catalog.tables.begin_fetch();
             let lookup = cx.for_at_most(timeout, self.clock.monotonic_ns());
-            let record = match self.table_record(name, &lookup).await {
+            let record = match self.refreshed_record(name, cached, &lookup).await {
                 Ok(record) => record,
                 Err(error) => match cached {
-                    Some(table) => return Ok(table.clone()),
+                    Some(table) => return Ok(self.with_splits(table.clone(), cx)),
                     None => Some(self.table_record_here(name).ok_or(error)?),
                 },
             };
@@ -188,21 +190,49 @@ impl Service {
             };
             let table = Arc::new(Table { record });
             self.catalog.tables.insert(table.clone(), ticket, self.clock.monotonic_ns());
-            Ok(table)
+            Ok(self.with_splits(table, cx))
         })
+    }
+
+    /// Adds the splits that this node has seen, and those that lead to the request's target.
+    pub(in crate::serve) fn with_splits(&self, table: Arc<Table>, cx: &CallContext) -> Arc<Table> {
+        if let Some(target) = cx.target {
+            self.router.learn_from_replica(&table, target.group);
+        }
+        self.router.corrected(table, self.clock.monotonic_ns())
     }
 
     /// Reads a table's record from the catalog's leader.
     pub async fn table_record(&self, name: &str, cx: &CallContext) -> Result<Option<TableRecord>> {
-        let item = self.records(cx).get(record_key(kind_of(name), name)).await?;
-        item.map(|item| TableRecord::from_item(&item)).transpose()
+        self.records(cx).table(name).await
     }
 
     /// Reads the record of an active table from the replica of the catalog on this node.
     fn table_record_here(&self, name: &str) -> Option<TableRecord> {
-        let record =
+        let mut record =
             TableRecord::from_item(&self.catalog_record_here(kind_of(name), name)?).ok()?;
+        if record.lineage.state.has_records {
+            let items = self.partition_records_here(&record)?;
+            partitions::assemble(std::slice::from_mut(&mut record), &items).ok()?;
+        }
         (record.status == TableStatus::Active).then_some(record)
+    }
+
+    fn partition_records_here(&self, table: &TableRecord) -> Option<Vec<Item>> {
+        let (catalog, engine) = (self.replicas.get(CATALOG_GROUP)?, self.engine.as_ref());
+        let (mut items, mut start) = (Vec::new(), None);
+        loop {
+            let request = partitions::page(table, start).prepare(&catalog_schema()).ok()?;
+            let page = catalog.read(|| query(engine, &catalog.spec, &request, &mut || false).ok());
+            let page = QueryAnswer::from(page?);
+            for item in page.items {
+                items.push(item.decode().ok()?);
+            }
+            start = page.last_evaluated_key;
+            if start.is_none() {
+                return Some(items);
+            }
+        }
     }
 
     /// Reads a node's record from the replica of the catalog on this node.
