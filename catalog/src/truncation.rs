@@ -61,6 +61,10 @@ impl TableRecord {
     }
 }
 
+pub fn has_backup_in_progress(table: &TableRecord) -> bool {
+    table.settings.archive.as_ref().is_some_and(|it| !it.backups.is_empty())
+}
+
 /// Refuses a table whose protection or whose readers a truncation would bypass. A server for tests
 /// also empties protected tables, and streams.
 pub fn check(table: &TableRecord, is_for_tests: bool) -> Result<()> {
@@ -75,7 +79,7 @@ pub fn check(table: &TableRecord, is_for_tests: bool) -> Result<()> {
         "it has a stream, whose readers would miss the deletions. Disable the stream first"
     } else if archive.is_some_and(|it| it.recovery.is_some()) {
         "it has point-in-time recovery. Disable that first"
-    } else if archive.is_some_and(|it| !it.backups.is_empty()) {
+    } else if has_backup_in_progress(table) {
         let error = Error::new(ErrorKind::ResourceInUse, text("a backup is in progress"));
         return Err(error.with_code(ErrorCode::TableInUse));
     } else {

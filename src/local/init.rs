@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::fs::File;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use stator_client::{Client, TableDescription, TableStatus};
 use stator_files::mark::{self, Mark};
@@ -12,7 +12,7 @@ use stator_files::{Change, Columns, Options, Record, Source};
 use stator_model::EncodedItem;
 use stator_model::api::WriteRequest;
 use stator_model::key::Key;
-use tokio::sync::{OnceCell, mpsc};
+use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;
 
 use super::LocalOptions;
@@ -26,7 +26,7 @@ pub(super) struct Init {
     paths: Vec<PathBuf>,
     parameters: Parameters,
     /// Shared by the databases of a server.
-    plan: Arc<OnceCell<Plan>>,
+    plan: Arc<OnceLock<Plan>>,
 }
 
 impl LocalOptions {
@@ -59,7 +59,7 @@ impl Init {
             return Ok(());
         }
         let client = database.client();
-        for table in &self.plan.get_or_try_init(|| self.read()).await?.tables {
+        for table in &self.read().await?.tables {
             let Table { name, source, .. } = table;
             if let Ok(found) = client.describe_table().table_name(name).send().await {
                 if found.table.status != TableStatus::Deleting {
@@ -85,14 +85,18 @@ impl Init {
         Ok(())
     }
 
-    async fn read(&self) -> Result<Plan, String> {
+    /// Reads the definitions once, when the default database starts.
+    async fn read(&self) -> Result<&Plan, String> {
+        if let Some(plan) = self.plan.get() {
+            return Ok(plan);
+        }
         let (paths, parameters) = (self.paths.clone(), self.parameters.clone());
         let plan =
             spawn_blocking(move || Plan::read(&paths, &parameters)).await.map_err(text)??;
         for note in &plan.notes {
             tracing::warn!("{note}");
         }
-        Ok(plan)
+        Ok(self.plan.get_or_init(|| plan))
     }
 }
 

@@ -90,6 +90,22 @@ async fn a_reset_starts_recovery_again() {
     assert_eq!(state.expect("read").recovery_days, Some(3));
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_reset_can_follow_a_backup_at_once_and_keeps_it() {
+    let dir = directory();
+    write_shop(dir.path());
+    let server = LocalOptions::new().init(dir.path()).start().await.expect("started");
+    let client = server.client();
+    let backup = client.create_backup().table_name("Users").backup_name("first");
+    let arn = backup.send().await.expect("created").backup_arn;
+    server.reset().await.expect("reset");
+    assert_eq!(counts(&client).await, [0, 0, 0]);
+    let restore = client.restore_table_from_backup().backup_arn(arn).target_table_name("copy");
+    restore.send().await.expect("started");
+    client.wait_until_active("copy").await.expect("restored");
+    assert_eq!(client.scan().table_name("copy").send().await.expect("read").items.len(), 1);
+}
+
 #[test]
 fn a_folder_is_seeded_once_and_emptied_by_the_admin_port_or_the_command() {
     let dir = directory();

@@ -18,6 +18,9 @@ pub(super) const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
 const LOG_TIMEOUT: Duration = Duration::from_secs(5);
 /// The pause between two batches when a removed replica's data is deleted.
 const STEP_PAUSE: Duration = Duration::from_millis(10);
+/// How long a node in memory keeps the data of a removed replica. Deleting it at once would take a
+/// core and the engine's lock from the rest of a test's reset.
+const MEMORY_DELAY: Duration = Duration::from_millis(20);
 /// The pause before a failed deletion batch is retried.
 pub(super) const ERROR_PAUSE: Duration = Duration::from_secs(1);
 
@@ -73,7 +76,7 @@ impl Lifecycle {
         // of the next replica.
         let removed: Vec<_> = groups.iter().copied().filter(|it| !self.is_deleting(*it)).collect();
         let engine = self.node.engine.clone();
-        let keys = self.node.batches.deleted_keys;
+        let keys = if self.is_in_memory() { 1 } else { self.node.batches.deleted_keys };
         // The lock is held until the engine has finished, even if the caller stops waiting.
         let begin = move || (begin_deletions(engine.as_ref(), &removed, keys), lock);
         let deletions = self.node.runtime.run_blocking(begin);
@@ -92,6 +95,11 @@ impl Lifecycle {
     /// Whether the data of the group's removed replica is still being deleted.
     pub(super) fn is_deleting(&self, group: GroupId) -> bool {
         self.deleting.lock().contains(&group)
+    }
+
+    /// Only a node without a data directory has no files for snapshots.
+    fn is_in_memory(&self) -> bool {
+        self.node.snapshots.is_none()
     }
 
     fn begin_removal(&self, ReplicaName { group, added_at }: ReplicaName) -> Removal {
@@ -123,8 +131,12 @@ impl Lifecycle {
         let (node, applier) = (self.node.clone(), self.applier.clone());
         let (lock, groups) = (self.deletion_lock.clone(), self.deleting.clone());
         groups.lock().insert(group);
+        let is_delayed = self.is_in_memory();
         let deleting = async move {
             let _guard = FatalOnPanic(node.fatal.clone());
+            if is_delayed {
+                node.runtime.sleep(MEMORY_DELAY).await;
+            }
             let mut guard = lock.lock().await;
             loop {
                 let (engine, keys) = (node.engine.clone(), node.batches.deleted_keys);

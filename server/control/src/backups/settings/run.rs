@@ -64,7 +64,8 @@ impl Job for SettingsJob {
 
 fn entry_of(table: &TableRecord) -> Option<TableEntry> {
     let settings = &table.settings;
-    let is_listed = settings.index_of.is_none() && table.status != TableStatus::Deleting;
+    let stays = table.status != TableStatus::Deleting || table.is_being_replaced();
+    let is_listed = settings.index_of.is_none() && stays;
     let restored = settings.restored.as_ref().filter(|it| it.is_successor);
     is_listed.then(|| TableEntry {
         name: table.name.clone(),
