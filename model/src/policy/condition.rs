@@ -130,6 +130,11 @@ impl Condition {
             }
         }
         match self.quantifier {
+            Quantifier::All | Quantifier::Any
+                if has_true && has_false && facts.has_separate_values(&self.key) =>
+            {
+                None
+            }
             Quantifier::All if has_false => Some(false),
             Quantifier::Any if has_true => Some(true),
             _ if is_open => None,

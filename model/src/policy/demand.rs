@@ -118,8 +118,14 @@ impl Request {
         let needs = self.needs().into_iter().enumerate();
         let mut all: Vec<_> =
             needs.map(|(at, it)| it.with(Parameters::Request(self, at))).collect();
-        if let Self::RestoreStoredTable(restore) = self {
-            all.extend(of_stored_table(restore));
+        match self {
+            Self::RestoreStoredTable(restore) => all.extend(of_stored_table(restore)),
+            // A policy that was written for AWS protects items without naming Stator's action.
+            Self::TruncateTable(it) => {
+                let need = OperationKind::DeleteItem.need(Some(it.table_name.as_str()));
+                all.push(Demand { needs_allow: false, ..Demand::from(need) });
+            }
+            _ => {}
         }
         all
     }

@@ -8,7 +8,7 @@ use std::net::IpAddr;
 use super::item_access::ItemAccess;
 use super::leading_keys::key_text;
 use super::principal::{ACCOUNT, user_arn};
-use super::{Action, Demand, Resource};
+use super::{Action, Demand, Keys, Resource};
 use crate::api::{OperationKind, ReturnConsumedCapacity, Tags};
 use crate::schema::{GlobalIndex, KeySchema};
 
@@ -180,8 +180,17 @@ impl<'a> Facts<'a> {
         }))
     }
 
+    /// Whether each value must meet a condition by itself. DynamoDB authorizes each partition key
+    /// of a `SELECT` separately, so a permitted key does not admit the others.
+    pub(super) const fn has_separate_values(&self, key: &ConditionKey) -> bool {
+        matches!(key, ConditionKey::Items(ItemKey::LeadingKeys | ItemKey::MoreKeys(_)))
+            && matches!(self.demand.need.keys, Keys::InStatement(_))
+    }
+
     fn item_values(&self, key: ItemKey) -> Option<Cow<'_, KeyValues>> {
-        use OperationKind::{ExecuteTransaction, TransactGetItems, TransactWriteItems};
+        use OperationKind::{
+            BatchExecuteStatement, ExecuteTransaction, TransactGetItems, TransactWriteItems,
+        };
         let action = self.demand.need.action;
         let optional = |value: Option<&str>| Some(Cow::Owned(KeyValues::of(value)));
         if !action.is_on_items() {
@@ -198,10 +207,16 @@ impl<'a> Facts<'a> {
             ItemKey::ReturnValues => &self.access()?.return_values,
             ItemKey::ReturnConsumedCapacity => return optional(Some(self.call.capacity.name())),
             ItemKey::EnclosingOperation => {
-                let transaction = self.call.operation.filter(|kind| {
-                    matches!(kind, ExecuteTransaction | TransactGetItems | TransactWriteItems)
+                let enclosing = self.call.operation.filter(|kind| {
+                    matches!(
+                        kind,
+                        BatchExecuteStatement
+                            | ExecuteTransaction
+                            | TransactGetItems
+                            | TransactWriteItems
+                    )
                 });
-                return optional(transaction.map(OperationKind::name));
+                return optional(enclosing.map(OperationKind::name));
             }
             ItemKey::FullTableScan if action != Action::PARTIQL_SELECT => return optional(None),
             ItemKey::FullTableScan => {

@@ -49,7 +49,8 @@ const CONDITIONS: [(char, &str, &str, &str); 8] = [
         'E',
         "EnclosingOperation",
         "Null true",
-        "ForAnyValue:StringEquals TransactGetItems TransactWriteItems ExecuteTransaction",
+        "ForAnyValue:StringEquals TransactGetItems TransactWriteItems ExecuteTransaction \
+         BatchExecuteStatement",
     ),
     ('F', "FullTableScan", "BoolIfExists false", "Bool true"),
 ];
@@ -148,4 +149,21 @@ async fn each_condition_key_decides_as_the_table_says() {
         }
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn one_permitted_key_of_a_select_does_not_admit_the_others() {
+    let cluster = Secure::start(1, &[]);
+    cluster.table("staff", "");
+    let all = json!({"Effect": "Allow", "Action": "dynamodb:*", "Resource": "*"});
+    let allow = statement("Allow", "LeadingKeys", "ForAnyValue:StringEquals a");
+    let deny = statement("Deny", "LeadingKeys", "ForAllValues:StringEquals b");
+    for (name, statements) in [("allow", allow), ("deny", json!([all, deny]))] {
+        let key = cluster.key_with(name, &statements);
+        for (ids, error) in [("'a'", ""), ("'a', 'b'", "AccessDeniedException")] {
+            let body = json!({"Statement": format!("SELECT * FROM staff WHERE id IN [{ids}]")});
+            let answer = cluster.call(&key, "ExecuteStatement", &body).await;
+            assert_eq!(exception(&answer), error, "{name} {ids}: {answer}");
+        }
+    }
 }

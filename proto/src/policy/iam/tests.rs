@@ -2,7 +2,7 @@ use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 use serde_json::{Value, json};
 use stator_model::Request;
-use stator_model::api::{OperationKind as Kind, TagResource, Tags};
+use stator_model::api::{OperationKind as Kind, TagResource, Tags, TruncateTable};
 use stator_model::policy::{Decision, Demand, Facts, Parameters, Verdict};
 
 use super::*;
@@ -130,6 +130,16 @@ fn exceptions_and_conditions_on_items_allow_nothing_unnamed() {
         (&tenant, Kind::DescribeRoutes, [true, false]),
     ] {
         assert_eq!(applies(statement.clone(), on_app(kind)), expected, "{statement} {kind:?}");
+    }
+}
+
+#[test]
+fn a_deny_of_deleting_items_forbids_a_truncation() {
+    let request = Request::from(TruncateTable::new("app"));
+    for (denied, expected) in [("dynamodb:DeleteItem", false), ("dynamodb:DeleteTable", true)] {
+        let deny = json!({"Effect": "Deny", "Action": denied});
+        let rules = of_key(&[json!({"Action": "stator:TruncateTable"}), deny]);
+        assert_eq!(request.demands().iter().all(|it| allows(&rules, *it)), expected, "{denied}");
     }
 }
 
