@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+use stator_model::{Error, Result};
 
 use crate::records::TableRecord;
 
@@ -13,6 +14,8 @@ pub type Policies = BTreeMap<String, ResourcePolicy>;
 pub const OF_TABLE: &str = "table";
 /// The expected revision of a resource without a policy.
 const NO_POLICY: &str = "NO_POLICY";
+/// The limit for all policies of a table and its streams, whose record must fit into an item.
+const TOTAL_BYTES_MAX: usize = 60 << 10;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ResourcePolicy {
@@ -31,6 +34,20 @@ pub fn may_exist(table: &TableRecord) -> bool {
 pub fn has_resource(table: &TableRecord, key: &str) -> bool {
     let begun_ms = crate::settings::begun_ms(key);
     key == OF_TABLE || table.settings.streams.iter().any(|it| Some(it.begun_ms) == begun_ms)
+}
+
+/// Checks the total size of a table's policies.
+///
+/// # Errors
+/// `ValidationException` if they are too long.
+pub fn check_size(policies: &Policies) -> Result<()> {
+    if policies.values().map(|it| it.text.len()).sum::<usize>() > TOTAL_BYTES_MAX {
+        return Err(Error::validation(format!(
+            "The policies of a table and its streams can have {TOTAL_BYTES_MAX} bytes together: \
+             delete the policy of a disabled stream"
+        )));
+    }
+    Ok(())
 }
 
 /// A request to put or delete a policy.
@@ -94,6 +111,16 @@ mod tests {
             let [text, expected_revision] = [text, expected].map(|it| it.map(str::to_owned));
             let change = PolicyChange { resource: OF_TABLE.into(), text, expected_revision };
             assert_eq!(change.apply(&mut policies, 7), outcome, "{change:?}");
+        }
+    }
+
+    #[test]
+    fn three_of_the_longest_policies_fit() {
+        let policy = ResourcePolicy { text: " ".repeat(20 << 10), revision: 1 };
+        for (count, fits) in [(3_u8, true), (4, false)] {
+            let policies: Policies =
+                (0..count).map(|at| (at.to_string(), policy.clone())).collect();
+            assert_eq!(check_size(&policies).is_ok(), fits, "{count}");
         }
     }
 }

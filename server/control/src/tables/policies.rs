@@ -1,7 +1,7 @@
 //! Stores the resource policies of tables and streams.
 
 use stator_catalog::options::TableOptions;
-use stator_catalog::options::policies::{PolicyChange, PolicyOutcome, has_resource};
+use stator_catalog::options::policies::{PolicyChange, PolicyOutcome, check_size, has_resource};
 use stator_catalog::records::TableRecord;
 use stator_model::Result;
 use stator_model::api::UpdateTable;
@@ -32,6 +32,7 @@ impl TableOperations {
             let mut options = TableOptions::of(record)?;
             outcome = change.apply(&mut options.policies, self.clock.wall_ms());
             options.policies.retain(|resource, _| has_resource(record, resource));
+            check_size(&options.policies)?;
             options.to_json().map(Some)
         };
         let update = UpdateTable { table_name: table_name.to_owned(), ..UpdateTable::default() };

@@ -7,18 +7,28 @@ use stator_model::api::{
 };
 use stator_model::shape::{Document, Field};
 use stator_model::stream::table_arn;
-use stator_proto::policy::POLICY_BYTES_MAX;
+use stator_proto::policy::iam::RESOURCE_POLICY_BYTES_MAX;
 
 /// Each parameter has its own limit, so that a long one cannot hide the others.
 const PARAMETER_BYTES_MAX: usize = 1500;
 /// More elements do not fit into a parameter.
 const ELEMENTS_MAX: usize = 100;
-/// The longest description. A whole policy fits.
-pub const BYTES_MAX: usize = POLICY_BYTES_MAX + 200;
+/// The longest description. A whole policy fits beside the other parameters.
+pub const BYTES_MAX: usize = RESOURCE_POLICY_BYTES_MAX + 11 * PARAMETER_BYTES_MAX;
 
 /// Describes a request of DynamoDB's API. Empty unless it is a change.
 pub fn of_parameters(kind: OperationKind, fields: &[Field<'_>]) -> String {
-    if kind.access() == Access::ChangeTables { listed(&object(fields)) } else { String::new() }
+    if kind.access() != Access::ChangeTables {
+        return String::new();
+    }
+    let mut parameters = object(fields);
+    match fields.iter().find(|(name, _)| matches!(&**name, "Policy" | "ResourcePolicy")) {
+        Some((name, Document::Text(text))) => {
+            parameters[&**name] = Value::Null;
+            format!("{} {name}={}", listed(&parameters), of_policy(text))
+        }
+        _ => listed(&parameters),
+    }
 }
 
 /// Describes a typed request. Empty if its operation and its table say all.
@@ -106,7 +116,8 @@ fn of_update(update: &UpdateTable) -> Value {
 
 /// The statements of a policy. Any other text may be a secret in the wrong place.
 pub fn of_policy(text: &str) -> String {
-    let json = (text.len() <= POLICY_BYTES_MAX).then(|| serde_json::from_str::<Value>(text).ok());
+    let json =
+        (text.len() <= RESOURCE_POLICY_BYTES_MAX).then(|| serde_json::from_str::<Value>(text).ok());
     json.flatten().unwrap_or_default()["Statement"].to_string()
 }
 
@@ -159,5 +170,16 @@ mod tests {
         (restore.store_url, restore.allows_partial) = ("s3://a:secret@far/x?b=secret".into(), true);
         let text = of_request(&restore.into());
         assert!(text.contains(r#"Store="far/x""#) && text.contains("AllowsPartial=true"), "{text}");
+    }
+
+    #[test]
+    fn a_long_resource_policy_is_described_in_full() {
+        let statement = json!({"Sid": "x".repeat(20_000)});
+        let fields: [Field<'_>; 2] = [
+            ("Policy".into(), Document::Text(json!({"Statement": statement}).to_string().into())),
+            ("ResourceArn".into(), Document::Text("arn".into())),
+        ];
+        let text = of_parameters(OperationKind::PutResourcePolicy, &fields);
+        assert_eq!(shortened(&text, BYTES_MAX), format!(r#"ResourceArn="arn" Policy={statement}"#));
     }
 }
