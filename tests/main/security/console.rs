@@ -92,3 +92,26 @@ async fn a_visitor_sees_and_changes_only_what_its_key_allows() {
     cluster.run("key disable reader").ok();
     cluster.visit("GET /tables/songs/items", &reads, &[]).await.shows(401, "Sign in");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_policy_of_a_table_hides_its_hot_keys() {
+    let cluster = Secure::start(1, &[]);
+    cluster.table("songs", "");
+    cluster.run(r#"item put songs --item {"id":"private"}"#).ok();
+    let key = cluster.key("owner --role admin");
+    let session = cluster.sign_in(&key).await;
+    for (effect, shown) in [("Allow", "private songs"), ("Deny", "(hidden) songs")] {
+        let policy = serde_json::json!({"Statement": {
+            "Effect": effect, "Principal": "*", "Action": "dynamodb:Scan", "Resource": "*",
+        }});
+        let arn = "arn:aws:dynamodb:us-east-1:000000000000:table/songs";
+        let put = serde_json::json!({"ResourceArn": arn, "Policy": policy.to_string()});
+        let answer = cluster.call(&key, "PutResourcePolicy", &put).await;
+        assert_eq!(super::exception(&answer), "", "{answer}");
+        until(shown, async || {
+            cluster.run("item get songs private").ok();
+            cluster.visit("GET /", &session, &[]).await.text().contains(shown)
+        })
+        .await;
+    }
+}

@@ -249,8 +249,9 @@ impl Entry {
         identity: &stator_server_data::context::Identity,
         address: std::net::IpAddr,
         need: &stator_model::policy::Need<'_>,
+        table: Option<Arc<stator_server_data::catalog::table::Table>>,
     ) -> bool {
-        permissions::allows(&self.node, identity, address, need)
+        permissions::allows(&self.node, identity, address, need, table)
     }
 
     /// Creates the context of a request. `timeout` defaults to `request_timeout`, and is capped at

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use stator_model::api::{Access, OperationKind};
 use stator_model::policy::{Demand, Need, Verdict};
 use stator_model::{Error, Result};
+use stator_server_data::catalog::table::Table;
 use stator_server_data::context::{CallContext, Caller, Identity};
 use stator_server_data::permissions::{KeyCall, denied};
 
@@ -75,17 +76,18 @@ fn key_call<'a>(
     Ok(call)
 }
 
-/// Whether a caller has a permission for all items, as far as the cached tables show.
+/// Whether a caller has a permission for all items. `table` defaults to the cached one.
 pub(super) fn allows(
     node: &NodeParts,
     identity: &Identity,
     address: IpAddr,
     need: &Need<'_>,
+    table: Option<Arc<Table>>,
 ) -> bool {
     match identity {
         Identity::Key(name) => node.access.valid_key(&name.id).is_some_and(|key| {
             let (call, demand) = (node.access.key_call(&key, address), Demand::from(*need));
-            let table = demand.governing_table().and_then(|it| node.catalog.tables.last_known(it));
+            let table = table.or_else(|| node.catalog.tables.last_known(demand.governing_table()?));
             // This permission shows hot keys without a request, so the table's policy must be known.
             (table.is_some() || need.action != OperationKind::Scan.need(None).action)
                 && node.access.permissions.check(&call, &demand, table.as_deref(), None).is_ok()

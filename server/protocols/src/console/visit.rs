@@ -13,6 +13,7 @@ use stator_model::error::ErrorCode;
 use stator_model::schema::TableDescription;
 use stator_model::{Error, ErrorKind, Request, Result};
 use stator_server_control::entry::{Action, Entry, Scope};
+use stator_server_data::catalog::table::Table;
 use stator_server_data::context::{CallContext, Caller, Identity};
 use stator_server_data::routing::answer_of;
 use stator_server_data::throttling::Permit;
@@ -156,12 +157,16 @@ impl<'a> Visit<'a> {
 
     /// Whether the visitor has the permission for an operation. Pages leave out what it may not see.
     pub(super) fn may(&self, kind: OperationKind, table: Option<&str>) -> bool {
-        self.entry().allows(&self.identity, self.address, &kind.need(table))
+        self.entry().allows(&self.identity, self.address, &kind.need(table), None)
     }
 
     /// Whether the visitor may see the keys of a table, or of its index `TABLE:INDEX`.
-    pub(super) fn may_see_keys(&self, name: &str) -> bool {
-        self.may_use_data() && self.may(OperationKind::Scan, name.split(':').next())
+    pub(super) fn may_see_keys(&self, snapshot: &Snapshot, name: &str) -> bool {
+        let name = name.split(':').next().unwrap_or(name);
+        // If only other nodes serve the table, this node's cache lacks its policy.
+        let table = snapshot.record(name).map(|record| Arc::new(Table { record: record.clone() }));
+        let need = OperationKind::Scan.need(Some(name));
+        self.may_use_data() && self.entry().allows(&self.identity, self.address, &need, table)
     }
 
     /// The state of the cluster, if the visitor may see it.

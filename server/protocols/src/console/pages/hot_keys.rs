@@ -18,8 +18,8 @@ fn share(snapshot: &Snapshot, key: &HotKey) -> f64 {
 }
 
 /// The value of a key, if the sample has it and the visitor may see it.
-fn name(visit: &Visit<'_>, key: &HotKey) -> Markup {
-    match key.key.as_ref().filter(|_| visit.may_see_keys(&key.table_name)) {
+fn name(visit: &Visit<'_>, snapshot: &Snapshot, key: &HotKey) -> Markup {
+    match key.key.as_ref().filter(|_| visit.may_see_keys(snapshot, &key.table_name)) {
         Some(value) => html! { code { (value) } },
         None => html! { span .soft { "(hidden)" } },
     }
@@ -37,7 +37,7 @@ pub(super) fn list<'a>(
     let rows = html! {
         @for key in keys {
             tr {
-                td .wrap { (name(visit, key)) }
+                td .wrap { (name(visit, snapshot, key)) }
                 td { (table_link(key)) }
                 td .number { (figure(key.reads)) }
                 td .number { (figure(key.writes)) }
@@ -57,7 +57,7 @@ pub(super) fn problems(visit: &Visit<'_>, snapshot: &Snapshot) -> impl Iterator<
     let busy = snapshot.hot_keys.iter().take_while(|key| key.reads + key.writes >= HOT_RATE);
     busy.filter(|key| share(snapshot, key) >= HOT_SHARE).map(|key| {
         html! {
-            "the key " (name(visit, key)) " is hot: it gets "
+            "the key " (name(visit, snapshot, key)) " is hot: it gets "
             (format!("{:.0}%", 100.0 * share(snapshot, key))) " of the requests for " (table_link(key))
             ". "
             @if key.writes > key.reads {
