@@ -88,7 +88,11 @@ pub enum Verdict {
 
 /// The policy of a key or a resource. The default allows nothing.
 #[derive(Clone, Debug, Default)]
-pub struct Rules(Vec<Rule>);
+pub struct Rules {
+    statements: Vec<Rule>,
+    /// For a basic policy, the rules that its text will have after an update.
+    pub once_updated: Option<Box<Self>>,
+}
 
 impl Rules {
     /// Adds a statement. Returns the other services that it names, whose parts are skipped.
@@ -129,7 +133,7 @@ impl Rules {
         let conditions = (text.conditions.iter())
             .map(|(operator, key, values)| Condition::parse(operator, key, values))
             .collect::<Result<_>>()?;
-        self.0.push(Rule { effect, principals, actions, resources, conditions });
+        self.statements.push(Rule { effect, principals, actions, resources, conditions });
         Ok(skipped)
     }
 
@@ -155,7 +159,7 @@ impl Rules {
     }
 
     fn verdict(&self, action: Action, facts: &Facts<'_>) -> Verdict {
-        let covering = self.0.iter().filter(|rule| rule.covers(action, facts));
+        let covering = self.statements.iter().filter(|rule| rule.covers(action, facts));
         let verdicts = covering.map(|rule| match (rule.effect, rule.meets_conditions(facts)) {
             (Effect::Allow, true) => Verdict::Allowed,
             (Effect::Allow, false) => Verdict::ConditionUnmet,
@@ -187,6 +191,6 @@ impl From<Policy> for Rules {
             },
             conditions: Vec::from_iter(leading_keys.map(Condition::of_leading_keys)),
         };
-        Self(policy.0.into_iter().map(rule).collect())
+        Self { statements: policy.0.into_iter().map(rule).collect(), once_updated: None }
     }
 }

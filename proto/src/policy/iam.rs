@@ -74,10 +74,13 @@ pub fn text_of_stored(stored: &str) -> &str {
 /// # Errors
 /// `ValidationException` if this version cannot evaluate it.
 pub fn parse_stored(stored: &str) -> Result<Rules> {
-    match stored.strip_prefix(MARK) {
-        Some(text) => parse_for_key(text).map(|(rules, _)| rules),
-        None => super::parse(stored).map(Rules::from),
+    let updated = parse_for_key(text_of_stored(stored)).map(|(rules, _)| rules);
+    if stored.starts_with(MARK) {
+        return updated;
     }
+    let mut basic = Rules::from(super::parse(stored)?);
+    basic.once_updated = updated.ok().map(Box::new);
+    Ok(basic)
 }
 
 fn rule_text(json: &Json, has_variables: bool, is_of_resource: bool) -> Result<RuleText<'_>> {

@@ -265,6 +265,8 @@ fn membership(
         newest_format: storage.config.newest_format,
     });
     Arc::new(Membership {
+        #[cfg(feature = "server")]
+        policies: Arc::default(),
         record: NodeRecord {
             id: resources.own,
             address,

@@ -2,9 +2,10 @@
 
 use serde_json::{Value, json};
 use stator::AccessKey;
+use stator_test_support::process::{Running, directory, serve};
 use stator_test_support::secure::{Signed, dialer, exchange};
 
-use super::{Secure, exception, until};
+use super::{Secure, exception, run, until};
 
 const DENIED: &str = "AccessDeniedException";
 const NO_POLICY: &str = "PolicyNotFoundException";
@@ -153,4 +154,39 @@ async fn conditions_see_the_tags_of_the_request_and_of_the_table() {
     let untag = json!({"ResourceArn": TABLE, "TagKeys": ["team"]});
     cluster.expect(&key, "UntagResource", &untag, "").await;
     cluster.expect(&key, "GetItem", &get("music"), DENIED).await;
+}
+
+/// Puts a policy without TLS and without a key, and returns the name of the error.
+async fn put_anonymously(node: &Running, policy: &str) -> String {
+    let body = json!({"ResourceArn": TABLE, "Policy": policy}).to_string();
+    let request = format!(
+        "POST / HTTP/1.1\r\nhost: localhost\r\nx-amz-target: DynamoDB_20120810.PutResourcePolicy\r\n\
+         content-type: application/x-amz-json-1.0\r\ncontent-length: {}\r\n\r\n{body}",
+        body.len()
+    );
+    let address = node.endpoint().rsplit('/').next().expect("an address");
+    exception(&super::body_of(&exchange(&Default::default(), address, &request).await)).to_owned()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_switch_to_tls_reports_an_unsupported_policy_and_takes_none_from_strangers() {
+    let temporary = directory();
+    let dir = temporary.path();
+    let at = |node: &Running, line: &str| {
+        run(dir, &format!("{line} --endpoints {}", node.endpoint().replace("https:", "http:")))
+    };
+    let node = Running::start(serve(dir, "data"));
+    at(&node, "table create music --key id:S --wait").ok();
+    let unsupported = policy(&[["Deny", "guest", "Gte"]]);
+    until("the policy", async || put_anonymously(&node, &unsupported).await.is_empty()).await;
+    assert!(!at(&node, "status").out.contains("dynamodb:Gte"));
+    assert_eq!(node.terminate().0, Some(0));
+
+    run(dir, "cert create").ok();
+    let mut command = serve(dir, "data");
+    command.args(["--certs-dir=certs", "--insecure"]);
+    let node = Running::start(command);
+    until("the warning", async || at(&node, "status").out.contains("dynamodb:Gte")).await;
+    let error = put_anonymously(&node, &policy(&[["Allow", "guest", "*"]])).await;
+    assert_eq!(error, "UnrecognizedClientException");
 }

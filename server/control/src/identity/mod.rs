@@ -89,7 +89,7 @@ impl AccessControl {
         Arc::new(Self {
             security: node.status.security.clone(),
             audit,
-            permissions: Permissions::new(node.service.clone()),
+            permissions: Permissions::new(node.service.clone(), node.policies.clone()),
             keyring: Keyring::default(),
             backups,
             peers: node.peers.clone(),

@@ -124,6 +124,10 @@ pub async fn describe_state(
             ..describe_node(membership, cluster, record)
         });
     }
+    #[cfg(feature = "server")]
+    if let Some(security) = nodes.iter_mut().find_map(|node| node.security.as_mut()) {
+        security.problems.extend(membership.policies.problems(cluster.tables()));
+    }
     // A node that does not vote in the catalog remembers a leader that may be gone.
     let has_catalog = cluster.records.is_ok()
         || membership.status.hears_quorum(&membership.service.catalog_configuration());

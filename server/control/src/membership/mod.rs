@@ -63,6 +63,8 @@ pub struct Membership {
     pub resources: Arc<Resources>,
     pub dir: Option<Arc<DataDir>>,
     pub roster: roster::Roster,
+    #[cfg(feature = "server")]
+    pub policies: Arc<stator_server_data::permissions::ParsedCache>,
 }
 
 impl Membership {

@@ -18,7 +18,7 @@ use stator_model::policy::{
 use stator_model::{Error, ErrorKind, Result};
 use stator_proto::policy::iam;
 
-use self::parsed::ParsedCache;
+pub use self::parsed::ParsedCache;
 use crate::catalog::table::Table;
 use crate::context::CallContext;
 use crate::serve::Service;
@@ -29,7 +29,7 @@ const TABLES_MAX: usize = 100;
 /// Decides about the requests of access keys.
 pub struct Permissions {
     service: Arc<Service>,
-    parsed: ParsedCache,
+    parsed: Arc<ParsedCache>,
 }
 
 /// A key's policy, and the facts of its request.
@@ -43,6 +43,21 @@ impl KeyCall<'_> {
     /// Whether the key's policy allows a demand, whatever its table is like.
     fn allows(&self, demand: &Demand<'_>) -> bool {
         self.policy.decide(None, &Facts::new(self.facts, *demand)) == Verdict::Allowed
+    }
+
+    /// The error for a verdict. It says so if only the meaning of a basic policy is the cause.
+    fn denial(&self, demand: &Demand<'_>, verdict: Verdict) -> Error {
+        let error = denied(&user_arn(self.facts.key_name), &demand.need, verdict);
+        let updated = self.policy.once_updated.as_deref().filter(|_| verdict < Verdict::Allowed);
+        if !updated.is_some_and(|policy| KeyCall { policy, facts: self.facts }.allows(demand)) {
+            return error;
+        }
+        let text = format!(
+            "{}. The policy has the narrower meaning of version 0.1.2: store it again with \
+             `stator key update`",
+            error.message()
+        );
+        error.with_message(text)
     }
 
     /// Whether an administrator reads or deletes a resource policy. That policy does not apply then,
@@ -73,8 +88,8 @@ pub fn denied(user: &str, need: &Need<'_>, verdict: Verdict) -> Error {
 }
 
 impl Permissions {
-    pub fn new(service: Arc<Service>) -> Self {
-        Self { service, parsed: ParsedCache::default() }
+    pub const fn new(service: Arc<Service>, parsed: Arc<ParsedCache>) -> Self {
+        Self { service, parsed }
     }
 
     /// The fast path: the key's policy suffices, and the cached tables have no policies.
@@ -187,7 +202,7 @@ impl Permissions {
                     .to_owned(),
             ),
             (Verdict::ConditionUnmet, _, Some(invalid)) => Err(invalid.clone()),
-            (verdict, ..) => Err(denied(&user_arn(call.facts.key_name), &demand.need, verdict)),
+            (verdict, ..) => Err(call.denial(demand, verdict)),
         }
     }
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use stator_catalog::options::TableOptions;
+use stator_catalog::options::policies::may_exist;
 use stator_catalog::records::TableRecord;
 use stator_model::Result;
 use stator_model::api::Tags;
@@ -13,6 +14,8 @@ use stator_proto::policy::iam;
 
 /// The cache is cleared when it is full. This exceeds a cluster's limit on tables.
 const TABLES_MAX: usize = 4096;
+/// The status of a cluster names at most so many policies.
+const PROBLEMS_MAX: usize = 10;
 
 #[derive(Default)]
 pub(super) struct ParsedOptions {
@@ -25,9 +28,24 @@ pub(super) struct ParsedOptions {
 
 /// The options by the name of their table.
 #[derive(Default)]
-pub(super) struct ParsedCache(RwLock<BTreeMap<String, Arc<ParsedOptions>>>);
+pub struct ParsedCache(RwLock<BTreeMap<String, Arc<ParsedOptions>>>);
 
 impl ParsedCache {
+    /// Describes the stored policies that cannot be evaluated.
+    pub fn problems<'a>(&self, tables: impl Iterator<Item = &'a TableRecord>) -> Vec<String> {
+        let problems = tables.filter(|table| may_exist(table)).filter_map(|table| {
+            let options = self.of(table).ok()?;
+            let why = options.policies.values().find_map(|it| it.as_ref().err())?;
+            Some(format!(
+                "the policy of the table {} or its stream cannot be evaluated, so it denies all \
+                 keys: delete it. {}",
+                table.name,
+                why.message()
+            ))
+        });
+        problems.take(PROBLEMS_MAX).collect()
+    }
+
     pub(super) fn of(&self, table: &TableRecord) -> Result<Arc<ParsedOptions>> {
         let cached = self.0.read().get(&table.name).cloned();
         if let Some(cached) = cached.filter(|it| it.json == table.options) {

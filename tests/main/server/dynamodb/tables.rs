@@ -211,3 +211,20 @@ async fn a_name_is_in_use_until_its_table_is_gone() {
         wait.again("the table was not deleted").await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_resource_policy_is_stored_while_a_node_would_ignore_it() {
+    let cluster = Cluster::start(1, |config| config.newest_format = 6).await;
+    let mut client = Client::to(&cluster.node(0)).await;
+    client.ok("CreateTable", table("songs", &json!({}))).await;
+    let songs = client.wait_active("songs").await;
+    let statement = json!({"Effect": "Deny", "Principal": "*", "Action": "*", "Resource": "*"});
+    let policy = json!({"Statement": statement}).to_string();
+    for (operation, body) in [
+        ("PutResourcePolicy", json!({"ResourceArn": songs["TableArn"], "Policy": policy})),
+        ("CreateTable", table("other", &json!({"ResourcePolicy": policy}))),
+    ] {
+        let error = client.refused(operation, body).await;
+        assert!(error.contains("version 0.1.3"), "{operation}: {error}");
+    }
+}
