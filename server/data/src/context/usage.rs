@@ -75,12 +75,6 @@ impl CallContext {
         self.meter.as_ref().and_then(|meter| meter.tables.lock().clone()).unwrap_or_default()
     }
 
-    /// How much the caller wants to know about the consumed capacity.
-    #[inline]
-    pub fn capacity_level(&self) -> ReturnConsumedCapacity {
-        self.meter.as_ref().map_or(ReturnConsumedCapacity::None, |meter| meter.level)
-    }
-
     pub(crate) const fn is_metered(&self) -> bool {
         self.meter.is_some()
     }
