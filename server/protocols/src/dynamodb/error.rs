@@ -76,7 +76,7 @@ impl Refusal {
             Self::Serialization(_) | Self::TooLarge => self.name(),
             Self::Named(_, message) => message,
             Self::Denied(denial) => &denial.message,
-            Self::Error(error) => error.message(),
+            Self::Error(error) | Self::Throttled(error, _) => error.message(),
         }
     }
 
