@@ -161,7 +161,10 @@ fn request(key: &AccessKey, operation: &str, body: &Value, connection: &str) -> 
 
 #[track_caller]
 fn body_of(answer: &str) -> Value {
-    serde_json::from_str(answer.split_once("\r\n\r\n").expect(answer).1).expect(answer)
+    match answer.split_once("\r\n\r\n").expect(answer).1 {
+        "" if answer.starts_with("HTTP/1.1 200") => Value::Null,
+        body => serde_json::from_str(body).expect(answer),
+    }
 }
 
 /// The name of the exception in an answer of DynamoDB's API. Empty if it has none.

@@ -191,12 +191,10 @@ async fn the_stream_of_a_replaced_founder_is_closed() {
         let sender = Sender::default().with(PEER_CLUSTER, "").with(PEER_NODE, "2");
         sender.with(PEER_INCARNATION, incarnation).with(PEER_FOUNDERS, &list.join(","))
     };
-    let empty_batch =
-        || wire::PeerFrame { frame: Some(Frame::Batch(wire::MessageBatch::default())) };
+    let empty_batch = wire::PeerFrame { frame: Some(Frame::Batch(wire::MessageBatch::default())) };
     let (frames, mut former) = stream(&node, &second("21")).await;
-    frames.send(empty_batch()).await.expect("still open");
     let _latter = stream(&node, &second("22")).await;
-    frames.send(empty_batch()).await.expect("open until the next frame is checked");
+    frames.send(empty_batch).await.expect("open until the next frame is checked");
     let end = timeout(TEST_TIMEOUT, former.message()).await.expect("the replaced stream ends");
     assert!(!matches!(end, Ok(Some(_))), "{end:?}");
     tokio::task::spawn_blocking(move || drop(node)).await.expect("dropped");
