@@ -232,10 +232,33 @@ impl Database {
         Ok(Self { client: Client::new(InProcess(node.clone())), node })
     }
 
+    /// Returns another handle of this database.
+    #[cfg(feature = "server")]
+    pub(crate) fn share(&self) -> Self {
+        Self { client: Client::new(InProcess(self.node.clone())), node: self.node.clone() }
+    }
+
+    /// Whether a result of [`Self::share`], or a client of one, exists.
+    #[cfg(feature = "server")]
+    pub(crate) fn is_shared(&self) -> bool {
+        // This handle and its client have one reference each.
+        Arc::strong_count(&self.node) > 2
+    }
+
+    #[cfg(feature = "server")]
+    pub(crate) fn node(&self) -> &Node {
+        &self.node
+    }
+
     /// Resolves with the reason when the node cannot continue.
     #[cfg(feature = "server")]
     pub(crate) async fn failed(&self) -> String {
         self.node.failed().await
+    }
+
+    #[cfg(feature = "server")]
+    pub(crate) fn faults(&self) -> Arc<stator_server::Faults> {
+        self.node.faults()
     }
 
     /// Returns a client of this database. It has the same type as the client of a cluster, and is

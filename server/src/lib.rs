@@ -41,6 +41,11 @@ pub use node::{FileStorage, Node, ReplicaChecksum, Sockets, StartError, Storage}
 pub use stator_replicas::mailbox;
 #[doc(hidden)]
 pub use stator_server_data::advice;
+#[cfg(feature = "server")]
+#[doc(hidden)]
+pub use stator_server_data::local_faults::Faults;
+#[cfg(feature = "server")]
+pub use stator_server_data::local_faults::{Fault, FaultKind, FaultStatus};
 #[cfg(feature = "faults")]
 pub use stator_server_data::planted::{
     PlantedBug, PlantedJobBug, SplitFaults, plant, plant_in_jobs, plant_in_splits,
@@ -51,3 +56,9 @@ pub use stator_server_data::{clock, config, dir, metrics, telemetry, text};
 pub use stator_server_protocols::signature::fuzz_signature;
 #[cfg(feature = "server")]
 pub use stator_server_protocols::{admin, dynamodb::fuzz_request};
+#[cfg(feature = "server")]
+#[doc(hidden)]
+pub use stator_server_protocols::{
+    databases::DatabaseName,
+    listener::{DatabaseServices, Databases},
+};

@@ -40,6 +40,11 @@ mod kills;
 #[cfg(feature = "cli")]
 mod local;
 #[cfg(feature = "cli")]
+mod local_data;
+mod local_databases;
+#[cfg(feature = "cli")]
+mod local_faults;
+#[cfg(feature = "cli")]
 mod logs;
 #[cfg(feature = "cli")]
 mod lost_nodes;

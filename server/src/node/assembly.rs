@@ -265,6 +265,8 @@ fn membership(
         newest_format: storage.config.newest_format,
     });
     Arc::new(Membership {
+        #[cfg(feature = "server")]
+        policies: Arc::default(),
         record: NodeRecord {
             id: resources.own,
             address,
@@ -312,6 +314,8 @@ fn table_operations(node: &Membership, listens: bool) -> Arc<TableOperations> {
         service: service.clone(),
         // Only a server for tests listens without a data directory.
         answered: (listens && dir.is_none()).then(Default::default),
+        is_for_tests: listens && node.peers.is_none(),
+        truncation_turn: tokio::sync::Mutex::default(),
     })
 }
 

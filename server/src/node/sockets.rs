@@ -7,6 +7,9 @@ use std::time::Duration;
 use stator_machine::net::TcpListener;
 use stator_server_data::config::NodeConfig;
 use stator_server_data::errors::{StartError, refused};
+#[cfg(feature = "server")]
+use stator_server_protocols::listener::Databases;
+use tokio::sync::watch;
 
 /// Maximum retries to bind an address that is in use.
 const BIND_ATTEMPTS: usize = 10;
@@ -32,6 +35,10 @@ pub struct Sockets {
     pub(super) listener: TcpListener,
     pub(super) admin: Option<tokio::net::TcpListener>,
     pub(super) http: Option<TcpListener>,
+    /// Connections wait until its sender is dropped.
+    pub(super) hold: Option<watch::Receiver<()>>,
+    #[cfg(feature = "server")]
+    pub(super) databases: Option<std::sync::Arc<dyn Databases>>,
 }
 
 impl Sockets {
@@ -66,7 +73,30 @@ impl Sockets {
         // The admin port needs a real socket, so simulated nodes have no admin port.
         let admin = admin.and_then(TcpListener::into_real);
         let http = bind_http(config.http_listen, "http_listen").await?;
-        Ok(Self { listener, admin, http })
+        Ok(Self {
+            listener,
+            admin,
+            http,
+            hold: None,
+            #[cfg(feature = "server")]
+            databases: None,
+        })
+    }
+
+    /// Shares the sockets of a server for tests with its separate databases.
+    #[cfg(feature = "server")]
+    #[doc(hidden)]
+    pub fn share_with(&mut self, databases: std::sync::Arc<dyn Databases>) {
+        self.databases = Some(databases);
+    }
+
+    /// Leaves all connections in the sockets' queues until the result is dropped.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn hold(&mut self) -> watch::Sender<()> {
+        let (sender, receiver) = watch::channel(());
+        self.hold = Some(receiver);
+        sender
     }
 
     /// The address for clients and other nodes.

@@ -10,6 +10,7 @@ mod recovery;
 mod regions;
 mod routing;
 mod streams;
+mod truncation;
 
 use std::time::Duration;
 

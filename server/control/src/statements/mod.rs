@@ -13,13 +13,14 @@ mod token;
 mod transaction;
 
 use stator_model::api::OperationKind;
-use stator_model::policy::Need;
+use stator_model::policy::Demand;
 use stator_model::{AttributeValue, Result};
 use stator_server_data::context::CallContext;
 use stator_server_data::serve::Service;
 use stator_server_data::throttling::Admission;
 
 pub use self::batch::{BatchExecuteStatement, StatementOutcome};
+pub use self::items::ItemServer;
 pub use self::operations::{ExecuteStatement, StatementPage};
 pub use self::transaction::{ExecuteTransaction, TransactionAnswer};
 
@@ -44,11 +45,22 @@ pub trait Statements: Send + Sync {
     fn is_read(&self) -> bool;
 
     /// The permissions for the statements that can run.
-    fn needs(&self) -> Vec<Need<'_>>;
+    fn demands(&self) -> Vec<Demand<'_>>;
 
     /// Serves the request, after it has entered.
     fn run(
         &self,
+        service: &Service,
+        admission: &Admission,
+        cx: &CallContext,
+    ) -> impl Future<Output = Result<Self::Answer>> + Send {
+        self.run_on(service, service, admission, cx)
+    }
+
+    /// Like [`Statements::run`], but passes the requests that the statements become to `server`.
+    fn run_on(
+        &self,
+        server: &dyn ItemServer,
         service: &Service,
         admission: &Admission,
         cx: &CallContext,

@@ -5,14 +5,14 @@ use std::sync::Arc;
 use stator_model::api::{Answer, Memory, OperationKind, Request};
 use stator_model::limits::PAGE_BYTES_MAX;
 use stator_model::partiql::{Plan, ReadOptions, Statement};
-use stator_model::policy::{Need, Resource};
+use stator_model::policy::{Demand, Parameters, Resource};
 use stator_model::{EncodedItem, Item, Result};
 use stator_server_data::catalog::table::Table;
 use stator_server_data::context::CallContext;
 use stator_server_data::serve::Service;
 use stator_server_data::throttling::Admission;
 
-use super::{StatementInput, Statements, items, token};
+use super::{ItemServer, StatementInput, Statements, token};
 
 /// The maximum number of keys or ranges that a page reads, as in DynamoDB.
 const PARTS_PER_PAGE: usize = 10;
@@ -106,13 +106,14 @@ impl Statements for ExecuteStatement {
         self.statement.is_read()
     }
 
-    fn needs(&self) -> Vec<Need<'_>> {
-        vec![self.statement.need()]
+    fn demands(&self) -> Vec<Demand<'_>> {
+        vec![self.statement.need().with(Parameters::Statement { returns_old: self.returns_old })]
     }
 
     /// Runs the statement's requests one by one until a page is full.
-    async fn run(
+    async fn run_on(
         &self,
+        server: &dyn ItemServer,
         service: &Service,
         admission: &Admission,
         cx: &CallContext,
@@ -127,7 +128,7 @@ impl Statements for ExecuteStatement {
             let is_page = plan.request.kind().memory() == Memory::Page;
             let _page = is_page.then(|| admission.admit(Memory::Page, 0)).transpose()?;
             let part_cx = cx.for_a_part().with_answered(size);
-            let answer = items::serve(service, &plan.request, &part_cx).await;
+            let answer = server.serve_items(&plan.request, &part_cx).await;
             // A key without an item counts against the limit, but nothing is read.
             let is_missing = matches!(&answer, Ok(Answer::GetItem(got)) if got.item.is_none());
             let answer = plan.answer(answer)?;

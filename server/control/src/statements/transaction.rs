@@ -5,14 +5,14 @@ use stator_model::api::{
 };
 use stator_model::error::{CancellationCode, CancellationReason};
 use stator_model::partiql::{TransactPlan, TransactStatement};
-use stator_model::policy::Need;
+use stator_model::policy::{Demand, Parameters};
 use stator_model::{EncodedItem, Error, ErrorKind, Result};
 use stator_server_data::catalog::table::Table;
 use stator_server_data::context::CallContext;
 use stator_server_data::serve::Service;
 use stator_server_data::throttling::Admission;
 
-use super::{StatementInput, Statements, items};
+use super::{ItemServer, StatementInput, Statements};
 
 /// The statements of a transaction.
 #[derive(Debug)]
@@ -46,18 +46,20 @@ impl Statements for ExecuteTransaction {
         self.elements.iter().all(|element| element.statement.is_read())
     }
 
-    fn needs(&self) -> Vec<Need<'_>> {
-        self.elements.iter().map(|element| element.statement.need()).collect()
+    fn demands(&self) -> Vec<Demand<'_>> {
+        let parameters = |it: &Element| Parameters::Statement { returns_old: it.returns_old };
+        self.elements.iter().map(|it| it.statement.need().with(parameters(it))).collect()
     }
 
-    async fn run(
+    async fn run_on(
         &self,
+        server: &dyn ItemServer,
         service: &Service,
         _: &Admission,
         cx: &CallContext,
     ) -> Result<Self::Answer> {
         let request = self.plan(service, cx).await?;
-        match items::serve(service, &request, cx).await.map_err(|error| self.reword(error))? {
+        match server.serve_items(&request, cx).await.map_err(|error| self.reword(error))? {
             Answer::TransactGetItems(it) => Ok(TransactionAnswer::Read(it.items)),
             Answer::TransactWriteItems(it) => Ok(TransactionAnswer::Write(it)),
             _ => Err(Error::internal("A transaction has the answer of another operation")),

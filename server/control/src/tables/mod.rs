@@ -6,10 +6,12 @@ mod copies;
 mod indexes;
 mod local_counts;
 pub mod operations;
+mod policies;
 #[cfg(feature = "server")]
 mod sharing;
 mod splits;
 mod time_to_live;
+mod truncation;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -55,6 +57,11 @@ pub struct TableOperations {
     pub service: Arc<Service>,
     /// `None` if the answer to a change waits for its completion.
     pub answered: Option<AnsweredChanges>,
+    /// Whether the node is a database of `stator local`.
+    pub is_for_tests: bool,
+    /// Lets the truncations of a reset wait in turn, because each write to the catalog makes every
+    /// waiting one read its record.
+    pub truncation_turn: tokio::sync::Mutex<()>,
 }
 
 impl TableOperations {
@@ -292,6 +299,7 @@ pub(crate) fn busy(record: &TableRecord, done: &str) -> Error {
     let what = format!(
         "Attempt to change a resource which is still in use: Table is being {}: {}",
         match record.describe().status {
+            _ if record.is_truncating() => "truncated",
             TableStatus::Creating => "created",
             TableStatus::Deleting => "deleted",
             TableStatus::Updating => "updated",

@@ -55,6 +55,12 @@ impl CallContext {
         Self { meter: is_asked.then(|| Meter::new(level)), ..self }
     }
 
+    /// The request's `ReturnConsumedCapacity`.
+    #[inline]
+    pub fn capacity_level(&self) -> ReturnConsumedCapacity {
+        self.meter.as_ref().map(|meter| meter.level).unwrap_or_default()
+    }
+
     /// The capacity that the request has consumed, by table. Empty if nobody asked for it, or it is
     /// unknown.
     #[inline]
@@ -67,12 +73,6 @@ impl CallContext {
     /// What the request has consumed so far, by table. Empty if that is unknown.
     pub fn usage(&self) -> BTreeMap<String, Usage> {
         self.meter.as_ref().and_then(|meter| meter.tables.lock().clone()).unwrap_or_default()
-    }
-
-    /// How much the caller wants to know about the consumed capacity.
-    #[inline]
-    pub fn capacity_level(&self) -> ReturnConsumedCapacity {
-        self.meter.as_ref().map_or(ReturnConsumedCapacity::None, |meter| meter.level)
     }
 
     pub(crate) const fn is_metered(&self) -> bool {

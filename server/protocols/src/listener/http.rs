@@ -11,12 +11,14 @@
 //! - `call` runs a request, whichever way it came.
 //! - `signer` finds out who sent a request, if the node has access keys.
 //! - `coding` handles compression, `cors` requests from web pages, and `health` health checks.
+//! - `other_services` answers requests that are not for DynamoDB.
 
 mod call;
 mod coding;
 mod connection;
 mod cors;
 pub mod health;
+mod other_services;
 pub mod plain;
 mod signer;
 
@@ -44,12 +46,13 @@ use tonic::service::Routes;
 use self::call::{Answer, Exchange, json_type};
 pub(super) use self::connection::serve;
 use self::cors::Page;
+use self::other_services::{CBOR, CBOR_HEADER, OtherService};
 use self::signer::{Signer, Verified, is_open};
-use super::HttpOptions;
 use super::admission::ClientAdmission;
 use super::answers::{self, Outgoing};
 use super::connections::ConnectionState;
 use super::date::add_simulated_date;
+use super::{HttpOptions, databases};
 use crate::dynamodb::Refusal;
 use crate::request_head::RequestHead;
 
@@ -66,8 +69,8 @@ static HASHING: Semaphore = Semaphore::const_new(4);
 /// Adds DynamoDB's endpoint, `/`, to the gRPC routes.
 pub(super) fn add_to(routes: Routes, clients: ClientAdmission, options: HttpOptions) -> Routes {
     let respond = move |request: Request<axum::body::Body>| {
-        let clients = clients.clone();
-        async move { respond(&clients, options, request.map(Body::new)).await }
+        let (clients, options) = (clients.clone(), options.clone());
+        async move { respond(&clients, &options, request.map(Body::new)).await }
     };
     routes.into_axum_router().route("/", any(respond)).into()
 }
@@ -79,7 +82,7 @@ fn not_found() -> Answer {
 
 async fn respond(
     clients: &ClientAdmission,
-    options: HttpOptions,
+    options: &HttpOptions,
     mut request: Request<Body>,
 ) -> Response<Body> {
     let entry = &*clients.entry;
@@ -95,10 +98,17 @@ async fn respond(
         Ok(conn) => conn,
         Err(status) => return status.into_http(),
     };
-    let exchange = Exchange { entry, conn, head: &head, id: &id, json: json_type(&head) };
-    let answer = match admitted {
-        Ok(()) => answer(&exchange, &clients.entry, options, &parts, body, page.is_some()).await,
+    let database = match admitted {
+        Ok(()) => databases::of_signature(options, &head).await.map_err(Refusal::from),
         Err(status) => Err(refused(&status)),
+    };
+    let other = database.as_ref().ok().and_then(Option::clone);
+    let (entry, options) =
+        other.as_ref().map_or((&clients.entry, options), |it| (&it.entry, &it.options));
+    let exchange = Exchange { entry, conn, head: &head, id: &id, json: json_type(&head) };
+    let answer = match database {
+        Ok(_) => answer(&exchange, entry, options, &parts, body, page.is_some()).await,
+        Err(refusal) => Err(refusal),
     };
     let mut answer = answer.unwrap_or_else(|refusal| exchange.refused(&refusal));
     answer.compress_for(&head).await;
@@ -115,6 +125,9 @@ fn response(answer: Answer, id: &str) -> Response<Body> {
     let headers = response.headers_mut();
     headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(answer.content_type));
     headers.insert(header::SERVER, HeaderValue::from_static("Stator"));
+    if answer.content_type == CBOR {
+        headers.insert(CBOR_HEADER.0, HeaderValue::from_static(CBOR_HEADER.1));
+    }
     if let Some(coding) = answer.coding {
         headers.insert(header::CONTENT_ENCODING, HeaderValue::from_static(coding.name()));
     }
@@ -133,12 +146,15 @@ fn response(answer: Answer, id: &str) -> Response<Body> {
 async fn answer(
     exchange: &Exchange<'_>,
     entry: &Arc<Entry>,
-    options: HttpOptions,
+    options: &HttpOptions,
     parts: &Parts,
     body: Body,
     is_from_page: bool,
 ) -> Result<Answer, Refusal> {
     let Exchange { conn, head, .. } = *exchange;
+    if let Some(service) = OtherService::of(head) {
+        return Ok(Box::pin(service.answer(exchange, body)).await);
+    }
     let is_root = head.path == "/";
     match parts.method {
         Method::GET | Method::HEAD if is_root || options.answers_as_dynamodb_local => {
