@@ -3,7 +3,8 @@
 //! The entries of a global index are stored in a table of their own, with partitions and replicas
 //! like any other. Its name is `TABLE:INDEX`, which clients cannot use, and its record has the kind
 //! `index`. The record of the indexed table lists its indexes, and the record of an index refers to
-//! its table.
+//! its table. A vector index is listed among the global ones, in its stored form
+//! (`GlobalIndex::to_vector`), from format 7.
 
 use std::collections::BTreeMap;
 

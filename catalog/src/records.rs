@@ -265,6 +265,7 @@ impl TableRecord {
 
     pub fn describe(&self) -> TableDescription {
         let here = self.settings.regions.as_ref().and_then(|regions| regions.status());
+        let global = self.settings.indexes.iter().filter(|it| !it.index.is_vector());
         TableDescription {
             table_name: self.name.clone(),
             table_id: self.id,
@@ -287,7 +288,7 @@ impl TableRecord {
             deletion_protection: self.deletion_protection,
             latest_stream: self.settings.latest_stream(&self.name),
             replicas: self.settings.regions.as_ref().map(|it| it.describe()).unwrap_or_default(),
-            global_indexes: self.settings.indexes.iter().map(IndexRecord::describe).collect(),
+            global_indexes: global.map(IndexRecord::describe).collect(),
         }
     }
 

@@ -12,6 +12,9 @@
 //! A read of an index counts the sizes of its entries. If a read of a local index requests
 //! attributes that the index lacks, each item also costs a read by key.
 //!
+//! A write counts an indexed vector with 4 bytes per dimension. A vector index is charged the bytes
+//! of a changed entry, at least 1 KB, instead of units.
+//!
 //! # Invariants
 //! - Counts are half units, so that they are exact.
 //! - The parts of a page are added in bytes, and rounded up once.
@@ -35,6 +38,8 @@ const READ_UNIT_BYTES: u64 = 4096;
 const WRITE_UNIT_BYTES: u64 = 1024;
 /// Capacity is counted in half units, because an eventually consistent read costs half a unit.
 const HALF_UNITS_PER_UNIT: u64 = 2;
+/// In [`Usage::global_indexes`], precedes the name of a vector index. No index's name contains it.
+const VECTOR_PREFIX: char = ':';
 
 /// The number of units for a read of this size.
 pub(crate) const fn read_units(bytes: u64) -> u64 {
@@ -60,7 +65,8 @@ pub struct Usage {
     pub table: u64,
     /// The half units consumed in each local index, by index name.
     pub local_indexes: BTreeMap<String, u64>,
-    /// The half units consumed in each global index, by index name.
+    /// The half units consumed in each global index, by index name. The bytes written to a vector
+    /// index are under `:NAME`.
     pub global_indexes: BTreeMap<String, u64>,
     /// The amount read so far for an unfinished Query or Scan page. `complete_page` converts it to
     /// half units.
@@ -139,9 +145,9 @@ impl Usage {
         old: Option<&EncodedItem>,
         new: Option<&EncodedItem>,
     ) -> Result<Self> {
+        let global_indexes: Vec<&GlobalIndex> = global_indexes.into_iter().collect();
         let size = |item: Option<&EncodedItem>| {
-            let size = item.map(|it| it.clone().canonicalize().map(|(_, size)| size as u64));
-            size.transpose().map_err(corrupt_item_error)
+            item.map(|item| written_size(item, &global_indexes)).transpose()
         };
         let mut usage = Self::of_sizes(size(old)?, size(new)?);
         if old == new {
@@ -154,13 +160,18 @@ impl Usage {
         };
         for index in &schema.local_indexes {
             let entry = |item| Entry::of_local_index(schema, index, key, item);
-            let units = entry_units(old.map(entry), new.map(entry))?;
+            let units = entry_cost(old.map(entry), new.map(entry), write_units)?;
             add(&mut usage.local_indexes, &index.name, units);
         }
         for index in global_indexes {
             let entry = |item| Entry::of_global_index(schema, index, key, item);
-            let units = entry_units(old.map(entry), new.map(entry))?;
-            add(&mut usage.global_indexes, &index.name, units);
+            let (old, new) = (old.map(entry), new.map(entry));
+            if !index.is_vector() {
+                add(&mut usage.global_indexes, &index.name, entry_cost(old, new, write_units)?);
+            } else if let bytes @ 1.. = entry_cost(old, new, std::convert::identity)? {
+                let name = format!("{VECTOR_PREFIX}{}", index.name);
+                usage.global_indexes.insert(name, bytes.max(WRITE_UNIT_BYTES));
+            }
         }
         Ok(usage)
     }
@@ -202,11 +213,17 @@ impl Usage {
     /// `level` requests no report.
     #[must_use]
     pub fn consumed(
-        self,
+        mut self,
         table_name: &str,
         level: ReturnConsumedCapacity,
     ) -> Option<ConsumedCapacity> {
         let units = |half_units: u64| half_units as f64 / HALF_UNITS_PER_UNIT as f64;
+        let mut vector_indexes = BTreeMap::new();
+        self.global_indexes.retain(|name, bytes| {
+            let Some(name) = name.strip_prefix(VECTOR_PREFIX) else { return true };
+            vector_indexes.insert(name.to_owned(), *bytes as f64);
+            false
+        });
         let indexes = self.local_indexes.values().chain(self.global_indexes.values());
         let total = indexes.fold(self.table, |total, units| total.saturating_add(*units));
         let total = ConsumedCapacity::total(table_name, units(total));
@@ -220,6 +237,7 @@ impl Usage {
                 table: Some(units(self.table)),
                 local_secondary_indexes: all(self.local_indexes),
                 global_secondary_indexes: all(self.global_indexes),
+                vector_indexes,
                 ..total
             }),
         }
@@ -261,26 +279,37 @@ impl Entry {
         let attributes = index.project(schema, item)?;
         Ok(Some(Self { entry_key: entry_key.bytes().clone(), attributes }))
     }
-
-    fn units(&self) -> Result<u64> {
-        stored_size(&self.attributes).map(write_units)
-    }
 }
 
-/// Returns the write units for changing an item's index entry from `old` to `new`. If the index key
+/// Returns the cost of changing an item's index entry from `old` to `new`. If the index key
 /// changes, both entries are charged.
-fn entry_units(
+fn entry_cost(
     old: Option<Result<Option<Entry>>>,
     new: Option<Result<Option<Entry>>>,
+    cost_of_size: fn(u64) -> u64,
 ) -> Result<u64> {
+    let cost = |entry: &Entry| stored_size(&entry.attributes).map(cost_of_size);
     let (old, new) = (old.transpose()?.flatten(), new.transpose()?.flatten());
     if let (Some(old), Some(new)) = (&old, &new)
         && old.entry_key == new.entry_key
     {
         let is_unchanged = old.attributes == new.attributes;
-        return if is_unchanged { Ok(0) } else { Ok(old.units()?.max(new.units()?)) };
+        return if is_unchanged { Ok(0) } else { Ok(cost(old)?.max(cost(new)?)) };
     }
-    [old, new].iter().flatten().map(Entry::units).sum()
+    [old, new].iter().flatten().map(cost).sum()
+}
+
+/// The size of an item for write units, in which each indexed vector counts as packed.
+fn written_size(item: &EncodedItem, indexes: &[&GlobalIndex]) -> Result<u64> {
+    let (item, mut size) = item.clone().canonicalize().map_err(corrupt_item_error)?;
+    let mut counted = Vec::new();
+    for index in indexes.iter().copied().filter_map(GlobalIndex::to_vector) {
+        if !counted.contains(&index.attribute) {
+            size = index.size_with_packed(&item, size)?;
+            counted.push(index.attribute);
+        }
+    }
+    Ok(size as u64)
 }
 
 fn stored_size(item: &EncodedItem) -> Result<u64> {

@@ -9,7 +9,7 @@
 //!   all operations.
 //! - [`shape`]: the shapes of DynamoDB's requests, and their check.
 //! - [`schema`]: key schemas, indexes and table descriptions. [`key`]: the encoding of keys, which
-//!   preserves their order.
+//!   preserves their order. [`vector`]: vector indexes.
 //! - [`expr`]: the expression language. [`write`](mod@write) and [`read`]: requests that were
 //!   checked against a key schema.
 //! - [`legacy`]: DynamoDB's parameters from before expressions. [`partiql`]: its SQL. Both become
@@ -51,6 +51,7 @@ pub mod stream;
 #[doc(hidden)]
 pub mod sync;
 pub mod value;
+pub mod vector;
 pub mod write;
 
 pub use api::{Answer, Request};

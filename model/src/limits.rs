@@ -75,6 +75,14 @@ pub const STREAM_RETENTION_MS: u64 = 24 * 60 * 60 * 1000;
 pub const LOCAL_INDEXES_MAX: usize = 5;
 /// The maximum number of global secondary indexes of a table.
 pub const GLOBAL_INDEXES_MAX: usize = 20;
+/// The maximum number of vector indexes of a table.
+pub const VECTOR_INDEXES_MAX: usize = 5;
+/// The maximum number of dimensions of a vector index.
+pub const VECTOR_DIMENSIONS_MAX: u32 = 4096;
+/// The maximum number of `INLINE_FILTER` attributes of a vector index.
+pub const VECTOR_FILTERS_MAX: usize = 18;
+/// The maximum length of an `INLINE_FILTER` attribute's value, in bytes.
+pub const VECTOR_FILTER_BYTES_MAX: usize = 10_240;
 /// The maximum total size of the items with one partition key in a table with local indexes, in
 /// bytes: 10 GB.
 pub const ITEM_COLLECTION_BYTES_MAX: u64 = 10 << 30;

@@ -67,6 +67,16 @@ impl MoreKeys {
     pub const fn is_empty(&self) -> bool {
         self.partition.is_empty() && self.sort.is_empty()
     }
+
+    /// The attributes of the sort key that begins with `first`. Without one, `sort` holds no key,
+    /// but the definition of a vector index (`vector::stored_form`).
+    #[inline]
+    fn sort_keys<'a>(
+        &'a self,
+        first: Option<&'a KeyAttribute>,
+    ) -> impl Iterator<Item = &'a KeyAttribute> {
+        first.into_iter().chain(if first.is_some() { &self.sort[..] } else { &[] })
+    }
 }
 
 impl KeySchema {
@@ -84,7 +94,7 @@ impl KeySchema {
 
     /// The attributes of the sort key, in order. Only global indexes have more than one.
     pub fn sort_keys(&self) -> impl Iterator<Item = &KeyAttribute> {
-        self.sort.iter().chain(&self.more.sort)
+        self.more.sort_keys(self.sort.as_ref())
     }
 
     /// Returns the attributes of the partition key, followed by the attributes of the sort key.
@@ -208,7 +218,7 @@ impl GlobalIndex {
 
     /// Returns the attributes of the index's sort key.
     pub fn sort_keys(&self) -> impl Iterator<Item = &KeyAttribute> {
-        self.sort.iter().chain(&self.more.sort)
+        self.more.sort_keys(self.sort.as_ref())
     }
 
     /// Returns the attributes of the partition key, followed by the attributes of the sort key.

@@ -51,6 +51,9 @@ pub struct ConsumedCapacity {
     /// The units of each global index that was read or changed, by name. Empty if only the total
     /// was requested.
     pub global_secondary_indexes: BTreeMap<String, f64>,
+    /// The bytes written to each vector index whose entries changed, by name. They are not part of
+    /// the units. Empty if only the total was requested.
+    pub vector_indexes: BTreeMap<String, f64>,
 }
 
 impl ConsumedCapacity {

@@ -31,6 +31,7 @@ mod truncation;
 pub mod validate;
 
 pub use validate::{check_copies, check_global_indexes, refuse_useless_placeholders};
+pub(crate) use validate::{check_included_count, check_projection};
 
 use std::collections::BTreeMap;
 

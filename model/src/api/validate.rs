@@ -39,4 +39,5 @@ pub use bulk::{check_bucket, csv_separator};
 pub(crate) use expressions::check_placeholders;
 pub use expressions::refuse_useless as refuse_useless_placeholders;
 pub use tables::{check_copies, check_global_indexes};
+pub(crate) use tables::{check_included_count, check_projection};
 pub(crate) use values::check as check_value;

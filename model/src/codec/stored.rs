@@ -73,7 +73,7 @@ impl<'a> StoredValue<'a> {
 
     /// The size in bytes, as DynamoDB counts it.
     #[inline(always)]
-    fn size(self, level: usize) -> Result<usize, Malformed> {
+    pub(crate) fn size(self, level: usize) -> Result<usize, Malformed> {
         match self.kind {
             AttributeType::S | AttributeType::B => Ok(self.bytes.len()),
             AttributeType::N => Ok(canonical::size(self.bytes)),

@@ -23,7 +23,7 @@ fn invalid<T>(what: &str) -> Result<T> {
 }
 
 /// Refuses an `INCLUDE` projection that lists no attributes or too many.
-fn check_projection(index_name: &str, projection: &IndexProjection) -> Result<()> {
+pub(crate) fn check_projection(index_name: &str, projection: &IndexProjection) -> Result<()> {
     let IndexProjection::Include(names) = projection else { return Ok(()) };
     let count = names.len();
     if count == 0 {
@@ -169,6 +169,11 @@ pub fn check_global_indexes(schema: &KeySchema, indexes: &[&GlobalIndex]) -> Res
         check_types(own_keys(schema).chain(earlier), &global_keys(index))?;
         check_projection(name, &index.projection)?;
     }
+    check_included_count(schema, indexes)
+}
+
+/// Limits the number of attributes that all indexes of a table include.
+pub(crate) fn check_included_count(schema: &KeySchema, indexes: &[&GlobalIndex]) -> Result<()> {
     let projections = schema.local_indexes.iter().map(|index| &index.projection);
     let projections = projections.chain(indexes.iter().map(|index| &index.projection));
     let included = projections.map(|projection| match projection {

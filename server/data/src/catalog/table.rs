@@ -26,7 +26,8 @@ impl Table {
     }
 
     pub fn global_indexes(&self) -> Vec<GlobalIndex> {
-        self.record.settings.indexes.iter().map(|record| record.index.clone()).collect()
+        let indexes = self.record.settings.indexes.iter().map(|record| &record.index);
+        indexes.filter(|index| !index.is_vector()).cloned().collect()
     }
 
     /// Whether the table's tags allow strong reads of a global index over HTTP.

@@ -90,7 +90,8 @@ impl Service {
 /// transaction is refused instead of cancelled.
 pub(super) fn sets_empty_index_key(action: &TransactAction, table: &Table) -> bool {
     let Ok(write) = action.prepare(table.schema()) else { return false };
-    let global = table.record.settings.indexes.iter().flat_map(|record| record.index.keys());
+    let global = table.record.settings.indexes.iter().filter(|it| !it.index.is_vector());
+    let global = global.flat_map(|record| record.index.keys());
     let local = table.schema().local_indexes.iter().map(|index| &index.sort);
     let mut values = global.chain(local).filter_map(|key| match &write.action {
         Action::Put(item) => item.attribute(&key.name).ok()?,
