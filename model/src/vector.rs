@@ -7,6 +7,8 @@ mod check;
 mod elements;
 mod entry;
 mod stored_form;
+#[cfg(test)]
+mod tests;
 
 #[doc(hidden)]
 pub use check::check_indexes;

@@ -59,7 +59,7 @@ pub use invariants::Violation;
 pub use parallel::{all_cores, run_many};
 pub use stator_storage::mutation;
 pub use world::coverage::{Coverage, REQUIRED};
-pub use world::plan::{FIRST_SPLIT_SEED, has_backups, has_splits, has_transactions};
+pub use world::plan::{FIRST_SPLIT_SEED, has_backups, has_splits, has_transactions, has_vectors};
 pub use world::trace::Sink;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};

@@ -248,6 +248,8 @@ mutations! {
     ParentCopiesBase,
     /// R74: a split parent ends its history without its last changes.
     EndBeforeChanges,
+    /// A feed removes an entry of a vector index only if the change log has the old vector.
+    VectorStays,
 }
 
 #[cfg(feature = "mutations")]

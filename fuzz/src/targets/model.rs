@@ -3,6 +3,8 @@
 use bytes::Bytes;
 use stator_model::expr::{Condition, ExpressionKind, Projection, Update};
 use stator_model::key::Key;
+use stator_model::schema::{KeyAttribute, KeySchema, KeyType};
+use stator_model::vector::{DistanceFunction, VectorIndex};
 use stator_model::{AttributeValue, EncodedItem, Item, Number};
 use stator_proto::json as as_json;
 
@@ -32,6 +34,20 @@ fn read_as_stored(stored: &EncodedItem, tree: Option<&Item>) {
     assert_eq!(again.as_ref(), Some(stored));
 }
 
+/// If a vector index accepts an attribute as a vector, the item's entry has it packed.
+fn index_vectors(item: &Item, stored: &EncodedItem) {
+    let table = KeySchema::new(KeyAttribute { name: "p".into(), key_type: KeyType::S }, None);
+    let key = Key::of_item(&table, &Item::from([("p".to_owned(), "a".into())])).expect("a key");
+    for (name, value) in item.iter().take(8) {
+        let dimensions = value.as_l().map_or(1, |list| list.len().clamp(1, 4096)) as u32;
+        let index = VectorIndex::new("near", name, dimensions, DistanceFunction::Cosine);
+        let global = index.to_global(&table);
+        let entry = global.project(&table, stored).expect("a valid item");
+        let is_accepted = global.check_write(&key, None, stored).is_ok();
+        assert_eq!(index.packed_vector(&entry).is_ok(), is_accepted, "{value:?}");
+    }
+}
+
 /// Encoded items: every item that decodes has a canonical form, which decodes to the same item.
 pub fn items(data: &[u8]) {
     let given = EncodedItem::from_bytes(Bytes::copy_from_slice(data));
@@ -45,6 +61,7 @@ pub fn items(data: &[u8]) {
     let (made, size) = given.canonicalize().expect("a valid item has a canonical form");
     assert_eq!(made, canonical);
     read_as_stored(&canonical, Some(&item));
+    index_vectors(&item, &canonical);
     assert_eq!(size, stator_model::size::item_size(&item));
     for name in item.keys() {
         assert_eq!(canonical.attribute(name).as_ref().map(Option::as_ref), Ok(item.get(name)));

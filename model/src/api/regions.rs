@@ -4,10 +4,12 @@
 use bytes::Bytes;
 
 use super::WriteRequest;
-use crate::codec::EncodedItem;
+use crate::codec::{EncodedItem, key_of_encoded};
 use crate::error::{Error, Result};
 use crate::key::Key;
-use crate::limits::{MERGED_ITEMS_MAX, PLACE_BYTES_MAX, REGION_NAME_BYTES_MAX};
+use crate::limits::{
+    LOGGED_WRITE_BYTES_MAX, MERGED_ITEMS_MAX, PLACE_BYTES_MAX, REGION_NAME_BYTES_MAX,
+};
 use crate::schema::KeySchema;
 use crate::write::Action;
 
@@ -153,6 +155,9 @@ impl MergeItems {
     /// `ValidationException` if an item does not fit the table.
     pub fn prepare(&self, schema: &KeySchema) -> Result<Vec<PreparedVersion>> {
         let prepare = |version: &ItemVersion| {
+            if schema.is_vector() && !version.is_deleted {
+                return prepare_vector_entry(schema, &version.item);
+            }
             let write = if version.is_deleted {
                 WriteRequest::Delete(version.item.decode()?)
             } else {
@@ -167,6 +172,16 @@ impl MergeItems {
         };
         self.versions.iter().map(prepare).collect()
     }
+}
+
+/// Checks an entry of a vector index. Packing short numbers can take it over the size limit of
+/// items, but never lengthens its encoding.
+fn prepare_vector_entry(schema: &KeySchema, entry: &EncodedItem) -> Result<PreparedVersion> {
+    let (entry, _) = entry.clone().canonicalize()?;
+    if entry.as_bytes().len() > LOGGED_WRITE_BYTES_MAX {
+        return Err(Error::validation("An entry of a vector index is too large"));
+    }
+    Ok(PreparedVersion { key: key_of_encoded(schema, &entry)?, item: Some(entry) })
 }
 
 /// Whether a text is a valid region name: 1 to 31 characters of `a-z A-Z 0-9 _ . -`.

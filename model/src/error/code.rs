@@ -79,7 +79,7 @@ codes! {
     ItemTooLarge,
     /// The key does not fit the table's key schema.
     KeyMismatch,
-    /// An attribute that is a key of an index has the wrong type, or is empty.
+    /// An index key has the wrong type or is empty, or an attribute does not fit a vector index.
     IndexKeyMismatch,
     /// An expression uses a reserved word as the name of an attribute. The message ends with the
     /// word.

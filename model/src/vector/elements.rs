@@ -27,7 +27,6 @@ pub(super) fn is_in_range(text: &[u8]) -> bool {
 
 /// Returns the elements of a packed vector.
 #[inline]
-#[must_use]
 pub fn unpack(packed: &[u8]) -> impl ExactSizeIterator<Item = f32> {
     packed.as_chunks::<ELEMENT_BYTES>().0.iter().map(|bytes| f32::from_le_bytes(*bytes))
 }

@@ -1,32 +1,58 @@
-//! A global index on one partition of the callers' table. A feed fills the index,
+//! A global or vector index on one partition of the callers' table. A feed fills the index,
 //! and at the end of a run it must match the items.
 
 use std::collections::BTreeMap;
 
 use stator_consensus::GroupId;
 use stator_model::schema::{GlobalIndex, KeyType};
+use stator_model::vector::{DistanceFunction, VectorIndex};
+use stator_model::{AttributeValue, EncodedItem};
 use stator_storage::item::StoredItem;
 use stator_storage::key::primary_key;
 use stator_storage::partition::TableIndex;
 
 use crate::invariants::CheckResult;
 use crate::invariants::regions::find_difference;
+use crate::workload::vectors::{DIMENSIONS, VECTOR};
 use crate::world::World;
-use crate::world::layout::{GROUPS, key_schema};
+use crate::world::layout::{GROUPS, Layout, key_schema};
 
 /// The partition that is indexed.
 pub(crate) const BASE_GROUP: GroupId = GroupId(2);
 /// The partition that stores the index entries.
 pub(crate) const INDEX_GROUP: GroupId = GroupId(GROUPS + 2);
 
-/// The index key is the id of the last write, so each write moves the item's entry.
-pub(crate) fn index() -> GlobalIndex {
-    GlobalIndex::new("by-last", "last", KeyType::N)
+/// The index key is the id of the last write, so each write moves the item's entry. Half of the
+/// vector indexes have no `HASH` attribute, so that their entries change in place.
+pub(crate) fn index(layout: Layout) -> GlobalIndex {
+    if !layout.vectors {
+        return GlobalIndex::new("by-last", "last", KeyType::N);
+    }
+    let index = VectorIndex::new("near", VECTOR, DIMENSIONS, DistanceFunction::Cosine);
+    let index = if layout.rank_seed.is_multiple_of(2) {
+        index.partitioned_by("last", KeyType::N)
+    } else {
+        index.filtered_by("last", KeyType::N)
+    };
+    index.to_global(&key_schema())
+}
+
+/// Computes an item's entry in the vector index, independently of the feed's code.
+fn vector_entry(item: &EncodedItem) -> Option<EncodedItem> {
+    let mut entry = item.decode().ok()?;
+    let numbers = entry.get(VECTOR)?.as_l()?.iter().filter_map(|it| it.as_n()?.to_u64());
+    let packed: Vec<u8> = numbers.flat_map(|number| (number as f32).to_le_bytes()).collect();
+    entry.insert(VECTOR.to_owned(), AttributeValue::B(packed.into()));
+    Some(EncodedItem::encode(&entry))
 }
 
 /// The indexes of a partition's table.
-pub(crate) fn indexes(group: GroupId) -> Vec<TableIndex> {
-    if group == BASE_GROUP { vec![TableIndex { index: index(), epoch: 1 }] } else { Vec::new() }
+pub(crate) fn indexes(group: GroupId, layout: Layout) -> Vec<TableIndex> {
+    if group == BASE_GROUP {
+        vec![TableIndex { index: index(layout), epoch: 1 }]
+    } else {
+        Vec::new()
+    }
 }
 
 impl World {
@@ -36,14 +62,17 @@ impl World {
             return Err("the partition has no index in its settings".to_owned());
         }
         self.check_sources(INDEX_GROUP)?;
+        let index = index(self.plan.layout);
         let mut expected = BTreeMap::new();
         for (key, StoredItem { item, .. }) in self.stored(BASE_GROUP)? {
             let key = primary_key(&key_schema(), &key).ok_or("an item without a key")?;
-            let index_key = index().key_of(&key, &item).map_err(|error| error.to_string())?;
-            expected.extend(index_key.map(|index_key| (index_key.bytes().clone(), item)));
+            let index_key =
+                index.key_of_attributes(&key, &item).map_err(|error| error.to_string())?;
+            let entry = if index.is_vector() { vector_entry(&item) } else { Some(item) };
+            expected.extend(index_key.map(|index_key| index_key.bytes().clone()).zip(entry));
         }
         let mut entries = BTreeMap::new();
-        let schema = index().key_schema(&key_schema());
+        let schema = index.key_schema(&key_schema());
         for (key, StoredItem { item, .. }) in self.stored(INDEX_GROUP)? {
             let key = primary_key(&schema, &key).ok_or("an entry without a key")?;
             entries.insert(key.bytes().clone(), item);

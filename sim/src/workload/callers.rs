@@ -17,6 +17,7 @@ use crate::history::{Input, ItemHistory};
 use crate::invariants::{CheckResult, Invariants};
 use crate::requests::{self, id_of, last_after};
 use crate::rng::Rng;
+use crate::workload::vectors::add_vector;
 use crate::world::layout::{ItemName, groups};
 use crate::world::plan::Plan;
 use crate::world::time::{MS, Ns};
@@ -45,6 +46,7 @@ pub(crate) struct Callers {
     large_per_mille: u64,
     /// The limit for the padding of a batch, whose items share one record of the small log.
     batch_pad_max: usize,
+    has_vectors: bool,
     pub(crate) items: Vec<TrackedItem>,
     pub(crate) callers: Vec<Option<u64>>,
     pub(crate) calls: BTreeMap<u64, Call>,
@@ -106,6 +108,7 @@ impl Callers {
             slots: Vec::new(),
             contended: plan.contended,
             large_per_mille: plan.large_per_mille,
+            has_vectors: plan.layout.vectors,
             batch_pad_max: plan.log.segment_bytes as usize / 5,
             items: Vec::new(),
             callers: vec![None; plan.callers],
@@ -268,6 +271,9 @@ impl Callers {
             let tracked = &mut self.items[item];
             writes.extend(tracked.name.write(input, pad));
             begun.push(CallPart { item, input, number: tracked.history.invoke(tick, input) });
+        }
+        if self.has_vectors {
+            writes.iter_mut().for_each(add_vector);
         }
         let request = match writes.len() {
             0 => None,

@@ -11,3 +11,4 @@ pub(crate) mod settings;
 mod splits;
 mod tables;
 pub(crate) mod transactions;
+pub(crate) mod vectors;

@@ -149,7 +149,7 @@ impl World {
         let settings = self.settings_workload.settings.entry(group).or_default();
         settings.version += 1;
         settings.regions = regions::regions(root);
-        settings.indexes = indexes::indexes(root);
+        settings.indexes = indexes::indexes(root, self.plan.layout);
         let is_archived = self.plan.layout.backups && groups().any(|it| it == root);
         settings.archive = is_archived.then(|| ARCHIVE.to_owned());
         // Expiry is off in every fourth version, including the first, so that existing items must

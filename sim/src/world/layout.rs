@@ -55,6 +55,8 @@ pub(crate) struct Layout {
     pub(crate) backups: bool,
     /// Whether partitions split.
     pub(crate) splits: bool,
+    /// Whether the index is a vector index.
+    pub(crate) vectors: bool,
 }
 
 impl Layout {
@@ -137,7 +139,7 @@ pub(crate) fn partition_spec(group: GroupId, node: usize, layout: Layout) -> Par
             table_id: TABLE_ID + 2,
             hash_start: 0,
             hash_end: u64::MAX,
-            key_schema: index().key_schema(&key_schema()),
+            key_schema: index(layout).key_schema(&key_schema()),
             members: members_of(group, layout),
             replica: replica_id(group, node).0,
             ..table

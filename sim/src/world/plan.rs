@@ -53,6 +53,12 @@ pub const fn has_backups(seed: u64) -> bool {
     if has_splits(seed) { seed % 4 == 1 } else { seed >= 125 && matches!(seed % 16, 1 | 13) }
 }
 
+/// Whether a seed's index is a vector index: every eleventh one from 102 on.
+#[must_use]
+pub const fn has_vectors(seed: u64) -> bool {
+    seed >= FIRST_LOSS_SEED && seed % 11 == 3
+}
+
 /// The parameters of a run.
 #[derive(Debug)]
 pub(crate) struct Plan {
@@ -138,6 +144,7 @@ impl Plan {
                 rank_seed: scenario_rng.next(),
                 backups: false,
                 splits: false,
+                vectors: false,
             },
             blackout: scenario_rng.pick(&[
                 BlackoutTrigger::Any,
@@ -201,6 +208,12 @@ impl Plan {
             let retires = self.has_operators() || rng.chance(600);
             self.parents_kept_ms = retires.then(|| rng.pick(&[200, 3_000, 15_000]));
         }
+        self
+    }
+
+    /// Lets a vector index take the place of the global one.
+    pub(crate) const fn with_vectors(mut self, seed: u64) -> Self {
+        self.layout.vectors = has_vectors(seed);
         self
     }
 

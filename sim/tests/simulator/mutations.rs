@@ -9,7 +9,7 @@ use std::fs;
 
 use stator_model::sync::Mutex;
 use stator_sim::mutation::{Mutation, plant};
-use stator_sim::{Violation, has_backups, has_splits, has_transactions, run};
+use stator_sim::{Violation, has_backups, has_splits, has_transactions, has_vectors, run};
 
 /// The number of seeds to search for each bug.
 const SEEDS: usize = 400;
@@ -68,19 +68,21 @@ fn find(mutation: Mutation, rule: &str, may_find: fn(u64) -> bool) {
 }
 
 /// Defines a test for each bug. Those after the first semicolon need a seed with transactions,
-/// those after the second one a seed with backups, and the last ones a seed with splits.
+/// those after the second one a seed with backups, then with splits, and then with vectors.
 macro_rules! mutations {
     (
         $($name:ident => $mutation:ident,)* ;
         $($in_transaction:ident => $bug:ident,)* ;
         $($in_backup:ident => $backup_bug:ident,)* ;
-        $($in_split:ident => $split_bug:ident,)*
+        $($in_split:ident => $split_bug:ident,)* ;
+        $($in_vectors:ident => $vector_bug:ident,)*
     ) => {
         mutations!(
             $($name => $mutation if |_| true,)*
             $($in_transaction => $bug if has_transactions,)*
             $($in_backup => $backup_bug if has_backups,)*
             $($in_split => $split_bug if has_splits,)*
+            $($in_vectors => $vector_bug if has_vectors,)*
         );
     };
     ($($name:ident => $mutation:ident if $may_find:expr,)*) => {
@@ -211,4 +213,6 @@ mutations! {
     r74_a_parent_closes_a_later_time => ParentClosesTime,
     r74_a_parent_copies_a_base => ParentCopiesBase,
     r74_an_end_before_the_last_changes => EndBeforeChanges,
+    ;
+    a_deleted_vector_stays_in_its_index => VectorStays,
 }

@@ -16,7 +16,7 @@
 use bytes::{BufMut, Bytes};
 use stator_model::EncodedItem;
 use stator_model::limits::{
-    GLOBAL_INDEXES_MAX, KEY_ATTRIBUTE_NAME_BYTES_MAX, TABLE_NAME_BYTES_MAX,
+    GLOBAL_INDEXES_MAX, KEY_ATTRIBUTE_NAME_BYTES_MAX, TABLE_NAME_BYTES_MAX, VECTOR_INDEXES_MAX,
 };
 use stator_model::schema::{GlobalIndex, StreamView};
 
@@ -291,8 +291,7 @@ impl Settings {
         for TableIndex { index, epoch } in &self.indexes {
             out.put_u64(*epoch);
             cursor::put_text(&mut out, &index.name);
-            spec::put_key(&mut out, index.partition_keys());
-            spec::put_key(&mut out, index.sort_keys());
+            spec::put_keys(&mut out, &index.partition, index.sort.as_ref(), &index.more);
             spec::put_projection(&mut out, &index.projection);
         }
         cursor::close(&key_of(group), out)
@@ -362,7 +361,7 @@ impl Settings {
             let index = GlobalIndex { name, partition, sort, more, projection };
             settings.indexes.push(TableIndex { index, epoch });
         }
-        (settings.indexes.len() <= GLOBAL_INDEXES_MAX).then_some(settings)
+        (settings.indexes.len() <= GLOBAL_INDEXES_MAX + VECTOR_INDEXES_MAX).then_some(settings)
     }
 
     /// The settings of a group's partition, or the default ones if it has none.

@@ -17,7 +17,8 @@
 //!
 //! A name is its length in two bytes, and its text. A key is its attribute's type (1 string, 2
 //! number, 3 binary) and name. A key of a global index may have several attributes; all but the
-//! last have 128 added to their type.
+//! last have 128 added to their type. The keys of a vector index are type 0, its partition key, and
+//! its definition in the form of a key. They need format 7.
 
 mod ownership;
 
@@ -30,6 +31,7 @@ use stator_model::limits::{
 use stator_model::schema::{
     IndexProjection, KeyAttribute, KeySchema, KeyType, LocalIndex, MoreKeys,
 };
+use stator_model::vector::DEFINITION_PARTS_MAX;
 
 #[doc(hidden)]
 pub use self::ownership::ReplicaRecord;
@@ -192,8 +194,8 @@ impl PartitionSpec {
         }
         cursor::put_text(&mut out, &self.table_name);
         cursor::put_text(&mut out, self.region.as_str());
-        put_key(&mut out, self.key_schema.partition_keys());
-        put_key(&mut out, self.key_schema.sort_keys());
+        let KeySchema { partition, sort, more, .. } = &self.key_schema;
+        put_keys(&mut out, partition, sort.as_ref(), more);
         out.put_u16(cursor::count(self.members.len()));
         for member in &self.members {
             out.put_u64(member.replica);
@@ -252,7 +254,7 @@ impl PartitionSpec {
         let mut local_indexes = Vec::new();
         while !cursor.is_empty() {
             let name = cursor.text(TABLE_NAME_BYTES_MAX)?;
-            let [sort] = key(cursor)?.try_into().ok()?;
+            let [sort] = key(cursor, 1)?.try_into().ok()?;
             let index = LocalIndex { name, sort, projection: projection(cursor)? };
             local_indexes.push(Some(index).filter(|_| local_indexes.len() < LOCAL_INDEXES_MAX)?);
         }
@@ -281,10 +283,7 @@ fn key_of(group: GroupId) -> Bytes {
 const MORE_ATTRIBUTES: u8 = 0x80;
 
 /// Appends the attributes of a key, or a zero for an empty key.
-pub(in crate::partition) fn put_key<'a>(
-    out: &mut Vec<u8>,
-    attributes: impl Iterator<Item = &'a KeyAttribute>,
-) {
+fn put_key<'a>(out: &mut Vec<u8>, attributes: impl Iterator<Item = &'a KeyAttribute>) {
     let mut attributes = attributes.peekable();
     if attributes.peek().is_none() {
         out.put_u8(0);
@@ -300,10 +299,24 @@ pub(in crate::partition) fn put_key<'a>(
     }
 }
 
+/// Appends a partition key and a sort key, or the keys of a vector index.
+pub(in crate::partition) fn put_keys(
+    out: &mut Vec<u8>,
+    partition: &KeyAttribute,
+    sort: Option<&KeyAttribute>,
+    more: &MoreKeys,
+) {
+    if sort.is_none() && !more.sort.is_empty() {
+        out.put_u8(0);
+    }
+    put_key(out, std::iter::once(partition).chain(&more.partition));
+    put_key(out, sort.into_iter().chain(&more.sort));
+}
+
 /// Decodes the attributes of a key.
-fn key(cursor: &mut Cursor) -> Option<Vec<KeyAttribute>> {
+fn key(cursor: &mut Cursor, attributes_max: usize) -> Option<Vec<KeyAttribute>> {
     let mut attributes = Vec::new();
-    while attributes.len() < INDEX_KEY_ATTRIBUTES_MAX {
+    while attributes.len() < attributes_max {
         let kind = cursor.u8()?;
         let key_type = match kind & !MORE_ATTRIBUTES {
             0 if kind == 0 && attributes.is_empty() => return Some(attributes),
@@ -326,8 +339,14 @@ fn key(cursor: &mut Cursor) -> Option<Vec<KeyAttribute>> {
 pub(in crate::partition) fn keys(
     cursor: &mut Cursor,
 ) -> Option<(KeyAttribute, Option<KeyAttribute>, MoreKeys)> {
-    let (mut partition, mut sort) = (key(cursor)?.into_iter(), key(cursor)?.into_iter());
-    let (first, first_sort) = (partition.next()?, sort.next());
+    let mut partition = key(cursor, INDEX_KEY_ATTRIBUTES_MAX)?.into_iter();
+    let Some(first) = partition.next() else {
+        let mut partition = key(cursor, INDEX_KEY_ATTRIBUTES_MAX)?.into_iter();
+        let sort = key(cursor, DEFINITION_PARTS_MAX).filter(|parts| !parts.is_empty())?;
+        return Some((partition.next()?, None, MoreKeys { partition: partition.collect(), sort }));
+    };
+    let mut sort = key(cursor, INDEX_KEY_ATTRIBUTES_MAX)?.into_iter();
+    let first_sort = sort.next();
     let more = MoreKeys { partition: partition.collect(), sort: sort.collect() };
     Some((first, first_sort, more))
 }

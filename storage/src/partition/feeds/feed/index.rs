@@ -5,9 +5,11 @@
 //! each change. So a change removes the entry under the old key, unless the item still has this
 //! key, and writes the entry under the current key. If the item had another key in between, there
 //! is another change that removes that entry.
+//!
+//! The change log has no vectors, so a vector index may be asked to remove an entry that it lacks.
 
+use stator_model::ErrorKind;
 use stator_model::key::Key;
-use stator_model::{EncodedItem, ErrorKind};
 
 use super::{DeliveryDraft, Feed};
 use crate::engine::Reader;
@@ -48,7 +50,8 @@ impl Feed<'_> {
             }
         };
         let before = match &change.old {
-            Some(old) => index_key(index, &key, old)?,
+            Some(old) if planted(Mutation::VectorStays) => if_valid(index.index.key_of(&key, old))?,
+            Some(old) => if_valid(index.index.key_of_attributes(&key, old))?,
             None => None,
         };
         let has_left = |before: &Key| Some(before) != current_key.as_ref();
@@ -62,14 +65,17 @@ impl Feed<'_> {
         Ok(())
     }
 
-    /// The entry of an item in the index, if it has one.
+    /// The entry of an item in the index, if it has one in the receiver's range.
     pub(super) fn entry(
         &self,
         index: &TableIndex,
         key: &Key,
         stored: &StoredItem,
     ) -> Result<Option<Version>> {
-        let Some(index_key) = index_key(index, key, &stored.item)? else { return Ok(None) };
+        let index_key = if_valid(index.index.key_of(key, &stored.item))?;
+        let Some(index_key) = index_key.filter(|it| self.hashes.contains(&it.hash())) else {
+            return Ok(None);
+        };
         let item = index.index.project(&self.spec.key_schema, &stored.item);
         let item = item.map_err(|error| Error::corruption("an item", 0, error.message()))?;
         Ok(Some(Version { key: index_key, stamp: stamp(stored.stamp), item: Some(item) }))
@@ -78,8 +84,8 @@ impl Feed<'_> {
 
 /// The item's key in a global index. `None` if a key attribute is missing or invalid, which is
 /// possible for items older than the index.
-fn index_key(index: &TableIndex, key: &Key, item: &EncodedItem) -> Result<Option<Key>> {
-    match index.index.key_of(key, item) {
+fn if_valid(index_key: stator_model::Result<Option<Key>>) -> Result<Option<Key>> {
+    match index_key {
         Err(error) if error.kind() == ErrorKind::Validation => Ok(None),
         index_key => index_key.map_err(|error| Error::corruption("an item", 0, error.message())),
     }

@@ -1,10 +1,13 @@
 //! An index ends up with each item once, under its current key, after any writes and even if
 //! deliveries are split, repeated or delayed.
 
+mod vectors;
+
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use proptest::prelude::*;
+use stator_model::EncodedItem;
 use stator_model::schema::{GlobalIndex, KeyType};
 
 use super::super::{Delivery, FeedPlace};
@@ -29,14 +32,14 @@ fn table() -> OtherRegion {
 }
 
 /// The partitions of the index.
-fn parts() -> [PartitionSpec; 2] {
+fn parts(index: &TableIndex) -> [PartitionSpec; 2] {
     let half = u64::MAX / 2;
     [(2, 0, half), (3, half + 1, u64::MAX)].map(|(group, hash_start, hash_end)| PartitionSpec {
         group: GroupId(group),
         table_id: 8,
         hash_start,
         hash_end,
-        key_schema: index().index.key_schema(&schema()),
+        key_schema: index.index.key_schema(&schema()),
         ..spec()
     })
 }
@@ -49,6 +52,7 @@ fn run_request(leader: &mut Leader, request: PartitionRequest) -> PartitionOutco
 }
 
 struct World {
+    index: TableIndex,
     table: Leader,
     parts: Vec<(PartitionSpec, Leader)>,
     sent: Vec<(usize, Merge)>,
@@ -56,6 +60,10 @@ struct World {
 
 impl World {
     fn new() -> Self {
+        Self::with_index(index())
+    }
+
+    fn with_index(index: TableIndex) -> Self {
         let part = |spec: PartitionSpec| {
             let mut leader = Leader::new(std::sync::Arc::default(), &spec);
             let own = Region::new("index").unwrap();
@@ -64,13 +72,13 @@ impl World {
             run_request(&mut leader, PartitionRequest::Configure(settings));
             (spec, leader)
         };
-        let parts = parts().into_iter().map(part).collect();
-        Self { table: Leader::on_memory(), parts, sent: vec![] }
+        let parts = parts(&index).into_iter().map(part).collect();
+        Self { index, table: Leader::on_memory(), parts, sent: vec![] }
     }
 
     /// Adds the index to the table.
     fn begin(&mut self) {
-        let indexes = vec![index()];
+        let indexes = vec![self.index.clone()];
         let settings = TableSettings { version: 1, indexes, ..TableSettings::default() };
         run_request(&mut self.table, PartitionRequest::Configure(settings));
     }
@@ -91,7 +99,8 @@ impl World {
     /// Sends a delivery to a partition of the index. Returns whether there is more to send.
     fn deliver(&mut self, to: usize) -> bool {
         let (part, source_state) = (self.parts[to].0.clone(), self.source_state(to));
-        let (follower, hashes) = (Follower::Index(index()), part.hash_start..=part.hash_end);
+        let (follower, hashes) =
+            (Follower::Index(self.index.clone()), part.hash_start..=part.hash_end);
         let feed = Feed { spec: &spec(), to: &follower, hashes, bytes_max: 60 };
         let place = FeedPlace::decode(source_state.place).filter(|_| source_state.deliveries > 0);
         let next = feed.next(self.table.engine.as_ref(), place.as_ref()).unwrap();
@@ -166,8 +175,8 @@ impl World {
             let item = StoredItem::open(&value, &key).unwrap().item.decode().unwrap();
             let primary = Key::of_item(&schema(), &item).unwrap();
             let entry = EncodedItem::encode(&item);
-            let place = index().index.key_of(&primary, &entry).unwrap()?;
-            Some((place.bytes().clone(), entry))
+            let place = self.index.index.key_of(&primary, &entry).ok()??;
+            Some((place.bytes().clone(), self.index.index.project(&schema(), &entry).unwrap()))
         });
         entries.collect()
     }
