@@ -9,6 +9,7 @@ pub mod batch;
 pub mod bulk;
 pub mod item;
 pub mod read;
+pub mod search;
 pub mod split;
 pub mod stream;
 pub mod table;

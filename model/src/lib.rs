@@ -43,6 +43,8 @@ pub mod partiql;
 pub mod policy;
 pub mod read;
 pub mod schema;
+#[doc(hidden)]
+pub mod search;
 pub mod shape;
 pub mod size;
 #[doc(hidden)]

@@ -41,6 +41,12 @@ pub const STATEMENT_CHARS_MAX: usize = 8192;
 pub const PAGE_BYTES_MAX: usize = 1024 * 1024;
 /// The maximum number of segments of a parallel scan.
 pub const SCAN_SEGMENTS_MAX: u32 = 1_000_000;
+/// The maximum number of results of SearchVectors.
+pub const SEARCH_RESULTS_MAX: u32 = 100;
+/// The maximum number of comparisons and functions in the condition of SearchVectors.
+pub const SEARCH_CONDITIONS_MAX: usize = 50;
+/// The maximum size of the items that SearchVectors returns, in bytes.
+pub const SEARCH_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// The maximum number of keys in a BatchGetItem.
 pub const BATCH_GET_KEYS_MAX: usize = 100;
 /// The maximum number of writes in a BatchWriteItem.

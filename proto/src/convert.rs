@@ -99,6 +99,7 @@ mod expiry;
 mod read;
 mod region;
 mod schema;
+mod search;
 mod split;
 mod stream;
 mod table;

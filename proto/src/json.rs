@@ -36,7 +36,7 @@ mod typed;
 mod write;
 
 #[doc(hidden)]
-pub use read::read_item;
+pub use read::{read_item, read_vector, vector_element};
 #[doc(hidden)]
 pub use stored::Encoded;
 pub use typed::TypedItem;

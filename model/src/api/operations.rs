@@ -234,6 +234,10 @@ fn put_bytes(put: &PutItem) -> usize {
     put.item.as_bytes().len() + values_bytes(&put.expression_attribute_values)
 }
 
+fn search_bytes(search: &SearchVectors) -> usize {
+    size_of_val(search.search_vector.as_slice()) + values_bytes(&search.expression_attribute_values)
+}
+
 fn action_bytes(action: &TransactAction) -> usize {
     match action {
         TransactAction::Put(put) => put_bytes(put),

@@ -566,6 +566,17 @@ macro_rules! with_operations {
                     messages: DescribeSplitsRequest -> SplitsDescription,
                     rpc: [describe_splits], peer_id: [],
                 }
+                /// Finds the items whose vectors are nearest to a given one.
+                SearchVectors -> SearchVectorsAnswer {
+                    access: ReadItems, forwarded: true, memory: Page,
+                    permission: SearchVectors on Table,
+                    tables: { |it| [&it.table_name] },
+                    bytes: { |it| search_bytes(it) },
+                } {
+                    handler: service.search_vectors,
+                    messages: SearchVectorsRequest -> SearchVectorsResponse,
+                    rpc: [search_vectors], peer_id: [SearchVectors],
+                }
                 /// Deletes all items of a table, and keeps its definition.
                 TruncateTable -> TruncateTableAnswer {
                     access: ChangeTables, forwarded: false, memory: Message,

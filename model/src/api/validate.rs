@@ -9,7 +9,7 @@
 //! - `tables`: operations on tables. `items`: operations on one item. `reads`: Query and Scan.
 //!   `batches`: BatchGetItem and BatchWriteItem. `streams`: operations on streams.
 //!   `transactions`: TransactWriteItems and TransactGetItems. `backups`: backups and restores.
-//!   `bulk`: exports and imports.
+//!   `bulk`: exports and imports. `search`: SearchVectors.
 //! - `expressions`: checks shared by all operations with expressions. `values`: checks of attribute
 //!   values.
 //! - `first_error`: reports invalid expressions before errors about the table or the keys.
@@ -25,6 +25,7 @@ mod expressions;
 mod first_error;
 mod items;
 mod reads;
+mod search;
 mod splits;
 mod streams;
 mod tables;

@@ -101,6 +101,17 @@ pub(super) enum Comparator {
 }
 
 impl Comparator {
+    /// The comparator with the same meaning for swapped operands.
+    pub(super) const fn mirrored(self) -> Self {
+        match self {
+            Self::Equal | Self::NotEqual => self,
+            Self::Less => Self::Greater,
+            Self::LessOrEqual => Self::GreaterOrEqual,
+            Self::Greater => Self::Less,
+            Self::GreaterOrEqual => Self::LessOrEqual,
+        }
+    }
+
     pub(super) const fn symbol(self) -> &'static str {
         match self {
             Self::Equal => "=",
@@ -179,7 +190,7 @@ impl Condition {
 }
 
 impl Step {
-    fn paths(&self) -> Vec<&Path> {
+    pub(super) fn paths(&self) -> Vec<&Path> {
         match self {
             Self::Test(predicate) => predicate.paths(),
             Self::Not | Self::SkipIfFalse(_) | Self::SkipIfTrue(_) => Vec::new(),
@@ -188,7 +199,7 @@ impl Step {
 }
 
 impl Predicate {
-    fn paths(&self) -> Vec<&Path> {
+    pub(super) fn paths(&self) -> Vec<&Path> {
         match self {
             Self::Exists(path) | Self::NotExists(path) => vec![path],
             Self::HasType(operand, _) => operand.path().into_iter().collect(),

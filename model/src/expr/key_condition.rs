@@ -202,17 +202,14 @@ fn comparison_condition(
     value_first: bool,
     value: AttributeValue,
 ) -> Result<SortCondition> {
-    Ok(match (comparator, value_first) {
-        (Comparator::Equal, _) => SortCondition::Equal(value),
-        (Comparator::Less, false) | (Comparator::Greater, true) => SortCondition::Less(value),
-        (Comparator::LessOrEqual, false) | (Comparator::GreaterOrEqual, true) => {
-            SortCondition::LessOrEqual(value)
-        }
-        (Comparator::Greater, false) | (Comparator::Less, true) => SortCondition::Greater(value),
-        (Comparator::GreaterOrEqual, false) | (Comparator::LessOrEqual, true) => {
-            SortCondition::GreaterOrEqual(value)
-        }
-        (Comparator::NotEqual, _) => return Err(invalid_operator("<>")),
+    let comparator = if value_first { comparator.mirrored() } else { comparator };
+    Ok(match comparator {
+        Comparator::Equal => SortCondition::Equal(value),
+        Comparator::Less => SortCondition::Less(value),
+        Comparator::LessOrEqual => SortCondition::LessOrEqual(value),
+        Comparator::Greater => SortCondition::Greater(value),
+        Comparator::GreaterOrEqual => SortCondition::GreaterOrEqual(value),
+        Comparator::NotEqual => return Err(invalid_operator("<>")),
     })
 }
 

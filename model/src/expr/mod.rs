@@ -45,6 +45,7 @@ pub(crate) mod lookup;
 mod reserved;
 mod resolve;
 pub(crate) mod scalars;
+pub(crate) mod search_condition;
 mod syntax;
 mod tree;
 mod words;

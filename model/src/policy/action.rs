@@ -137,7 +137,9 @@ impl Action {
     /// Whether its requests name keys and attributes.
     pub(super) fn is_on_items(self) -> bool {
         let name = self.name();
-        name.ends_with("Item") || name.starts_with("PartiQL") || matches!(name, "Query" | "Scan")
+        name.ends_with("Item")
+            || name.starts_with("PartiQL")
+            || matches!(name, "Query" | "Scan" | "SearchVectors")
     }
 
     /// Whether it can neither read, copy nor delete items, nor grant that.

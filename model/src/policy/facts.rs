@@ -34,7 +34,7 @@ pub struct CallFacts<'a> {
 pub struct TableFacts<'a> {
     /// The table's keys and local indexes.
     pub schema: &'a KeySchema,
-    /// Its global indexes.
+    /// Its global and vector indexes.
     pub indexes: &'a [GlobalIndex],
 }
 

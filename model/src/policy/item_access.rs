@@ -27,7 +27,7 @@ pub(super) struct ItemAccess {
     pub(super) scans: bool,
 }
 
-/// The parameters that Query and Scan share.
+/// The parameters that Query, Scan and SearchVectors share.
 #[derive(Clone, Copy)]
 struct Page<'a> {
     index: Option<&'a str>,
@@ -87,6 +87,18 @@ impl ItemAccess {
             Request::Scan(it) => {
                 self.scans = true;
                 self.add_page(page!(it), table)
+            }
+            Request::SearchVectors(it) => {
+                self.scans = true;
+                let page = Page {
+                    index: Some(it.index_name.as_str()),
+                    filter: it.search_condition_expression.as_deref(),
+                    projection: it.projection_expression.as_deref(),
+                    select: None,
+                    names: &it.expression_attribute_names,
+                    values: &it.expression_attribute_values,
+                };
+                self.add_page(page, table)
             }
             Request::BatchGetItem(it) => {
                 let part = it.request_items.values().nth(at)?;
@@ -213,6 +225,11 @@ impl ItemAccess {
         }
         let global = table.indexes.iter().find(|index| index.name == name)?;
         global.keys().for_each(|key| self.attributes.add(&key.name));
+        if let Some(vector) = global.to_vector() {
+            // Scores reveal the vector, even if no result contains it.
+            self.attributes.add(&vector.attribute);
+            vector.schema_attributes().for_each(|it| self.attributes.add(&it.name));
+        }
         Some(&global.projection)
     }
 

@@ -80,6 +80,9 @@ impl Request {
                 let resource = Resource::of(&it.table_name, it.index_name.as_deref());
                 vec![Need { resource, ..whole }]
             }
+            Self::SearchVectors(it) => {
+                vec![Need { resource: Resource::Index(&it.table_name, &it.index_name), ..whole }]
+            }
             Self::BatchGetItem(it) => (it.request_items.iter())
                 .map(|(table, part)| Need::for_keys(whole.action, table, Keys::Listed(&part.keys)))
                 .collect(),

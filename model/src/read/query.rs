@@ -4,12 +4,13 @@ use bytes::Bytes;
 
 use super::page::{PageBuilder, Selection, parse_expressions};
 use crate::api::{Query, Select};
-use crate::error::{Cause, Error, ErrorCode, Result};
+use crate::error::{Cause, Error, Result};
 use crate::expiry::Hidden;
 use crate::expr::scalars::refuse_parts_of_keys;
 use crate::expr::{Condition, KeyCondition, SortCondition, Substitutions};
 use crate::key::{Key, KeyRange, LocalIndexKey, hash64, partition_prefix, sort_range};
 use crate::schema::{KeySchema, LocalIndex};
+use crate::search::no_such_index;
 use crate::value::Item;
 
 /// A Query that is ready to run.
@@ -121,12 +122,8 @@ pub(super) fn named_index<'a>(
     schema: &'a KeySchema,
     name: Option<&str>,
 ) -> Result<Option<(u8, &'a LocalIndex)>> {
-    let unknown = |name: &str| {
-        let what = format!("The table does not have the specified index: {name}");
-        Error::validation(what).with_code(ErrorCode::IndexNotFound)
-    };
     let name = name.filter(|_| schema.behind.is_empty());
-    name.map(|name| schema.local_index(name).ok_or_else(|| unknown(name))).transpose()
+    name.map(|name| schema.local_index(name).ok_or_else(|| no_such_index(name))).transpose()
 }
 
 /// Returns the encoded key after which to continue. It must meet the key condition.

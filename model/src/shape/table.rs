@@ -694,6 +694,18 @@ static LIST_IMPORTS_INPUT: Shape = unbounded(Kind::Structure(&[
     member("PageSize", &LIST_EXPORTS_MAX_LIMIT),
     member("NextToken", &TEXT),
 ]));
+static SEARCH_VECTOR_LIST: Shape = bounded(Kind::List(&VALUE), 1, 4096);
+static SEARCH_VECTORS_INPUT: Shape = unbounded(Kind::Structure(&[
+    required("TableName", &TABLE_ARN),
+    required("IndexName", &INDEX_NAME),
+    member("ReturnConsumedCapacity", &RETURN_CONSUMED_CAPACITY),
+    member("ExpressionAttributeNames", &EXPRESSION_ATTRIBUTE_NAME_MAP),
+    member("ExpressionAttributeValues", &ITEM),
+    member("ProjectionExpression", &TEXT),
+    required("SearchVector", &SEARCH_VECTOR_LIST),
+    member("SearchConditionExpression", &TEXT),
+    required("TopK", &POSITIVE_INTEGER_OBJECT),
+]));
 static PARTIQL_STATEMENT: Shape = bounded(Kind::Text, 1, 8192);
 static PREPARED_STATEMENT_PARAMETERS: Shape = bounded(Kind::List(&VALUE), 1, i64::MAX);
 static PARTIQL_NEXT_TOKEN: Shape = bounded(Kind::Text, 1, 32768);
@@ -840,6 +852,7 @@ pub(super) fn request(operation: &str) -> Option<&'static Shape> {
         "ImportTable" => &IMPORT_TABLE_INPUT,
         "DescribeImport" => &DESCRIBE_IMPORT_INPUT,
         "ListImports" => &LIST_IMPORTS_INPUT,
+        "SearchVectors" => &SEARCH_VECTORS_INPUT,
         "ExecuteStatement" => &EXECUTE_STATEMENT_INPUT,
         "ExecuteTransaction" => &EXECUTE_TRANSACTION_INPUT,
         "BatchExecuteStatement" => &BATCH_EXECUTE_STATEMENT_INPUT,

@@ -1,4 +1,4 @@
-//! Translates an item from DynamoDB JSON to its stored form, without a tree.
+//! Translates an item or a vector from DynamoDB JSON to its stored form, without a tree.
 //!
 //! It accepts only valid items as SDKs write them. For all other input it returns `None`, and the
 //! caller uses a general parser. So errors come from one place, and keep their texts and order.
@@ -10,7 +10,9 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use bytes::Bytes;
 use stator_model::codec::ItemWriter;
-use stator_model::{AttributeValue, EncodedItem};
+use stator_model::limits::VECTOR_DIMENSIONS_MAX;
+use stator_model::vector::parse_element;
+use stator_model::{AttributeValue, EncodedItem, Number};
 
 use super::escapes::plain_len;
 
@@ -23,6 +25,32 @@ pub fn read_item(
 ) -> Option<EncodedItem> {
     let mut parser = Parser { json, at: 0, values_left };
     writer.item(|writer| parser.entries(writer)).filter(|_| parser.peek().is_none())
+}
+
+/// Translates an array of 1 to 4,096 number attributes to packed little-endian `f32`.
+pub fn read_vector(json: &str) -> Option<Bytes> {
+    let mut values_left = VECTOR_DIMENSIONS_MAX as usize;
+    let count_max = values_left.min(json.len() / r#"{"N":"0"},"#.len());
+    let mut packed: Vec<u8> = Vec::with_capacity(count_max * size_of::<f32>());
+    let mut parser = Parser { json, at: 0, values_left: &mut values_left };
+    parser.sequence(*b"[]", |parser| {
+        parser.expect(b'{')?;
+        (parser.string()? == "N").then_some(())?;
+        parser.expect(b':')?;
+        packed.extend_from_slice(&vector_element(&parser.string()?)?.to_le_bytes());
+        parser.expect(b'}')
+    })?;
+    (parser.peek().is_none() && !packed.is_empty()).then(|| packed.into())
+}
+
+/// Rounds a valid number to `f32`. `None` if it overflows.
+pub fn vector_element(text: &str) -> Option<f32> {
+    /// A text of this length cannot have too many digits.
+    const SHORT_BYTES: usize = 38;
+    let element = parse_element(text)?;
+    let is_usual = element.is_normal() && text.len() <= SHORT_BYTES;
+    // The addition removes the sign of a zero, which numbers do not have.
+    (is_usual || text.parse::<Number>().is_ok()).then_some(element + 0.0)
 }
 
 struct Parser<'a> {

@@ -21,7 +21,7 @@ pub enum Role {
 /// `ListTables` takes effect only if the role is for all tables.
 const DESCRIBE: &str =
     "DescribeContinuousBackups DescribeTable DescribeTimeToLive ListTables ListTagsOfResource";
-const READ: &str = "BatchGetItem ConditionCheckItem GetItem PartiQLSelect Query Scan";
+const READ: &str = "BatchGetItem ConditionCheckItem GetItem PartiQLSelect Query Scan SearchVectors";
 const WRITE: &str =
     "BatchWriteItem DeleteItem PartiQLDelete PartiQLInsert PartiQLUpdate PutItem UpdateItem";
 const STREAM: &str = "DescribeStream GetRecords GetShardIterator ListStreams";

@@ -151,6 +151,7 @@ pub(super) fn typed() -> Vec<Request> {
         of_songs!(DeleteItem, key: key()),
         of_songs!(Query),
         of_songs!(Scan),
+        SearchVectors::new("songs", "similar", [1.0_f32], 1).into(),
         of_songs!(Watch),
         TransactGetItems::new(both.clone().map(get).into()).into(),
         TransactWriteItems::new(both.clone().map(delete).into()).into(),
@@ -263,6 +264,11 @@ pub(super) fn json(operation: &str) -> String {
         ("BulkOperationArn", job("bulk-operation").into()),
     ] {
         body[name] = value;
+    }
+    if operation == "SearchVectors" {
+        body["IndexName"] = "similar".into();
+        body["SearchVector"] = json!([{"N": "1"}]);
+        body["TopK"] = 1.into();
     }
     body.to_string()
 }

@@ -53,6 +53,7 @@ impl Request {
             ),
             Self::Query(it) => it.check_expressions(),
             Self::Scan(it) => it.check_expressions(),
+            Self::SearchVectors(it) => it.parse_expressions().map(drop),
             Self::BatchGetItem(it) => it.check_expressions(),
             Self::BatchWriteItem(it) => {
                 it.request_items.values().flatten().try_for_each(|write| match write {

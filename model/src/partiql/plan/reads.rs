@@ -13,6 +13,7 @@ use crate::partiql::ast::{Condition, Operand, Order, Select};
 use crate::partiql::selection::{Selection, column};
 use crate::read::index_filter::refuse_missing;
 use crate::schema::{GlobalIndex, KeyAttribute, KeySchema};
+use crate::search::unsupported_read;
 use crate::value::Item;
 
 pub(super) fn select(
@@ -136,6 +137,9 @@ fn read_schema(
         let what = "The table does not have the specified index";
         Error::validation(what).with_code(ErrorCode::IndexNotFound)
     })?;
+    if index.is_vector() {
+        return Err(unsupported_read("Select"));
+    }
     if options.consistent_read {
         return Err(Error::validation(
             "Strongly consistent read is not supported on Global Secondary Indexes",

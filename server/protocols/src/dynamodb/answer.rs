@@ -18,7 +18,7 @@ pub(super) fn to_json(answer: &impl Serialize) -> serde_json::Result<Vec<u8>> {
 }
 
 /// Like [`to_json`], into a buffer that is likely to fit these items.
-fn to_json_with<'a>(
+pub(super) fn to_json_with<'a>(
     items: impl IntoIterator<Item = &'a EncodedItem>,
     answer: &impl Serialize,
 ) -> serde_json::Result<Vec<u8>> {
@@ -211,6 +211,14 @@ pub(super) struct Consumed<'a> {
     local_secondary_indexes: BTreeMap<&'a str, Units>,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     global_secondary_indexes: BTreeMap<&'a str, Units>,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    vector_indexes: BTreeMap<&'a str, VectorWrite>,
+}
+
+#[derive(Serialize)]
+struct VectorWrite {
+    #[serde(rename = "VectorWriteRequestBytes")]
+    bytes: f64,
 }
 
 #[derive(Serialize)]
@@ -251,6 +259,9 @@ impl<'a> Consumed<'a> {
             table: consumed.table.map(units),
             local_secondary_indexes: all(&consumed.local_secondary_indexes),
             global_secondary_indexes: all(&consumed.global_secondary_indexes),
+            vector_indexes: (consumed.vector_indexes.iter())
+                .map(|(name, bytes)| (name.as_str(), VectorWrite { bytes: *bytes }))
+                .collect(),
         }
     }
 }

@@ -11,6 +11,7 @@ use super::value::{is_unreadable, unreadable};
 
 /// The member with the item of a put.
 pub(super) const ITEM: &str = "Item";
+pub(super) const SEARCH_VECTOR: &str = "SearchVector";
 pub(super) const NAMES: &str = "ExpressionAttributeNames";
 pub(super) const VALUES: &str = "ExpressionAttributeValues";
 

@@ -3,8 +3,8 @@
 use stator_model::shape::{Document, Shape};
 use stator_model::{AttributeValue, EncodedItem};
 
-use super::fields::ITEM;
-use super::{Call, reader};
+use super::fields::{ITEM, SEARCH_VECTOR};
+use super::{Call, reader, search};
 
 /// Reads a request: a line with the operation, and the body. Returns whether it is valid.
 ///
@@ -38,11 +38,18 @@ pub(super) fn compare_readers(operation: &str, body: &[u8]) -> bool {
     true
 }
 
-/// Replaces the trees of items to put by their stored form.
+/// Replaces the trees of items to put, and of search vectors, by their stored form.
 fn encode_items<'a>(name: &str, document: Document<'a>) -> Document<'a> {
     match document {
         Document::Item(Ok(item)) if name == ITEM => {
             Document::Value(Ok(AttributeValue::B(EncodedItem::encode(&item).into_bytes())))
+        }
+        Document::List(list)
+            if name == SEARCH_VECTOR && matches!(list.first(), Some(Document::Value(_))) =>
+        {
+            let elements = search::elements(&list).unwrap_or_default();
+            let packed = elements.into_iter().flat_map(f32::to_le_bytes).collect();
+            Document::Value(Ok(AttributeValue::B(packed)))
         }
         Document::List(list) => {
             Document::List(list.into_iter().map(|it| encode_items("", it)).collect())

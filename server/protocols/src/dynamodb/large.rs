@@ -11,6 +11,7 @@ pub(super) fn item_bytes(answer: &Answer) -> usize {
     match answer {
         Answer::Query(it) => bytes_of(&it.items),
         Answer::Scan(it) => bytes_of(&it.items),
+        Answer::SearchVectors(it) => it.results.iter().map(|it| it.item.as_bytes().len()).sum(),
         Answer::BatchGetItem(it) => it.responses.values().map(|items| bytes_of(items)).sum(),
         Answer::TransactGetItems(it) => it.items.iter().map(|item| bytes_of(item.as_slice())).sum(),
         Answer::GetRecords(it) => it.records.iter().map(|record| record.size_bytes as usize).sum(),

@@ -9,7 +9,7 @@
 //!    generated shape of the operation ([`stator_model::shape`]). A value of the wrong JSON type
 //!    ends the request with a `SerializationException`.
 //! 2. [`check`] compares it with the bounds in the shape, and reports all violations together.
-//! 3. `typed` converts it to a request of [`stator_model::api`], with `items`, `legacy`,
+//! 3. `typed` converts it to a request of [`stator_model::api`], with `items`, `legacy`, `search`,
 //!    `transactions`, `streams` and `tags`. `partiql` and `insights` convert it to a request of
 //!    their feature. `table_call`, `backups` and `bulk` add the `options` of a table, which the
 //!    typed API does not have. `tables`, `schema` and `restores` read their parameters.
@@ -48,6 +48,7 @@ mod region;
 mod replica_updates;
 mod restores;
 mod schema;
+mod search;
 mod streams;
 mod table_call;
 mod tables;
@@ -289,6 +290,11 @@ impl Call {
             let view = Box::pin(node.service.view_of_stream(&request.shard_iterator, cx)).await;
             let region = client.region.name().to_owned();
             let write = move || streams::write_records(&answer, view, &region).map_err(unwritable);
+            return Box::pin(large::translate(&node.admission, bytes, write)).await;
+        }
+        if let Answer::SearchVectors(answer) = answer {
+            let level = self.capacity;
+            let write = move || search::write(&answer, level).map_err(unwritable);
             return Box::pin(large::translate(&node.admission, bytes, write)).await;
         }
         let mut consumed = cx.consumed_capacity();

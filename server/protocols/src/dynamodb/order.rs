@@ -9,8 +9,13 @@ use super::fields::{Fields, NAMES, VALUES};
 use super::value::is_unreadable;
 
 /// The expressions that can use `ExpressionAttributeValues`.
-const EXPRESSIONS: [&str; 4] =
-    ["KeyConditionExpression", "FilterExpression", "UpdateExpression", "ConditionExpression"];
+const EXPRESSIONS: [&str; 5] = [
+    "KeyConditionExpression",
+    "FilterExpression",
+    "UpdateExpression",
+    "ConditionExpression",
+    "SearchConditionExpression",
+];
 
 /// Refuses an item or key with an invalid value. PutItem, UpdateItem and DeleteItem check it before
 /// their other parameters.

@@ -4,8 +4,9 @@
 //! of the wrong JSON type ends the request at once. An invalid attribute value, such as a malformed
 //! number, is kept for later, because violations of the shape are reported first.
 //!
-//! The item of a put is translated directly to its stored form, and the document has it as a binary
-//! value. If anything fails, the request is read again with items as trees, which decides the error.
+//! The item of a put and the vector of a search are translated directly to their stored forms, and
+//! the document has them as binary values. If anything fails, the request is read again with trees,
+//! which decides the error.
 //!
 //! `serde_json` refuses more than 128 nested arrays and objects, so the recursion here is bounded.
 
@@ -20,11 +21,11 @@ use stator_model::AttributeValue;
 use stator_model::codec::ItemWriter;
 use stator_model::limits::TOP_LEVEL;
 use stator_model::shape::{Document, Field, Kind, Shape};
-use stator_proto::json::read_item;
+use stator_proto::json::{read_item, read_vector};
 
 use super::arns::TableArns;
 use super::error::Refusal;
-use super::fields::ITEM;
+use super::fields::{ITEM, SEARCH_VECTOR};
 use super::tokens::{Parent, SILENT, Token};
 use super::value;
 
@@ -269,6 +270,24 @@ impl Seed<'_> {
         self.state.arns.borrow_mut().take_name(&text).map_or(text, Cow::Owned)
     }
 
+    /// Reads the vector of a search. A null element counts as a value of the wrong JSON type.
+    #[inline(never)]
+    fn search_vector<'de, A: MapAccess<'de>>(
+        self,
+        json: &mut A,
+    ) -> Result<Document<'de>, A::Error> {
+        if self.state.writer.is_some() {
+            return match read_vector(json.next_value::<&RawValue>()?.get()) {
+                Some(packed) => Ok(Document::Value(Ok(AttributeValue::B(packed)))),
+                None => self.state.raise(SILENT),
+            };
+        }
+        match json.next_value_seed(self)? {
+            Document::List(list) if list.contains(&Document::Null) => self.state.raise(SILENT),
+            document => Ok(document),
+        }
+    }
+
     /// Reads the members of a structure, or the entries of a map.
     fn fields<'de, A: MapAccess<'de>>(
         self,
@@ -295,6 +314,9 @@ impl Seed<'_> {
             let value = match (&self.state.writer, &shape.kind) {
                 (Some(writer), Kind::Item) if name == ITEM => {
                     self.state.translate(members.json.next_value()?, &mut writer.borrow_mut())?
+                }
+                (_, Kind::List(Shape { kind: Kind::Value, .. })) if name == SEARCH_VECTOR => {
+                    Seed { shape, parent, ..self }.search_vector(&mut members.json)?
                 }
                 _ => members.json.next_value_seed(Seed { shape, parent, ..self })?,
             };

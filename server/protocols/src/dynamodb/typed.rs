@@ -12,7 +12,7 @@ use super::answer::{
 };
 use super::fields::Fields;
 use super::transactions::{self, TransactionBody};
-use super::{items, operations, streams, tables, tags};
+use super::{items, operations, search, streams, tables, tags};
 
 /// Converts the fields of a request.
 pub(super) fn read(kind: OperationKind, mut fields: Fields<'_>) -> Result<Request> {
@@ -24,6 +24,7 @@ pub(super) fn read(kind: OperationKind, mut fields: Fields<'_>) -> Result<Reques
         Kind::DeleteItem => items::delete_item(fields)?.into(),
         Kind::Query => items::query(fields)?.into(),
         Kind::Scan => items::scan(fields)?.into(),
+        Kind::SearchVectors => search::read(fields)?.into(),
         Kind::BatchGetItem => items::batch_get_item(fields)?.into(),
         Kind::BatchWriteItem => items::batch_write_item(fields)?.into(),
         Kind::TransactGetItems => transactions::transact_get_items(fields)?.into(),
@@ -53,7 +54,7 @@ fn update_time_to_live(mut fields: Fields<'_>) -> UpdateTimeToLive {
 }
 
 /// Writes the answer to a request. `streams` writes that of GetRecords, which needs the stream's
-/// view.
+/// view, and `search` that of SearchVectors.
 pub(super) fn write(
     request: &Request,
     answer: &Answer,
