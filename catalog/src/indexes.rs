@@ -8,14 +8,15 @@
 
 use std::collections::BTreeMap;
 
+use stator_model::api::VectorIndexDescription;
 use stator_model::schema::{GlobalIndex, GlobalIndexDescription, IndexStatus};
 use stator_model::{AttributeValue, Result};
 use stator_storage::item::Region;
 use stator_storage::partition::{OtherRegion, Regions, TableIndex};
 
 use crate::records::{
-    Fields, attribute_from_value, attribute_to_value, malformed, more_from_fields, more_to_values,
-    number, projection, projection_to_values,
+    Fields, TableRecord, attribute_from_value, attribute_to_value, malformed, more_from_fields,
+    more_to_values, number, projection, projection_to_values,
 };
 
 /// The region name that stands for a global index in [`Regions`]. An index receives its entries as
@@ -103,6 +104,16 @@ impl IndexRecord {
             begun_ms: fields.number("begun_ms")?,
             status: status.ok_or_else(|| malformed("status"))?,
         })
+    }
+}
+
+impl TableRecord {
+    /// Describes the vector indexes, without their counts.
+    #[doc(hidden)]
+    pub fn vector_indexes(&self) -> Vec<VectorIndexDescription> {
+        let describe =
+            |it: &IndexRecord| Some(VectorIndexDescription::new(it.index.to_vector()?, it.status));
+        self.settings.indexes.iter().filter_map(describe).collect()
     }
 }
 

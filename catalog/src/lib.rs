@@ -5,6 +5,7 @@
 //!
 //! - [`records`]: the records, and the items that store them. [`settings`], [`indexes`],
 //!   [`regions`]: parts of a table's record. [`nodes`]: the records of nodes.
+//! - `index_updates`: decides on the requests that change a table's indexes.
 //! - `partitions`: the records of partitions that have moved or split.
 //! - `options`: the billing, capacity, tags and other options in a table's record.
 //! - [`security`]: the records of access keys and of revoked certificates.
@@ -24,6 +25,8 @@ pub mod archives;
 pub mod client;
 #[doc(hidden)]
 pub mod follow;
+#[doc(hidden)]
+pub mod index_updates;
 pub mod indexes;
 pub mod mirror;
 pub mod moves;

@@ -269,8 +269,8 @@ impl Client {
         }
     }
 
-    /// Waits until a global index contains all items of its table and can be read. The wait has no
-    /// time limit, but ends if the table cannot be described.
+    /// Waits until a global or vector index contains all items of its table and can be read. The
+    /// wait has no time limit, but ends if the table cannot be described.
     ///
     /// # Errors
     /// `ResourceNotFoundException` if the table or the index does not exist.
@@ -284,7 +284,12 @@ impl Client {
         loop {
             let described = self.describe_table().table_name(table_name.clone()).send().await?;
             let mut indexes = described.table.global_indexes.iter();
-            match indexes.find(|known| known.index.name == index_name).map(|known| known.status) {
+            let mut status = indexes.find(|it| it.index.name == index_name).map(|it| it.status);
+            if status.is_none() {
+                let vector = self.vector_indexes(&table_name).await?;
+                status = vector.iter().find(|it| it.index.name == index_name).map(|it| it.status);
+            }
+            match status {
                 Some(IndexStatus::Active) => return Ok(()),
                 Some(IndexStatus::Creating) => {}
                 Some(IndexStatus::Deleting) | None => {

@@ -103,7 +103,7 @@ pub use stator_model::api;
 pub use stator_model::api::{Answer, Operation, Request};
 pub use stator_model::api::{
     ConsumedCapacity, EventName, ItemCollectionMetrics, KeysAndAttributes, ReturnConsumedCapacity,
-    ReturnValues, Select, ShardIteratorType, WatchFrom, WriteRequest,
+    ReturnValues, Select, ShardIteratorType, VectorIndexDescription, WatchFrom, WriteRequest,
 };
 pub use stator_model::error::{
     Applied, CancellationCode, CancellationReason, ErrorCode, ErrorKind, Retry,
@@ -112,6 +112,7 @@ pub use stator_model::schema::{
     GlobalIndex, GlobalIndexDescription, IndexProjection, IndexStatus, KeyType, StreamView,
     TableDescription, TableStatus,
 };
+pub use stator_model::vector::{DistanceFunction, VectorIndex};
 pub use stator_model::{AttributeValue, EncodedItem, Item, Number};
 pub use transport::{CallOptions, Transport};
 pub use watch::{Watched, Watching};

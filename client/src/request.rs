@@ -16,6 +16,7 @@ pub mod table;
 pub mod tags;
 pub mod transaction;
 pub mod truncation;
+pub mod vector_index;
 
 /// Defines a builder with its struct, constructor and call settings.
 macro_rules! builder {

@@ -4,6 +4,7 @@ use serde::Deserialize;
 use stator_model::schema::{
     GlobalIndex, IndexProjection, KeyAttribute, KeySchema, KeyType, LocalIndex, MoreKeys,
 };
+use stator_model::vector::{DistanceFunction, VectorIndex};
 
 use crate::dump::Header;
 use crate::message::quoted;
@@ -16,6 +17,8 @@ pub struct Definition {
     pub schema: KeySchema,
     /// The global indexes.
     pub global_indexes: Vec<GlobalIndex>,
+    /// The vector indexes.
+    pub vector_indexes: Vec<VectorIndex>,
     /// The number of partitions, if the file has it.
     pub partitions: Option<u32>,
 }
@@ -36,6 +39,28 @@ struct Table {
     local_secondary_indexes: Vec<Index>,
     #[serde(default)]
     global_secondary_indexes: Vec<Index>,
+    #[serde(default)]
+    vector_indexes: Vec<Vector>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Vector {
+    index_name: String,
+    vector_attribute: SearchElement,
+    dimensions: u32,
+    distance_function: String,
+    #[serde(default)]
+    search_schema: Vec<SearchElement>,
+    #[serde(default)]
+    projection: Projection,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct SearchElement {
+    attribute_name: String,
+    search_schema_element_type: Option<String>,
 }
 
 #[derive(Deserialize)]
@@ -73,7 +98,8 @@ pub(crate) struct Projection {
 impl Definition {
     pub(crate) fn of_dump(header: &Header) -> Result<Self, String> {
         let (schema, global_indexes) = (header.schema()?, header.global_indexes()?);
-        Ok(Self { schema, global_indexes, partitions: Some(header.partitions) })
+        let vector_indexes = header.vector_indexes()?;
+        Ok(Self { schema, global_indexes, vector_indexes, partitions: Some(header.partitions) })
     }
 
     /// Parses the answer of DescribeTable.
@@ -92,24 +118,42 @@ impl Definition {
         };
         let local = table.local_secondary_indexes.iter().map(local);
         let global = table.global_secondary_indexes.iter().map(global);
+        let vector = table.vector_indexes.iter().map(|it| table.vector_index(it));
         let local_indexes = local.collect::<Result<_, String>>()?;
         Ok(Self {
             schema: KeySchema { local_indexes, ..table.keys(&table.key_schema)? },
             global_indexes: global.collect::<Result<_, String>>()?,
+            vector_indexes: vector.collect::<Result<_, String>>()?,
             partitions: None,
         })
     }
 }
 
 impl Table {
+    fn attribute(&self, name: &str) -> Result<KeyAttribute, String> {
+        let known = self.attribute_definitions.iter().find(|it| it.attribute_name == name);
+        known.ok_or_else(|| format!("the key {} has no type", quoted(name)))?.key()
+    }
+
+    fn vector_index(&self, given: &Vector) -> Result<VectorIndex, String> {
+        let (name, attribute) = (&given.index_name, &given.vector_attribute.attribute_name);
+        let distance = distance_function(&given.distance_function)?;
+        let mut index = VectorIndex::new(name, attribute, given.dimensions, distance);
+        for element in &given.search_schema {
+            let attribute = self.attribute(&element.attribute_name)?;
+            match element.search_schema_element_type.as_deref() {
+                Some("HASH") => index.hash = Some(attribute),
+                _ => index.filters.push(attribute),
+            }
+        }
+        Ok(index.with_projection(given.projection.of_index()))
+    }
+
     fn keys(&self, elements: &[KeyElement]) -> Result<KeySchema, String> {
         let (mut partition, mut sort) = (Vec::new(), Vec::new());
         for KeyElement { attribute_name: name, key_type } in elements {
-            let known = self.attribute_definitions.iter().find(|it| it.attribute_name == *name);
-            let key =
-                known.ok_or_else(|| format!("the key {} has no type", quoted(name)))?.key()?;
             let keys = if key_type == "HASH" { &mut partition } else { &mut sort };
-            keys.push(key);
+            keys.push(self.attribute(name)?);
         }
         let (mut partition, mut sort) = (partition.into_iter(), sort.into_iter());
         let first = partition.next().ok_or("a KeySchema has no partition key")?;
@@ -137,6 +181,12 @@ impl Projection {
     }
 }
 
+pub(crate) fn distance_function(name: &str) -> Result<DistanceFunction, String> {
+    DistanceFunction::from_name(name).ok_or_else(|| {
+        format!("invalid distance {}: expected COSINE, EUCLIDEAN or DOT_PRODUCT", quoted(name))
+    })
+}
+
 /// Creates a key attribute from its name and the name of its type.
 pub(crate) fn key_attribute(name: &str, kind: &str) -> Result<KeyAttribute, String> {
     let key_type = match kind {
@@ -146,4 +196,28 @@ pub(crate) fn key_attribute(name: &str, kind: &str) -> Result<KeyAttribute, Stri
         other => return Err(format!("invalid key type {}: expected S, N or B", quoted(other))),
     };
     Ok(KeyAttribute { name: name.to_owned(), key_type })
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+    use stator_proto::json::definitions::{add_attributes, vector_index};
+
+    use super::*;
+
+    #[test]
+    fn a_description_has_its_vector_indexes() {
+        let index = VectorIndex::new("near", "v", 3, DistanceFunction::DotProduct)
+            .partitioned_by("id", KeyType::B)
+            .filtered_by("year", KeyType::N)
+            .with_projection(IndexProjection::KeysOnly);
+        let mut attributes = Vec::new();
+        add_attributes(&mut attributes, index.schema_attributes());
+        let described = json!({"Table": {
+            "KeySchema": [{"AttributeName": "id", "KeyType": "HASH"}],
+            "AttributeDefinitions": attributes, "VectorIndexes": [vector_index(&index)],
+        }});
+        let found = Definition::of_description(described.to_string().as_bytes()).expect("valid");
+        assert_eq!(found.vector_indexes, [index]);
+    }
 }

@@ -156,11 +156,9 @@ impl Columns {
     #[must_use]
     pub fn of_table(schema: &KeySchema, indexes: &[GlobalIndexDescription]) -> Self {
         let local = schema.local_indexes.iter().map(|index| &index.sort);
-        let global = indexes.iter().flat_map(|known| {
-            let index = &known.index;
-            let more = index.more.partition.iter().chain(&index.more.sort);
-            std::iter::once(&index.partition).chain(&index.sort).chain(more)
-        });
+        let vector = Vec::from_iter(indexes.iter().filter_map(|it| it.index.to_vector()));
+        let global = indexes.iter().flat_map(|it| it.index.keys());
+        let global = global.chain(vector.iter().flat_map(|it| &it.filters));
         Self {
             keys: schema.own_keys().cloned().collect(),
             index_keys: schema.own_keys().chain(local).chain(global).cloned().collect(),

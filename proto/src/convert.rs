@@ -106,6 +106,7 @@ mod table;
 mod tags;
 mod transaction;
 mod truncation;
+mod vector_index;
 mod write;
 
 #[cfg(test)]

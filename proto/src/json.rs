@@ -28,6 +28,8 @@ use stator_model::{AttributeValue, EncodedItem, Item, Number};
 use self::typed::Typed;
 use crate::v1::{self, attribute_value::Value as Wire};
 
+#[doc(hidden)]
+pub mod definitions;
 mod escapes;
 mod keys;
 mod read;

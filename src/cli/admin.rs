@@ -124,9 +124,10 @@ impl Verify {
     }
 }
 
-/// Finds the partitions of a table and of its global indexes.
+/// Finds the partitions of a table and of its global and vector indexes.
 async fn partitions_of(connection: &Connection, table: &str) -> stator_client::Result<Vec<u64>> {
     let found = connection.client.describe_table().table_name(table).send().await?.table;
+    let found = connection.client.with_stored_indexes(found).await?;
     let mut groups = connection.transport.partitions(table).await?;
     for index in found.global_indexes.iter().filter(|it| it.status != IndexStatus::Deleting) {
         // A global index stores its entries in an internal table named `TABLE:INDEX`.

@@ -108,6 +108,7 @@ fn text(error: impl std::fmt::Display) -> String {
 async fn fill(client: &Client, Table { name, data, .. }: &Table) -> Result<(), String> {
     client.wait_until_active(name).await.map_err(text)?;
     let table = client.describe_table().table_name(name).send().await.map_err(text)?.table;
+    let table = client.with_stored_indexes(table).await.map_err(text)?;
     for file in data {
         let loaded = load(client, &table, file).await;
         for note in loaded.map_err(|why| format!("{}: {why}", file.display()))? {

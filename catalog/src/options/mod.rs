@@ -110,6 +110,8 @@ impl TableOptions {
     /// `ResourceNotFoundException` if it names an unknown index.
     pub fn with(&self, change: &OptionsChange, record: &TableRecord, now_ms: u64) -> Result<Self> {
         let kept = record.settings.indexes.iter().filter(|it| it.status != IndexStatus::Deleting);
+        // A vector index has no capacity.
+        let kept = kept.filter(|it| !it.index.is_vector());
         let indexes: &BTreeSet<String> = &kept.map(|it| it.index.name.clone()).collect();
         let was_on_demand = self.is_on_demand();
         let on_demand = change.on_demand.unwrap_or(was_on_demand);

@@ -1,7 +1,8 @@
 //! The indexes and options of a restored table, which can differ from those of the old one.
 
 use stator_model::error::invalid_request;
-use stator_model::schema::{GlobalIndex, IndexProjection, KeyAttribute, LocalIndex};
+use stator_model::schema::{GlobalIndex, IndexProjection, KeyAttribute, KeyType, LocalIndex};
+use stator_model::vector::VectorIndex;
 use stator_model::{Error, Result};
 
 use super::capacity::{Capacity, CapacityChange, CapacityOwner};
@@ -16,6 +17,8 @@ pub struct Overrides {
     /// The indexes to restore. `None` for all.
     pub local: Option<Vec<IndexOverride>>,
     pub global: Option<Vec<IndexOverride>>,
+    /// The types of their attributes mean nothing.
+    pub vector: Option<Vec<VectorIndex>>,
 }
 
 /// An index to restore. It has the keys and the projection of an old one, and any name.
@@ -44,14 +47,33 @@ impl IndexOverride {
             .eq(self.keys.iter().map(|(name, is)| (name, *is)))
             && (projection.name(), &attributes) == (&self.projection.0, &self.projection.1)
     }
+}
 
-    fn mismatch(&self) -> Error {
-        invalid_request(format_args!(
-            "Index {} does not match a secondary index that existed in the source table and cannot \
-             be created during the restore operation",
-            self.name
-        ))
+fn mismatch(name: &str) -> Error {
+    invalid_request(format_args!(
+        "Index {name} does not match a secondary index that existed in the source table and cannot \
+         be created during the restore operation"
+    ))
+}
+
+/// Drops what an override may change or cannot state: the name, types, and the order of lists.
+fn comparable(mut index: VectorIndex) -> VectorIndex {
+    index.name.clear();
+    index.hash.iter_mut().chain(&mut index.filters).for_each(|it| it.key_type = KeyType::S);
+    index.filters.sort_by(|a, b| a.name.cmp(&b.name));
+    if let IndexProjection::Include(names) = &mut index.projection {
+        names.sort_unstable();
     }
+    index
+}
+
+/// Returns the old vector index that matches `wanted`, under its new name.
+fn find_vector_index(old: &[IndexRecord], wanted: &VectorIndex) -> Result<IndexRecord> {
+    let sought = Some(comparable(wanted.clone()));
+    let found = old.iter().find(|it| it.index.to_vector().map(comparable) == sought);
+    let mut found = found.ok_or_else(|| mismatch(&wanted.name))?.clone();
+    found.index.name.clone_from(&wanted.name);
+    Ok(found)
 }
 
 impl Overrides {
@@ -69,13 +91,17 @@ impl Overrides {
                         &it.projection,
                     )
                 };
-                let old =
-                    schema.local_indexes.iter().find(is_same).ok_or_else(|| wanted.mismatch())?;
+                let old = schema
+                    .local_indexes
+                    .iter()
+                    .find(is_same)
+                    .ok_or_else(|| mismatch(&wanted.name))?;
                 Ok(LocalIndex { name: wanted.name.clone(), ..old.clone() })
             };
             table.key_schema.local_indexes = wanted.iter().map(find).collect::<Result<_>>()?;
         }
-        let old = std::mem::take(&mut table.settings.indexes);
+        let (mut vector, old): (Vec<_>, Vec<_>) =
+            table.settings.indexes.drain(..).partition(|it| it.index.is_vector());
         let mut capacities = Vec::new();
         for wanted in self.global.iter().flatten() {
             let is_same = |it: &&IndexRecord| {
@@ -85,7 +111,7 @@ impl Overrides {
                     &it.index.projection,
                 )
             };
-            let found = old.iter().find(is_same).ok_or_else(|| wanted.mismatch())?;
+            let found = old.iter().find(is_same).ok_or_else(|| mismatch(&wanted.name))?;
             let index = GlobalIndex { name: wanted.name.clone(), ..found.index.clone() };
             capacities.push((wanted.name.as_str(), found.index.name.as_str(), wanted.capacity));
             table.settings.indexes.push(IndexRecord { index, ..found.clone() });
@@ -96,6 +122,11 @@ impl Overrides {
             );
             table.settings.indexes.clone_from(&old);
         }
+        if let Some(wanted) = &self.vector {
+            vector =
+                wanted.iter().map(|it| find_vector_index(&vector, it)).collect::<Result<_>>()?;
+        }
+        table.settings.indexes.extend(vector);
         table.options =
             Some(TableOptions::of(table)?.restored(&self.options, &capacities)?.to_json()?);
         Ok(())

@@ -58,13 +58,18 @@ operations! {
 
 impl Client {
     /// Starts to create a table with the items of files. `table` comes from
-    /// [`create_table`](Self::create_table), with keys, global indexes and partitions only.
+    /// [`create_table`](Self::create_table), with keys, global and vector indexes, and partitions
+    /// only.
     pub fn import_table(&self, table: CreateTableBuilder) -> ImportTableBuilder {
-        let request = table.request.finish().and_then(|(table, copies)| match copies {
+        let request = table.request.finish().and_then(|create| match create.copies {
             Some(_) => {
                 Err(stator_model::Error::validation("An import cannot set the number of copies"))
             }
-            None => Ok(ImportTable::new(table, "")),
+            None => {
+                let mut import = ImportTable::new(*create.table, "");
+                import.vector_indexes = create.vector_indexes;
+                Ok(import)
+            }
         });
         ImportTableBuilder::new(self, request)
     }

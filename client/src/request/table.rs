@@ -1,13 +1,15 @@
 //! Creates, describes, lists, updates and deletes tables.
 
 use stator_model::api::{
-    CreateTable, CreateTableAnswer, CreateTableWithCopies, DeleteTable, DeleteTableAnswer,
-    DescribeTable, DescribeTableAnswer, GlobalIndexUpdate, ReplicaUpdate, StreamSwitch,
-    UpdateTable, UpdateTableAnswer, UpdateTimeToLive, UpdateTimeToLiveAnswer,
+    CreateTable, CreateTableAnswer, CreateTableWithCopies, CreateTableWithVectorIndexes,
+    DeleteTable, DeleteTableAnswer, DescribeTable, DescribeTableAnswer, GlobalIndexUpdate,
+    ReplicaUpdate, StreamSwitch, UpdateTable, UpdateTableAnswer, UpdateTimeToLive,
+    UpdateTimeToLiveAnswer,
 };
 use stator_model::schema::{
     GlobalIndex, IndexProjection, KeyAttribute, KeySchema, KeyType, LocalIndex, StreamView,
 };
+use stator_model::vector::VectorIndex;
 
 use super::{builder, operations, setters};
 use crate::Client;
@@ -75,11 +77,11 @@ pub(crate) struct CreateTableFields {
     stream: Option<StreamView>,
     local_indexes: Vec<LocalIndex>,
     global_indexes: Vec<GlobalIndex>,
+    vector_indexes: Vec<VectorIndex>,
 }
 
 impl CreateTableFields {
-    /// The table, and its own number of copies.
-    pub(super) fn finish(self) -> stator_model::Result<(CreateTable, Option<u32>)> {
+    pub(super) fn finish(self) -> stator_model::Result<CreateTableWithVectorIndexes> {
         let partition = self.partition.ok_or_else(|| {
             stator_model::Error::validation(
                 "1 validation error detected: Value null at 'keySchema' failed to satisfy constraint: Member must not \
@@ -95,7 +97,9 @@ impl CreateTableFields {
             stream: self.stream,
             global_indexes: self.global_indexes,
         };
-        Ok((table, self.copies))
+        let mut request = CreateTableWithVectorIndexes::new(table, self.vector_indexes);
+        request.copies = self.copies;
+        Ok(request)
     }
 }
 
@@ -161,6 +165,12 @@ impl CreateTableBuilder {
         self
     }
 
+    /// Adds a vector index, which finds the items whose vectors are nearest to a given one.
+    pub fn vector_index(mut self, index: VectorIndex) -> Self {
+        self.request.vector_indexes.push(index);
+        self
+    }
+
     /// Sets the number of partitions. The default is the database's setting.
     pub fn partitions(mut self, partitions: u32) -> Self {
         self.request.partitions = Some(partitions);
@@ -193,8 +203,13 @@ impl CreateTableBuilder {
     /// # Errors
     /// `ResourceInUseException` if the table exists.
     pub async fn send(self) -> Result<CreateTableAnswer> {
-        let (table, copies) = self.request.finish()?;
-        match copies {
+        let request = self.request.finish()?;
+        if !request.vector_indexes.is_empty() {
+            return self.client.call(request, self.settings).await;
+        }
+        // Older servers know only the other requests.
+        let table = *request.table;
+        match request.copies {
             Some(copies) => {
                 self.client.call(CreateTableWithCopies { table, copies }, self.settings).await
             }

@@ -7,9 +7,10 @@ use stator_model::schema::{
     GlobalIndex, GlobalIndexDescription, IndexProjection, KeyAttribute, KeySchema, LocalIndex,
     MoreKeys, TableDescription,
 };
+use stator_model::vector::VectorIndex;
 
 use super::{Input, Kind};
-use crate::definition::key_attribute;
+use crate::definition::{distance_function, key_attribute};
 use crate::json::{self, Fault, Layout};
 use crate::{Change, item};
 
@@ -28,6 +29,8 @@ pub struct Header {
     local_indexes: Vec<Index>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     global_indexes: Vec<Global>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    vector_indexes: Vec<Vector>,
     /// The number of partitions.
     pub partitions: u32,
 }
@@ -66,6 +69,22 @@ struct Global {
     attributes: Option<Vec<String>>,
 }
 
+/// A vector index.
+#[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
+struct Vector {
+    name: String,
+    vector: String,
+    dimensions: u32,
+    distance: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    hash: Option<Key>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    filters: Vec<Key>,
+    /// The other projected attributes. `None` means all.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    attributes: Option<Vec<String>>,
+}
+
 /// The last line of a dump. It shows that the file is complete.
 #[derive(Debug, Serialize)]
 pub struct Footer {
@@ -98,13 +117,25 @@ impl Header {
             more_sorts: described.index.more.sort.iter().map(key).collect(),
             attributes: attributes(&described.index.projection),
         };
+        let vector = |index: VectorIndex| Vector {
+            name: index.name,
+            vector: index.attribute,
+            dimensions: index.dimensions,
+            distance: index.distance.name().to_owned(),
+            hash: index.hash.as_ref().map(key),
+            filters: index.filters.iter().map(key).collect(),
+            attributes: attributes(&index.projection),
+        };
+        // `stator dump` adds the stored forms of vector indexes to this list.
+        let all = table.global_indexes.iter();
         Self {
             stator_dump: FORMAT,
             table: table.table_name.clone(),
             key: key(&table.key_schema.partition),
             sort: table.key_schema.sort.as_ref().map(key),
             local_indexes: table.key_schema.local_indexes.iter().map(index).collect(),
-            global_indexes: table.global_indexes.iter().map(global).collect(),
+            global_indexes: all.clone().filter(|it| !it.index.is_vector()).map(global).collect(),
+            vector_indexes: all.filter_map(|it| it.index.to_vector()).map(vector).collect(),
             partitions: table.partitions,
         }
     }
@@ -163,6 +194,17 @@ impl Header {
             })
         };
         self.global_indexes.iter().map(index).collect()
+    }
+
+    pub(crate) fn vector_indexes(&self) -> Result<Vec<VectorIndex>, String> {
+        let index = |it: &Vector| -> Result<VectorIndex, String> {
+            let distance = distance_function(&it.distance)?;
+            let mut index = VectorIndex::new(&it.name, &it.vector, it.dimensions, distance);
+            index.hash = it.hash.as_ref().map(Key::attribute).transpose()?;
+            index.filters = it.filters.iter().map(Key::attribute).collect::<Result<_, String>>()?;
+            Ok(index.with_projection(projection(&it.attributes)))
+        };
+        self.vector_indexes.iter().map(index).collect()
     }
 }
 

@@ -118,7 +118,12 @@ pub(crate) fn definition(text: &str, name: &str) -> Result<Definition, String> {
     };
     let indexes = table.global_secondary_indexes.iter().map(index);
     let global_indexes = indexes.collect::<Result<_, String>>()?;
-    Ok(Definition { schema: table.key_attributes.schema()?, global_indexes, partitions: None })
+    Ok(Definition {
+        schema: table.key_attributes.schema()?,
+        global_indexes,
+        vector_indexes: Vec::new(),
+        partitions: None,
+    })
 }
 
 fn read(input: Input<'_, '_>) -> Result<(), String> {

@@ -93,8 +93,9 @@ impl Table {
 /// Gives each scalar the type that DynamoDB's API has for the member `name`. Templates mix strings,
 /// numbers and booleans freely.
 fn typed(name: &str, value: Value) -> Value {
-    let is_number =
-        ["Units", "PerSecond", "InDays", "Partitions"].iter().any(|it| name.ends_with(*it));
+    let is_number = ["Units", "PerSecond", "InDays", "Partitions", "Dimensions"]
+        .iter()
+        .any(|it| name.ends_with(*it));
     match (scalar_text(&value), value) {
         (Some(text), value) if is_number => text.parse::<u64>().map_or(value, Value::from),
         (Some(text), value) if name.ends_with("Enabled") => {

@@ -11,7 +11,7 @@ const SIMPLE_TABLE: &str = "AWS::Serverless::SimpleTable";
 const STACKS: [&str; 2] = ["AWS::CloudFormation::Stack", "AWS::Serverless::Application"];
 
 /// The properties that must be resolved, because requests for items depend on them.
-const REQUIRED: [&str; 11] = [
+const REQUIRED: [&str; 12] = [
     "AttributeDefinitions",
     "BillingMode",
     "GlobalSecondaryIndexes",
@@ -23,6 +23,7 @@ const REQUIRED: [&str; 11] = [
     "StreamSpecification",
     "TableName",
     "TimeToLiveSpecification",
+    "VectorIndexes",
 ];
 /// The properties that are left out if they cannot be resolved.
 const OPTIONAL: [&str; 8] = [

@@ -4,6 +4,7 @@
 
 use super::CreateTable;
 use crate::stream::split_arn;
+use crate::vector::VectorIndex;
 
 /// Returns the table's name and the id in the ARN of a job. `kind` is the word between them.
 #[doc(hidden)]
@@ -60,6 +61,8 @@ pub struct ListExports {
 pub struct ImportTable {
     /// The new table. It cannot have local indexes, a stream or deletion protection.
     pub table: Box<CreateTable>,
+    /// The table's vector indexes.
+    pub vector_indexes: Vec<VectorIndex>,
     /// A bucket that the nodes may use, or a subfolder of their backup store.
     pub bucket: String,
     /// The start of the keys of the files.
@@ -82,6 +85,7 @@ impl ImportTable {
     pub fn new(table: CreateTable, bucket: impl Into<String>) -> Self {
         Self {
             table: Box::new(table),
+            vector_indexes: Vec::new(),
             bucket: bucket.into(),
             prefix: String::new(),
             format: ImportFormat::default(),

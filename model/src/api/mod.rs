@@ -30,6 +30,7 @@ pub mod tags;
 mod transactions;
 mod truncation;
 pub mod validate;
+mod vector_indexes;
 
 pub use validate::{check_copies, check_global_indexes, refuse_useless_placeholders};
 pub(crate) use validate::{check_included_count, check_projection};
@@ -61,6 +62,7 @@ pub use tags::{
 };
 pub use transactions::*;
 pub use truncation::*;
+pub use vector_indexes::*;
 
 /// The attribute names that `#name` placeholders stand for. The keys include the `#`.
 pub type Names = BTreeMap<String, String>;

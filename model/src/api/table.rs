@@ -577,6 +577,36 @@ macro_rules! with_operations {
                     messages: SearchVectorsRequest -> SearchVectorsResponse,
                     rpc: [search_vectors], peer_id: [SearchVectors],
                 }
+                /// Creates a table with vector indexes.
+                CreateTableWithVectorIndexes -> CreateTableAnswer {
+                    access: ChangeTables, forwarded: false, memory: Message,
+                    permission: CreateTable on Table,
+                    tables: { |it| [&it.table.table_name] },
+                } {
+                    handler: tables.create_table_with_vector_indexes,
+                    messages: CreateTableWithVectorIndexesRequest -> CreateTableResponse,
+                    rpc: [create_table_with_vector_indexes], peer_id: [],
+                }
+                /// Creates, deletes or rebuilds a vector index.
+                UpdateVectorIndex -> VectorIndexesAnswer {
+                    access: ChangeTables, forwarded: false, memory: Message,
+                    permission: UpdateTable on Table,
+                    tables: { |it| [&it.table_name] },
+                } {
+                    handler: tables.update_vector_index(None),
+                    messages: UpdateVectorIndexRequest -> VectorIndexesResponse,
+                    rpc: [update_vector_index], peer_id: [],
+                }
+                /// Describes the vector indexes of a table.
+                DescribeVectorIndexes -> VectorIndexesAnswer {
+                    access: ReadTables, forwarded: false, memory: Message,
+                    permission: DescribeTable on Table,
+                    tables: { |it| [&it.table_name] },
+                } {
+                    handler: tables.describe_vector_indexes,
+                    messages: DescribeVectorIndexesRequest -> VectorIndexesResponse,
+                    rpc: [describe_vector_indexes], peer_id: [],
+                }
                 /// Deletes all items of a table, and keeps its definition.
                 TruncateTable -> TruncateTableAnswer {
                     access: ChangeTables, forwarded: false, memory: Message,

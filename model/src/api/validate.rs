@@ -34,6 +34,7 @@ mod tests;
 mod transactions;
 mod truncation;
 mod values;
+mod vector_indexes;
 
 #[doc(hidden)]
 pub use bulk::{check_bucket, csv_separator};

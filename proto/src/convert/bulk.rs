@@ -2,7 +2,7 @@
 
 use stator_model::{Error, Result, api};
 
-use super::{missing, unknown_value};
+use super::{list_from_wire, list_to_wire, missing, unknown_value};
 use crate::capacity::without_capacity;
 use crate::v1;
 
@@ -43,6 +43,7 @@ impl From<api::ImportTable> for v1::ImportTableRequest {
         };
         Self {
             table: Some((*request.table).into()),
+            vector_indexes: list_to_wire(request.vector_indexes),
             bucket: request.bucket,
             prefix: request.prefix,
             format: format.into(),
@@ -60,6 +61,7 @@ impl TryFrom<v1::ImportTableRequest> for api::ImportTable {
     fn try_from(message: v1::ImportTableRequest) -> Result<Self> {
         let table = message.table.ok_or_else(|| missing("table"))?.try_into()?;
         let mut typed = Self::new(table, message.bucket);
+        typed.vector_indexes = list_from_wire(message.vector_indexes)?;
         typed.format = match v1::ImportFormat::try_from(message.format) {
             Ok(v1::ImportFormat::Json) => api::ImportFormat::Json,
             Ok(v1::ImportFormat::Csv) => api::ImportFormat::Csv,

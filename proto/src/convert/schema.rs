@@ -77,7 +77,7 @@ fn more_keys(partition: Vec<v1::KeyAttribute>, sort: Vec<v1::KeyAttribute>) -> R
 }
 
 /// Converts an index projection for a message.
-fn projection_to_wire(projection: IndexProjection) -> (i32, Vec<String>) {
+pub(super) fn projection_to_wire(projection: IndexProjection) -> (i32, Vec<String>) {
     let (projection, included) = match projection {
         IndexProjection::All => (v1::IndexProjection::All, Vec::new()),
         IndexProjection::KeysOnly => (v1::IndexProjection::KeysOnly, Vec::new()),
@@ -87,7 +87,7 @@ fn projection_to_wire(projection: IndexProjection) -> (i32, Vec<String>) {
 }
 
 /// Converts an index projection from a message. `kind` is DynamoDB's name for this kind of index.
-fn projection_from_wire(
+pub(super) fn projection_from_wire(
     projection: i32,
     included: Vec<String>,
     kind: &str,

@@ -25,6 +25,7 @@ pub(super) fn tables_of(kind: OperationKind) -> &'static [&'static str] {
     match kind {
         Kind::CreateTable
         | Kind::CreateTableWithCopies
+        | Kind::CreateTableWithVectorIndexes
         | Kind::ImportTable
         | Kind::RestoreStoredTable => &["new"],
         Kind::RestoreTableFromBackup | Kind::RestoreTableToPointInTime => &["new", "songs"],
@@ -139,6 +140,9 @@ pub(super) fn typed() -> Vec<Request> {
         RestoreStoredSettings::default().into(),
         new_table("new").into(),
         CreateTableWithCopies { table: new_table("new"), copies: 1 }.into(),
+        CreateTableWithVectorIndexes::new(new_table("new"), Vec::new()).into(),
+        UpdateVectorIndex::new("songs", VectorIndexUpdate::Delete("similar".into())).into(),
+        DescribeVectorIndexes::new("songs").into(),
         DescribeTable { table_name: songs() }.into(),
         DeleteTable { table_name: songs() }.into(),
         DescribeTimeToLive { table_name: songs() }.into(),

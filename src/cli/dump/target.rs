@@ -33,7 +33,8 @@ pub(super) async fn table_for(
                 schema.ordered_by(None) == found.table.key_schema.ordered_by(None)
             };
             if plan.schema.as_ref().is_none_or(has_key) {
-                return Ok((found.table, false));
+                let table = client.with_stored_indexes(found.table).await;
+                return Ok((table.map_err(|error| connection.failure(error))?, false));
             }
             return Err(Failure::refused(format!(
                 "the table {name} has another primary key than --key or the file. `stator table describe {name}` shows it; load into a \
@@ -87,6 +88,7 @@ pub(super) fn check_same(table: &TableDescription, id: u32) -> Result<(), Failur
 pub(super) struct Plan {
     /// The primary key and the local indexes, if they are known.
     schema: Option<KeySchema>,
+    /// The global indexes, and the stored forms of the vector indexes.
     pub(super) indexes: Vec<GlobalIndex>,
     partitions: Option<u32>,
     is_from_file: bool,
@@ -98,7 +100,9 @@ impl Plan {
         found: Option<(String, Definition)>,
         key: Option<&KeySchema>,
     ) -> Result<Self, Failure> {
-        let Some((name, Definition { schema, global_indexes, partitions, .. })) = found else {
+        let Some((name, Definition { schema, mut global_indexes, vector_indexes, partitions, .. })) =
+            found
+        else {
             let schema = key.cloned();
             return Ok(Self { schema, indexes: Vec::new(), partitions: None, is_from_file: false });
         };
@@ -106,6 +110,12 @@ impl Plan {
             return Err(Failure::usage(format!(
                 "--key differs from the primary key in {name}. Leave out --key"
             )));
+        }
+        for index in vector_indexes {
+            index
+                .validate()
+                .map_err(|why| Failure::refused(format!("{name}: {}", why.message())))?;
+            global_indexes.push(index.to_global(&schema));
         }
         Ok(Self { schema: Some(schema), indexes: global_indexes, partitions, is_from_file: true })
     }
@@ -132,7 +142,7 @@ pub(super) fn columns(
     Ok(Columns { types: types.clone(), ..columns })
 }
 
-/// Creates the file's global indexes, one at a time. Call this after loading: an existing index
+/// Creates the file's indexes, one at a time. Call this after loading: an existing index
 /// would reject items whose index keys are invalid.
 pub(super) async fn add_indexes(
     connection: &Connection,
@@ -141,11 +151,18 @@ pub(super) async fn add_indexes(
 ) -> Result<(), Failure> {
     let client = &connection.client;
     for index in indexes {
-        let known = describe(connection, table).await?.global_indexes;
+        let known = client.with_stored_indexes(describe(connection, table).await?).await;
+        let known = known.map_err(|error| connection.failure(error))?.global_indexes;
         let name = index.name.clone();
         if !known.iter().any(|known| known.index.name == name) {
             note(format_args!("creating the index {name}"));
-            let add = client.update_table().table_name(table).add_global_index(index).send().await;
+            let add = match index.to_vector() {
+                Some(index) => client.add_vector_index(table, index).send().await.map(drop),
+                None => {
+                    let update = client.update_table().table_name(table).add_global_index(index);
+                    update.send().await.map(drop)
+                }
+            };
             add.map_err(|error| connection.failure(error))?;
         }
         let indexed = client.wait_until_indexed(table, &name).await;

@@ -6,15 +6,18 @@ use stator_client::{TableDescription, TableStatus};
 use crate::cli::endpoints::Connection;
 use crate::cli::output::{Failure, note};
 
-/// Describes a table. If the catalog does not answer and the dump `is_eventual`, uses what a single
-/// node knows about the table.
+/// Describes a table with all its indexes. If the catalog does not answer and the dump
+/// `is_eventual`, uses what a single node knows about the table.
 pub(super) async fn describe(
     connection: &Connection,
     table: &str,
     is_eventual: bool,
 ) -> Result<TableDescription, Failure> {
     let error = match connection.client.describe_table().table_name(table).send().await {
-        Ok(described) => return Ok(described.table),
+        Ok(described) => match connection.client.with_stored_indexes(described.table).await {
+            Ok(table) => return Ok(table),
+            Err(error) => error,
+        },
         Err(error) => error,
     };
     if is_eventual
@@ -22,7 +25,7 @@ pub(super) async fn describe(
         && let Some(described) = describe_by_routes(connection, table).await
     {
         note(
-            "The catalog does not answer, so the dump does not describe the table's global indexes.",
+            "The catalog does not answer, so the dump does not describe the table's global indexes and vector indexes.",
         );
         return Ok(described);
     }

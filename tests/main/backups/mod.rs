@@ -18,6 +18,7 @@ mod stopping;
 mod stores;
 mod trouble;
 mod typed_jobs;
+mod vector_indexes;
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;

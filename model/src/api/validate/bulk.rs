@@ -65,7 +65,7 @@ fn check_import(request: &ImportTable) -> Result<()> {
             "An import cannot create local indexes, a stream or deletion protection",
         ));
     }
-    table.validate()?;
+    table.with_stored_indexes(&request.vector_indexes)?;
     if request.csv_header.len() > COLUMNS_MAX {
         return Err(Error::validation(format!("The header has over {COLUMNS_MAX} names")));
     }

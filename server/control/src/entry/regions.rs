@@ -33,7 +33,7 @@ pub(super) async fn authorize_region(
     let is_replication = match action.kind {
         Meet => return Ok(()),
         ListRegions | ShareTable => false,
-        DescribeRoutes | DescribeTable | MergeItems => true,
+        DescribeRoutes | DescribeTable | OperationKind::DescribeVectorIndexes | MergeItems => true,
         _ => return Err(denied("may only replicate the tables that are shared with it")),
     };
     // Deliveries are frequent, and their table names the region only if it is connected.

@@ -120,13 +120,8 @@ struct Parser {
 impl Parser {
     fn parse(&mut self, from: Download, options: Options) -> Result<(), String> {
         let Some(source) = Source::open_with(from, None, options)? else { return Ok(()) };
-        let schema = &self.table.key_schema;
-        let global = self.table.settings.indexes.iter().flat_map(|it| it.index.keys());
-        let columns = Columns {
-            keys: [&schema.partition].into_iter().chain(&schema.sort).cloned().collect(),
-            index_keys: global.cloned().collect(),
-            types: BTreeMap::new(),
-        };
+        let indexes = Vec::from_iter(self.table.settings.indexes.iter().map(|it| it.describe()));
+        let columns = Columns::of_table(&self.table.key_schema, &indexes);
         source.read_all(&columns, &mut |entry| self.push(entry)).map(drop)
     }
 

@@ -7,9 +7,9 @@ use stator_catalog::settings::SettingsRecord;
 use stator_model::Result;
 use stator_model::api::validate::csv_separator;
 use stator_model::api::{
-    CreateTable, DescribeImport, ImportCompression, ImportFormat, ImportTable, ListImports,
+    DescribeImport, ImportCompression, ImportFormat, ImportTable, ListImports,
 };
-use stator_model::schema::{IndexProjection, KeyAttribute};
+use stator_proto::json::definitions::table_parameters;
 use stator_server_data::context::CallContext;
 
 use crate::backups::Backups;
@@ -63,8 +63,9 @@ impl Backups {
         let job = serde_json::to_string(&record).map_err(invalid_json)?;
         let settings =
             |first: SettingsRecord| first.with_filling(Some(Filling { job, manifest: None }));
+        let table = request.table.with_stored_indexes(&request.vector_indexes)?;
         let TableRecord { id, .. } =
-            self.tables.create_record(&request.table, settings, options, None, cx).await?;
+            self.tables.create_record(&table, settings, options, None, cx).await?;
         self.store_bulk_job(BulkRecord { table_id: id, ..record }, cx).await
     }
 
@@ -99,39 +100,8 @@ fn parameters(request: &ImportTable) -> Value {
         "InputFormat": if is_csv { "CSV" } else { "DYNAMODB_JSON" },
         "InputFormatOptions": is_csv.then_some(options),
         "InputCompressionType": compression,
-        "TableCreationParameters": table_parameters(table),
+        "TableCreationParameters": table_parameters(request),
         // Only the comparison with a repeated request reads this.
         "Partitions": table.partitions,
-    })
-}
-
-fn table_parameters(table: &CreateTable) -> Value {
-    let mut types = Vec::new();
-    let mut key_schema = |keys: Vec<&KeyAttribute>, partition_keys: usize| {
-        let mut elements = Vec::new();
-        for (at, key) in keys.into_iter().enumerate() {
-            let role = if at < partition_keys { "HASH" } else { "RANGE" };
-            elements.push(json!({"AttributeName": key.name, "KeyType": role}));
-            let kind = key.key_type.attribute_type().name();
-            let definition = json!({"AttributeName": key.name, "AttributeType": kind});
-            if !types.contains(&definition) {
-                types.push(definition);
-            }
-        }
-        elements
-    };
-    let keys = key_schema(table.key_schema.own_keys().collect(), 1);
-    let mut indexes = Vec::new();
-    for index in &table.global_indexes {
-        let mut projection = json!({"ProjectionType": index.projection.name()});
-        if let IndexProjection::Include(names) = &index.projection {
-            projection["NonKeyAttributes"] = json!(names);
-        }
-        let keys = key_schema(index.keys().collect(), index.partition_keys().count());
-        indexes.push(json!({"IndexName": index.name, "KeySchema": keys, "Projection": projection}));
-    }
-    json!({
-        "TableName": table.table_name, "KeySchema": keys, "AttributeDefinitions": types,
-        "GlobalSecondaryIndexes": (!indexes.is_empty()).then_some(&indexes),
     })
 }

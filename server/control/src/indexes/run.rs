@@ -98,7 +98,9 @@ impl IndexJob {
     }
 
     async fn create_entries(&self, table: &TableRecord, index: &IndexRecord) -> Result<()> {
-        let partitions = table.partitions.len().min(PARTITIONS_MAX);
+        // A search may ask every partition, so a vector index gets further ones only by splits.
+        let max = if index.index.is_vector() { 1 } else { PARTITIONS_MAX };
+        let partitions = table.partitions.len().min(max);
         let create = CreateTable {
             table_name: entries_of(&table.name, &index.index.name),
             key_schema: index.index.key_schema(&table.key_schema),

@@ -20,7 +20,9 @@ pub struct InsightsTarget {
 impl InsightsTarget {
     fn check_index(&self, table: &TableRecord) -> Result<()> {
         let name = &self.index_name;
-        if name.is_empty() || table.settings.indexes.iter().any(|it| it.index.name == *name) {
+        if name.is_empty()
+            || table.describe().global_indexes.iter().any(|it| it.index.name == *name)
+        {
             return Ok(());
         }
         let text = format!("Requested resource not found: Index {name} for table {}", table.name);

@@ -119,6 +119,13 @@ impl RemoteNode {
         StatorClient::new(self.channel.clone()).list_regions(self.request(message)).await
     }
 
+    pub(crate) async fn describe_vector_indexes(
+        self,
+        message: v1::DescribeVectorIndexesRequest,
+    ) -> Result<Response<v1::VectorIndexesResponse>, Status> {
+        StatorClient::new(self.channel.clone()).describe_vector_indexes(self.request(message)).await
+    }
+
     pub(crate) async fn describe_table(
         self,
         message: v1::DescribeTableRequest,

@@ -9,6 +9,7 @@ use stator_model::api::ReplicaUpdate;
 use stator_model::error::ErrorCode;
 use stator_model::limits::REGIONS_MAX;
 use stator_model::schema::ReplicaStatus;
+use stator_model::vector::VectorIndex;
 use stator_model::{Error, ErrorKind, Result};
 use stator_proto::v1;
 use stator_server_data::context::CallContext;
@@ -89,6 +90,23 @@ impl Regions {
             Err(error) if error.kind() == ErrorKind::AccessDenied => Ok(Some(Default::default())),
             Err(error) => Err(error),
         }
+    }
+
+    /// The vector indexes of a table in another region. A new replica starts with them.
+    pub(crate) async fn vector_indexes_in(
+        &self,
+        region: &str,
+        table: &str,
+    ) -> Result<Vec<VectorIndex>> {
+        let (region, ask) = (self.find_region(region).await?, RemoteNode::describe_vector_indexes);
+        let message = v1::DescribeVectorIndexesRequest { table_name: table.to_owned() };
+        // That region waits for this one, so a silent node must not take all of its time.
+        let indexes = match self.links.ask(&region, REGION_TIMEOUT * 3 / 4, message, ask).await {
+            Err(error) if error.kind() == ErrorKind::UnknownOperation => Vec::new(),
+            answer => answer?.vector_indexes,
+        };
+        let kept = indexes.into_iter().filter(|it| it.status() != v1::IndexStatus::Deleting);
+        kept.filter_map(|it| it.index).map(VectorIndex::try_from).collect()
     }
 
     /// Checks that `region` knows all `others`, because each region of a table replicates to each

@@ -201,15 +201,17 @@ impl Backups {
         }
         self.service.await_format("Backups", cx).await?;
         self.check_restore(&job, target, cx).await?;
+        let vector = Vec::from_iter(table.vector_indexes().into_iter().map(|it| it.index));
+        let global = table.describe().global_indexes;
         let create = CreateTable {
             table_name: target.to_owned(),
             key_schema: table.key_schema,
             partitions: Some(partitions),
             deletion_protection: table.deletion_protection,
             stream: table.settings.stream().map(|stream| stream.view),
-            global_indexes: table.settings.indexes.into_iter().map(|it| it.index).collect(),
+            global_indexes: global.into_iter().map(|it| it.index).collect(),
         };
-        create.validate()?;
+        let create = create.with_stored_indexes(&vector)?;
         let warning = self.shift_of(&job, manifest.as_deref(), cx).await?;
         if let Some(why) = &warning {
             self.report_shift(&format!("the restored table {target}"), why, cx).await?;

@@ -7,7 +7,9 @@ use stator_catalog::nodes::{COPIES_DEFAULT, NodeState, copies_wanted};
 use stator_catalog::placement::{self, Candidate};
 use stator_catalog::records::NodeRecord;
 use stator_consensus::NodeId;
-use stator_model::api::{CreateTableAnswer, CreateTableWithCopies, DescribeTable, check_copies};
+use stator_model::api::{
+    CreateTable, CreateTableAnswer, CreateTableWithCopies, DescribeTable, check_copies,
+};
 use stator_model::error::ErrorCode;
 use stator_model::schema::TableStatus;
 use stator_model::{Error, ErrorKind, Result};
@@ -29,14 +31,23 @@ impl TableOperations {
         request: &CreateTableWithCopies,
         cx: &CallContext,
     ) -> Result<CreateTableAnswer> {
+        self.create_with_copies(&request.table, Some(request.copies), cx).await
+    }
+
+    pub(super) async fn create_with_copies(
+        &self,
+        table: &CreateTable,
+        copies: Option<u32>,
+        cx: &CallContext,
+    ) -> Result<CreateTableAnswer> {
         // An embedded database has one copy of everything, and its format has no place for the
         // setting.
-        let copies = match self.status.peers {
-            Some(_) => Some(self.storable_copies(request.copies, cx).await?),
+        let copies = match copies.filter(|_| self.status.peers.is_some()) {
+            Some(copies) => Some(self.storable_copies(copies, cx).await?),
             None => None,
         };
         let creation = TableCreation { copies, ..TableCreation::default() };
-        self.create_table(&request.table, creation, cx).await.map(Into::into)
+        self.create_table(table, creation, cx).await.map(Into::into)
     }
 
     pub async fn set_cluster_copies(

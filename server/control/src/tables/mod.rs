@@ -3,7 +3,6 @@
 
 mod completion;
 mod copies;
-mod indexes;
 mod local_counts;
 pub mod operations;
 mod policies;
@@ -12,10 +11,12 @@ mod sharing;
 mod splits;
 mod time_to_live;
 mod truncation;
+mod vector_indexes;
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use stator_catalog::index_updates::{check_billing, update_global};
 use stator_catalog::indexes::{IndexRecord, entries_of};
 use stator_catalog::options::TableOptions;
 use stator_catalog::partitions::{Lineage, check_cluster_limit};
@@ -26,7 +27,7 @@ use stator_catalog::splits::store_state;
 use stator_model::api::{CreateTable, StreamSwitch, UpdateTable};
 use stator_model::error::ErrorCode;
 use stator_model::limits::TABLES_MAX;
-use stator_model::schema::{TableDescription, TableStatus};
+use stator_model::schema::{GlobalIndex, TableDescription, TableStatus};
 use stator_model::{Error, ErrorKind, Result};
 use stator_server_data::catalog::state::Catalog;
 use stator_server_data::clock::Clock;
@@ -83,6 +84,9 @@ impl TableOperations {
         if request.stream.is_some() {
             self.service.await_stream_format(cx).await;
         }
+        if request.global_indexes.iter().any(GlobalIndex::is_vector) {
+            self.service.await_vector_format(cx).await?;
+        }
         let (is_taken, (count, all_partitions), loads, base_copies) = self
             .service
             .read_tables(cx, |tables| {
@@ -131,6 +135,7 @@ impl TableOperations {
                 false => Lineage::default(),
             },
         };
+        check_billing(&record)?;
         if !self.service.records(cx).create(&record.to_item()).await? {
             return Err(exists());
         }
@@ -155,10 +160,7 @@ impl TableOperations {
         // update calls other regions.
         for _ in 0..ATTEMPTS {
             let mut record = self.existing_table(&request.table_name, cx).await?;
-            let is_busy = changes_settings && record.settings.is_updating();
-            if record.status != TableStatus::Active || !record.is_open() || is_busy {
-                return Err(busy(&record, "updated"));
-            }
+            check_updatable(&record, changes_settings)?;
             // A stream that precedes the table's first split state is fixed (R72).
             if needs_split_state
                 && record.lineage.state.revision == 0
@@ -173,13 +175,16 @@ impl TableOperations {
                 new.settings = self.switch_stream(&record, switch)?;
             }
             if let Some(update) = &request.global_index_update {
-                new.settings = new.settings.with_indexes(self.update_indexes(&record, update)?);
+                self.catalog.check_format(WITH_FEEDS)?;
+                let indexes = update_global(&record, update, self.clock.wall_ms())?;
+                new.settings = new.settings.with_indexes(indexes);
             }
             if let Some(update) = &request.replica_update {
                 let regions = self.regions.update_replicas(&record, update, cx).await?;
                 new.settings = new.settings.with_regions(regions);
             }
             new.options = options(&new)?;
+            check_billing(&new)?;
             if new == record || self.service.records(cx).change(&record, &new).await? {
                 return Ok(new);
             }
@@ -271,17 +276,19 @@ impl TableOperations {
         let mut table = record.describe();
         (table.item_count, table.size_bytes) = self.status.count_items(record).await;
         for index in &mut table.global_indexes {
-            let name = entries_of(&record.name, &index.index.name);
-            let entries = self
-                .service
-                .table_record(&name, &self.service.background_context(COUNT_TIMEOUT))
-                .await;
-            // If the index's record cannot be read in time, report the index as empty.
-            if let Ok(Some(entries)) = entries {
-                (index.item_count, index.size_bytes) = self.status.count_items(&entries).await;
-            }
+            (index.item_count, index.size_bytes) =
+                self.count_index(record, &index.index.name).await;
         }
         table
+    }
+
+    /// The number and size of an index's entries. Zero if its record cannot be read in time.
+    async fn count_index(&self, table: &TableRecord, index: &str) -> (u64, u64) {
+        let cx = self.service.background_context(COUNT_TIMEOUT);
+        match self.service.table_record(&entries_of(&table.name, index), &cx).await {
+            Ok(Some(entries)) => self.status.count_items(&entries).await,
+            _ => (0, 0),
+        }
     }
 
     pub async fn existing_table(&self, name: &str, cx: &CallContext) -> Result<TableRecord> {
@@ -291,6 +298,15 @@ impl TableOperations {
             Error::new(ErrorKind::ResourceNotFound, what).with_code(ErrorCode::TableNotFound)
         })
     }
+}
+
+/// Refuses to update a table that is not open, or whose earlier settings are still being applied.
+fn check_updatable(record: &TableRecord, changes_settings: bool) -> Result<()> {
+    let is_busy = changes_settings && record.settings.is_updating();
+    if record.status != TableStatus::Active || !record.is_open() || is_busy {
+        return Err(busy(record, "updated"));
+    }
+    Ok(())
 }
 
 /// The error for a table that cannot be changed now. `done` is what the client wanted, such as

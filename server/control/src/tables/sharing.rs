@@ -101,6 +101,9 @@ impl TableOperations {
             global_indexes: Vec::new(),
         };
         create.validate()?;
+        let vector =
+            self.regions.vector_indexes_in(&request.region_name, &create.table_name).await?;
+        let create = create.with_stored_indexes(&vector)?;
         let settings = |first: SettingsRecord| first.with_regions(regions.clone());
         self.create_record(&create, settings, None, None, cx).await.map(|_| ())
     }

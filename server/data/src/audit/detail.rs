@@ -36,6 +36,11 @@ pub fn of_request(request: &Request) -> String {
     listed(&match request {
         Request::UpdateTable(it) => of_update(it),
         Request::CreateTableWithCopies(it) => json!({"Copies": it.copies}),
+        Request::CreateTableWithVectorIndexes(it) => json!({"Copies": it.copies}),
+        Request::UpdateVectorIndex(it) => {
+            let (action, name) = it.update.names();
+            json!({"VectorIndexUpdates": [{action: {"IndexName": name}}]})
+        }
         Request::SplitTable(it) => json!({"IndexName": it.index_name, "Partitions": it.partitions}),
         Request::UpdateSplits(it) => json!({
             "IndexName": it.index_name, "Automatic": it.automatic,

@@ -67,7 +67,7 @@ fn settings(record: &TableRecord) -> BTreeMap<String, String> {
         ("automatic splitting", switch(!record.lineage.state.is_manual)),
         ("the copies", copies),
     ];
-    let indexes = table.global_indexes.iter();
+    let indexes = record.settings.indexes.iter();
     let indexes = indexes.map(|it| (format!("index {}", it.index.name), status(it.status.name())));
     let regions = table.replicas.iter();
     let regions =

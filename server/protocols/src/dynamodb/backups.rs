@@ -9,6 +9,7 @@ use stator_model::api::{
 };
 use stator_model::error::ErrorCode;
 use stator_model::{Error, Result};
+use stator_proto::json::definitions::vector_index;
 use stator_server_control::backups::Backups;
 use stator_server_control::backups::record::{BackupRecord, BackupState};
 use stator_server_data::context::CallContext;
@@ -17,7 +18,7 @@ use super::answer::without_nulls;
 use super::capacity::seconds;
 use super::error::Refusal;
 use super::fields::Fields;
-use super::{Region, description, options, restores};
+use super::{Region, description, options, restores, vector_indexes};
 
 /// A request about backups.
 #[derive(Debug)]
@@ -99,6 +100,7 @@ impl BackupCall {
         let mut written = description::describe(&table.describe());
         options::describe(&TableOptions::of(&table)?, None, &mut written, table.created_ms);
         region.set_in_description(&mut written);
+        vector_indexes::describe(&table.vector_indexes(), &mut written);
         restores::add_summary(&table, region, &mut written);
         Ok(json!({"TableDescription": written}))
     }
@@ -192,6 +194,10 @@ fn source_table(backup: &BackupRecord, region: Region<'_>) -> Result<Value> {
     written["BillingMode"] =
         if options.is_on_demand() { "PAY_PER_REQUEST" } else { "PROVISIONED" }.into();
     written["TableCreationDateTime"] = seconds(record.created_ms);
+    let vector = Vec::from_iter(record.vector_indexes().iter().map(|it| vector_index(&it.index)));
+    if !vector.is_empty() {
+        written[vector_indexes::INDEXES] = vector.into();
+    }
     if let Some(name) = record.settings.expires_by {
         written["TimeToLiveDescription"] =
             json!({"TimeToLiveStatus": "ENABLED", "AttributeName": name});
@@ -210,7 +216,8 @@ fn describe(backup: &BackupRecord, region: Region<'_>) -> Result<Value> {
         Value::Object(members)
     };
     let table = source_table(backup, region)?;
-    let mut features = only(&table, &["TimeToLiveDescription", "SSEDescription"]);
+    let mut features =
+        only(&table, &["TimeToLiveDescription", "SSEDescription", vector_indexes::INDEXES]);
     features.extend(
         table.get("StreamSpecification").map(|it| ("StreamDescription".to_owned(), it.clone())),
     );

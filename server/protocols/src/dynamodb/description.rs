@@ -3,10 +3,10 @@
 
 use serde_json::{Value, json};
 use stator_model::schema::{
-    GlobalIndexDescription, IndexProjection, IndexStatus, KeyAttribute, LocalIndex,
-    TableDescription, TableStatus,
+    GlobalIndexDescription, IndexStatus, KeyAttribute, LocalIndex, TableDescription, TableStatus,
 };
 use stator_model::stream::table_arn;
+use stator_proto::json::definitions::{add_attributes, key_schema, projection};
 
 use super::Region;
 use super::streams::view_name;
@@ -68,26 +68,9 @@ fn definitions(table: &TableDescription) -> Value {
     let global = table.global_indexes.iter().flat_map(|index| index.index.keys());
     let mut keys: Vec<&KeyAttribute> = schema.own_keys().chain(local).chain(global).collect();
     keys.sort_by_key(|key| &key.name);
-    keys.dedup();
-    let definition = |key: &KeyAttribute| json!({"AttributeName": key.name, "AttributeType": key.key_type.attribute_type().name()});
-    keys.into_iter().map(definition).collect()
-}
-
-pub(super) fn key_schema<'a>(
-    partition: impl Iterator<Item = &'a KeyAttribute>,
-    sort: impl Iterator<Item = &'a KeyAttribute>,
-) -> Value {
-    let partition = partition.map(|key| (key, "HASH"));
-    let keys = partition.chain(sort.map(|key| (key, "RANGE")));
-    keys.map(|(key, kind)| json!({"AttributeName": key.name, "KeyType": kind})).collect()
-}
-
-fn projection(projection: &IndexProjection) -> Value {
-    let mut written = json!({"ProjectionType": projection.name()});
-    if let IndexProjection::Include(names) = projection {
-        written["NonKeyAttributes"] = json!(names);
-    }
-    written
+    let mut written = Vec::new();
+    add_attributes(&mut written, keys.into_iter());
+    written.into()
 }
 
 fn local_index(table: &TableDescription, index: &LocalIndex, arn: &str) -> Value {

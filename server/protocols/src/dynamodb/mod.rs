@@ -59,6 +59,7 @@ mod tokens;
 mod transactions;
 mod typed;
 mod value;
+mod vector_indexes;
 
 use serde_json::{Value, json};
 use stator_model::api::{Access, Answer, OperationKind, Request, ReturnConsumedCapacity};

@@ -3,15 +3,15 @@
 use serde_json::{Value, json};
 use stator_catalog::options::restore::{IndexOverride, Overrides};
 use stator_catalog::records::TableRecord;
+use stator_model::Result;
 use stator_model::api::{RestoreTableFromBackup, RestoreTableToPointInTime};
 use stator_model::error::invalid_request;
-use stator_model::{Error, Result};
 use stator_server_control::jobs::records::restore::RestoreRecord;
 
 use super::answer::without_nulls;
 use super::capacity::{self, seconds};
 use super::fields::Fields;
-use super::{Region, options};
+use super::{Region, options, vector_indexes};
 
 pub(super) fn from_backup(fields: &mut Fields<'_>) -> RestoreTableFromBackup {
     let [arn, target] =
@@ -53,9 +53,9 @@ pub(super) fn add_summary(table: &TableRecord, region: Region<'_>, written: &mut
 }
 
 pub(super) fn take_overrides(fields: &mut Fields<'_>) -> Result<Overrides> {
-    if !fields.list("VectorIndexOverride").is_empty() {
-        return Err(Error::validation("Stator does not support the parameter VectorIndexOverride"));
-    }
+    const VECTOR: &str = "VectorIndexOverride";
+    let vector =
+        fields.has(VECTOR).then(|| vector_indexes::take_list(fields, VECTOR)).transpose()?;
     let names = ["BillingMode", "ProvisionedThroughput", "OnDemandThroughput", "SSESpecification"];
     let renamed = names
         .into_iter()
@@ -67,6 +67,7 @@ pub(super) fn take_overrides(fields: &mut Fields<'_>) -> Result<Overrides> {
         options,
         local: indexes("LocalSecondaryIndexOverride"),
         global: indexes("GlobalSecondaryIndexOverride"),
+        vector,
     })
 }
 

@@ -7,6 +7,7 @@ use stator_model::limits::INDEX_KEY_ATTRIBUTES_MAX;
 use stator_model::schema::{
     GlobalIndex, IndexProjection, KeyAttribute, KeySchema, KeyType, LocalIndex, MoreKeys,
 };
+use stator_model::vector::VectorIndex;
 use stator_model::{Error, Result};
 
 use super::fields::Fields;
@@ -161,6 +162,24 @@ impl Definitions {
         })
     }
 
+    /// Gives the attributes of a vector index's `SearchSchema` their types.
+    pub(super) fn typed(&mut self, mut index: VectorIndex) -> Result<VectorIndex> {
+        for element in index.hash.iter_mut().chain(&mut index.filters) {
+            let found = self.0.iter_mut().find(|(it, _)| it.name == element.name);
+            let (attribute, is_used) = found.ok_or_else(|| {
+                invalid("One element in SearchSchema is not defined in attribute definitions")
+            })?;
+            (element.key_type, *is_used) = (attribute.key_type, true);
+        }
+        if self.0.iter().any(|(it, _)| it.name == index.attribute) {
+            return Err(invalid(format_args!(
+                "Conflicting attribute definition for '{}'. A vector cannot be in AttributeDefinitions.",
+                index.attribute
+            )));
+        }
+        Ok(index)
+    }
+
     pub(super) fn refuse_unused(&self) -> Result<()> {
         if self.0.iter().all(|(_, is_used)| *is_used) {
             return Ok(());
@@ -178,7 +197,7 @@ impl Definitions {
     }
 }
 
-fn projection(fields: &mut Fields<'_>) -> Result<IndexProjection> {
+pub(super) fn projection(fields: &mut Fields<'_>) -> Result<IndexProjection> {
     let mut fields = fields.structure("Projection").unwrap_or_default();
     let kind = fields.text("ProjectionType");
     let has_names = fields.has("NonKeyAttributes");

@@ -13,9 +13,9 @@ use stator_model::api::{
 use stator_model::schema::StreamView;
 use stator_model::shape::{Document, Field};
 use stator_model::stream::{ChildShards, ShardId, StartTime, StreamArn};
+use stator_proto::json::definitions::key_schema;
 
 use super::answer::{Stored, to_json, without_nulls};
-use super::description::key_schema;
 use super::fields::Fields;
 use super::schema::invalid;
 

@@ -12,7 +12,7 @@ use stator_server_control::tables::operations::{TableAnswer, TableCreation};
 use stator_server_data::context::CallContext;
 
 use super::fields::Fields;
-use super::{Region, changing, description, operations, options, restores, tables};
+use super::{Region, changing, description, operations, options, restores, tables, vector_indexes};
 
 /// A request about a table.
 #[derive(Debug)]
@@ -57,11 +57,15 @@ impl TableCall {
         Ok(Some(match operation {
             "CreateTable" => {
                 let (table, options) = tables::create_table(fields)?;
-                call(table.into(), Change::Create(options.into()))
+                let request: Request = match table.vector_indexes.is_empty() {
+                    true => (*table.table).into(),
+                    false => table.into(),
+                };
+                call(request, Change::Create(options.into()))
             }
             "UpdateTable" => {
                 let (update, options) = tables::update_table(fields)?;
-                call(update.into(), Change::Update(options.into()))
+                call(update, Change::Update(options.into()))
             }
             "DeleteTable" => {
                 let request = DeleteTable { table_name: fields.table_name() };
@@ -88,11 +92,17 @@ impl TableCall {
         region: Region<'_>,
         cx: &CallContext,
     ) -> Result<Vec<u8>> {
+        let creation = |options| TableCreation { options, copies: None, reports_busy: true };
         let TableAnswer { table, record, old_options } = match (&self.request, &self.change) {
             (Request::CreateTable(table), Change::Create(options)) => {
-                let options = Some(&**options);
-                let creation = TableCreation { options, copies: None, reports_busy: true };
-                tables.create_table(table, creation, cx).await?
+                tables.create_table(table, creation(Some(&**options)), cx).await?
+            }
+            (Request::CreateTableWithVectorIndexes(it), Change::Create(options)) => {
+                let table = it.table.with_stored_indexes(&it.vector_indexes)?;
+                tables.create_table(&table, creation(Some(&**options)), cx).await?
+            }
+            (Request::UpdateVectorIndex(update), Change::Update(options)) => {
+                tables.update_vector_index(update, Some(&**options), cx).await?
             }
             (Request::UpdateTable(table), Change::Update(options)) => {
                 tables.update_table(table, Some(&**options), cx).await?
@@ -107,6 +117,11 @@ impl TableCall {
         let (options, now_ms) = (TableOptions::of(&record)?, tables.clock.wall_ms());
         let mut written = self.describe(&table, &options, old_options.as_ref(), now_ms);
         region.set_in_description(&mut written);
+        let vector = match self.request {
+            Request::DescribeTable(_) => tables.count_vector_indexes(&record).await,
+            _ => record.vector_indexes(),
+        };
+        vector_indexes::describe(&vector, &mut written);
         if table.status == TableStatus::Creating {
             restores::add_summary(&record, region, &mut written);
         }

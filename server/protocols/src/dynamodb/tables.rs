@@ -5,15 +5,19 @@
 
 use std::collections::BTreeSet;
 
+use stator_catalog::index_updates::one_at_a_time;
 use stator_catalog::options::policies::{OF_TABLE, ResourcePolicy};
 use stator_catalog::options::{OptionsChange, TableOptions};
-use stator_model::api::{CreateTable, GlobalIndexUpdate, ListTables, StreamSwitch, UpdateTable};
+use stator_model::api::{
+    CreateTable, CreateTableWithVectorIndexes, GlobalIndexUpdate, ListTables, Request,
+    StreamSwitch, UpdateTable, UpdateVectorIndex,
+};
 use stator_model::schema::StreamView;
-use stator_model::{Error, ErrorKind, Result};
+use stator_model::{Error, Result};
 
 use super::fields::Fields;
 use super::schema::{Definitions, first_duplicate, invalid};
-use super::{capacity, options, replica_updates, tags};
+use super::{capacity, options, replica_updates, tags, vector_indexes};
 
 /// UpdateTable parameters that must be the only change in a request, each with its name in error
 /// messages.
@@ -29,18 +33,17 @@ const INDEX_UPDATES: &str = "GlobalSecondaryIndexUpdates";
 /// The actions on an index.
 const ACTIONS: [&str; 3] = ["Update", "Create", "Delete"];
 /// UpdateTable parameters that may appear together, subject to `check_combination`.
-const COMBINED: [&str; 5] = [
+const COMBINED: [&str; 6] = [
     "BillingMode",
     "ProvisionedThroughput",
     "OnDemandThroughput",
     "StreamSpecification",
     INDEX_UPDATES,
+    vector_indexes::UPDATES,
 ];
 /// Parameters for features that Stator does not support.
-const UNSUPPORTED: [&str; 6] = [
+const UNSUPPORTED: [&str; 4] = [
     "DisassociationProtectionEnabled",
-    "VectorIndexes",
-    "VectorIndexUpdates",
     "GlobalTableSourceArn",
     "GlobalTableSettingsReplicationMode",
     "GlobalTableWitnessUpdates",
@@ -59,13 +62,15 @@ fn refuse_unsupported(fields: &mut Fields<'_>) -> Result<()> {
     }
 }
 
-pub(super) fn create_table(fields: &mut Fields<'_>) -> Result<(CreateTable, TableOptions)> {
+pub(super) fn create_table(
+    fields: &mut Fields<'_>,
+) -> Result<(CreateTableWithVectorIndexes, TableOptions)> {
     refuse_unsupported(fields)?;
     let mut options = options::take(fields)?;
     options.check_billing()?;
     let mut definitions = Definitions::take(fields)?;
     let table_name = fields.table_name();
-    let indexes = ["LocalSecondaryIndexes", "GlobalSecondaryIndexes"];
+    let indexes = ["LocalSecondaryIndexes", "GlobalSecondaryIndexes", vector_indexes::INDEXES];
     let has_indexes = indexes.iter().any(|name| fields.has(name));
     let mut key_schema = definitions.of_table(fields, has_indexes)?;
     if let Some(name) = indexes.iter().find(|name| fields.list_is_empty(name)) {
@@ -105,6 +110,9 @@ pub(super) fn create_table(fields: &mut Fields<'_>) -> Result<(CreateTable, Tabl
         },
         global_indexes,
     };
+    let vector = vector_indexes::take_list(fields, vector_indexes::INDEXES)?;
+    let vector = vector.into_iter().map(|it| definitions.typed(it)).collect::<Result<_>>()?;
+    let table = CreateTableWithVectorIndexes::new(table, vector);
     // DynamoDB reports unused definitions after all errors in keys and indexes.
     table.validate()?;
     definitions.refuse_unused()?;
@@ -198,7 +206,7 @@ fn index_actions<'a>(fields: &mut Fields<'a>) -> Result<Vec<IndexAction<'a>>> {
     Ok(updates.into_iter().flatten().collect())
 }
 
-pub(super) fn update_table(fields: &mut Fields<'_>) -> Result<(UpdateTable, OptionsChange)> {
+pub(super) fn update_table(fields: &mut Fields<'_>) -> Result<(Request, OptionsChange)> {
     refuse_unsupported(fields)?;
     check_combination(fields)?;
     let [changes_units, changes_warm, changes_stream, has_definitions] =
@@ -229,8 +237,9 @@ pub(super) fn update_table(fields: &mut Fields<'_>) -> Result<(UpdateTable, Opti
             _ => indexes.push(GlobalIndexUpdate::Delete(name)),
         }
     }
+    let vector = vector_indexes::take_update(fields, &mut definitions)?;
     let busy_with = match (changes_units, changes_stream) {
-        _ if indexes.is_empty() => None,
+        _ if indexes.is_empty() && vector.is_none() => None,
         (true, _) => Some("updating table IOPS"),
         (false, true) => Some("changing stream status"),
         (false, false) => None,
@@ -238,9 +247,14 @@ pub(super) fn update_table(fields: &mut Fields<'_>) -> Result<(UpdateTable, Opti
     if let Some(what) = busy_with {
         return Err(invalid(format_args!("You cannot create or delete index while {what}")));
     }
-    if indexes.len() > 1 {
-        let error = "Subscriber limit exceeded: Only 1 online index can be created or deleted simultaneously per table";
-        return Err(Error::new(ErrorKind::LimitExceeded, error));
+    if indexes.len() + usize::from(vector.is_some()) > 1 {
+        return Err(one_at_a_time());
+    }
+    // Only options can accompany it: all other changes are refused above.
+    if let Some(update) = vector {
+        let update = UpdateVectorIndex::new(fields.table_name(), update);
+        update.validate()?;
+        return Ok((update.into(), options));
     }
     let update = UpdateTable {
         table_name: fields.table_name(),
@@ -256,7 +270,7 @@ pub(super) fn update_table(fields: &mut Fields<'_>) -> Result<(UpdateTable, Opti
     if update != nothing || !has_options {
         update.validate()?;
     }
-    Ok((update, options))
+    Ok((update.into(), options))
 }
 
 pub(super) fn list_tables(mut fields: Fields<'_>) -> ListTables {

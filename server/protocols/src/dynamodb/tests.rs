@@ -252,10 +252,7 @@ fn tables_are_checked_before_they_are_created() {
             ),
         ),
         (json!({"GlobalSecondaryIndexes": []}), invalid("List of GlobalSecondaryIndexes is empty")),
-        (
-            json!({"VectorIndexes": []}),
-            "Stator does not support the parameter VectorIndexes".to_owned(),
-        ),
+        (json!({"VectorIndexes": []}), invalid("List of VectorIndexes is empty")),
     ] {
         assert_eq!(refusal("CreateTable", &body(more.clone())).1, Some(text), "{more}");
     }

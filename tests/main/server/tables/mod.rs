@@ -6,3 +6,4 @@ mod indexes;
 pub(crate) mod lifecycle;
 mod no_waiting;
 pub(crate) mod regions;
+mod vector_indexes;

@@ -94,8 +94,8 @@ pub(super) fn import(fields: &mut Fields<'_>) -> Result<(ImportTable, String)> {
     csv_separator(delimiter.as_deref())?;
     let mut table = fields.structure("TableCreationParameters").unwrap_or_default();
     let (create, options) = tables::create_table(&mut table)?;
-    create.validate()?;
-    let mut import = ImportTable::new(create, from.bucket);
+    let mut import = ImportTable::new(*create.table, from.bucket);
+    import.vector_indexes = create.vector_indexes;
     import.prefix = from.prefix;
     import.format = if is_csv { ImportFormat::Csv } else { ImportFormat::Json };
     (import.csv_delimiter, import.csv_header) = (delimiter, csv.texts("HeaderList"));
