@@ -45,6 +45,8 @@ mod local_databases;
 #[cfg(feature = "cli")]
 mod local_faults;
 #[cfg(feature = "cli")]
+mod local_search;
+#[cfg(feature = "cli")]
 mod logs;
 #[cfg(feature = "cli")]
 mod lost_nodes;

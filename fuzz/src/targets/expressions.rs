@@ -1,12 +1,14 @@
 //! Targets for the parsers of expressions and of PartiQL.
 
 use bytes::Bytes;
-use stator_model::api::{GetItemAnswer, Names, Values};
+use stator_model::api::{GetItemAnswer, Names, SearchVectors, Values};
 use stator_model::expr::{
     Condition, ExpressionKind, KeyCondition, Projection, SortCondition, Substitutions, Update,
 };
 use stator_model::partiql::{Diagnosis, ReadOptions, Statement, TransactStatement};
 use stator_model::schema::{KeyAttribute, KeySchema, KeyType};
+use stator_model::search::label_of;
+use stator_model::vector::{DistanceFunction, VectorIndex};
 use stator_model::{Answer, AttributeValue, EncodedItem, Item, Number, Request};
 
 use super::planted;
@@ -74,6 +76,7 @@ pub fn conditions(data: &[u8]) {
         if let Some(condition) = parsed(data, |text, with| Condition::parse(kind, text, with)) {
             let _ = condition.holds(&Item::new());
             let holds = condition.holds(&sample());
+            assert!(search_accepts_sample(data).is_none_or(|accepts| accepts == holds));
             planted::bug(&[
                 &|| condition.paths().any(|path| path.levels() > 2),
                 &|| condition.paths().count() > 3,
@@ -81,6 +84,25 @@ pub fn conditions(data: &[u8]) {
             ]);
         }
     }
+}
+
+/// Evaluates a condition as that of a vector search. `None` if a search refuses it.
+fn search_accepts_sample(data: &[u8]) -> Option<bool> {
+    let index = VectorIndex::new("similar", "v", 1, DistanceFunction::Cosine)
+        .partitioned_by("s", KeyType::S)
+        .filtered_by("a", KeyType::N)
+        .filtered_by("x", KeyType::S)
+        .filtered_by("b", KeyType::B);
+    let (text, (_, mut values)) = (std::str::from_utf8(data).ok()?, placeholders());
+    values.retain(|name, _| text.contains(name.as_str()));
+    let mut search = SearchVectors::new("music", "similar", [1.0_f32], 1);
+    search.search_condition_expression = Some(text.to_owned());
+    search.expression_attribute_values = values;
+    let (search, item) = (search.prepare(&index).ok()?, sample());
+    let label = label_of(&index, &EncodedItem::encode(&item)).expect("a valid item");
+    Some(
+        search.hash_value() == item.get("s") && search.filter().is_none_or(|it| it.matches(&label)),
+    )
 }
 
 /// Update expressions: applying one gives a valid item or an error.

@@ -21,6 +21,7 @@ mod limits;
 mod queries;
 mod races;
 mod scans;
+mod search;
 mod tables;
 mod transactions;
 mod updates;
@@ -110,6 +111,10 @@ api_tests! {
         scans_filter_and_count
         scan_pages_respect_the_size_limit
         invalid_scans_are_refused;
+    search:
+        searches_equal_an_exact_scan
+        extreme_vectors_have_finite_scores
+        invalid_reads_of_a_vector_index_are_refused;
     batches:
         batches_write_and_read_across_tables
         the_batch_size_limits_are_enforced
@@ -160,6 +165,7 @@ async fn use_every_operation(deployment: Deployment) {
         Box::pin(capacity::writes_report_their_capacity(deployment)),
         Box::pin(indexes::an_index_orders_items_by_another_key(deployment)),
         Box::pin(global_indexes::a_global_index_finds_items_by_other_keys(deployment)),
+        Box::pin(search::extreme_vectors_have_finite_scores(deployment)),
         Box::pin(changes::streams_are_listed_described_and_read(deployment)),
         Box::pin(changes::a_watcher_has_an_exact_copy_of_the_table(deployment)),
         Box::pin(changes::expired_items_are_deleted(deployment)),

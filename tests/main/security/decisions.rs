@@ -9,7 +9,8 @@ use super::{Secure, exception};
 const HIDDEN: &str = "top-secret";
 
 /// The words in the rows. A text can use the words that follow it.
-const WORDS: [(&str, &str); 15] = [
+const WORDS: [(&str, &str); 16] = [
+    ("$NEAR", r#""SearchVector": [{"N": "1"}], "TopK": 1"#),
     ("$TABLE", r#""TableName": "staff""#),
     ("$KEY", r#""Key": $OWN"#),
     ("$OWN", r#"{"id": {"S": "a"}, "sk": {"S": "a"}}"#),
@@ -39,8 +40,8 @@ const CONDITIONS: [(char, &str, &str, &str); 8] = [
     (
         'A',
         "Attributes",
-        "ForAllValues:StringEquals id sk nick team",
-        "ForAnyValue:StringEquals wage",
+        "ForAllValues:StringEquals id sk nick team face",
+        "ForAnyValue:StringEquals wage voice",
     ),
     ('S', "Select", "StringEqualsIfExists SPECIFIC_ATTRIBUTES COUNT", "StringLike ALL_*"),
     ('R', "ReturnValues", "StringLikeIfExists NONE UPDATED_*", "StringEquals ALL_OLD ALL_NEW"),
@@ -65,6 +66,12 @@ fn staff() -> Value {
         };
         json!({"IndexName": name, "KeySchema": keys, "Projection": projection})
     };
+    let vector_indexes = ["face", "voice"].map(|name| {
+        json!({
+            "IndexName": name, "VectorAttribute": {"AttributeName": name}, "Dimensions": 1,
+            "DistanceFunction": "COSINE", "Projection": {"ProjectionType": "ALL"},
+        })
+    });
     let definitions = ["id", "sk", "nick", "team", "wage"]
         .map(|name| json!({"AttributeName": name, "AttributeType": "S"}));
     json!({
@@ -72,6 +79,7 @@ fn staff() -> Value {
         "BillingMode": "PAY_PER_REQUEST",
         "AttributeDefinitions": definitions,
         "KeySchema": [key("id", "HASH"), key("sk", "RANGE")],
+        "VectorIndexes": vector_indexes,
         "LocalSecondaryIndexes": [
             index("by_team", &[key("id", "HASH"), key("team", "RANGE")], &[]),
             index("by_wage", &[key("id", "HASH"), key("wage", "RANGE")], &["nick"]),

@@ -168,6 +168,7 @@ pub(super) fn requests() -> Vec<Request> {
         .into(),
         DescribeTimeToLive { table_name: "a".to_owned() }.into(),
         merge_items().into(),
+        search().into(),
         UpdateTable {
             replica_update: Some(ReplicaUpdate::Create("eu".to_owned())),
             ..UpdateTable::default()
@@ -179,6 +180,15 @@ pub(super) fn requests() -> Vec<Request> {
         }
         .into(),
     ]
+}
+
+fn search() -> stator_model::api::SearchVectors {
+    let mut search = stator_model::api::SearchVectors::new("songs", "similar", [0.5_f32, -2.0], 7);
+    search.search_condition_expression = text("#a = :v");
+    search.projection_expression = text("#a");
+    search.expression_attribute_names = names();
+    search.expression_attribute_values = map(&[(":v", 5)]);
+    search
 }
 
 fn merge_items() -> MergeItems {

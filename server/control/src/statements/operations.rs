@@ -76,7 +76,7 @@ impl ExecuteStatement {
                     if !cx.needs_index_opt_in || table.has_opted_in(index));
             let consistent_read = options.consistent_read && !is_exempt;
             let options = ReadOptions { consistent_read, ..options.clone() };
-            self.statement.plan(table.schema(), &table.global_indexes(), options)
+            self.statement.plan(table.schema(), &table.global_and_vector_indexes(), options)
         };
         let name = self.statement.table_name();
         let (table, mut plan) = service.prepare_for_table(name, cx, plan).await?;

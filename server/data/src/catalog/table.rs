@@ -30,6 +30,10 @@ impl Table {
         indexes.filter(|index| !index.is_vector()).cloned().collect()
     }
 
+    pub fn global_and_vector_indexes(&self) -> Vec<GlobalIndex> {
+        self.record.settings.indexes.iter().map(|record| record.index.clone()).collect()
+    }
+
     /// Whether the table's tags allow strong reads of a global index over HTTP.
     pub fn has_opted_in(&self, index_name: &str) -> bool {
         TableOptions::of(&self.record)

@@ -49,7 +49,7 @@ impl FaultKind {
     fn fits(self, operation: OperationKind) -> bool {
         use OperationKind::{
             BatchExecuteStatement, BatchGetItem, BatchWriteItem, ExecuteStatement, GetItem, Query,
-            Scan,
+            Scan, SearchVectors,
         };
         let has_pages = matches!(operation, Query | Scan | ExecuteStatement);
         let is_batch = matches!(operation, BatchGetItem | BatchWriteItem);
@@ -57,10 +57,13 @@ impl FaultKind {
             Self::Throttle | Self::ErrorBefore | Self::Latency => true,
             Self::ErrorAfter => operation.access().writes(),
             Self::Conflict => {
-                is_for_items(operation) && !is_batch && !matches!(operation, GetItem | Query | Scan)
+                is_for_items(operation)
+                    && !is_batch
+                    && !matches!(operation, GetItem | Query | Scan | SearchVectors)
             }
             Self::Unprocessed => is_batch,
-            Self::ShortPage | Self::IndexLag => has_pages,
+            Self::ShortPage => has_pages,
+            Self::IndexLag => has_pages || operation == SearchVectors,
             Self::StaleRead => {
                 has_pages || matches!(operation, GetItem | BatchGetItem | BatchExecuteStatement)
             }

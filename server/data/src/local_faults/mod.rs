@@ -38,6 +38,7 @@ pub const fn is_for_items(operation: OperationKind) -> bool {
             | Kind::DeleteItem
             | Kind::Query
             | Kind::Scan
+            | Kind::SearchVectors
             | Kind::BatchGetItem
             | Kind::BatchWriteItem
             | Kind::TransactGetItems

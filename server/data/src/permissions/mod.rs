@@ -170,7 +170,7 @@ impl Permissions {
             return Ok(());
         }
         let options = table.map(|it| self.parsed.of(&it.record)).transpose()?.unwrap_or_default();
-        let indexes = table.map(Table::global_indexes).unwrap_or_default();
+        let indexes = table.map(Table::global_and_vector_indexes).unwrap_or_default();
         let is_stream = matches!(demand.need.resource, Resource::Stream(_));
         let stream = table.filter(|_| is_stream).and_then(|it| it.record.settings.stream());
         let enabled_stream = stream.map(|stream| label(stream.begun_ms));

@@ -6,11 +6,12 @@ use std::sync::Arc;
 use futures::FutureExt as _;
 use stator_catalog::indexes::{IndexOf, IndexRecord, entries_of};
 use stator_catalog::records::TableRecord;
-use stator_model::api::{Names, Query, Scan, Select, Values};
+use stator_model::api::{Names, OperationKind, Query, Scan, Select, Values};
 use stator_model::error::ErrorCode;
 use stator_model::expiry::Hidden;
 use stator_model::expr::{Projection, Substitutions};
 use stator_model::schema::{IndexProjection, IndexStatus, KeySchema};
+use stator_model::search::unsupported_read;
 use stator_model::{Error, Result};
 
 use crate::catalog::table::Table;
@@ -58,10 +59,17 @@ impl Service {
         if table.schema().local_index(index_name).is_some() {
             return Ok(of_table());
         }
-        if !matches!(readable_index(&table, index_name, needs_opt_in), Ok(Some(_))) {
+        let is_readable = |table: &Table| -> Result<bool> {
+            let is_vector = global_index(table, index_name).is_some_and(|it| it.index.is_vector());
+            if is_vector && !read.may_read_vector_entries(cx) {
+                return Err(unsupported_read(read.operation.name()));
+            }
+            Ok(readable_index(table, index_name, needs_opt_in)?.is_some())
+        };
+        if !matches!(is_readable(&table), Ok(true)) {
             table = self.current_indexes(table, cx).await?;
             // An unknown index is read from its table: preparing the read then reports the error.
-            if readable_index(&table, index_name, needs_opt_in)?.is_none() {
+            if !is_readable(&table)? {
                 return Ok(of_table());
             }
         }
@@ -196,6 +204,7 @@ pub struct ReadSource {
 /// The parameters of a Query or Scan that decide where it reads.
 #[derive(Clone, Copy, Debug)]
 pub struct ReadTarget<'a> {
+    operation: OperationKind,
     table_name: &'a str,
     index_name: Option<&'a str>,
     consistent_read: Option<bool>,
@@ -204,12 +213,21 @@ pub struct ReadTarget<'a> {
     names: &'a Names,
 }
 
+impl ReadTarget<'_> {
+    /// `stator verify-index` sends such a scan. DynamoDB's API over HTTP has no exception.
+    fn may_read_vector_entries(&self, cx: &CallContext) -> bool {
+        (self.operation, self.select) == (OperationKind::Scan, Some(Select::AllProjectedAttributes))
+            && !cx.needs_index_opt_in
+    }
+}
+
 macro_rules! reading {
     ($($request:ident)*) => {
         $(
             impl<'a> From<&'a $request> for ReadTarget<'a> {
                 fn from(request: &'a $request) -> Self {
                     Self {
+                        operation: OperationKind::$request,
                         table_name: &request.table_name,
                         index_name: request.index_name.as_deref(),
                         consistent_read: request.consistent_read,

@@ -9,6 +9,7 @@ mod items;
 mod legacy;
 mod order;
 mod regions;
+mod search;
 mod streams;
 pub(super) mod tables;
 mod transactions;

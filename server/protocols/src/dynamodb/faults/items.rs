@@ -10,6 +10,7 @@ use stator_model::api::{GetItem, OperationKind, Query, Scan};
 use stator_model::error::CancellationReason;
 use stator_model::key::Key;
 use stator_model::schema::{GlobalIndex, KeySchema};
+use stator_model::vector::VectorIndex;
 use stator_model::write::prepare_batch;
 use stator_model::{Answer, Error, Request, Result};
 use stator_server_control::parts::NodeParts;
@@ -34,7 +35,7 @@ pub(super) struct FaultyItems<'a> {
 /// A table that a request uses. A transaction has a target for each of its actions.
 pub(super) struct Target {
     pub(super) table: Arc<Table>,
-    /// The local or global index that the request reads.
+    /// The index that the request reads.
     pub(super) index_name: Option<String>,
     written: Vec<Key>,
 }
@@ -47,6 +48,10 @@ impl Target {
     pub(super) fn global_index(&self) -> Option<&GlobalIndex> {
         let mut indexes = self.table.record.settings.indexes.iter().map(|record| &record.index);
         indexes.find(|index| Some(&index.name) == self.index_name.as_ref())
+    }
+
+    pub(super) fn vector_index(&self) -> Option<VectorIndex> {
+        self.global_index()?.to_vector()
     }
 
     /// The key schema that a Query or Scan is prepared with.
@@ -70,6 +75,8 @@ impl Target {
                 vec![it.actions.get(position)?.prepare(schema).ok()?]
             }
             Request::GetItem(it) => read(it.prepare(schema).is_ok())?,
+            Request::SearchVectors(it) => read(it.prepare(&self.vector_index()?).is_ok())?,
+            Request::Query(_) | Request::Scan(_) if self.vector_index().is_some() => return None,
             Request::Query(it) => read(it.prepare(&self.read_schema()).is_ok())?,
             Request::Scan(it) => read(it.prepare(&self.read_schema()).is_ok())?,
             Request::BatchGetItem(it) => read(it.request_items.get(name)?.prepare(schema).is_ok())?,
@@ -128,6 +135,7 @@ impl<'a> FaultyItems<'a> {
             let index_name = match request {
                 Request::Query(it) => it.index_name.clone(),
                 Request::Scan(it) => it.index_name.clone(),
+                Request::SearchVectors(it) => Some(it.index_name.clone()),
                 _ => None,
             };
             let mut target = Target { table, index_name, written: Vec::new() };

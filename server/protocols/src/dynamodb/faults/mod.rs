@@ -2,13 +2,14 @@
 //! database has an active fault.
 //!
 //! This file has the faults of a whole call: latency and status 500. `items` has those of a request
-//! for items, which may come from a statement. `batches`, `stale` and `throttling` help it.
+//! for items, which may come from a statement. The other modules help it.
 //!
 //! The stored data is always true: a fault changes only the request or its answer.
 
 mod batches;
 mod items;
 mod stale;
+mod stale_search;
 mod throttling;
 
 use futures::future::BoxFuture;

@@ -23,6 +23,7 @@ pub(super) fn is_allowed(request: &Request, table_name: &str) -> bool {
         Request::GetItem(it) => !it.consistent_read,
         Request::Query(it) => it.consistent_read == Some(false),
         Request::Scan(it) => it.consistent_read == Some(false),
+        Request::SearchVectors(_) => true,
         Request::BatchGetItem(it) => {
             it.request_items.get(table_name).is_some_and(|get| !get.consistent_read)
         }
@@ -81,6 +82,7 @@ impl OldTable<'_> {
                 }
                 Ok(Answer::Scan(self.scan(scan).await?.into()))
             }
+            (Request::SearchVectors(it), _) => self.search(it).await.map(Answer::SearchVectors),
             (_, current) => Ok(current),
         }
     }
@@ -173,7 +175,7 @@ impl OldTable<'_> {
     }
 
     /// Raises a limit by the number of items that may be replaced.
-    fn widen(&self, limit: Option<u32>) -> Option<u32> {
+    pub(super) fn widen(&self, limit: Option<u32>) -> Option<u32> {
         limit?.checked_add(u32::try_from(self.old.len()).ok()?)
     }
 
@@ -232,7 +234,7 @@ impl OldTable<'_> {
 }
 
 /// Whether an expression uses a `#name` or a `:value`. A request must not define unused ones.
-fn has_placeholder(expression: &str, placeholder: &str) -> bool {
+pub(super) fn has_placeholder(expression: &str, placeholder: &str) -> bool {
     let mut rests = expression.split(placeholder).skip(1);
     rests.any(|rest| !rest.starts_with(|next: char| next.is_ascii_alphanumeric() || next == '_'))
 }
