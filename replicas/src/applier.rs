@@ -309,6 +309,7 @@ impl ApplyLinks {
         if job.group == CATALOG_GROUP {
             self.replicas.catalog_changes.record(&job.entries);
         }
+        self.replicas.vectors.record(job.group, &job.entries);
         self.host.leave(Event::Applied { group: job.group, index });
     }
 }

@@ -34,6 +34,7 @@
 //!   changes and tombstones.
 //! - [`archive`]: uploads partitions to the backup store, and restores them.
 //! - `splits`: splits the partitions that this node leads. `load`: measures their use.
+//! - `vectors`: searches the replicas of vector indexes, and builds their graphs.
 //! - `supervisor`: starts and stops the background work of leaders.
 //! - [`wiring`]: connects the loops. [`runtime`]: runs the tasks.
 //! - [`mailbox`], [`clock`], [`component`], [`between_writes`]: drive the loops. [`recorder`]:
@@ -87,6 +88,8 @@ pub mod splits;
 pub mod supervisor;
 pub mod transactions;
 pub mod upkeep;
+#[doc(hidden)]
+pub mod vectors;
 pub mod views;
 pub mod wiring;
 mod write_times;

@@ -117,6 +117,8 @@ pub struct Replicas {
     pub catalog_changes: CatalogChanges,
     #[doc(hidden)]
     pub load: crate::load::LoadMeter,
+    #[doc(hidden)]
+    pub vectors: crate::vectors::VectorCaches,
     running: RwLock<BTreeMap<GroupId, Arc<Replica>>>,
     /// Replicas that stopped on a fault, with the reason.
     failed: RwLock<BTreeMap<GroupId, String>>,

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde::{Deserialize, Serialize};
-use stator_server::config::{ServeArgs, SplitSettings};
+use stator_server::config::{ExtraSettings, ServeArgs};
 use stator_server::{Node, Sockets, telemetry};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
@@ -39,7 +39,7 @@ pub(crate) struct Serve {
     settings: ServeArgs,
 
     #[command(flatten)]
-    splits: SplitSettings,
+    extra: ExtraSettings,
 
     /// Print one line of JSON when the node is ready, instead of text
     #[arg(long)]
@@ -96,8 +96,8 @@ pub(super) fn raise_open_files() {
 
 /// Runs a node until it is asked to stop.
 pub(crate) async fn run(serve: Serve) -> Result<(), Failure> {
-    let loaded = serve.settings.clone().load_with_splits(serve.splits, variables());
-    let (config, split_size) = loaded.map_err(Failure::usage)?;
+    let loaded = serve.settings.clone().load_with_extra(serve.extra, variables());
+    let (config, extra) = loaded.map_err(Failure::usage)?;
     let filter = telemetry::with_requests(&config.log_filter, config.log_requests);
     telemetry::install(config.log_format, &filter).map_err(Failure::usage)?;
     if !serve.parent_pipe {
@@ -122,7 +122,10 @@ pub(crate) async fn run(serve: Serve) -> Result<(), Failure> {
     let node = started
         .inspect_err(|error| report_removal(error.was_removed()))
         .map_err(Failure::refused)?;
-    node.set_split_size(split_size);
+    node.set_split_size(extra.split_size.unwrap_or(ExtraSettings::DEFAULT_SPLIT_SIZE));
+    if let Some(size) = extra.vector_memory {
+        node.set_vector_memory(size);
+    }
     node.limit_log();
     let line = ready_line(&node, certs_dir.is_some());
     if !serve.json {

@@ -71,3 +71,5 @@ mod split_shards;
 mod splits;
 #[cfg(feature = "cli")]
 mod traces;
+#[cfg(feature = "cli")]
+mod vector_settings;

@@ -237,6 +237,7 @@ impl Cluster {
         | Step::Crash(number)
         | Step::Restart(number)
         | Step::LeaveFree(number, _)
+        | Step::FailEngine(number)
         | Step::Rebuild(number)
         | Step::Join(number)) = step;
         if !self.nodes.iter().any(|node| node.number == number) {
@@ -246,6 +247,7 @@ impl Cluster {
         match step {
             Step::Lose(_) => node.kill(true, 0),
             Step::LeaveFree(_, bytes) => node.storage.leave_free(bytes),
+            Step::FailEngine(_) => node.storage.fill(self.world.below(u64::MAX)),
             Step::Rebuild(_) => {
                 node.lose_engine();
                 node.start(&self.world, &self.reports);

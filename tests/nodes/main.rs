@@ -19,6 +19,7 @@
 //! cargo test --workspace --profile sim --test nodes -- mutations
 //! cargo test --workspace --profile sim --test nodes -- losses 0 300
 //! cargo test --workspace --profile sim --test nodes -- routes
+//! cargo test --workspace --profile sim --test nodes -- vectors 0 100
 //! cargo test --workspace --profile sim --test nodes -- jobs [FROM TO]
 //! cargo test --workspace --profile sim --test nodes -- jobs calls [NUMBER]   # each store call fails in a run of its own
 //! cargo test --workspace --profile sim --test nodes -- jobs mutations
@@ -35,7 +36,8 @@
 //! [`jobs`]: backups, exports and other jobs, while nodes crash or the backup store fails.
 //! [`routes`]: the share of forwarded gets on nine nodes.
 //! [`unrecorded_split`]: requests and shards while the catalog cannot record a split.
-//! [`scenario`] runs these four.
+//! [`vectors`]: searches after crashes, splits, moves and other events.
+//! [`scenario`] runs these five.
 
 #![allow(clippy::print_stdout)]
 
@@ -53,6 +55,7 @@ mod scenario;
 mod splits;
 mod storage;
 mod unrecorded_split;
+mod vectors;
 
 use std::cell::Cell;
 use std::ops::Range;
@@ -214,6 +217,7 @@ fn main() -> ExitCode {
                 & jobs::run_split_archive()
                 & routes::run()
                 & unrecorded_split::run()
+                & vectors::run_seeds(vectors::SEEDS)
         }
         ["routes"] => routes::run(),
         ["jobs"] => jobs::run_seeds(jobs::SEEDS),
@@ -226,6 +230,7 @@ fn main() -> ExitCode {
         }
         ["jobs", from, to] => jobs::run_seeds(number(from)..number(to)),
         ["losses", from, to] => losses::run_seeds(number(from)..number(to)),
+        ["vectors", from, to] => vectors::run_seeds(number(from)..number(to)),
         ["seeds", from, to] => run_seeds(number(from)..number(to)),
         ["replay", seed] => replay(number(seed)),
         ["trace", seed, file] => {

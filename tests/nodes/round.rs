@@ -324,7 +324,7 @@ async fn compare(
 }
 
 /// Checks that the catalog and all tables have three copies, and no other replicas.
-async fn count_copies(transport: &GrpcTransport) -> Result<(), String> {
+pub(crate) async fn count_copies(transport: &GrpcTransport) -> Result<(), String> {
     let cluster = transport.describe_cluster().await.map_err(|error| error.to_string())?;
     let copies = cluster.copies.clone().unwrap_or_default();
     let are_complete = copies.tables_known

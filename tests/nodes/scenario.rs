@@ -19,6 +19,8 @@ pub(crate) enum Step {
     Crash(u8),
     Restart(u8),
     LeaveFree(u8, u64),
+    /// The disk is full, and the engine fails. It is reopened when there is space again.
+    FailEngine(u8),
     /// The node starts again with an empty engine.
     Rebuild(u8),
     Join(u8),

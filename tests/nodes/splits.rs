@@ -96,7 +96,11 @@ impl Splitter {
 }
 
 /// Asks for a number of partitions. Fails until the target has them.
-async fn split(table: &str, (client, index): Target<'_>, partitions: u32) -> Result<(), String> {
+pub(crate) async fn split(
+    table: &str,
+    (client, index): Target<'_>,
+    partitions: u32,
+) -> Result<(), String> {
     let mut request = client.split_table().table_name(table).partitions(partitions);
     if let Some(index) = index {
         request = request.index_name(index);

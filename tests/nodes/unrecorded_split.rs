@@ -61,7 +61,7 @@ async fn operate(steps: Steps) -> Result<(), String> {
 }
 
 /// A client that uses only this node.
-fn client_of(node: u8) -> Client {
+pub(crate) fn client_of(node: u8) -> Client {
     let transport = GrpcTransport::builder().endpoint(address(node)).direct(false).build();
     Client::builder(transport.expect("an endpoint")).timeout(Duration::from_secs(5)).build()
 }

@@ -127,9 +127,10 @@ pub fn require_tags(tags: &Tags) -> Result<()> {
 /// Refuses a tag whose key or value is missing or invalid.
 #[doc(hidden)]
 pub fn check_tag(key: Option<&str>, value: Option<&str>) -> Result<()> {
-    check_key(key.ok_or_else(|| invalid("Key", "null"))?)?;
+    let key = key.ok_or_else(|| invalid("Key", "null"))?;
+    check_key(key)?;
     match value {
-        Some(value) if is_valid(value, VALUE_CHARS_MAX) => Ok(()),
+        Some(value) if is_valid(value, VALUE_CHARS_MAX) => crate::index_tags::check(key, value),
         _ => Err(invalid("Value", value.unwrap_or("null"))),
     }
 }

@@ -135,6 +135,7 @@ impl NodeParts {
             conflicting_regions: regions.conflicts.current(now_ns),
             region_clocks_ahead_ms: regions.clocks_ahead_ms.current(now_ns),
             has_damaged_engine: self.resources.disk_space.is_engine_damaged(),
+            vectors_over_budget: self.resources.replicas.vectors.over_budget(),
         }
     }
 }

@@ -87,6 +87,7 @@ pub(super) fn start_replication(
     let clock: Arc<dyn Clock> = time.clone();
     let (faults, disks) = (faults.clone(), disks.clone());
     let replicas = Arc::new(Replicas::default());
+    replicas.vectors.set_budget(config.memory.bytes());
     let state = NodeState::new();
     let fatal = state.fatal();
     faults.follow(&fatal).map_err(refused)?;

@@ -93,6 +93,12 @@ impl Node {
         self.inner.splits.split_bytes.store(size.bytes(), Ordering::Relaxed);
     }
 
+    /// Sets the memory for vector indexes, in addition to the node's `memory`; by default as much
+    /// again. Searches read the vectors that do not fit from the engine.
+    pub fn set_vector_memory(&self, size: ByteSize) {
+        self.inner.resources.replicas.vectors.set_budget(size.bytes());
+    }
+
     /// Answers a request like [`Node::call`], and also returns the capacity that it consumed, by
     /// table.
     ///

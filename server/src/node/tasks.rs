@@ -33,6 +33,9 @@ impl Node {
         let lifecycle = node.lifecycle.clone();
         let children = async move { lifecycle.start_children().await };
         tasks.push(("the start of split partitions", children.boxed()));
+        let graphs = node.dir.as_ref().map(|dir| dir.path().join("graphs"));
+        let graphs = stator_replicas::vectors::run(resources.clone(), graphs);
+        tasks.push(("the building of graphs", graphs.boxed()));
         tasks.extend(membership.tasks());
         let (old_engine, inspector) = (self.old_engine.clone(), loops.damage.clone());
         tasks.extend(recovery::tasks(membership, old_engine, damage_found.clone(), inspector));

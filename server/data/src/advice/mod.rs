@@ -14,6 +14,7 @@ mod stop;
 mod tables;
 #[cfg(test)]
 mod testing;
+mod vectors;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -88,6 +89,7 @@ pub fn findings(cluster: &DescribeClusterResponse, now_ms: u64) -> Vec<Finding> 
     all.extend(copies::full_disk_warning(cluster));
     all.extend(nodes::findings(cluster));
     all.extend(requests::findings(cluster));
+    all.extend(cluster.nodes.iter().flat_map(vectors::over_budget));
     all.extend(drains(cluster));
     all.extend(cluster.splits.iter().flat_map(splits::findings));
     all.extend(clocks(cluster));

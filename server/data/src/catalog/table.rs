@@ -40,6 +40,11 @@ impl Table {
             .is_ok_and(|it| index_tags::has_opted_in(&it.tags, index_name))
     }
 
+    /// The effort that the table's tags set for searches of a vector index.
+    pub(crate) fn search_effort(&self, index_name: &str) -> Option<usize> {
+        index_tags::search_effort(&TableOptions::of(&self.record).ok()?.tags, index_name)
+    }
+
     /// Returns the filter that hides expired items from reads. `None` if the table does not hide
     /// them, or the nodes' clocks do not agree on a time.
     pub(crate) fn hidden(&self, agreed_ms: Option<u64>) -> Option<Hidden> {

@@ -2,8 +2,8 @@
 
 use std::path::PathBuf;
 
-use super::layers::load_with_splits;
-use super::{ByteSize, ConfigError, NodeConfig, PartialConfig, SplitSettings};
+use super::layers::load_with_extra;
+use super::{ConfigError, ExtraSettings, NodeConfig, PartialConfig};
 
 /// Run a node.
 ///
@@ -32,18 +32,18 @@ impl ServeArgs {
         self,
         variables: impl IntoIterator<Item = (String, String)>,
     ) -> Result<NodeConfig, ConfigError> {
-        self.load_with_splits(SplitSettings::default(), variables).map(|(config, _)| config)
+        self.load_with_extra(ExtraSettings::default(), variables).map(|(config, _)| config)
     }
 
-    /// Like [`Self::load`], and also returns the split size. `splits` are more flags.
+    /// Like [`Self::load`], and also returns the extra settings. `extra` has their flags.
     ///
     /// # Errors
     /// As for [`Self::load`].
-    pub fn load_with_splits(
+    pub fn load_with_extra(
         self,
-        splits: SplitSettings,
+        extra: ExtraSettings,
         variables: impl IntoIterator<Item = (String, String)>,
-    ) -> Result<(NodeConfig, ByteSize), ConfigError> {
+    ) -> Result<(NodeConfig, ExtraSettings), ConfigError> {
         let variables: Vec<_> = variables.into_iter().collect();
         let named = |variable| {
             let mut given =
@@ -53,10 +53,10 @@ impl ServeArgs {
         let file = self.config.or_else(|| named("STATOR_CONFIG"));
         #[cfg(feature = "faults")]
         let faults = named("STATOR_FAULTS");
-        let (config, size) = load_with_splits(file.as_deref(), variables, self.settings, splits)?;
+        let (config, extra) = load_with_extra(file.as_deref(), variables, self.settings, extra)?;
         #[cfg(feature = "faults")]
         let config = NodeConfig { faults, ..config };
-        Ok((config, size))
+        Ok((config, extra))
     }
 }
 

@@ -4,25 +4,25 @@ use std::fs;
 use std::net::SocketAddr;
 use std::path::Path;
 
+use super::extra::ExtraSize;
 use super::names;
 use super::value::Value;
-use super::{
-    AccessKeys, AdminListen, ByteSize, ConfigError, NodeConfig, PartialConfig, SplitSettings,
-};
+use super::{AccessKeys, AdminListen, ConfigError, ExtraSettings, NodeConfig, PartialConfig};
 use crate::text;
 
 /// The maximum size of a file of settings or access keys.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
-/// [`PartialConfig`] only checks this setting, and [`SplitSettings`] reads it.
+// `PartialConfig` only checks these settings, and `ExtraSettings` has their values.
 const SPLIT_SIZE: &str = "split_size";
+const VECTOR_MEMORY: &str = "vector_memory";
 
 /// Generates the code that handles each setting. A field that is missing in the list does not
 /// compile.
 macro_rules! settings {
     ($($name:ident)+) => {
         /// The names of all settings.
-        pub(super) const NAMES: &[&str] = &[$(stringify!($name),)+ SPLIT_SIZE];
+        pub(super) const NAMES: &[&str] = &[$(stringify!($name),)+ SPLIT_SIZE, VECTOR_MEMORY];
 
         impl PartialConfig {
             /// Combines two sources: these settings override those of `base`.
@@ -34,7 +34,7 @@ macro_rules! settings {
             fn set_toml(&mut self, name: &str, value: &toml::Value) -> Result<(), Problem> {
                 match name {
                     $(stringify!($name) => self.$name = Some(Value::from_toml(value)?),)+
-                    SPLIT_SIZE => _ = SplitSettings::from_toml(value)?,
+                    SPLIT_SIZE | VECTOR_MEMORY => _ = ExtraSize::from_toml(value)?,
                     _ => return Err(Problem::Unknown),
                 }
                 Ok(())
@@ -43,7 +43,7 @@ macro_rules! settings {
             fn set_text(&mut self, name: &str, text: &str) -> Result<(), Problem> {
                 match name {
                     $(stringify!($name) => self.$name = Some(Value::parse(text)?),)+
-                    SPLIT_SIZE => _ = SplitSettings::parse(text)?,
+                    SPLIT_SIZE | VECTOR_MEMORY => _ = ExtraSize::parse(text)?,
                     _ => return Err(Problem::Unknown),
                 }
                 Ok(())
@@ -224,38 +224,42 @@ pub fn load(
     variables: impl IntoIterator<Item = (String, String)>,
     flags: PartialConfig,
 ) -> Result<NodeConfig, ConfigError> {
-    load_with_splits(file, variables, flags, SplitSettings::default()).map(|(config, _)| config)
+    load_with_extra(file, variables, flags, ExtraSettings::default()).map(|(config, _)| config)
 }
 
-/// Like [`load`], and also returns the split size.
-pub(super) fn load_with_splits(
+/// Like [`load`], and also returns the extra settings.
+pub(super) fn load_with_extra(
     file: Option<&Path>,
     variables: impl IntoIterator<Item = (String, String)>,
     flags: PartialConfig,
-    mut splits: SplitSettings,
-) -> Result<(NodeConfig, ByteSize), ConfigError> {
+    extra: ExtraSettings,
+) -> Result<(NodeConfig, ExtraSettings), ConfigError> {
     let variables: Vec<_> = variables.into_iter().collect();
-    let (file, size_in_file) = file.map(read_config).transpose()?.unwrap_or_default();
+    let (file, table) = file.map(read_config).transpose()?.unwrap_or_default();
     let environment = PartialConfig::from_env(variables.iter().cloned())?;
     let config = flags.over(environment).over(file).build_with(&variables)?;
-    let named =
-        names::prefixed_variables(variables).find(|it| it.1.eq_ignore_ascii_case(SPLIT_SIZE));
-    if let (None, Some((variable, _, text))) = (splits.split_size, &named) {
-        splits = SplitSettings::parse(text).map_err(|it| ConfigError::new(variable, text, it))?;
-    }
-    Ok((config, splits.split_size.or(size_in_file).unwrap_or(SplitSettings::DEFAULT_SIZE)))
+    // The environment and the file have been checked above.
+    let size = |name: &str| {
+        let mut all = names::prefixed_variables(variables.iter().cloned());
+        let size = match all.find(|it| it.1.eq_ignore_ascii_case(name)) {
+            Some((_, _, text)) => ExtraSize::parse(&text),
+            None => ExtraSize::from_toml(table.get(name)?),
+        };
+        size.ok().map(|it| it.0)
+    };
+    let split_size = extra.split_size.or_else(|| size(SPLIT_SIZE));
+    let vector_memory = extra.vector_memory.or_else(|| size(VECTOR_MEMORY));
+    Ok((config, ExtraSettings { split_size, vector_memory }))
 }
 
-/// Reads the settings and the split size together, because a pipe can be read only once.
-fn read_config(file: &Path) -> Result<(PartialConfig, Option<ByteSize>), ConfigError> {
+/// Returns the settings together with all values of the file, because a pipe can be read only once.
+fn read_config(file: &Path) -> Result<(PartialConfig, toml::Table), ConfigError> {
     let text = read(file).map_err(|error| {
         ConfigError::text(format!("cannot read config = {}: {error}", file.display()))
     })?;
-    // This also checks the split size.
     let settings = PartialConfig::from_toml(&text).map_err(|error| error.at(file.display()))?;
     let table: toml::Table = text.parse().map_err(|error| not_toml(&text, &error))?;
-    let size = table.get(SPLIT_SIZE).and_then(|it| SplitSettings::from_toml(it).ok()?.split_size);
-    Ok((settings, size))
+    Ok((settings, table))
 }
 
 /// The access keys in a file.

@@ -24,6 +24,7 @@ pub use self::access_keys::AccessKeys;
 #[doc(hidden)]
 pub use self::access_keys::SigningKey;
 pub use self::error::ConfigError;
+pub use self::extra::ExtraSettings;
 #[cfg(feature = "server")]
 #[doc(hidden)]
 pub use self::layers::keys_in;
@@ -31,7 +32,6 @@ pub use self::layers::load;
 pub use self::memory::MemoryPlan;
 pub use self::names::{check_variables, ignored_variables};
 pub use self::partial::PartialConfig;
-pub use self::splits::SplitSettings;
 #[doc(hidden)]
 pub use self::validate::{is_address, is_name};
 pub use self::value::{
@@ -43,11 +43,11 @@ mod access_keys;
 #[cfg(feature = "cli")]
 mod args;
 mod error;
+mod extra;
 mod layers;
 mod memory;
 mod names;
 mod partial;
-mod splits;
 #[cfg(test)]
 mod tests;
 mod validate;

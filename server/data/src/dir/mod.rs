@@ -7,6 +7,7 @@
 //! DIR/engine/     the engine's files
 //! DIR/rebuilding  exists while the engine is rebuilt: see `dir::rebuild`
 //! DIR/snapshots/  snapshots of partitions that are being received
+//! DIR/graphs/     saved graphs of vector indexes, which may be deleted
 //! DIR/clock.toml the cluster's time, for a restart of the process: see `clock::steady`
 //! DIR/runs.toml   with `peer-runs.toml` and `stale.toml`, exposes an old copy of a directory: see `dir::runs`
 //! DIR/scrub.toml  how far the background comparisons have come: see `dir::scrub`

@@ -42,6 +42,7 @@ mod requests;
 #[cfg(test)]
 mod tests;
 mod transactions;
+mod vectors;
 
 /// A gauge that is never negative.
 #[doc(hidden)]
@@ -79,6 +80,8 @@ pub struct Metrics {
     pub job_failures: Counter,
     #[doc(hidden)]
     pub backups: backups::BackupMetrics,
+    #[doc(hidden)]
+    pub vectors: vectors::VectorMetrics,
     #[doc(hidden)]
     pub access: access::AccessMetrics,
     #[doc(hidden)]
@@ -231,6 +234,7 @@ impl Metrics {
             transactions: transactions::TransactionMetrics::register(t),
             job_failures: t.counter("job_failures", "Failed steps of background jobs, which the node retries"),
             backups: backups::BackupMetrics::register(t),
+            vectors: vectors::VectorMetrics::register(t),
             access: access::AccessMetrics::register(t),
             cluster: cluster::ClusterMetrics::register(t),
             spans: t.labelled("trace_spans", "Spans of traces that were offered to the collector", "result", ["sent", "lost"]),

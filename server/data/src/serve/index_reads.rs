@@ -83,7 +83,11 @@ impl Service {
     }
 
     /// Fetches a table's record again, and waits for the new indexes after a truncation.
-    async fn current_indexes(&self, known: Arc<Table>, cx: &CallContext) -> Result<Arc<Table>> {
+    pub(super) async fn current_indexes(
+        &self,
+        known: Arc<Table>,
+        cx: &CallContext,
+    ) -> Result<Arc<Table>> {
         let table = self.current_table(known, cx).await?;
         if !table.record.is_truncating() {
             return Ok(table);
@@ -244,7 +248,7 @@ macro_rules! reading {
 reading! { Query Scan }
 
 /// Returns the global index of this name, unless it is being deleted.
-fn global_index<'a>(table: &'a Table, name: &str) -> Option<&'a IndexRecord> {
+pub(super) fn global_index<'a>(table: &'a Table, name: &str) -> Option<&'a IndexRecord> {
     let index = table.record.settings.indexes.iter().find(|index| index.index.name == name);
     index.filter(|index| index.status != IndexStatus::Deleting)
 }

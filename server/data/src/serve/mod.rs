@@ -21,6 +21,7 @@ pub mod pages;
 mod recent_writes;
 pub mod records;
 mod remote_clocks;
+mod search;
 mod settings;
 mod stages;
 pub(crate) mod streams;

@@ -17,6 +17,7 @@ use std::future::ready;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use stator_consensus::GroupId;
 use stator_model::api::{Query, QueryAnswer, Scan, ScanAnswer};
 use stator_model::key::Key;
 use stator_model::limits::PAGE_BYTES_MAX;
@@ -130,13 +131,8 @@ impl Service {
         let prepare = |schema: &KeySchema| request.prepare(schema);
         let (table, prepared) = self.prepare_for_source(from, cx, prepare).await?;
         if let Some(target) = cx.target {
-            let index = table.partitions().iter().position(|known| known.group == target.group);
-            let Some(index) = index else {
-                if self.router.learn_from_replica(&table, target.group) {
-                    return Ok(None);
-                }
-                self.router.drop_stale_table(&table, target.group, cx);
-                return Err(not_here(None));
+            let Some(index) = self.target_partition(&table, target.group, cx)? else {
+                return Ok(None);
             };
             return self.scan_partition(&table, index, request, from, cx).await;
         }
@@ -195,6 +191,21 @@ impl Service {
         let index_name = request.index_name.as_deref();
         cx.complete_page(&request.table_name, index_name, &from.name, from.freshness);
         Ok(Some(answer))
+    }
+
+    /// The index of the partition that another node has chosen. `None` if `table` lacks a split.
+    pub(super) fn target_partition(
+        &self,
+        table: &Table,
+        group: GroupId,
+        cx: &CallContext,
+    ) -> Result<Option<usize>> {
+        let index = table.partitions().iter().position(|known| known.group == group);
+        if index.is_none() && !self.router.learn_from_replica(table, group) {
+            self.router.drop_stale_table(table, group, cx);
+            return Err(not_here(None));
+        }
+        Ok(index)
     }
 
     /// Reads a page of the part of a scan that is in one partition. `None` if the table has changed

@@ -15,7 +15,7 @@ use stator_replicas::load::STRIDE;
 use stator_replicas::splits::Splitter;
 use stator_replicas::upkeep::Upkeep;
 use stator_server_data::catalog::state::Catalog;
-use stator_server_data::config::SplitSettings;
+use stator_server_data::config::ExtraSettings;
 use stator_server_data::formats::WITH_SPLITS;
 use stator_server_data::metrics::cpu_time;
 use stator_server_data::runtime::run_on_storage;
@@ -42,7 +42,7 @@ pub struct SplitLeader {
 impl SplitLeader {
     pub fn new(upkeep: Upkeep, catalog: Arc<Catalog>) -> Arc<Self> {
         Arc::new(Self {
-            split_bytes: AtomicU64::new(SplitSettings::DEFAULT_SIZE.bytes()),
+            split_bytes: AtomicU64::new(ExtraSettings::DEFAULT_SPLIT_SIZE.bytes()),
             resources: upkeep.node.clone(),
             splitter: Splitter::new(upkeep),
             surveyed: Mutex::default(),

@@ -1,29 +1,36 @@
-//! The settings of splits. They are separate, because programs build [`NodeConfig`](super::NodeConfig)
+//! More settings of a node. They are separate, because programs build [`NodeConfig`](super::NodeConfig)
 //! and [`PartialConfig`](super::PartialConfig) by literals, which a new field would break.
 
 use super::ByteSize;
 use super::value::Value;
 
-/// The settings of splits from one source. `Node::set_split_size` applies them.
+/// The settings that `Node::set_split_size` and `Node::set_vector_memory` apply, from one source.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "cli", derive(clap::Args))]
 #[non_exhaustive]
-pub struct SplitSettings {
+pub struct ExtraSettings {
     /// Split a partition when its items exceed this size [default: 4GiB]
     ///
     /// Give all nodes the same value: the node that leads the catalog decides.
     #[cfg_attr(feature = "cli", arg(long, value_name = "SIZE", value_parser = parse_size))]
     pub split_size: Option<ByteSize>,
+
+    /// Use up to this much memory for vector indexes, in addition to --memory [default: as --memory]
+    #[cfg_attr(feature = "cli", arg(long, value_name = "SIZE", value_parser = parse_size))]
+    pub vector_memory: Option<ByteSize>,
 }
 
-impl SplitSettings {
+impl ExtraSettings {
     /// The default of `split_size`.
-    pub const DEFAULT_SIZE: ByteSize = ByteSize::mib(4096);
+    pub const DEFAULT_SPLIT_SIZE: ByteSize = ByteSize::mib(4096);
 }
 
-impl Value for SplitSettings {
+/// The value of an extra setting.
+pub(super) struct ExtraSize(pub(super) ByteSize);
+
+impl Value for ExtraSize {
     fn parse(text: &str) -> Result<Self, String> {
-        Ok(Self { split_size: Some(parse_size(text)?) })
+        parse_size(text).map(Self)
     }
 }
 
@@ -40,19 +47,21 @@ mod tests {
 
     use super::*;
     use crate::config::PartialConfig;
-    use crate::config::layers::load_with_splits;
+    use crate::config::layers::load_with_extra;
 
     #[test]
     fn a_flag_overrides_a_variable_and_that_a_piped_file() {
         let load = |flag: Option<u64>, variable: &str| {
             let (reader, mut writer) = std::io::pipe().expect("a pipe");
-            writer.write_all(b"split_size = '3MiB'").expect("written");
+            writer.write_all(b"split_size = '3MiB'\nvector_memory = 4194304").expect("written");
             drop(writer);
             let file = PathBuf::from(format!("/dev/fd/{}", reader.as_raw_fd()));
-            let flags = SplitSettings { split_size: flag.map(ByteSize::mib) };
+            let flags = ExtraSettings { split_size: flag.map(ByteSize::mib), vector_memory: None };
             let variables = [("STATOR_SPLIT_SIZE".to_owned(), variable.to_owned())];
-            let loaded = load_with_splits(Some(&file), variables, PartialConfig::default(), flags);
-            loaded.expect("valid").1.bytes() >> 20
+            let loaded = load_with_extra(Some(&file), variables, PartialConfig::default(), flags);
+            let extra = loaded.expect("valid").1;
+            assert_eq!(extra.vector_memory, Some(ByteSize::mib(4)));
+            extra.split_size.expect("set").bytes() >> 20
         };
         assert_eq!([load(Some(1), "2MiB"), load(None, "2MiB"), load(None, "")], [1, 2, 3]);
         assert!(PartialConfig::from_toml("split_size = 0").is_err());

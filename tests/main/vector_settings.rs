@@ -1,0 +1,66 @@
+//! An operator sees a vector index without memory, gives it more, and lowers its effort.
+
+use stator::{AttributeValue, GrpcTransport, KeyType};
+use stator_model::vector::{DistanceFunction, VectorIndex};
+use stator_server::config::ByteSize;
+use stator_test_support::wait::{Wait, until};
+
+use crate::splits::{client_with, start, steady};
+
+/// Enough for a graph, but so few that the default effort searches exactly.
+const ITEMS: u64 = 1100;
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_budget_and_the_effort_change_while_a_node_serves() {
+    let cluster = start(1, steady).await;
+    let transport = GrpcTransport::builder().endpoints(cluster.endpoints()).build().expect("valid");
+    let (node, client) = (cluster.node(0), client_with(transport.clone()));
+    node.set_vector_memory(ByteSize::new(1));
+    let index = VectorIndex::new("near", "v", 2, DistanceFunction::Euclidean);
+    let create = client.create_table().table_name("points").partition_key("id", KeyType::N);
+    create.vector_index(index).send().await.expect("created");
+    client.wait_until_indexed("points", "near").await.expect("active");
+    for first in (0..ITEMS).step_by(100) {
+        let mut transaction = client.transact_write_items();
+        for id in first..first + 100 {
+            let point = AttributeValue::L(vec![(id / 32).into(), (id % 32).into()]);
+            transaction = transaction
+                .put(client.put_item().table_name("points").item("id", id).item("v", point));
+        }
+        transaction.send().await.expect("written");
+    }
+    let await_over_budget = async |wanted: Option<u64>| {
+        let wait = Wait::start().every_ms(50);
+        loop {
+            let mut nodes = transport.describe_cluster().await.expect("described").nodes;
+            let reported = nodes.remove(0).health.unwrap_or_default().vectors_over_budget;
+            if reported.get("points:near").copied() == wanted {
+                break;
+            }
+            wait.again(format!("{reported:?} instead of {wanted:?}")).await;
+        }
+    };
+    let has_searched_by = async |method: &str| {
+        let search = client.search_vectors().table_name("points").index_name("near");
+        let found = search.search_vector([3.0_f32, 4.0]).send().await.expect("searched").results;
+        assert_eq!((found.len(), found[0].score), (10, 0.0), "{found:?}");
+        !node
+            .metrics()
+            .encode()
+            .contains(&format!("vector_searches_total{{method=\"{method}\"}} 0"))
+    };
+
+    await_over_budget(Some(ITEMS)).await;
+    assert!(has_searched_by("scan").await && !has_searched_by("exact").await);
+    node.set_vector_memory(ByteSize::mib(64));
+    await_over_budget(None).await;
+    assert!(has_searched_by("exact").await && !has_searched_by("graph").await);
+
+    let tag = |effort: &str| {
+        let tags = [("stator:search-effort".to_owned(), effort.to_owned())];
+        client.tag_resource().table_name("points").tags(tags.into()).send()
+    };
+    tag("fast").await.expect_err("not a number");
+    tag("20").await.expect("tagged");
+    until("a search of the graph", async || has_searched_by("graph").await).await;
+}
