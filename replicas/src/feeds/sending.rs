@@ -32,6 +32,7 @@ use stator_storage::partition::source::era;
 use stator_storage::partition::{
     Delivery, Feed, FeedPlace, Follower, Merge, Source, SourceName, Version,
 };
+use tokio::sync::Semaphore;
 use tokio::sync::futures::Notified;
 
 use self::backfill::{BackfillPermit, PERMIT_TIME_MAX};
@@ -60,6 +61,9 @@ const CLEANUP_DELAY_REGION: Duration = Duration::from_secs(3);
 /// How long to delay a delivery to an index that has no items and only reports progress, which
 /// allows the change log to be trimmed.
 const CLEANUP_DELAY_INDEX: Duration = Duration::from_secs(30);
+/// How many reads a feeder runs at a time. One for each receiver could exceed the replica's limit
+/// of waiting reads, and each refusal restarts the feeds to all receivers.
+const READS_MAX: usize = 4;
 
 /// Sends a partition's writes to one region or index.
 struct Feeder {
@@ -73,6 +77,7 @@ struct Feeder {
     shared: tokio::sync::Mutex<Option<Shared>>,
     /// Whether a receiver has accepted items since the last failure.
     has_advanced: AtomicBool,
+    reads: Semaphore,
 }
 
 impl Feeder {
@@ -305,6 +310,7 @@ impl Feeder {
             let feed = Feed { spec: &spec, to: &to, hashes: hashes.clone(), bytes_max };
             feed.next(reader, place.as_ref())
         };
+        let _permit = self.reads.acquire().await;
         self.transport.read(&self.replica, Arc::new(read)).await
     }
 

@@ -27,9 +27,11 @@ use super::incoming::{Incoming, Part};
 use crate::clock::Clock;
 
 /// Maximum number of snapshot files on a node.
-const FILES_MAX: usize = 64;
+pub(super) const FILES_MAX: usize = 64;
 /// How long an incomplete or unaccepted file is kept.
 const IDLE_MAX: Duration = Duration::from_secs(600);
+/// The same at [`FILES_MAX`], where the leftovers of crashes would keep out all new snapshots.
+const IDLE_MAX_WHEN_FULL: Duration = Duration::from_secs(10);
 
 pub(super) const PART: &str = ".part";
 pub(super) const WHOLE: &str = ".whole";
@@ -135,8 +137,10 @@ impl SnapshotFiles {
     pub fn flushed(&self, applied: &[(GroupId, u64)], accepted: impl Fn(GroupId) -> Option<u64>) {
         let applied: BTreeMap<GroupId, u64> = applied.iter().copied().collect();
         let now_ns = self.clock.monotonic_ns();
+        let is_full = self.held.lock().len() >= FILES_MAX;
+        let idle_max = if is_full { IDLE_MAX_WHEN_FULL } else { IDLE_MAX };
         let is_old =
-            |since_ns: &u64| Duration::from_nanos(now_ns.saturating_sub(*since_ns)) >= IDLE_MAX;
+            |since_ns: &u64| Duration::from_nanos(now_ns.saturating_sub(*since_ns)) >= idle_max;
         self.discard_if(|name, held| match held {
             Held::Whole { mark: (mark, _), since_ns } => {
                 applied.get(&name.group).is_some_and(|index| index >= mark)
@@ -190,7 +194,8 @@ impl SnapshotFiles {
         let part = {
             let mut held = self.held.lock();
             match held.get_mut(&name) {
-                Some(Held::Whole { mark, .. }) if *mark == announced.mark => {
+                Some(Held::Whole { mark, since_ns }) if *mark == announced.mark => {
+                    *since_ns = self.clock.monotonic_ns();
                     return Ok(Begun::Whole);
                 }
                 Some(Held::Whole { .. }) => {

@@ -22,11 +22,11 @@ use stator_storage::{Error, Result};
 
 use super::Name;
 use super::chain::Chain;
-use super::files::{Announced, Begun, Rejected, SnapshotFiles};
+use super::files::{Announced, Begun, FILES_MAX, Rejected, SnapshotFiles};
 use super::incoming::Incoming;
 use super::install::{InstallRun, Progress};
 use crate::applier::{ApplyEvent, ApplyLinks, ApplyLoop, ApplyMailbox};
-use crate::clock::RealClock;
+use crate::clock::{RealClock, TestClock};
 use crate::component::Fatal;
 use crate::damage::Inspector;
 use crate::disk_space::DiskSpace;
@@ -294,4 +294,32 @@ fn files_are_deleted_when_they_are_not_needed() {
     disk.create("0000000000000007-0000000000000063.whole", 10).expect("made");
     assert_eq!(open(&disk).count(), 0);
     assert_eq!(disk.list().expect("a list"), Vec::<String>::new());
+}
+
+#[test]
+fn unused_files_soon_make_room_in_a_full_folder() {
+    for is_accepted in [false, true] {
+        let clock = Arc::new(TestClock::new(0, 0));
+        let files =
+            SnapshotFiles::open(Arc::new(CrashDisk::new()), Box::new(|| true), clock.clone());
+        let files = Arc::new(files.expect("opens"));
+        let begins = |group| {
+            let name = Name { group: GroupId(group), id: 1 };
+            files.begin(Announced { name, ..announced() }).is_ok()
+        };
+        let flush_after = |ms| {
+            clock.advance_ms(ms);
+            files.flushed(&[], |_| is_accepted.then_some(S));
+        };
+        receive(&files);
+        assert!((100..).take(FILES_MAX - 2).all(begins));
+        flush_after(60_000);
+        assert_eq!(files.count(), FILES_MAX - 1, "nothing hurries while there is room");
+
+        assert!(begins(1) && !begins(2));
+        flush_after(1_000);
+        assert_eq!(whole(&files), is_accepted);
+        assert_eq!(files.count(), 1 + usize::from(is_accepted), "the newest file stays");
+        assert!(begins(2));
+    }
 }

@@ -29,7 +29,8 @@ impl Duty for FeedDuty {
                 let Self { node, feeds, transport } = self.clone();
                 let (replica, to) = (replica.clone(), to.clone());
                 let (shared, has_advanced) = Default::default();
-                Feeder { node, feeds, transport, replica, to, shared, has_advanced }.run()
+                let reads = tokio::sync::Semaphore::new(super::READS_MAX);
+                Feeder { node, feeds, transport, replica, to, shared, has_advanced, reads }.run()
             });
         }
     }
