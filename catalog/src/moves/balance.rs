@@ -3,6 +3,9 @@
 //!
 //! A partition with a missing voter stays as it is, and a node that takes part in a repair begins
 //! no move. The other partitions and nodes do not wait for them (R77).
+//!
+//! The two children of a split by load get different first ranks, whatever the counts are. No other
+//! move of a rank brings them together, and ranks never cause a move of a replica. So the moves end.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,6 +15,7 @@ use super::plan::Planner;
 use super::shares::{Holding, Move, MoveLimit, Shares};
 use super::survey::Partition;
 use crate::records::CATALOG_GROUP;
+use crate::splits::SplitReason;
 
 /// How many first ranks a node gives or takes in a pass.
 const RANKS_AT_ONCE: usize = 64;
@@ -122,6 +126,26 @@ impl<'a> Planner<'a> {
         self.mark_busy(&self.partitions[at], &[step.to], false);
     }
 
+    /// Finds another first rank for a partition that has the same one as its sibling: the voter that
+    /// leads the fewest partitions of the table.
+    fn separate(&self, at: usize, sibling: usize, ranks: &Shares) -> Option<Move> {
+        let partition = &self.partitions[at];
+        let (&from, others) = partition.voters.split_first()?;
+        let mut planned = self.plan.steps.get(&partition.leader?.node).into_iter().flatten();
+        if self.partitions[sibling].voters.first() != Some(&from)
+            || !self.is_at_rest(partition)
+            || planned.any(|step| step.group == partition.group())
+        {
+            return None;
+        }
+        let to =
+            others.iter().copied().filter(|node| ranks.includes(*node)).min_by_key(|node| {
+                let tables = ranks.held_by(*node).map(|led| self.partitions[led].table.id);
+                (tables.filter(|id| *id == partition.table.id).count(), ranks.of(*node))
+            })?;
+        Some(Move { from, to })
+    }
+
     fn spread_first_ranks(&mut self) {
         let holdings = self.partitions.iter().map(|partition| {
             let counts = partition.group() != CATALOG_GROUP && !partition.is_parent;
@@ -130,9 +154,20 @@ impl<'a> Planner<'a> {
             Holding { table: partition.table.id, nodes, weight: partition.load }
         });
         let mut ranks = Shares::new(self.shares.ascending(), holdings.collect());
-        let (mut moved, mut steps) = (BTreeSet::new(), Vec::new());
+        let (mut moved, mut steps) = (BTreeSet::<usize>::new(), Vec::new());
+        let siblings = hot_siblings(self.partitions);
+        for (&at, &sibling) in siblings.iter().filter(|(at, sibling)| at > sibling) {
+            if let Some(step) = self.separate(at, sibling, &ranks) {
+                ranks.apply(at, step);
+                moved.extend([at, sibling]);
+                steps.push((at, step));
+            }
+        }
         let may_move = |at: usize, step: Move| {
-            self.partitions[at].voters.contains(&step.to) && self.is_at_rest(&self.partitions[at])
+            let taken = siblings.get(&at).and_then(|it| self.partitions[*it].voters.first());
+            taken != Some(&step.to)
+                && self.partitions[at].voters.contains(&step.to)
+                && self.is_at_rest(&self.partitions[at])
         };
         let (mut limit, mut exhausted) = (MoveLimit::new(RANKS_AT_ONCE), self.busy.clone());
         let mut neighbours: BTreeMap<NodeId, BTreeSet<NodeId>> = BTreeMap::new();
@@ -148,6 +183,8 @@ impl<'a> Planner<'a> {
             ranks.apply(at, step);
             limit.add(step);
             moved.insert(at);
+            // Its sibling waits for the next pass, or both could move to the same node.
+            moved.extend(siblings.get(&at));
             steps.push((at, step));
         }
         if steps.is_empty() {
@@ -160,4 +197,18 @@ impl<'a> Planner<'a> {
             self.request(partition, Change::SetVoters(voters));
         }
     }
+}
+
+/// Maps the position of each child of a split by load to that of the other, while both are current.
+fn hot_siblings(partitions: &[Partition<'_>]) -> BTreeMap<usize, usize> {
+    let tables = partitions.chunk_by(|a, b| a.table.id == b.table.id).map(|it| it[0].table);
+    let parents = tables.flat_map(|table| &table.lineage.parents);
+    let hot = parents.filter(|it| it.split.reason == SplitReason::Load);
+    let current = partitions.iter().enumerate().filter(|(_, it)| !it.is_parent);
+    let positions: BTreeMap<_, _> = current.map(|(at, it)| (it.group(), at)).collect();
+    let pairs = hot.filter_map(|parent| {
+        let [lower, upper] = parent.split.children.map(|child| positions.get(&child).copied());
+        lower.zip(upper)
+    });
+    pairs.flat_map(|(lower, upper)| [(lower, upper), (upper, lower)]).collect()
 }

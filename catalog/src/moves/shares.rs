@@ -80,6 +80,10 @@ impl Shares {
         new
     }
 
+    pub(super) fn includes(&self, node: NodeId) -> bool {
+        self.shares.contains_key(&node)
+    }
+
     pub(super) fn of(&self, node: NodeId) -> Share {
         self.shares.get(&node).copied().unwrap_or_default()
     }

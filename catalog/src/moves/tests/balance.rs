@@ -2,9 +2,12 @@
 
 use std::time::Duration;
 
-use stator_consensus::Change;
+use stator_consensus::{Change, GroupId};
 
 use super::*;
+use crate::partitions::{Parent, SplitRecord};
+use crate::records::PartitionRecord;
+use crate::splits::SplitReason;
 
 #[test]
 fn a_freshly_placed_cluster_sees_no_change() {
@@ -137,4 +140,45 @@ fn busy_partitions_get_their_leaders_on_different_nodes() {
     let mut state = world.state();
     let busy = state.partitions().filter(|group| group.entries_per_second > 0);
     assert_eq!(busy.map(|group| voters(group)[0]).collect::<BTreeSet<_>>(), [1, 2, 3].into());
+}
+
+/// Records pairs of the partitions that node 1 leads as the children of retired parents.
+fn record_splits(world: &World, reason: SplitReason) -> Vec<[GroupId; 2]> {
+    let mut state = world.state();
+    let table = &mut state.tables[1];
+    let led = table.partitions.iter().filter(|it| it.members[0].node == NodeId(1));
+    let led: Vec<_> = led.map(|it| it.group).collect();
+    let pairs: Vec<_> = (0..led.len() / 2).map(|at| [led[2 * at], led[2 * at + 1]]).collect();
+    for &children in &pairs {
+        let partition = PartitionRecord::founded(GroupId(children[0].0 + 1000), (0, 1), Vec::new());
+        let (members, streams) = (Vec::new(), Vec::new());
+        let split =
+            SplitRecord { hash: 1, children, index: 1, members, streams, reason, time_ms: 0 };
+        table.lineage.parents.push(Parent { partition, split });
+    }
+    pairs
+}
+
+#[test]
+fn the_children_of_a_split_by_load_get_different_leaders_and_keep_them() {
+    for partitions in [4, 6, 13, 60] {
+        let world = cluster(&["", "", ""], partitions);
+        record_splits(&world, SplitReason::Size);
+        world.settle();
+        assert_eq!(world.state().changes, [], "the counts are even");
+        world.state().tables[1].lineage.parents.clear();
+        let pairs = record_splits(&world, SplitReason::Load);
+        assert!(!pairs.is_empty());
+        for nodes in 3..=6 {
+            world.settle();
+            for pair in &pairs {
+                let [lower, upper] = pair.map(|child| voters(&world.state().groups[&child])[0]);
+                assert_ne!(lower, upper, "{pair:?} of {partitions} partitions on {nodes} nodes");
+            }
+            world.state().changes.clear();
+            world.settle();
+            assert_eq!(world.state().changes, [], "{partitions} partitions on {nodes} nodes");
+            world.state().join("");
+        }
+    }
 }
