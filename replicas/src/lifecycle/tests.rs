@@ -1,4 +1,5 @@
 mod forgotten;
+mod reopening;
 mod returning;
 
 use std::thread::JoinHandle;

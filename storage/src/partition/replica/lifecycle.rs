@@ -117,16 +117,16 @@ fn initialise_one(
 /// replicas on this node is not touched.
 ///
 /// Each step resumes where the last one stopped, to avoid scanning deleted keys that the engine
-/// still keeps. Each step also increases a counter in the applied record. If the counter shows that
-/// the engine has lost a step, the deletion starts over.
+/// still keeps. A reopened engine may lose steps at any moment. So only a step that has read all
+/// ranges, after a flush of the earlier steps, deletes the records.
 #[derive(Clone, Debug)]
 pub struct Deletion {
     spec: PartitionSpec,
     /// All ranges to delete, in order. `left` has the parts that are not deleted yet.
     ranges: Vec<KeyRange>,
     left: VecDeque<KeyRange>,
-    /// The step counter in the applied record after the last step; `None` if the next step starts over.
-    steps: Option<u64>,
+    /// Whether a step has tried to delete keys.
+    has_begun: bool,
     /// Whether a step has tried to delete the records.
     may_have_ended: bool,
 }
@@ -158,7 +158,7 @@ impl Deletion {
             let own = partition_ranges(spec.group, spec.table_id, first, last);
             ranges.extend(own.of_hashes::<Vec<_>>());
         }
-        Self { spec, ranges, left: VecDeque::new(), steps: None, may_have_ended: false }
+        Self { spec, ranges, left: VecDeque::new(), has_begun: false, may_have_ended: false }
     }
 
     /// The replica's group.
@@ -170,23 +170,16 @@ impl Deletion {
     /// Marks the replica as being deleted.
     ///
     /// # Errors
-    /// A fault of the engine, or a corrupt record.
+    /// A fault of the engine.
     pub fn mark(&self, engine: &dyn Engine) -> Result<()> {
+        engine.write(&self.batch_with_mark())
+    }
+
+    fn batch_with_mark(&self) -> Batch {
         let mut batch = Batch::default();
-        self.count_step(self.stored_steps(engine)? + 1, &mut batch);
-        engine.write(&batch)
-    }
-
-    /// The step counter in the applied record.
-    fn stored_steps(&self, engine: &dyn Engine) -> Result<u64> {
-        let record = AppliedRecord::read(engine, self.spec.group)?;
-        Ok(record.map_or(0, |record| record.install_steps))
-    }
-
-    fn count_step(&self, steps: u64, batch: &mut Batch) {
-        let mut record = AppliedRecord::worthless(ReplicaState::Deleting, self.spec.generation);
-        record.install_steps = steps;
-        record.put(self.spec.group, batch);
+        let record = AppliedRecord::worthless(ReplicaState::Deleting, self.spec.generation);
+        record.put(self.spec.group, &mut batch);
+        batch
     }
 
     /// Deletes up to `limit` keys. Returns true when the replica is deleted completely.
@@ -199,24 +192,22 @@ impl Deletion {
         if self.may_have_ended && AppliedRecord::read(engine, group)?.is_none() {
             return Ok(true);
         }
-        let stored = self.stored_steps(engine)?;
-        if self.steps != Some(stored) {
+        let starts_over = self.left.is_empty();
+        if starts_over {
+            if std::mem::replace(&mut self.has_begun, true) {
+                engine.flush()?;
+            }
             self.left = self.ranges.iter().cloned().collect();
         }
-        let mut batch = Batch::default();
-        self.count_step(stored + 1, &mut batch);
+        let mut batch = self.batch_with_mark();
         stage_deletes(engine, &mut self.left, limit, &mut batch)?;
-        let is_over = self.left.is_empty();
+        let is_over = starts_over && self.left.is_empty();
         if is_over {
             self.may_have_ended = true;
             batch.delete(record::key_of(group));
             batch.delete(EngineKey::Replica { group }.encode());
         }
-        // Clear the counter first, so that the next step starts over if this write fails.
-        self.steps = None;
         engine.write(&batch)?;
-        // The last step deletes the counter, so a later one could not tell what the engine has lost.
-        self.steps = (!is_over).then_some(stored + 1);
         Ok(is_over)
     }
 }
@@ -228,7 +219,7 @@ impl Deletion {
 /// # Errors
 /// A fault of the engine.
 pub fn discard(engine: &dyn Engine, deletions: &mut [Deletion]) -> Result<()> {
-    deletions.iter_mut().for_each(|deletion| deletion.steps = None);
+    deletions.iter_mut().for_each(|deletion| deletion.left.clear());
     let ranges = deletions.iter().flat_map(|deletion| &deletion.ranges).cloned();
     engine.discard(&ranges.collect::<Vec<_>>())
 }

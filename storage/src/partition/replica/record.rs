@@ -65,8 +65,8 @@ pub struct AppliedRecord {
     /// The applied index from which the data is consistent. A snapshot taken during writes mixes
     /// items from different indexes until the log is applied up to here (R18).
     pub complete_from: u64,
-    /// Counts the batches of snapshot installations and replica deletions. An unexpected value
-    /// shows that the engine has lost a batch.
+    /// Counts the batches of snapshot installations. An unexpected value shows that the engine has
+    /// lost a batch.
     pub install_steps: u64,
 }
 
