@@ -58,8 +58,11 @@ impl Files {
                 .sync_dir()
                 .map_err(|error| Error::io("sync the directory of the log", &error)),
             DiskOp::Remove { file } => {
-                self.open().remove(file);
                 let removed = self.disk.remove(&file.to_string());
+                // A reader can open the file again for as long as it has its name. Closing frees
+                // its blocks, which is slow, so that happens outside the lock.
+                let opened = self.open().remove(file);
+                drop(opened);
                 removed.map_err(|error| failed("remove", *file, &error))
             }
         }

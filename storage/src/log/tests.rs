@@ -1,6 +1,7 @@
 //! Tests of the log as a whole: golden scripts, and random runs with crashes against a model.
 
 mod damage;
+mod files;
 mod golden;
 mod groups;
 pub(super) mod node;
