@@ -43,12 +43,10 @@ impl FaultyStore {
             _ => world.rng.between(100 * US, 20 * MS),
         };
         self.world.delay(delay).await;
-        let is_cleanup = self.world.node().is_none();
-        let fails = move |world: &mut World| {
+        let fails = |world: &mut World| {
             let workload = &world.backup_workload;
             let is_down = world.now < workload.down_until;
-            let is_late = is_cleanup && workload.cleanup_end.is_some_and(|end| world.now > end);
-            workload.is_over || is_late || world.has_faults() && (is_down || world.rng.chance(20))
+            workload.is_over || world.has_faults() && (is_down || world.rng.chance(20))
         };
         if self.world.with(fails).await {
             self.world.count("calls that the store fails");

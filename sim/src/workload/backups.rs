@@ -19,6 +19,10 @@ use crate::world::time::{MS, Ns, SECOND, agreed_ms_max};
 const MANIFEST: &str = "stator/sim/jobs/1.json";
 /// The period of recovery.
 const WINDOW_MS: u64 = 15_000;
+/// How long a late cleanup may run without deleting an object.
+const CLEANUP_IDLE_NS: Ns = 10 * SECOND;
+/// How late a cleanup may be. A thousand deletions take 20 seconds.
+const CLEANUP_EXTRA_NS: Ns = 200 * SECOND;
 
 #[derive(Default)]
 pub(crate) struct BackupWorkload {
@@ -26,14 +30,21 @@ pub(crate) struct BackupWorkload {
     pub(crate) down_until: Ns,
     /// Whether the store is switched off, because the run has all that it checks.
     pub(crate) is_over: bool,
-    /// When the last cleanup is stopped. A thousand deletions take longer than clients may.
-    pub(crate) cleanup_end: Option<Ns>,
+    /// When a cleanup last deleted an object that existed.
+    last_deletion: Ns,
     /// The parts of the backups of `BASE_GROUP`, with their moments.
     pub(crate) backups: Vec<(u64, Part)>,
     /// The moment of the backup that is restored.
     pub(crate) restored_ms: Option<u64>,
     /// The start of the period at the last cleanup.
     pub(crate) window_ms: u64,
+}
+
+impl BackupWorkload {
+    /// Extends the clients' deadline while the last cleanup deletes objects.
+    pub(crate) fn extend_deadline(&self, deadline: Ns) -> Ns {
+        (self.last_deletion + CLEANUP_IDLE_NS).clamp(deadline, deadline + CLEANUP_EXTRA_NS)
+    }
 }
 
 impl World {
@@ -125,8 +136,26 @@ async fn clean_archive(store: &FaultyStore) -> Option<()> {
 
 async fn delete(store: &FaultyStore, names: Vec<String>) -> Option<()> {
     for name in names {
+        let existed = store.bucket.objects.objects().contains_key(&name);
         store.delete(&name).await.ok()?;
+        if existed {
+            store.world.update(|world| world.backup_workload.last_deletion = world.now);
+        }
         store.world.count("objects cleaned up");
     }
     Some(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{BackupWorkload, Ns, SECOND};
+
+    #[test]
+    fn only_recent_deletions_extend_the_deadline_and_not_forever() {
+        let deadline_after = |seconds: Ns| {
+            let workload = BackupWorkload { last_deletion: seconds * SECOND, ..Default::default() };
+            workload.extend_deadline(60 * SECOND) / SECOND
+        };
+        assert_eq!([0, 45, 59, 100, 1000].map(deadline_after), [60, 60, 69, 110, 260]);
+    }
 }

@@ -207,9 +207,12 @@ impl World {
         }
         self.callers.begin_final_calls();
         let deadline = self.now + LIVENESS_NS;
-        self.backup_workload.cleanup_end = Some(deadline - SECOND);
+        let end = |world: &Self| match world.callers.is_done() {
+            true => world.backup_workload.extend_deadline(deadline),
+            false => deadline,
+        };
         let is_done = |world: &Self| world.callers.is_done() && world.tasks.clients_have_finished();
-        while self.now < deadline && !is_done(self) && self.failure.is_none() {
+        while self.now < end(self) && !is_done(self) && self.failure.is_none() {
             self.run_until(self.now + SECOND);
         }
         if !is_done(self) {

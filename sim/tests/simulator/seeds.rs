@@ -21,6 +21,11 @@ fn more_seeds_with_splits_pass() {
     assert!(coverage.count("transactions committed") > 0);
 }
 
+#[test]
+fn a_long_last_cleanup_may_finish() {
+    run_all(std::iter::once(10_505));
+}
+
 fn count() -> u64 {
     let count = std::env::var("STATOR_SIM_SEEDS").ok().and_then(|count| count.parse().ok());
     count.unwrap_or(SEEDS)
