@@ -94,13 +94,14 @@ impl Part {
     /// Ends the part because of a conflict about the keys that `is_locked` selects, if any.
     /// It asks once for each key, because another thread may change the answer.
     pub fn give_way(&mut self, is_locked: impl Fn(&Key) -> bool) {
-        let locked: Vec<_> = self.remaining().iter().map(|it| is_locked(&it.write.key)).collect();
-        if locked.contains(&true) {
-            self.results.extend(locked.into_iter().map(|is_locked| match is_locked {
-                true => Err(Error::transaction_conflict()),
-                false => Ok(Effect::default()),
-            }));
-        }
+        let mut locked =
+            self.actions.iter().skip(self.results.len()).map(|it| is_locked(&it.write.key));
+        let Some(free) = locked.position(|is_locked| is_locked) else { return };
+        let all = std::iter::repeat_n(false, free).chain([true]).chain(locked);
+        self.results.extend(all.map(|is_locked| match is_locked {
+            true => Err(Error::transaction_conflict()),
+            false => Ok(Effect::default()),
+        }));
     }
 
     /// Whether an action has failed, so that the transaction is cancelled.

@@ -26,6 +26,17 @@ fn a_part_gives_way_only_with_a_conflict() {
     assert_eq!(writes.results, [Ok(Effect::default()), Err(Error::transaction_conflict())]);
 }
 
+#[test]
+fn a_part_asks_once_for_each_remaining_key() {
+    let mut writes = part([1, 2, 3, 4, 5].map(|sort| put("a", sort, 1)));
+    writes.results.push(Ok(Effect::default()));
+    let is_locked = std::cell::Cell::new(false);
+    writes.give_way(|_| is_locked.replace(!is_locked.get()));
+    let failed: Vec<_> = writes.results.iter().map(|it| it.as_ref().err().cloned()).collect();
+    let conflict = Some(Error::transaction_conflict());
+    assert_eq!(failed, [None, None, conflict.clone(), None, conflict]);
+}
+
 /// The simulators have one thread, so their claims never end during an evaluation.
 #[test]
 fn a_prepare_that_succeeds_has_its_lock_while_another_thread_ends_claims() {
