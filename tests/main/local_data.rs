@@ -5,6 +5,7 @@ use std::path::Path;
 
 use stator::{Client, LocalOptions};
 use stator_test_support::process::{Running, directory, finish};
+use stator_test_support::wait::Wait;
 
 use crate::local::local;
 
@@ -76,7 +77,7 @@ async fn a_reset_keeps_definitions_and_other_databases() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_reset_starts_recovery_again() {
+async fn a_reset_starts_recovery_again_even_if_it_is_cancelled() {
     let dir = directory();
     write_shop(dir.path());
     let server =
@@ -86,8 +87,25 @@ async fn a_reset_starts_recovery_again() {
     enable.recovery_days(3).send().await.expect("enabled");
     server.reset().await.expect("reset");
     assert_eq!(counts(&client).await, [0, 0, 0]);
-    let state = client.describe_continuous_backups().table_name("Users").send().await;
-    assert_eq!(state.expect("read").recovery_days, Some(3));
+    let days = || async {
+        let state = client.describe_continuous_backups().table_name("Users").send().await;
+        state.ok()?.recovery_days
+    };
+    assert_eq!(days().await, Some(3));
+
+    let disabled = async {
+        while days().await.is_some() {
+            tokio::task::yield_now().await;
+        }
+    };
+    tokio::select! {
+        names = server.reset() => drop(names.expect("reset")),
+        () = disabled => {}
+    }
+    let wait = Wait::start();
+    while days().await != Some(3) {
+        wait.again("recovery is still disabled").await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
