@@ -206,6 +206,8 @@ async fn the_admin_port_adds_lists_and_removes_faults() {
     assert_eq!(server.put(&key(1)), "ThrottlingException");
     let listed: Value = serde_json::from_str(&admin.get("/faults").body).expect("JSON");
     assert_eq!(listed["faults"][0]["injected"], 1, "{listed}");
+    let metrics = admin.get("/metrics").body;
+    assert!(metrics.contains("stator_injected_faults_total 1\n"), "{metrics}");
     for status in [200, 404] {
         assert_eq!(admin.send("DELETE /faults/1", host, "").status, status);
     }

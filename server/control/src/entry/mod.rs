@@ -73,7 +73,10 @@ impl Entry {
     pub fn new(node: Arc<NodeParts>) -> Arc<Self> {
         Arc::new(Self {
             #[cfg(feature = "server")]
-            faults: node.peers.is_none().then(Arc::default),
+            faults: node
+                .peers
+                .is_none()
+                .then(|| Arc::new(Faults::new(node.metrics.injected_faults.clone()))),
             node,
         })
     }

@@ -14,6 +14,7 @@ mod tests;
 
 use std::time::Duration;
 
+use prometheus_client::metrics::counter::Counter;
 use serde::Serialize;
 use stator_model::api::OperationKind;
 use stator_model::sync::Mutex;
@@ -131,6 +132,7 @@ struct State {
     faults: Vec<FaultStatus>,
     last_id: u64,
     history: History,
+    injected: Counter,
 }
 
 impl State {
@@ -149,6 +151,11 @@ impl State {
 }
 
 impl Faults {
+    /// Creates an empty list, which counts its injections in a metric.
+    pub fn new(injected: Counter) -> Self {
+        Self(Mutex::new(State { injected, ..State::default() }))
+    }
+
     /// Adds a fault.
     ///
     /// # Errors
@@ -207,7 +214,9 @@ impl Faults {
         let mut state = self.0.lock();
         let mut of_kind =
             state.faults.iter_mut().filter(|it| it.fault.kind == kind && it.is_active());
-        of_kind.find_map(|it| it.draw(subject))
+        let injection = of_kind.find_map(|it| it.draw(subject))?;
+        state.injected.inc();
+        Some(injection)
     }
 
     /// Whether writes to a table must [record](Self::record) the versions that they replace.

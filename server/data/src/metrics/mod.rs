@@ -78,6 +78,8 @@ pub struct Metrics {
     #[doc(hidden)]
     pub job_failures: Counter,
     #[doc(hidden)]
+    pub injected_faults: Counter,
+    #[doc(hidden)]
     pub backups: backups::BackupMetrics,
     #[doc(hidden)]
     pub access: access::AccessMetrics,
@@ -230,6 +232,7 @@ impl Metrics {
             ),
             transactions: transactions::TransactionMetrics::register(t),
             job_failures: t.counter("job_failures", "Failed steps of background jobs, which the node retries"),
+            injected_faults: t.counter("injected_faults", "Faults that `stator local` has injected into requests"),
             backups: backups::BackupMetrics::register(t),
             access: access::AccessMetrics::register(t),
             cluster: cluster::ClusterMetrics::register(t),
