@@ -1,5 +1,7 @@
 //! Policies with IAM's meaning, and the decision of a key's policy together with a resource's.
 
+use std::sync::OnceLock;
+
 use super::action::Actions;
 use super::arn::{ArnPattern, is_other_service};
 use super::condition::Condition;
@@ -90,8 +92,8 @@ pub enum Verdict {
 #[derive(Clone, Debug, Default)]
 pub struct Rules {
     statements: Vec<Rule>,
-    /// For a basic policy, the rules that its text will have after an update.
-    pub once_updated: Option<Box<Self>>,
+    /// The text of a basic policy, and a cache of the rules that it will have after an update.
+    pub basic: Option<(String, OnceLock<Box<Self>>)>,
 }
 
 impl Rules {
@@ -191,6 +193,6 @@ impl From<Policy> for Rules {
             },
             conditions: Vec::from_iter(leading_keys.map(Condition::of_leading_keys)),
         };
-        Self { statements: policy.0.into_iter().map(rule).collect(), once_updated: None }
+        Self { statements: policy.0.into_iter().map(rule).collect(), basic: None }
     }
 }

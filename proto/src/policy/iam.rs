@@ -4,6 +4,7 @@
 mod tests;
 
 use std::collections::BTreeSet;
+use std::sync::OnceLock;
 
 use stator_model::policy::{Element, RuleText, Rules};
 use stator_model::{Error, Result};
@@ -74,13 +75,19 @@ pub fn text_of_stored(stored: &str) -> &str {
 /// # Errors
 /// `ValidationException` if this version cannot evaluate it.
 pub fn parse_stored(stored: &str) -> Result<Rules> {
-    let updated = parse_for_key(text_of_stored(stored)).map(|(rules, _)| rules);
-    if stored.starts_with(MARK) {
-        return updated;
+    if let Some(text) = stored.strip_prefix(MARK) {
+        return parse_for_key(text).map(|(rules, _)| rules);
     }
-    let mut basic = Rules::from(super::parse(stored)?);
-    basic.once_updated = updated.ok().map(Box::new);
-    Ok(basic)
+    let mut rules = Rules::from(super::parse(stored)?);
+    rules.basic = Some((stored.to_owned(), OnceLock::new()));
+    Ok(rules)
+}
+
+/// The rules that a basic policy will have after an update. The first call parses them.
+#[must_use]
+pub fn once_updated(rules: &Rules) -> Option<&Rules> {
+    let (text, updated) = rules.basic.as_ref()?;
+    Some(updated.get_or_init(|| Box::new(parse_for_key(text).unwrap_or_default().0)).as_ref())
 }
 
 fn rule_text(json: &Json, has_variables: bool, is_of_resource: bool) -> Result<RuleText<'_>> {

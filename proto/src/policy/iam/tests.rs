@@ -227,7 +227,7 @@ fn a_stored_policy_gets_the_wider_meaning_only_by_an_update() {
         assert!(crate::policy::parse(&updated).is_err() && text_of_stored(&updated) == text);
         let [before, after] = [&text, &updated].map(|it| parse_stored(it).expect(it));
         assert!(!allows(&before, on_app(wider)) && allows(&after, on_app(wider)), "{text}");
-        assert!(allows(before.once_updated.as_deref().expect(&text), on_app(wider)), "{text}");
+        assert!(allows(once_updated(&before).expect(&text), on_app(wider)), "{text}");
         for demand in Kind::ALL.iter().copied().map(on_app).filter(|it| allows(&before, *it)) {
             let decision = basic.decide(demand.need.action, demand.need.resource);
             assert_eq!(decision, Decision::Allowed, "{text} {demand:?}");

@@ -48,13 +48,13 @@ impl KeyCall<'_> {
     /// The error for a verdict. It says so if only the meaning of a basic policy is the cause.
     fn denial(&self, demand: &Demand<'_>, verdict: Verdict) -> Error {
         let error = denied(&user_arn(self.facts.key_name), &demand.need, verdict);
-        let updated = self.policy.once_updated.as_deref().filter(|_| verdict < Verdict::Allowed);
+        let updated = iam::once_updated(self.policy).filter(|_| verdict < Verdict::Allowed);
         if !updated.is_some_and(|policy| KeyCall { policy, facts: self.facts }.allows(demand)) {
             return error;
         }
         let text = format!(
             "{}. The policy has the narrower meaning of version 0.1.2: store it again with \
-             `stator key update`",
+             `stator key update` once all nodes are upgraded",
             error.message()
         );
         error.with_message(text)
