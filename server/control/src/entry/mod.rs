@@ -252,7 +252,7 @@ impl Entry {
         identity: &stator_server_data::context::Identity,
         address: std::net::IpAddr,
         need: &stator_model::policy::Need<'_>,
-        table: Option<Arc<stator_server_data::catalog::table::Table>>,
+        table: Option<&stator_catalog::records::TableRecord>,
     ) -> bool {
         permissions::allows(&self.node, identity, address, need, table)
     }

@@ -6,10 +6,10 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use stator_catalog::records::TableRecord;
 use stator_model::api::{Access, OperationKind};
 use stator_model::policy::{Demand, Need, Verdict};
 use stator_model::{Error, Result};
-use stator_server_data::catalog::table::Table;
 use stator_server_data::context::{CallContext, Caller, Identity};
 use stator_server_data::permissions::{KeyCall, denied};
 
@@ -82,15 +82,16 @@ pub(super) fn allows(
     identity: &Identity,
     address: IpAddr,
     need: &Need<'_>,
-    table: Option<Arc<Table>>,
+    table: Option<&TableRecord>,
 ) -> bool {
     match identity {
         Identity::Key(name) => node.access.valid_key(&name.id).is_some_and(|key| {
             let (call, demand) = (node.access.key_call(&key, address), Demand::from(*need));
-            let table = table.or_else(|| node.catalog.tables.last_known(demand.governing_table()?));
+            let cached = demand.governing_table().and_then(|it| node.catalog.tables.last_known(it));
+            let table = table.or_else(|| Some(&cached.as_ref()?.record));
             // This permission shows hot keys without a request, so the table's policy must be known.
             (table.is_some() || need.action != OperationKind::Scan.need(None).action)
-                && node.access.permissions.check(&call, &demand, table.as_deref(), None).is_ok()
+                && node.access.permissions.check(&call, &demand, table, None).is_ok()
         }),
         Identity::Region(_) => false,
         Identity::Administrator(_) | Identity::Node(_) | Identity::FileKey(_) => true,

@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use stator_catalog::options::policies::{self, OF_TABLE};
+use stator_catalog::records::TableRecord;
 use stator_catalog::settings::label;
 use stator_model::api::{DescribeTable, OperationKind};
 use stator_model::policy::{
@@ -131,7 +132,7 @@ impl Permissions {
                 Some(table) => table.clone(),
                 None => self.find_table(name, cx).await?,
             };
-            self.check(call, demand, table.as_deref(), invalid.as_ref())?;
+            self.check(call, demand, table.as_ref().map(|it| &it.record), invalid.as_ref())?;
             if let Some(table) = table.as_ref().filter(|_| !call.allows(demand)) {
                 cx.pin_table(name, table.record.id);
             }
@@ -163,20 +164,21 @@ impl Permissions {
         &self,
         call: &KeyCall<'_>,
         demand: &Demand<'_>,
-        table: Option<&Table>,
+        table: Option<&TableRecord>,
         invalid: Option<&Error>,
     ) -> Result<()> {
         if call.overrides_resource() && call.allows(demand) {
             return Ok(());
         }
-        let options = table.map(|it| self.parsed.of(&it.record)).transpose()?.unwrap_or_default();
-        let indexes = table.map(Table::global_indexes).unwrap_or_default();
+        let options = table.map(|it| self.parsed.of(it)).transpose()?.unwrap_or_default();
+        let indexes = table.into_iter().flat_map(|it| &it.settings.indexes);
+        let indexes: Vec<_> = indexes.map(|it| it.index.clone()).collect();
         let is_stream = matches!(demand.need.resource, Resource::Stream(_));
-        let stream = table.filter(|_| is_stream).and_then(|it| it.record.settings.stream());
+        let stream = table.filter(|_| is_stream).and_then(|it| it.settings.stream());
         let enabled_stream = stream.map(|stream| label(stream.begun_ms));
         let mut facts = Facts::new(call.facts, *demand);
         facts.table = (table.filter(|_| invalid.is_none()))
-            .map(|table| TableFacts { schema: table.schema(), indexes: &indexes });
+            .map(|table| TableFacts { schema: &table.key_schema, indexes: &indexes });
         (facts.tags, facts.enabled_stream) = (Some(&options.tags), enabled_stream.as_deref());
         let stored = if is_stream {
             let label = demand.resource_id(facts.enabled_stream).filter(|it| it != OF_TABLE);

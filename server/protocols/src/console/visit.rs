@@ -13,7 +13,6 @@ use stator_model::error::ErrorCode;
 use stator_model::schema::TableDescription;
 use stator_model::{Error, ErrorKind, Request, Result};
 use stator_server_control::entry::{Action, Entry, Scope};
-use stator_server_data::catalog::table::Table;
 use stator_server_data::context::{CallContext, Caller, Identity};
 use stator_server_data::routing::answer_of;
 use stator_server_data::throttling::Permit;
@@ -164,7 +163,7 @@ impl<'a> Visit<'a> {
     pub(super) fn may_see_keys(&self, snapshot: &Snapshot, name: &str) -> bool {
         let name = name.split(':').next().unwrap_or(name);
         // If only other nodes serve the table, this node's cache lacks its policy.
-        let table = snapshot.record(name).map(|record| Arc::new(Table { record: record.clone() }));
+        let table = snapshot.record(name);
         let need = OperationKind::Scan.need(Some(name));
         self.may_use_data() && self.entry().allows(&self.identity, self.address, &need, table)
     }
