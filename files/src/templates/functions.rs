@@ -14,6 +14,10 @@ const PSEUDO_PARAMETERS: [(&str, &str); 5] = [
     ("AWS::URLSuffix", "amazonaws.com"),
 ];
 
+fn no_value(name: &str) -> String {
+    format!("{name:.300} has no value (use --init-parameter {name:.300}=VALUE)")
+}
+
 pub(super) struct Resolver<'a> {
     template: &'a Value,
     parameters: &'a Parameters,
@@ -67,7 +71,13 @@ impl<'a> Resolver<'a> {
     fn call(&mut self, function: &str, argument: &Value) -> Result<Value, String> {
         let arguments = argument.as_array().map_or(std::slice::from_ref(argument), Vec::as_slice);
         match (function, arguments) {
-            ("Ref" | "Fn::GetAtt" | "Fn::ImportValue", parts) => {
+            // An export belongs to another stack, even if this one has the same name for something.
+            ("Fn::ImportValue", [name]) => {
+                let name = self.text(name)?;
+                let given = self.parameters.get(&name).cloned().ok_or_else(|| no_value(&name))?;
+                self.resolve(&Value::String(given))
+            }
+            ("Ref" | "Fn::GetAtt", parts) => {
                 let name = self.join(".", parts)?;
                 self.reference(&name)
             }
@@ -144,9 +154,7 @@ impl<'a> Resolver<'a> {
                 let given = self.resolve(&resource["Properties"]["TableName"])?;
                 Ok(if given.is_null() { name.into() } else { given })
             }
-            None => {
-                Err(format!("{name:.300} has no value (use --init-parameter {name:.300}=VALUE)"))
-            }
+            None => Err(no_value(name)),
         }
     }
 

@@ -62,6 +62,7 @@ fn functions_are_evaluated_or_named() {
         ("!Join ['', [!And [true, false], !Or [false, !Not [false]]]]", Ok("falsetrue")),
         ("!FindInMap [a, b, c, {DefaultValue: d}]", Ok("d")),
         ("!Ref Stored", Err("--init-parameter Stored=")),
+        ("!ImportValue Users", Err("--init-parameter Users=")),
         ("!ImportValue shared-name", Err("shared-name")),
         ("'{{resolve:ssm:name}}'", Err("dynamic reference")),
         ("!If [Loop, a, b]", Err("refers to itself")),
