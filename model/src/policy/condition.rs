@@ -131,7 +131,7 @@ impl Condition {
         }
         match self.quantifier {
             Quantifier::All | Quantifier::Any
-                if has_true && has_false && facts.has_separate_values(&self.key) =>
+                if (is_open || has_true && has_false) && facts.has_separate_values(&self.key) =>
             {
                 None
             }

@@ -156,11 +156,16 @@ async fn one_permitted_key_of_a_select_does_not_admit_the_others() {
     let cluster = Secure::start(1, &[]);
     cluster.table("staff", "");
     let all = json!({"Effect": "Allow", "Action": "dynamodb:*", "Resource": "*"});
-    let allow = statement("Allow", "LeadingKeys", "ForAnyValue:StringEquals a");
-    let deny = statement("Deny", "LeadingKeys", "ForAllValues:StringEquals b");
-    for (name, statements) in [("allow", allow), ("deny", json!([all, deny]))] {
+    let allow = |test: &str| statement("Allow", "LeadingKeys", test);
+    let deny = |test: &str| json!([all, statement("Deny", "LeadingKeys", test)]);
+    for (name, statements) in [
+        ("allow", allow("ForAnyValue:StringEquals 1")),
+        ("deny", deny("ForAllValues:StringEquals b")),
+        ("allow-number", allow("ForAnyValue:NumericEquals 1")),
+        ("deny-number", deny("ForAllValues:NumericNotEquals 1")),
+    ] {
         let key = cluster.key_with(name, &statements);
-        for (ids, error) in [("'a'", ""), ("'a', 'b'", "AccessDeniedException")] {
+        for (ids, error) in [("'1'", ""), ("'1', 'b'", "AccessDeniedException")] {
             let body = json!({"Statement": format!("SELECT * FROM staff WHERE id IN [{ids}]")});
             let answer = cluster.call(&key, "ExecuteStatement", &body).await;
             assert_eq!(exception(&answer), error, "{name} {ids}: {answer}");
