@@ -120,7 +120,8 @@ fn read_definitions(file: &Path, parameters: &Parameters) -> Result<Option<Plan>
             "a definition can have at most 4 MiB. If it has items, end its name with .jsonl".into(),
         );
     }
-    let is_json = !has_ending(file, &["yaml", "yml"]) && text.trim_start().starts_with(['{', '[']);
+    let is_json = has_ending(file, &["json"])
+        || !has_ending(file, &["yaml", "yml"]) && text.trim_start().starts_with(['{', '[']);
     parse(&text, is_json, parameters)
 }
 

@@ -110,6 +110,9 @@ fn a_folder_is_sorted_into_definitions_and_data() {
         let why = read("").expect_err(part);
         assert!(why.contains("z.template") && why.contains(part), "{why}");
     }
+    write("z.json", "// A comment\n{\"KeySchema\": []}");
+    let why = read("z.json").expect_err("a comment");
+    assert!(why.contains("invalid JSON") && why.contains("line 1"), "{why}");
 }
 
 proptest! {
