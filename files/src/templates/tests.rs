@@ -62,6 +62,7 @@ fn functions_are_evaluated_or_named() {
         ("!Join ['', [!And [true, false], !Or [false, !Not [false]]]]", Ok("falsetrue")),
         ("!FindInMap [a, b, c, {DefaultValue: d}]", Ok("d")),
         ("!Ref Stored", Err("--init-parameter Stored=")),
+        ("!ImportValue Users", Err("--init-parameter Users=")),
         ("!ImportValue shared-name", Err("shared-name")),
         ("'{{resolve:ssm:name}}'", Err("dynamic reference")),
         ("!If [Loop, a, b]", Err("refers to itself")),
@@ -109,6 +110,9 @@ fn a_folder_is_sorted_into_definitions_and_data() {
         let why = read("").expect_err(part);
         assert!(why.contains("z.template") && why.contains(part), "{why}");
     }
+    write("z.json", "// A comment\n{\"KeySchema\": []}");
+    let why = read("z.json").expect_err("a comment");
+    assert!(why.contains("invalid JSON") && why.contains("line 1"), "{why}");
 }
 
 proptest! {

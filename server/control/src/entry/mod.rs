@@ -73,7 +73,10 @@ impl Entry {
     pub fn new(node: Arc<NodeParts>) -> Arc<Self> {
         Arc::new(Self {
             #[cfg(feature = "server")]
-            faults: node.peers.is_none().then(Arc::default),
+            faults: node
+                .peers
+                .is_none()
+                .then(|| Arc::new(Faults::new(node.metrics.injected_faults.clone()))),
             node,
         })
     }
@@ -249,7 +252,7 @@ impl Entry {
         identity: &stator_server_data::context::Identity,
         address: std::net::IpAddr,
         need: &stator_model::policy::Need<'_>,
-        table: Option<Arc<stator_server_data::catalog::table::Table>>,
+        table: Option<&stator_catalog::records::TableRecord>,
     ) -> bool {
         permissions::allows(&self.node, identity, address, need, table)
     }

@@ -79,6 +79,8 @@ pub struct Metrics {
     #[doc(hidden)]
     pub job_failures: Counter,
     #[doc(hidden)]
+    pub injected_faults: Counter,
+    #[doc(hidden)]
     pub backups: backups::BackupMetrics,
     #[doc(hidden)]
     pub vectors: vectors::VectorMetrics,
@@ -233,6 +235,7 @@ impl Metrics {
             ),
             transactions: transactions::TransactionMetrics::register(t),
             job_failures: t.counter("job_failures", "Failed steps of background jobs, which the node retries"),
+            injected_faults: t.counter("injected_faults", "Faults that `stator local` has injected into requests"),
             backups: backups::BackupMetrics::register(t),
             vectors: vectors::VectorMetrics::register(t),
             access: access::AccessMetrics::register(t),
