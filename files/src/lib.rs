@@ -44,6 +44,8 @@ pub mod templates;
 #[cfg(test)]
 mod tests;
 mod text;
+#[doc(hidden)]
+pub mod vector;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

@@ -192,6 +192,32 @@ test("tables, items, changes, statements and backups", async (t) => {
   assert.match(await page.title(), /Stator/);
 });
 
+test("a vector index finds similar items", async (t) => {
+  const { page, errors, stator } = await start(t, "--nodes=1");
+  stator("table create shop --key id:S");
+  stator("load shop", '{"id":"kettle","v":[1,0]}\n{"id":"tent","v":[0,1]}');
+  await page.goto("/tables/shop/vectors");
+  await page.getByLabel("Name of the index").fill("similar");
+  await page.getByLabel("Attribute with the vector").fill("v");
+  await page.getByLabel("Dimensions").fill("2");
+  await page.getByText("Attributes that a search can filter by").click();
+  await page.getByLabel("Filter attribute 1", { exact: true }).fill("brand");
+  await look(page, "vector-index");
+  await press(page, "Create the index");
+  await page.locator("#indexes").getByText("active").waitFor();
+
+  await tab(page, "Items");
+  await follow(page, "tent");
+  await follow(page, "similar");
+  await see(page, "2 items in");
+  assert.equal(await page.locator("td").first().textContent(), "tent");
+  await look(page, "vectors");
+  await page.getByLabel("Number of results").fill("1");
+  await press(page, "Search");
+  await see(page, "1 item in");
+  assert.deepEqual(errors, []);
+});
+
 test("an index, a search, expiry and a restore to a time", async (t) => {
   const { page, errors, stator } = await start(t, "--nodes=1");
   const notes = Array.from({ length: 12 }, (_, n) => [`note${n}`, "some text"]);

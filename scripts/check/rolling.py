@@ -73,6 +73,11 @@ class Node:
             self.process.terminate()
             self.process.wait()
 
+    def kill(self) -> None:
+        if self.process:
+            self.process.kill()
+            self.process.wait()
+
     def may_stop(self) -> bool:
         return status_of(self.admin_port, "/may-stop") == 200
 

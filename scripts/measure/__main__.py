@@ -18,7 +18,7 @@ from . import emulators, etcd, page, postgres, table
 from .experiment import Report
 from .lab import ETCD, NEW, OLD, POSTGRES, Lab
 from .processes import ROOT, run
-from .rows import EXPERIMENTS, GROUPS, ROWS, shop
+from .rows import EXPERIMENTS, GROUPS, ROWS, shop, vectors
 
 RELEASE = "3018f681"
 # scripts/release/upgrade.sh uses the same worktree, for a debug build.
@@ -34,7 +34,7 @@ SETTINGS = {
     "latency_seconds": (1, "http-latency: measure a turn for this long"),
     "turns": (1, "paired rows: give each build this many turns in a round"),
     "clients": (64, "paired rows: run this many callers"),
-    "repeats": (1, "backup: back up and restore this often"),
+    "repeats": (1, "backup: back up and restore this often; vectors: load this often"),
     "tables": (10, "console, local: create this many tables"),
     "megabytes": (10, "large-node, split: fill the node or the partition with this much"),
     "value_bytes": (400, "large-node, split: give each item a value of this length"),
@@ -101,7 +101,7 @@ def build(is_debug: bool) -> Path:
 
 
 def create_lab(options: argparse.Namespace) -> Lab:
-    old, missing = options.old or ROOT / RELEASE_PROGRAM, emulators.missing()
+    old, missing = options.old or ROOT / RELEASE_PROGRAM, emulators.missing() | vectors.missing()
     if not etcd.is_installed():
         missing[ETCD] = "etcd is not installed: apt-get install etcd-server"
     if not postgres.is_installed():

@@ -6,7 +6,7 @@ import statistics
 from collections.abc import Mapping, Sequence
 
 Point = tuple[float, float]
-# The points of each contender. Their second values are latencies in ms.
+# The points of each contender. Their second values are latencies in ms, or rates.
 Lines = Mapping[str, Sequence[Point]]
 
 LEFT, RIGHT, TOP, BOTTOM = 64, 720, 48, 236
@@ -33,21 +33,35 @@ def by_quantile(title: str, lines: Lines) -> str:
     """Draws latencies on an axis where 90%, 99% and 99.9% are evenly spaced."""
     nines = {name: [(-math.log10(1 - x), ms) for x, ms in it] for name, it in lines.items()}
     ticks = [f"{100 - 100 / 10**it:.10g}%" for it in range(math.ceil(_x_max(nines)) + 1)]
-    return _latencies(title, "share of operations that are at least as fast", nines, 1, ticks)
+    return _line_chart(title, "share of operations that are at least as fast", nines, 1, ticks)
 
 
 def by_rate(title: str, lines: Lines, limit_ms: float) -> str:
     step = math.ceil(float(f"{_x_max(lines) / 6:.1g}"))
     ticks = [f"{it * step:,}" for it in range(math.ceil(_x_max(lines) / step) + 1)]
-    return _latencies(title, "operations due a second", lines, step, ticks, limit_ms)
+    return _line_chart(title, "operations due a second", lines, step, ticks, limit_ms)
+
+
+def by_recall(title: str, lines: Lines) -> str:
+    """Draws rates, on an axis from the lowest recall to 100%."""
+    first = 5 * min([19, *(math.floor(20 * x) for points in lines.values() for x, _ in points)])
+    shifted = {name: [(100 * x - first, rate) for x, rate in it] for name, it in lines.items()}
+    ticks = [f"{it}%" for it in range(first, 101, 5)]
+    return _line_chart(title, "recall of the ten nearest", shifted, 5, ticks, unit="searches/s")
 
 
 def _x_max(lines: Lines) -> float:
     return max([1, *(x for points in lines.values() for x, _ in points)])
 
 
-def _latencies(
-    title: str, x_name: str, lines: Lines, step: int, ticks: list[str], limit_ms: float = 0
+def _line_chart(
+    title: str,
+    x_name: str,
+    lines: Lines,
+    step: int,
+    ticks: list[str],
+    limit_ms: float = 0,
+    unit: str = "ms",
 ) -> str:
     """Draws a line chart. `ticks` are the labels of the x axis, from 0 and `step` apart."""
     values = [limit_ms, *(ms for points in lines.values() for _, ms in points)]
@@ -60,7 +74,7 @@ def _latencies(
     def up(ms: float) -> float:
         return BOTTOM - (BOTTOM - TOP) * (math.log10(ms) - low) / (high - low)
 
-    parts = [_text(LEFT, 34, "ms, logarithmic"), _text(RIGHT, BOTTOM + 32, x_name, "end")]
+    parts = [_text(LEFT, 34, f"{unit}, logarithmic"), _text(RIGHT, BOTTOM + 32, x_name, "end")]
     parts += [_text(across(n * step), BOTTOM + 14, it, "middle") for n, it in enumerate(ticks)]
     for ms in (10**it for it in range(low, high + 1)):
         y = up(ms)

@@ -12,7 +12,7 @@ import secrets
 import signal
 import tempfile
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -29,14 +29,13 @@ from .processes import (
 )
 
 STANDBYS = ("standby1", "standby2")
-SETTINGS = f"""
+SETTINGS = """
 listen_addresses = '127.0.0.1'
 unix_socket_directories = ''
 shared_buffers = 512MB
 max_wal_size = 4GB
 fsync = on
 synchronous_commit = on
-synchronous_standby_names = 'ANY 1 ({", ".join(STANDBYS)})'
 """
 
 # Keys have 20 characters, like those of `stator bench`.
@@ -63,7 +62,9 @@ SCRIPTS = {
 
 @functools.cache
 def _programs() -> Path | None:
-    """Returns the folder of the newest server that Debian has installed."""
+    """Returns POSTGRES_BIN, or the folder of the newest server that Debian has installed."""
+    if folder := os.environ.get("POSTGRES_BIN"):
+        return Path(folder).absolute() if Path(folder, "postgres").exists() else None
     servers = Path("/usr/lib/postgresql").glob("*/bin/postgres")
     return max((it.parent for it in servers), key=lambda it: float(it.parent.name), default=None)
 
@@ -74,6 +75,12 @@ def is_installed() -> bool:
 
 def _program(name: str) -> str:
     return f"{_programs()}/{name}"
+
+
+def has_extension(name: str) -> bool:
+    if not Path(config := _program("pg_config")).exists():
+        return False
+    return Path(run([config, "--sharedir"]).strip(), f"extension/{name}.control").exists()
 
 
 def version() -> str:
@@ -117,7 +124,7 @@ class Postgres:
 
     def has_quorum_commit(self) -> bool:
         standbys = "pg_stat_replication WHERE state = 'streaming' AND sync_state = 'quorum'"
-        return int(self.sql(f"SELECT count(*) FROM {standbys}")) == len(STANDBYS)
+        return int(self.sql(f"SELECT count(*) FROM {standbys}")) == len(self.pids) - 1
 
     def fill(self, records: int) -> None:
         keys = f"generate_series({FIRST_KEY}, {FIRST_KEY + records - 1}) AS key"
@@ -181,9 +188,11 @@ class Postgres:
 
 
 @contextlib.contextmanager
-def cluster() -> Iterator[Postgres]:
+def cluster(standbys: Sequence[str] = STANDBYS, settings: str = "") -> Iterator[Postgres]:
     """Runs the servers in a temporary directory of their own, which their user can enter."""
-    ports = dict(zip(("primary", *STANDBYS), free_ports(3), strict=True))
+    ports = dict(zip(("primary", *standbys), free_ports(1 + len(standbys)), strict=True))
+    if standbys:
+        settings += f"synchronous_standby_names = 'ANY 1 ({', '.join(standbys)})'\n"
     with contextlib.ExitStack() as stack:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="stator-postgres-")))
         options = _process_options(folder, ports["primary"])
@@ -200,12 +209,11 @@ def cluster() -> Iterator[Postgres]:
 
         initdb = [_program("initdb"), "--username=postgres", "--auth=trust", "--no-locale"]
         run([*initdb, "primary"], **options)
-        with (folder / "primary/postgresql.conf").open("a") as settings:
-            settings.write(SETTINGS)
+        with (folder / "primary/postgresql.conf").open("a") as file:
+            file.write(SETTINGS + settings)
         start("primary").wait_until(postgres.accepts_connections)
-        for name in STANDBYS:
+        for name in standbys:
             backup = [_program("pg_basebackup"), "--write-recovery-conf", "--checkpoint=fast"]
             run([*backup, "--create-slot", f"--slot={name}", f"--pgdata={name}"], **options)
-            standby = start(name)
-        standby.wait_until(postgres.has_quorum_commit)
+            start(name).wait_until(postgres.has_quorum_commit)
         yield postgres

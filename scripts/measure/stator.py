@@ -66,10 +66,14 @@ def cluster(program: Path, data: Path, *flags: str) -> contextlib.AbstractContex
 
 
 def node(
-    program: Path, data: Path, *flags: str, variables: dict[str, str] | None = None
+    program: Path,
+    data: Path,
+    *flags: str,
+    variables: dict[str, str] | None = None,
+    admin: str = "off",
 ) -> contextlib.AbstractContextManager[Nodes]:
     """Runs one node. Like the bare HTTP server, it has the default scheduling policy."""
-    listen = ["--listen", "127.0.0.1:0", "--admin-listen", "off"]
+    listen = ["--listen", "127.0.0.1:0", "--admin-listen", admin]
     return _nodes(program, ["serve", "--data-dir", data, *listen, *flags], data, variables or {})
 
 

@@ -4,13 +4,13 @@
 use indicatif::ProgressBar;
 use serde_json::{Value, json};
 use stator_client::api::{self, BulkJobDescription, ImportCompression, ImportFormat};
-use stator_client::{Client, GlobalIndex};
+use stator_client::{Client, GlobalIndex, VectorIndex};
 
 use super::backup::{POLL_EVERY, StoreWatch};
 use super::endpoints::{Connection, Endpoints};
 use super::output::{self, Failure, Format, Output, counted, print, print_fields, time};
 use super::restore::moment;
-use super::table::{PrimaryKey, global_index, primary_key};
+use super::table::{PrimaryKey, global_index, primary_key, vectors};
 
 /// The flags that start no job.
 const READS: [&str; 2] = ["list", "describe"];
@@ -53,6 +53,9 @@ pub(crate) struct Import {
     /// Add a global index, as for `stator table create`
     #[arg(long, value_name = "INDEX=KEY:TYPE", value_parser = global_index)]
     global_index: Vec<GlobalIndex>,
+    /// Add a vector index, as for `stator table create`
+    #[arg(long, value_name = vectors::SYNTAX, value_parser = vectors::parse)]
+    vector_index: Vec<VectorIndex>,
     /// Read DynamoDB's JSON, or CSV
     #[arg(long, value_parser = ["json", "csv"], default_value = "json")]
     format: String,
@@ -124,6 +127,9 @@ impl Import {
         }
         for index in self.global_index {
             table = table.global_index(index);
+        }
+        for index in self.vector_index {
+            table = table.vector_index(index);
         }
         let format = if self.format == "csv" { ImportFormat::Csv } else { ImportFormat::Json };
         let compression = match self.compression.as_str() {

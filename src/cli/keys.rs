@@ -7,7 +7,7 @@ use stator_proto::json::value_from_dynamodb_json;
 
 use super::endpoints::Connection;
 use super::output::Failure;
-use super::table::describe;
+use super::table::{describe, vectors};
 use super::values::Dialect;
 
 /// The primary key of one item.
@@ -32,12 +32,21 @@ impl ItemKey {
         if let Some(key) = &self.key {
             return dialect.item("--key", key);
         }
-        let attributes = attributes(connection, table, None).await?;
-        if attributes.len() != self.key_values.len() {
-            return Err(wrong_count(table, &attributes));
-        }
-        Ok(typed(&attributes, &self.key_values)?.into_iter().collect())
+        of_values(connection, table, &self.key_values).await
     }
+}
+
+/// The primary key with these values.
+pub(super) async fn of_values(
+    connection: &Connection,
+    table: &str,
+    values: &[String],
+) -> Result<Item, Failure> {
+    let attributes = attributes(connection, table, None).await?;
+    if attributes.len() != values.len() {
+        return Err(wrong_count(table, &attributes));
+    }
+    Ok(typed(&attributes, values)?.into_iter().collect())
 }
 
 /// The key attributes of a table or of its index, in order.
@@ -53,9 +62,13 @@ pub(super) async fn attributes(
     let global = global.map(|it| it.index.keys().cloned().collect());
     let local =
         schema.local_index(name).map(|(_, it)| vec![schema.partition.clone(), it.sort.clone()]);
-    global
-        .or(local)
-        .ok_or_else(|| Failure::refused(format!("the table {table} has no index {name}")))
+    if let Some(keys) = global.or(local) {
+        return Ok(keys);
+    }
+    Err(Failure::refused(match vectors::find(connection, table, name).await? {
+        Some(_) => format!("{name} is a vector index: read it with `stator search`"),
+        None => format!("the table {table} has no index {name}"),
+    }))
 }
 
 /// The names of a table's keys, for the order of columns. Empty if the table cannot be described.

@@ -3,7 +3,7 @@
 //! # Map
 //! - [`serve`] runs a node, [`cluster`] runs several as processes of their own, [`local`] a server
 //!   for tests. [`stop`]: what stops them. [`aws`]: how to reach them with the AWS CLI.
-//! - [`table`], [`region`], [`item`], [`transact`], [`query`], [`sql`], [`changes`], [`dump`], [`backup`],
+//! - [`table`], [`region`], [`item`], [`transact`], [`query`], [`search`], [`sql`], [`changes`], [`dump`], [`backup`],
 //!   [`restore`], [`bulk`], [`status`], [`node`], [`key`], [`cert`], [`admin`], [`throughput`]: the
 //!   commands that use a database.
 //! - [`endpoints`], [`credentials`]: how they reach it. [`values`], [`json_argument`]: items on the
@@ -50,6 +50,7 @@ pub(crate) mod output;
 mod query;
 mod region;
 mod restore;
+mod search;
 mod serve;
 mod sql;
 mod status;
@@ -118,6 +119,7 @@ enum Command {
     Transact(transact::Transact),
     Query(query::Query),
     Scan(query::Scan),
+    Search(search::Search),
     Sql(sql::Sql),
     Changes(changes::Changes),
     Dump(dump::Dump),
@@ -197,6 +199,7 @@ fn run(command: Command) -> Result<(), Failure> {
         Command::Transact(transact) => Box::pin(transact::run(transact)),
         Command::Query(query) => Box::pin(query::query(query)),
         Command::Scan(scan) => Box::pin(query::scan(scan)),
+        Command::Search(search) => Box::pin(search.run()),
         Command::Sql(sql) => Box::pin(sql::run(sql)),
         Command::Changes(changes) => Box::pin(changes::run(changes)),
         Command::Dump(dump) => Box::pin(dump::dump(dump)),

@@ -7,6 +7,7 @@ use serde_json::Value;
 use stator_client::{GlobalIndex, KeyType, StreamView, TableDescription, TableStatus};
 use stator_model::limits::TABLE_PARTITIONS_MAX;
 use stator_model::schema::{ReplicaDescription, ReplicaStatus};
+use stator_model::vector::VectorIndex;
 
 use self::arguments::{LocalIndex, index, key, view};
 pub(crate) use self::arguments::{PrimaryKey, global_index, primary_key};
@@ -32,6 +33,7 @@ mod tests;
 mod truncate;
 mod ttl;
 mod update;
+pub(super) mod vectors;
 
 pub(crate) use self::delete::wait_until_deleted;
 
@@ -92,6 +94,14 @@ pub(super) struct Create {
     /// by-label=label:S/INCLUDE:title+price. Can be given up to twenty times.
     #[arg(long, value_name = "INDEX=KEY:TYPE[+KEY:TYPE…][,SORT:TYPE…][/WHAT]", value_parser = global_index)]
     global_index: Vec<GlobalIndex>,
+
+    /// Add a vector index, which `stator search` reads, as in similar=embedding:384
+    ///
+    /// The options are the distance (COSINE by default, EUCLIDEAN or DOT_PRODUCT), hash=NAME:TYPE
+    /// for an attribute whose value each search must give, and filter=NAME:TYPE for each attribute
+    /// that a search can test. /WHAT is as for --global-index. Can be given up to five times.
+    #[arg(long, value_name = vectors::SYNTAX, value_parser = vectors::parse)]
+    vector_index: Vec<VectorIndex>,
 
     /// Start the table with this many partitions, up to 1024 [default: the node's
     /// --table-partitions, 4]
@@ -187,6 +197,9 @@ impl Create {
         for index in self.global_index {
             request = request.global_index(index);
         }
+        for index in self.vector_index {
+            request = request.vector_index(index);
+        }
         if let Some(partitions) = self.partitions {
             request = request.partitions(partitions);
         }
@@ -212,11 +225,12 @@ impl Create {
         let created = created.map_err(|error| connection.table_failure(error, &self.table))?.table;
         if !self.wait {
             // The answer has DynamoDB's status, although the table is usually ready by now.
-            return show(&describe(&connection, &self.table).await.unwrap_or(created), self.output);
+            let table = describe(&connection, &self.table).await.unwrap_or(created);
+            return show(&connection, &table, self.output).await;
         }
         let active = client.wait_until_active(&self.table).await;
         active.map_err(|error| connection.failure(error))?;
-        show(&describe(&connection, &self.table).await?, self.output)
+        show(&connection, &describe(&connection, &self.table).await?, self.output).await
     }
 }
 
@@ -254,8 +268,7 @@ pub(super) async fn print_description(
     // A key may lack the permissions for these.
     let expiry = connection.client.describe_time_to_live().table_name(name).send().await;
     let recovery = connection.client.describe_continuous_backups().table_name(name).send().await;
-    let consistent = consistent::read(connection, &table).await;
-    show_in_full(&table, copies.as_ref(), expiry.ok(), recovery.ok(), &consistent, output)
+    show_in_full(connection, &table, copies.as_ref(), expiry.ok(), recovery.ok(), output).await
 }
 
 /// Reads the names of all tables.

@@ -1,4 +1,4 @@
-//! `stator admin verify-index`: compares a global index with its table.
+//! `stator admin verify-index`: compares a global or vector index with its table.
 //!
 //! Each index entry is compared with its item, in constant memory. If all entries match, and their
 //! count equals the number of items that have the index's key attributes, no entry is missing.
@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use futures::TryStreamExt as _;
 use serde_json::json;
-use stator_client::{Client, EncodedItem, GlobalIndex, IndexStatus, Item};
+use stator_client::{Client, EncodedItem, GlobalIndex, IndexStatus, Item, Select};
 use stator_model::key::Key;
 use stator_model::schema::KeySchema;
 
@@ -24,7 +24,7 @@ const PAUSE: Duration = Duration::from_secs(2);
 /// How many items are read at the same time.
 const AT_ONCE: usize = 32;
 
-/// Compare a global index with its table, item by item
+/// Compare a global or vector index with its table, item by item
 ///
 /// The database can be used in the meantime. The exit code is 0 only if the index matches the
 /// table.
@@ -33,7 +33,7 @@ pub(super) struct VerifyIndex {
     /// Name of the table
     table: String,
 
-    /// Name of the global index
+    /// Name of the index
     index: String,
 
     /// Rebuild the index if it does not match the table; it cannot be read until that is done
@@ -66,9 +66,14 @@ impl VerifyIndex {
     pub(super) async fn run(self) -> Result<(), Failure> {
         let connection = self.endpoints.connect_to_one_cluster().await?.about(&self.table);
         let table = super::table::describe(&connection, &self.table).await?;
+        let table = connection.client.with_stored_indexes(table).await;
+        let table = table.map_err(|error| connection.failure(error))?;
         let index = table.global_indexes.iter().find(|known| known.index.name == self.index);
         let index = index.ok_or_else(|| {
-            Failure::refused(format!("the table {} has no global index {}", self.table, self.index))
+            Failure::refused(format!(
+                "the table {} has no global index {}, and no such vector index",
+                self.table, self.index
+            ))
         })?;
         if index.status != IndexStatus::Active {
             let status = index.status.name();
@@ -80,11 +85,8 @@ impl VerifyIndex {
         let compare = || self.compare(&connection, &table.key_schema, &index.index);
         let mut found = compare().await?;
         if self.rebuild && !found.matches() {
-            let update = connection.client.update_table().table_name(&self.table);
-            let update = update.rebuild_global_index(&self.index).send().await;
-            update.map_err(|error| connection.failure(error))?;
-            let indexed = connection.client.wait_until_indexed(&self.table, &self.index).await;
-            indexed.map_err(|error| connection.failure(error))?;
+            let rebuilt = self.rebuild_index(&connection.client, &index.index).await;
+            rebuilt.map_err(|error| connection.failure(error))?;
             found = compare().await?;
         }
         let Comparison { items, entries, wrong } = found;
@@ -104,6 +106,20 @@ impl VerifyIndex {
         Err(Failure::refused(
             "the index does not match the table. If the table is being written to heavily, try again later; otherwise repair the index with --rebuild",
         ))
+    }
+
+    async fn rebuild_index(
+        &self,
+        client: &Client,
+        index: &GlobalIndex,
+    ) -> stator_client::Result<()> {
+        if index.is_vector() {
+            client.rebuild_vector_index(&self.table, &self.index).send().await?;
+        } else {
+            let update = client.update_table().table_name(&self.table);
+            update.rebuild_global_index(&self.index).send().await?;
+        }
+        client.wait_until_indexed(&self.table, &self.index).await
     }
 
     /// Compares the index with its table until they match, at most `ATTEMPTS` times. Returns the
@@ -131,7 +147,11 @@ impl VerifyIndex {
         index: &GlobalIndex,
     ) -> Result<Comparison, Failure> {
         let (client, failed) = (&connection.client, |error| connection.failure(error));
-        let scan = client.scan().table_name(&self.table).index_name(&self.index);
+        let mut scan = client.scan().table_name(&self.table).index_name(&self.index);
+        if index.is_vector() {
+            // A vector index refuses any other scan.
+            scan = scan.select(Select::AllProjectedAttributes);
+        }
         let entries = scan.consistent_read(false).into_paginator().items().send();
         let entry_matches =
             entries.map_ok(|entry| self.entry_matches(client, schema, index, entry));
@@ -177,7 +197,7 @@ impl VerifyIndex {
             scan = scan.expression_attribute_names(format!("#{number}"), &key.name);
             scan = scan.expression_attribute_values(format!(":{number}"), key_type);
         }
-        // Do not count items whose index key is empty or too long. They were written before the
+        // Do not count items whose index key or vector is invalid. They were written before the
         // index existed, and have no entry.
         let is_in = |item: &Item| {
             let key = Key::of_item(schema, item)?;

@@ -13,6 +13,7 @@ mod imports;
 pub(crate) mod messages;
 mod node;
 mod protection;
+mod search;
 #[cfg(target_os = "linux")]
 mod shell;
 mod sql;

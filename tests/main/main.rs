@@ -56,6 +56,7 @@ mod manual;
 mod nodes;
 #[cfg(feature = "cli")]
 mod own_process;
+mod recommend;
 #[cfg(feature = "cli")]
 mod reference;
 mod regions;

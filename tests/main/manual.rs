@@ -206,6 +206,17 @@ fn the_guide_to_transactions_works() {
     assert_eq!(database.run(&["scan", "users", "--count"]).json()["count"], 2);
 }
 
+#[test]
+fn the_guide_to_vector_search_works() {
+    let (node, guide) = (Node::start(), Page::at("docs/guide/vector-search.md"));
+    for command in guide.blocks("").into_iter().flat_map(commands) {
+        let output = node.database.run(&strs(&command)).ok();
+        if command[0] == "search" {
+            assert!(output.contains("teapot") && !output.contains("tent"), "{command:?}: {output}");
+        }
+    }
+}
+
 /// Returns the anchor of a heading.
 fn anchor(heading: &str) -> String {
     let letters = heading.trim().chars().filter_map(|letter| match letter {

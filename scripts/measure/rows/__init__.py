@@ -14,6 +14,7 @@ from . import (
     secure,
     shop,
     split,
+    vectors,
 )
 
 _MODULES = (
@@ -24,6 +25,7 @@ _MODULES = (
     growth,
     large_node,
     split,
+    vectors,
     secure,
     backups,
     console,

@@ -58,14 +58,18 @@ fn projection(text: &str) -> Result<(&str, IndexProjection), String> {
     // slashes.
     let ends = [":S/", ":N/", ":B/"].into_iter().filter_map(|end| Some(text.find(end)? + 2));
     let Some(end) = ends.min() else { return Ok((text, IndexProjection::All)) };
-    let (keys, what) = (&text[..end], &text[end + 1..]);
+    Ok((&text[..end], projected(&text[end + 1..])?))
+}
+
+/// Parses `ALL`, `KEYS_ONLY` or `INCLUDE:title+label`.
+pub(super) fn projected(what: &str) -> Result<IndexProjection, String> {
     let (what, names) = what.split_once(':').unwrap_or((what, ""));
     let names: Vec<String> = names.split(['+', ',']).map(ToOwned::to_owned).collect();
     let has_names = !names.iter().any(String::is_empty);
     match what.to_ascii_uppercase().as_str() {
-        "ALL" if !has_names => Ok((keys, IndexProjection::All)),
-        "KEYS_ONLY" if !has_names => Ok((keys, IndexProjection::KeysOnly)),
-        "INCLUDE" if has_names => Ok((keys, IndexProjection::Include(names))),
+        "ALL" if !has_names => Ok(IndexProjection::All),
+        "KEYS_ONLY" if !has_names => Ok(IndexProjection::KeysOnly),
+        "INCLUDE" if has_names => Ok(IndexProjection::Include(names)),
         _ => Err("expected /ALL, /KEYS_ONLY or a list of attributes, as in /INCLUDE:title+label, after the keys of the index".to_owned()),
     }
 }

@@ -7,12 +7,14 @@ use stator_files::grid::line;
 use stator_model::schema::{ReplicaDescription, ReplicaStatus};
 use stator_proto::v1::TableCopies;
 
+use super::{consistent, vectors};
 use crate::cli::copies;
+use crate::cli::endpoints::Connection;
 use crate::cli::key_advice::notation;
 use crate::cli::output::{Failure, Format, Output, counted, note, print, print_columns, time};
 
 /// Formats an index projection as on the command line, such as `/KEYS_ONLY`.
-fn has(projection: &IndexProjection) -> String {
+pub(super) fn has(projection: &IndexProjection) -> String {
     match projection {
         IndexProjection::All => String::new(),
         IndexProjection::KeysOnly => "/KEYS_ONLY".to_owned(),
@@ -21,8 +23,36 @@ fn has(projection: &IndexProjection) -> String {
 }
 
 /// Prints a table's description.
-pub(super) fn show(table: &TableDescription, output: Output) -> Result<(), Failure> {
-    print_fields(&to_json(table), None, output)
+pub(super) async fn show(
+    connection: &Connection,
+    table: &TableDescription,
+    output: Output,
+) -> Result<(), Failure> {
+    print_fields(&with_vector_indexes(connection, table).await, None, output)
+}
+
+async fn with_vector_indexes(connection: &Connection, table: &TableDescription) -> Value {
+    // A key that may change a table may lack the permission to describe it.
+    let indexes = vectors::list(connection, &table.table_name).await.unwrap_or_default();
+    let mut fields = to_json(table);
+    if !indexes.is_empty() {
+        fields["vector_indexes"] = indexes
+            .iter()
+            .map(|it| {
+                format!("{}{}", vectors::notation(&it.index), progress(it.status, it.item_count))
+            })
+            .collect();
+    }
+    fields
+}
+
+/// The status of an index, unless it is active.
+fn progress(status: IndexStatus, entries: u64) -> String {
+    match status {
+        IndexStatus::Active => String::new(),
+        IndexStatus::Creating => format!(" (CREATING, {} so far)", counted(entries, "entry")),
+        other => format!(" ({})", other.name()),
+    }
 }
 
 /// One row for each table. The first row has the headings.
@@ -44,21 +74,22 @@ fn text(value: &Value) -> String {
 
 /// Prints a table's description with its replica counts, expiry and recovery, as far as they are
 /// known, and advice about missing replicas.
-pub(super) fn show_in_full(
+pub(super) async fn show_in_full(
+    connection: &Connection,
     table: &TableDescription,
     copies: Option<&TableCopies>,
     expiry: Option<DescribeTimeToLiveAnswer>,
     recovery: Option<ContinuousBackupsAnswer>,
-    consistent_indexes: &[String],
     output: Output,
 ) -> Result<(), Failure> {
-    let mut fields = copies::with_numbers(to_json(table), copies);
+    let mut fields = copies::with_numbers(with_vector_indexes(connection, table).await, copies);
     if let Some(expiry) = expiry {
         fields["expires_by"] = expiry.attribute_name.into();
     }
     if let Some(recovery) = recovery {
         fields["recovery_days"] = recovery.recovery_days.into();
     }
+    let consistent_indexes = consistent::read(connection, table).await;
     if !consistent_indexes.is_empty() {
         fields["consistent_indexes"] = json!(consistent_indexes);
     }
@@ -76,14 +107,7 @@ fn to_json(table: &TableDescription) -> Value {
     let global = table.global_indexes.iter().map(|described| {
         let partition: Vec<_> = described.index.partition_keys().map(notation).collect();
         let sorts = described.index.sort_keys().map(|sort| format!(",{}", notation(sort)));
-        let status = match described.status {
-            IndexStatus::Active => String::new(),
-            // Show the entry count as the progress of the backfill.
-            IndexStatus::Creating => {
-                format!(" (CREATING, {} so far)", counted(described.item_count, "entry"))
-            }
-            other => format!(" ({})", other.name()),
-        };
+        let status = progress(described.status, described.item_count);
         let (name, sorts) = (&described.index.name, sorts.collect::<String>());
         format!("{name}={}{sorts}{}{status}", partition.join("+"), has(&described.index.projection))
     });
@@ -125,6 +149,7 @@ fn print_fields(
         "local_indexes",
         "global_indexes",
         "consistent_indexes",
+        "vector_indexes",
         "regions",
         "stream",
         "expires_by",

@@ -14,7 +14,7 @@ use crate::cli::output::{Failure, Format, Output, note, print, print_fields};
 struct Target {
     /// Name of the table
     table: String,
-    /// Use the partitions of this global index instead of the table's
+    /// Use the partitions of this global or vector index instead of the table's
     #[arg(long, value_name = "INDEX")]
     index: Option<String>,
 }

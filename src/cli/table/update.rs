@@ -6,11 +6,12 @@ use stator_client::api::StreamSwitch;
 use stator_client::{GlobalIndex, IndexStatus, TableDescription, TableStatus};
 use stator_model::limits::RECOVERY_DAYS_MAX;
 use stator_model::schema::ReplicaStatus;
+use stator_model::vector::VectorIndex;
 use stator_proto::v1::TableCopies;
 
 use super::arguments::{global_index, switch};
 use super::show::{show, show_in_full};
-use super::{NOTE_AFTER, POLL_EVERY, consistent, describe, note_regions};
+use super::{NOTE_AFTER, POLL_EVERY, consistent, describe, note_regions, vectors};
 use crate::cli::backup::note_shared_disk;
 use crate::cli::copies::{self, TableSetting};
 use crate::cli::endpoints::{Connection, Endpoints};
@@ -55,6 +56,16 @@ pub(in crate::cli) struct Update {
     #[arg(long, value_name = "INDEX", group = "settings", conflicts_with = "add_index")]
     remove_index: Option<String>,
 
+    /// Add a vector index, written as in `stator table create --help`
+    #[arg(long, value_name = vectors::SYNTAX, value_parser = vectors::parse, group = "settings")]
+    #[arg(conflicts_with_all = ["add_index", "remove_index"])]
+    add_vector_index: Option<VectorIndex>,
+
+    /// Remove a vector index
+    #[arg(long, value_name = "INDEX", group = "settings")]
+    #[arg(conflicts_with_all = ["add_index", "remove_index", "add_vector_index"])]
+    remove_vector_index: Option<String>,
+
     /// Allow or refuse strongly consistent reads of a global index in DynamoDB's API over HTTP
     #[arg(long, value_name = "INDEX=true|false", value_parser = consistent::setting, group = "settings")]
     consistent_index: Option<(String, bool)>,
@@ -94,6 +105,7 @@ impl Update {
     pub(super) async fn run(self) -> Result<(), Failure> {
         let connection = self.endpoints.connect()?.about(&self.table);
         let mut table = self.update_settings(&connection).await?;
+        self.update_vector_index(&connection).await?;
         if let Some(setting) = &self.consistent_index {
             consistent::set(&connection, &table, setting).await?;
         }
@@ -108,14 +120,28 @@ impl Update {
             table = wait_until_settled(&connection, &self.table).await?;
         }
         if self.copies.is_none() && self.consistent_index.is_none() {
-            return show(&table, self.output);
+            return show(&connection, &table, self.output).await;
         }
         let copies = match self.wait && self.copies.is_some() {
             true => Some(wait_for_copies(&connection, table.table_id).await?),
             false => copies::read(&connection, table.table_id).await,
         };
-        let consistent = consistent::read(&connection, &table).await;
-        show_in_full(&table, copies.as_ref(), None, None, &consistent, self.output)
+        show_in_full(&connection, &table, copies.as_ref(), None, None, self.output).await
+    }
+
+    async fn update_vector_index(&self, connection: &Connection) -> Result<(), Failure> {
+        let (client, table) = (&connection.client, self.table.as_str());
+        let updated = match (&self.add_vector_index, &self.remove_vector_index) {
+            (Some(index), _) => client.add_vector_index(table, index.clone()).send().await,
+            (None, Some(name)) => match client.remove_vector_index(table, name).send().await {
+                Err(error) if error.is_resource_not_found() => {
+                    return Err(vectors::missing(table, name));
+                }
+                removed => removed,
+            },
+            (None, None) => return Ok(()),
+        };
+        updated.map(drop).map_err(|error| connection.table_failure(error, table))
     }
 
     async fn update_recovery(
@@ -139,7 +165,7 @@ impl Update {
         Ok(())
     }
 
-    /// Changes everything but the copies, recovery and tags, which have requests of their own.
+    /// Changes the settings that have no request of their own.
     async fn update_settings(&self, connection: &Connection) -> Result<TableDescription, Failure> {
         let has_others = self.deletion_protection.is_some()
             || self.stream.is_some()
@@ -193,7 +219,12 @@ async fn wait_until_settled(
     let (started, mut is_note_printed) = (Instant::now(), false);
     loop {
         let table = describe(connection, name).await?;
-        if is_settled(&table) {
+        if is_settled(&table)
+            && vectors::list(connection, name)
+                .await?
+                .iter()
+                .all(|it| it.status == IndexStatus::Active)
+        {
             return Ok(table);
         }
         if !is_note_printed && started.elapsed() > NOTE_AFTER {

@@ -26,9 +26,10 @@ const SECTIONS: [(Section, &str, &str); 4] = [
     (Section::Backups, "/backups", "Backups"),
 ];
 
-const TABLE_TABS: [(&str, &str); 5] = [
+const TABLE_TABS: [(&str, &str); 6] = [
     ("", "Overview"),
     ("/items", "Items"),
+    ("/vectors", "Vectors"),
     ("/changes", "Changes"),
     ("/backups", "Backups"),
     ("/settings", "Settings"),

@@ -38,7 +38,10 @@ use stator_server_control::entry::Entry;
 use self::databases::DatabaseChoice;
 use self::layout::Page;
 use self::notices::Notices;
-use self::pages::{backups, changes, cluster, item, items, pitr, settings, sql, table, tables};
+use self::pages::{
+    backups, changes, cluster, item, items, pitr, settings, sql, table, tables, vector_indexes,
+    vectors,
+};
 use self::session::Sessions;
 use self::snapshot::Snapshots;
 use self::visit::Visit;
@@ -164,6 +167,9 @@ async fn route(visit: &Visit<'_>, head: &Parts) -> Result<Reply> {
         (GET, ["tables", name, "item"]) => page!(item::show(visit, name)),
         (POST, ["tables", name, "item"]) => page!(item::save(visit, name)),
         (POST, ["tables", name, "item", "delete"]) => page!(item::delete(visit, name)),
+        (GET | POST, ["tables", name, "vectors"]) => page!(vectors::show(visit, name)),
+        (POST, ["tables", name, "vectors", "create"]) => page!(vector_indexes::create(visit, name)),
+        (POST, ["tables", name, "vectors", "delete"]) => page!(vector_indexes::delete(visit, name)),
         (GET | POST, ["tables", name, "changes"]) => page!(changes::show(visit, name)),
         (POST, ["tables", name, "stream"]) => page!(changes::enable(visit, name)),
         (GET, ["sql"]) => page!(sql::show(visit, false)),

@@ -236,7 +236,7 @@ fn paths(name: &str) -> Vec<Vec<&str>> {
     [vec![name]].into_iter().chain(is_path.then_some(parts)).collect()
 }
 
-fn scalar(key_type: KeyType, text: &str) -> Option<AttributeValue> {
+pub(super) fn scalar(key_type: KeyType, text: &str) -> Option<AttributeValue> {
     let text = if key_type == KeyType::S { text } else { text.trim() };
     value_from_dynamodb_json(&json!({ key_type.attribute_type().name(): text })).ok()
 }

@@ -8,7 +8,9 @@ use axum::body::{Body, to_bytes};
 use axum::http::Method;
 use axum::http::request::Parts;
 use maud::Markup;
-use stator_model::api::{Access, DescribeTable, Operation, OperationKind};
+use stator_model::api::{
+    Access, DescribeTable, DescribeVectorIndexes, Operation, OperationKind, VectorIndexDescription,
+};
 use stator_model::error::ErrorCode;
 use stator_model::schema::TableDescription;
 use stator_model::{Error, ErrorKind, Request, Result};
@@ -52,6 +54,12 @@ impl Form {
     pub(super) fn all_except(&self, names: &[&str]) -> Vec<(&str, &str)> {
         let fields = self.0.iter().map(|(name, value)| (name.as_str(), value.as_str()));
         fields.filter(|(name, _)| !names.contains(name)).collect()
+    }
+}
+
+impl FromIterator<(String, String)> for Form {
+    fn from_iter<I: IntoIterator<Item = (String, String)>>(fields: I) -> Self {
+        Self(fields.into_iter().collect())
     }
 }
 
@@ -153,6 +161,15 @@ impl<'a> Visit<'a> {
 
     pub(super) async fn table(&self, name: &str) -> Result<TableDescription> {
         Ok(self.call(DescribeTable { table_name: name.to_owned() }).await?.table)
+    }
+
+    /// For pages that are useful without them: empty if they cannot be read.
+    pub(super) async fn vector_indexes(&self, table: &str) -> Vec<VectorIndexDescription> {
+        if !self.may(OperationKind::DescribeTable, Some(table)) {
+            return Vec::new();
+        }
+        let answer = self.call(DescribeVectorIndexes::new(table)).await;
+        answer.map(|it| it.vector_indexes).unwrap_or_default()
     }
 
     /// Whether the visitor has the permission for an operation. Pages leave out what it may not see.

@@ -12,6 +12,7 @@ use stator_proto::json::{
 };
 use xxhash_rust::xxh3::xxh3_64;
 
+use super::vectors;
 use crate::console::Reply;
 use crate::console::format::link;
 use crate::console::forms::Panel;
@@ -99,12 +100,19 @@ fn no_item() -> Error {
 pub(in crate::console) async fn show(visit: &Visit<'_>, name: &str) -> Result<Page> {
     let key = visit.form.given("key");
     let item = match key {
-        Some(key) => get(visit, name, read_key(key)?).await?.ok_or_else(no_item)?,
+        Some(key) => open(visit, name, key).await?,
         None => blank(&visit.table(name).await?.key_schema),
     };
     let is_typed = !item.values().all(is_plain) || visit.form.get("format") == "typed";
     let draft = Draft { key, version: &version(&item), text: &text_of(&item, is_typed), is_typed };
-    Ok(editor(name, &draft, None))
+    let similar = vectors::links(visit, name, key.unwrap_or_default(), &item).await;
+    let page = editor(name, &draft, None);
+    Ok(Page { body: html! { (page.body) (similar) }, ..page })
+}
+
+/// Reads the item whose key is the value of a field.
+pub(super) async fn open(visit: &Visit<'_>, name: &str, key: &str) -> Result<Item> {
+    get(visit, name, read_key(key)?).await?.ok_or_else(no_item)
 }
 
 async fn get(visit: &Visit<'_>, name: &str, key: Item) -> Result<Option<Item>> {

@@ -14,3 +14,5 @@ pub(super) mod settings;
 pub(super) mod sql;
 pub(super) mod table;
 pub(super) mod tables;
+pub(super) mod vector_indexes;
+pub(super) mod vectors;

@@ -1,6 +1,6 @@
 //! Changes the indexes and the expiry of a table, and deletes it.
 
-use maud::html;
+use maud::{Markup, html};
 use stator_model::api::{
     DeleteTable, DescribeTimeToLive, GlobalIndexUpdate, OperationKind, UpdateTable,
     UpdateTimeToLive,
@@ -57,10 +57,7 @@ fn index_form(form: &Form, table: &str) -> Panel {
                     (key_fields(form, field, &format!("{kind} key, attribute {number}")))
                 } }
             }
-            div .row {
-                (choice(form, "projection", "Attributes in the index", &["all", SOME_ATTRIBUTES]))
-                (optional(form, "attributes", "Names, separated by commas", ""))
-            }
+            (projection_fields(form))
             button .primary { "Create the index" }
         }
     };
@@ -79,8 +76,21 @@ fn read_index(form: &Form) -> Result<GlobalIndex> {
             false => index.and_by(key.name, key.key_type),
         };
     }
+    Ok(index.with_projection(read_projection(form)?))
+}
+
+pub(super) fn projection_fields(form: &Form) -> Markup {
+    html! {
+        div .row {
+            (choice(form, "projection", "Attributes in the index", &["all", SOME_ATTRIBUTES]))
+            (optional(form, "attributes", "Names, separated by commas", ""))
+        }
+    }
+}
+
+pub(super) fn read_projection(form: &Form) -> Result<IndexProjection> {
     let names: Vec<_> = form.names("attributes").into_iter().map(str::to_owned).collect();
-    Ok(index.with_projection(match (form.get("projection") == SOME_ATTRIBUTES, names.is_empty()) {
+    Ok(match (form.get("projection") == SOME_ATTRIBUTES, names.is_empty()) {
         (true, true) => IndexProjection::KeysOnly,
         (true, false) => IndexProjection::Include(names),
         (false, true) => IndexProjection::All,
@@ -89,7 +99,7 @@ fn read_index(form: &Form) -> Result<GlobalIndex> {
                 "Choose {SOME_ATTRIBUTES:?}, or name no attributes"
             )));
         }
-    }))
+    })
 }
 
 async fn update_index(visit: &Visit<'_>, table: &str, update: GlobalIndexUpdate) -> Result<()> {
@@ -105,21 +115,34 @@ pub(in crate::console) async fn create_index(visit: &Visit<'_>, table: &str) -> 
     let create =
         async { update_index(visit, table, GlobalIndexUpdate::Create(read_index(form)?)).await };
     Ok(match create.await {
-        Ok(()) => visit.done(
-            &format!("/tables/{table}"),
-            html! { "The index " (form.get("name").trim()) " is added. You can search it when its state is active." },
-        ),
+        Ok(()) => index_added(visit, table),
         Err(error) => index_form(form, table).refused(table, TAB, &error),
     })
 }
 
+pub(super) fn index_added(visit: &Visit<'_>, table: &str) -> Reply {
+    let name = visit.form.get("name").trim();
+    let text =
+        html! { "The index " (name) " is added. You can search it when its state is active." };
+    visit.done(&format!("/tables/{table}"), text)
+}
+
+pub(super) fn index_deleted(visit: &Visit<'_>, table: &str) -> Reply {
+    let text = html! { "The deletion of the index " (visit.form.get("name").trim()) " has begun." };
+    visit.done(&format!("/tables/{table}"), text)
+}
+
+pub(super) fn index_deletion_fields(form: &Form, indexes: &[&str]) -> Markup {
+    html! {
+        @if !indexes.is_empty() { span .soft.whole.wrap { "The table has: " (indexes.join(", ")) } }
+        (required(form, "name", "Type the index's name to delete it"))
+        button .danger { "Delete the index" }
+    }
+}
+
 fn index_deletion_form(form: &Form, table: &str, indexes: &[&str]) -> Panel {
     let body = html! {
-        form .row method="post" action={ "/tables/" (table) "/index/delete" } {
-            @if !indexes.is_empty() { span .soft.whole.wrap { "The table has: " (indexes.join(", ")) } }
-            (required(form, "name", "Type the index's name to delete it"))
-            button .danger { "Delete the index" }
-        }
+        form .row method="post" action={ "/tables/" (table) "/index/delete" } { (index_deletion_fields(form, indexes)) }
     };
     Panel { title: "Delete a global index", body }
 }
@@ -127,10 +150,7 @@ fn index_deletion_form(form: &Form, table: &str, indexes: &[&str]) -> Panel {
 pub(in crate::console) async fn delete_index(visit: &Visit<'_>, table: &str) -> Result<Reply> {
     let name = visit.form.get("name").trim();
     Ok(match update_index(visit, table, GlobalIndexUpdate::Delete(name.to_owned())).await {
-        Ok(()) => visit.done(
-            &format!("/tables/{table}"),
-            html! { "The deletion of the index " (name) " has begun." },
-        ),
+        Ok(()) => index_deleted(visit, table),
         Err(error) => index_deletion_form(&visit.form, table, &[]).refused(table, TAB, &error),
     })
 }

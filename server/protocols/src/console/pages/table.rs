@@ -3,7 +3,7 @@
 use maud::{Markup, html};
 use stator_catalog::options::insights::switches;
 use stator_catalog::records::TableRecord;
-use stator_model::api::{DescribeRestore, OperationKind};
+use stator_model::api::{DescribeRestore, OperationKind, VectorIndexDescription};
 use stator_model::schema::{KeyAttribute, TableDescription, TableStatus};
 use stator_model::shape::{Document, check};
 use stator_model::{Error, ErrorKind, Result};
@@ -28,6 +28,7 @@ pub(in crate::console) async fn show(visit: &Visit<'_>, name: &str) -> Result<Pa
         }
         table => table?,
     };
+    let vectors = visit.vector_indexes(name).await;
     let snapshot = visit.snapshot().await?;
     let known = snapshot.as_deref().and_then(|snapshot| Some((snapshot, snapshot.record(name)?)));
     let is_unavailable =
@@ -49,7 +50,7 @@ pub(in crate::console) async fn show(visit: &Visit<'_>, name: &str) -> Result<Pa
             (tile("Partitions", &table.partitions.to_string()))
             @if let Some((snapshot, _)) = known { (tile("Requests/s", &figure(snapshot.table_rate(name)))) }
         }
-        div #indexes data-live { (indexes(&table, &state, snapshot.as_deref())) }
+        div #indexes data-live { (indexes(&table, &vectors, &state, snapshot.as_deref())) }
         div #partitions data-live {
             @if let Some((snapshot, record)) = known {
                 section .card { h2 { "Partitions and replicas" } (partitions::map(snapshot, record)) }
@@ -130,13 +131,28 @@ fn settings(table: &TableDescription, state: &Markup, record: Option<&TableRecor
     }
 }
 
-fn indexes(table: &TableDescription, state: &Markup, snapshot: Option<&Snapshot>) -> Markup {
+fn indexes(
+    table: &TableDescription,
+    vectors: &[VectorIndexDescription],
+    state: &Markup,
+    snapshot: Option<&Snapshot>,
+) -> Markup {
     let rows = html! {
         @for described in &table.global_indexes {
             @let index = &described.index;
             tr {
                 th scope="row" { (index.name) } td { "global" }
                 td { (keys(index.partition_keys())) } td { (keys(index.sort_keys())) }
+                td { (index.projection.name()) }
+                td { (status_of(&format!("{}:{}", table.table_name, index.name), described.status.name(), snapshot)) }
+                td .number { (count(described.item_count)) }
+            }
+        }
+        @for described in vectors {
+            @let index = &described.index;
+            tr {
+                th scope="row" { (index.name) } td { "vector" } td { (keys(&index.hash)) }
+                td { code { (attribute_name(&index.attribute)) } " " span .soft { (index.dimensions) ", " (index.distance.name()) } }
                 td { (index.projection.name()) }
                 td { (status_of(&format!("{}:{}", table.table_name, index.name), described.status.name(), snapshot)) }
                 td .number { (count(described.item_count)) }

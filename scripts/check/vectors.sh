@@ -1,0 +1,17 @@
+#!/usr/bin/env bash
+# Uses vector indexes with boto3, on `stator local` and on three nodes: scripts/check/vectors.sh [Local] [ThreeNodes] [Failover]
+#
+# Failover searches while the index splits and nodes are killed. Without arguments, all three run.
+# The first run installs boto3 into target/sdks. STATOR=PROGRAM uses a program that is built already. Needs python3 with the module venv.
+set -euo pipefail
+if [[ ${1-} == --help ]]; then exec sed -n '2,/^set/s/^# \{0,1\}//p' "$0"; fi
+cd "$(dirname "$0")/../.."
+# shellcheck source=scripts/check/sdks/install.sh
+source scripts/check/sdks/install.sh
+install_python boto3 boto3==1.45.6
+if [ -z "${STATOR-}" ]; then
+  cargo build --workspace --bin stator
+  STATOR=$PWD/target/debug/stator
+fi
+export STATOR PYTHONPATH=packaging/python AWS_EC2_METADATA_DISABLED=true
+exec "$SDKS/boto3/bin/python" -B scripts/check/vectors_test.py "$@"
