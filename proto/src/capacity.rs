@@ -11,6 +11,9 @@ use stator_model::error::Result;
 use crate::convert::unknown_value;
 use crate::v1;
 
+/// Marks a vector index among the global ones, because the released message cannot gain a field.
+const VECTOR_PREFIX: &str = "vector-bytes:";
+
 /// A request message. Requests that read or write items can ask for the consumed capacity.
 pub trait CapacityRequest {
     /// Returns how much detail about the consumed capacity the request asks for.
@@ -127,7 +130,10 @@ impl Hash for v1::ConsumedCapacity {
 }
 
 impl From<ConsumedCapacity> for v1::ConsumedCapacity {
-    fn from(consumed: ConsumedCapacity) -> Self {
+    fn from(mut consumed: ConsumedCapacity) -> Self {
+        for (name, bytes) in consumed.vector_indexes {
+            consumed.global_secondary_indexes.insert(format!("{VECTOR_PREFIX}{name}"), bytes);
+        }
         Self {
             table_name: consumed.table_name,
             capacity_units: consumed.capacity_units,
@@ -143,7 +149,13 @@ impl From<v1::ConsumedCapacity> for ConsumedCapacity {
         let mut consumed = Self::total(message.table_name, message.capacity_units);
         consumed.table = message.table;
         consumed.local_secondary_indexes = message.local_secondary_indexes;
-        consumed.global_secondary_indexes = message.global_secondary_indexes;
+        for (name, amount) in message.global_secondary_indexes {
+            if let Some(index) = name.strip_prefix(VECTOR_PREFIX) {
+                consumed.vector_indexes.insert(index.to_owned(), amount);
+            } else {
+                consumed.global_secondary_indexes.insert(name, amount);
+            }
+        }
         consumed
     }
 }
@@ -169,6 +181,12 @@ mod tests {
         consumed.table = Some(1.0);
         consumed.local_secondary_indexes = [("by-year".to_owned(), 0.5)].into();
         consumed.global_secondary_indexes = [("by-album".to_owned(), 3.0)].into();
+        consumed.vector_indexes = [("similar".to_owned(), 1024.0)].into();
+        let message = v1::ConsumedCapacity::from(consumed.clone());
+        assert!(
+            message.global_secondary_indexes.contains_key("vector-bytes:similar"),
+            "{message:?}"
+        );
         let (one, all) =
             (vec![consumed.clone()], vec![consumed, ConsumedCapacity::total("b", 1.0)]);
         let mut response = v1::PutItemResponse::default();
