@@ -2,6 +2,7 @@
 //! `decisions.txt` (S1).
 
 use serde_json::{Value, json};
+use stator::Select;
 
 use super::{Secure, exception};
 
@@ -66,12 +67,15 @@ fn staff() -> Value {
         };
         json!({"IndexName": name, "KeySchema": keys, "Projection": projection})
     };
-    let vector_indexes = ["face", "voice"].map(|name| {
-        json!({
-            "IndexName": name, "VectorAttribute": {"AttributeName": name}, "Dimensions": 1,
-            "DistanceFunction": "COSINE", "Projection": {"ProjectionType": "ALL"},
-        })
-    });
+    let mut vector_indexes =
+        [("face", "face"), ("voice", "voice"), ("paid", "face")].map(|(name, vector)| {
+            json!({
+                "IndexName": name, "VectorAttribute": {"AttributeName": vector}, "Dimensions": 1,
+                "DistanceFunction": "COSINE", "Projection": {"ProjectionType": "ALL"},
+            })
+        });
+    vector_indexes[2]["SearchSchema"] =
+        json!([{"AttributeName": "wage", "SearchSchemaElementType": "INLINE_FILTER"}]);
     let definitions = ["id", "sk", "nick", "team", "wage"]
         .map(|name| json!({"AttributeName": name, "AttributeType": "S"}));
     json!({
@@ -177,6 +181,34 @@ async fn one_permitted_key_of_a_select_does_not_admit_the_others() {
             let body = json!({"Statement": format!("SELECT * FROM staff WHERE id IN [{ids}]")});
             let answer = cluster.call(&key, "ExecuteStatement", &body).await;
             assert_eq!(exception(&answer), error, "{name} {ids}: {answer}");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_a_key_that_can_scan_the_vectors_in_the_table_can_scan_their_index() {
+    let cluster = Secure::start(1, &[]);
+    cluster.table(
+        "staff",
+        "--vector-index near=voice:1/KEYS_ONLY --global-index teams=team:S/KEYS_ONLY",
+    );
+    let indexes = "arn:aws:dynamodb:*:*:table/staff/index/*";
+    let allow = |test: &str| statement("Allow", "Attributes", test);
+    for (name, statements, is_denied) in [
+        (
+            "indexes",
+            json!({"Effect": "Allow", "Action": "dynamodb:Scan", "Resource": indexes}),
+            true,
+        ),
+        ("hidden", allow("ForAllValues:StringEquals id team"), true),
+        ("listed", allow("ForAllValues:StringEquals id team voice"), false),
+    ] {
+        let client = cluster.client(&cluster.key_with(name, &statements));
+        let scan = client.scan().table_name("staff").select(Select::AllProjectedAttributes);
+        scan.clone().index_name("teams").send().await.expect(name);
+        match scan.index_name("near").send().await {
+            Ok(_) => assert!(!is_denied, "{name} has read the entries"),
+            Err(error) => assert!(is_denied && error.is_access_denied(), "{name}: {error}"),
         }
     }
 }

@@ -12,9 +12,9 @@ use std::sync::Arc;
 use stator_catalog::options::policies::{self, OF_TABLE};
 use stator_catalog::records::TableRecord;
 use stator_catalog::settings::label;
-use stator_model::api::{DescribeTable, OperationKind};
+use stator_model::api::{DescribeTable, OperationKind, Request, Select};
 use stator_model::policy::{
-    CallFacts, Demand, Facts, Need, Resource, Rules, TableFacts, Verdict, user_arn,
+    CallFacts, Demand, Facts, Need, Parameters, Resource, Rules, TableFacts, Verdict, user_arn,
 };
 use stator_model::{Error, ErrorKind, Result};
 use stator_proto::policy::iam;
@@ -88,6 +88,18 @@ pub fn denied(user: &str, need: &Need<'_>, verdict: Verdict) -> Error {
     Error::new(ErrorKind::AccessDenied, text)
 }
 
+/// The index of a scan that would return the stored entries of a vector index.
+fn index_of_entry_scan<'a>(demand: &Demand<'a>) -> Option<&'a str> {
+    let Parameters::Request(Request::Scan(scan), _) = demand.parameters else { return None };
+    scan.index_name.as_deref().filter(|_| scan.select == Some(Select::AllProjectedAttributes))
+}
+
+/// An unknown index counts too, because the cached record may be older than it.
+fn may_be_vector_index(table: &TableRecord, name: &str) -> bool {
+    let found = table.settings.indexes.iter().find(|it| it.index.name == name);
+    table.key_schema.local_index(name).is_none() && found.is_none_or(|it| it.index.is_vector())
+}
+
 impl Permissions {
     pub const fn new(service: Arc<Service>, parsed: Arc<ParsedCache>) -> Self {
         Self { service, parsed }
@@ -103,6 +115,7 @@ impl Permissions {
         };
         demands.iter().all(|demand| {
             demand.proposed_policy.is_none()
+                && index_of_entry_scan(demand).is_none()
                 && call.allows(demand)
                 && demand.governing_table().is_none_or(has_no_policy)
         })
@@ -132,7 +145,16 @@ impl Permissions {
                 Some(table) => table.clone(),
                 None => self.find_table(name, cx).await?,
             };
-            self.check(call, demand, table.as_ref().map(|it| &it.record), invalid.as_ref())?;
+            let record = table.as_ref().map(|it| &it.record);
+            self.check(call, demand, record, invalid.as_ref())?;
+            // In AWS, a permission to scan all indexes opens no vector index. So its entries also
+            // need the permission to scan the table. HTTP never returns them.
+            let scanned = index_of_entry_scan(demand).filter(|_| !cx.needs_index_opt_in);
+            if record.zip(scanned).is_some_and(|(it, index)| may_be_vector_index(it, index)) {
+                let mut of_table = *demand;
+                of_table.need.resource = Resource::Table(name);
+                self.check(call, &of_table, record, invalid.as_ref())?;
+            }
             if let Some(table) = table.as_ref().filter(|_| !call.allows(demand)) {
                 cx.pin_table(name, table.record.id);
             }
