@@ -1,6 +1,8 @@
 //! Evaluates the intrinsic functions of a template. `AWS::NoValue` is null, and is removed from
 //! lists and maps.
 
+use std::collections::BTreeSet;
+
 use serde_json::{Map, Value};
 
 use super::{DEPTH_MAX, EXPANSION_BYTES_MAX, Parameters, VALUE_BYTES, boolean, scalar_text};
@@ -21,13 +23,33 @@ fn no_value(name: &str) -> String {
 pub(super) struct Resolver<'a> {
     template: &'a Value,
     parameters: &'a Parameters,
+    used: BTreeSet<String>,
     depth: usize,
     bytes_left: usize,
 }
 
 impl<'a> Resolver<'a> {
     pub(super) const fn new(template: &'a Value, parameters: &'a Parameters) -> Self {
-        Self { template, parameters, depth: 0, bytes_left: EXPANSION_BYTES_MAX }
+        Self {
+            template,
+            parameters,
+            used: BTreeSet::new(),
+            depth: 0,
+            bytes_left: EXPANSION_BYTES_MAX,
+        }
+    }
+
+    /// Whether the template declares a given parameter, or a function has read it.
+    pub(super) fn knows(&self, name: &str) -> bool {
+        self.used.contains(name)
+            || self.template["Parameters"].get(name).is_some()
+            || PSEUDO_PARAMETERS.iter().any(|it| it.0 == name)
+    }
+
+    fn read_parameter(&mut self, name: &str) -> Option<String> {
+        let value = self.parameters.get(name)?.clone();
+        self.used.insert(name.to_owned());
+        Some(value)
     }
 
     /// Replaces all functions in a value by their results.
@@ -74,7 +96,7 @@ impl<'a> Resolver<'a> {
             // An export belongs to another stack, even if this one has the same name for something.
             ("Fn::ImportValue", [name]) => {
                 let name = self.text(name)?;
-                let given = self.parameters.get(&name).cloned().ok_or_else(|| no_value(&name))?;
+                let given = self.read_parameter(&name).ok_or_else(|| no_value(&name))?;
                 self.resolve(&Value::String(given))
             }
             ("Ref" | "Fn::GetAtt", parts) => {
@@ -146,7 +168,7 @@ impl<'a> Resolver<'a> {
         // The default of such a parameter is a path in AWS's store, not a value.
         let default = scalar_text(&declared["Default"]).filter(|_| !kind.contains("::Value<"));
         let pseudo = PSEUDO_PARAMETERS.iter().find(|it| it.0 == name).map(|it| it.1.to_owned());
-        match self.parameters.get(name).cloned().or(default).or(pseudo) {
+        match self.read_parameter(name).or(default).or(pseudo) {
             Some(text) if kind.contains("List") => self.collect(text.split(',').map(str::trim)),
             Some(text) => self.resolve(&Value::String(text)),
             None if name == "AWS::NoValue" => Ok(Value::Null),

@@ -12,7 +12,7 @@ mod resources;
 mod tests;
 mod yaml;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use serde_json::Value;
@@ -33,8 +33,9 @@ pub type Parameters = BTreeMap<String, String>;
 pub struct Plan {
     /// The tables, in the order of their files.
     pub tables: Vec<Table>,
-    /// One line for each file or property that is left out.
+    /// One line for each file, property or parameter that is left out.
     pub notes: Vec<String>,
+    known_parameters: BTreeSet<String>,
 }
 
 /// A table to create.

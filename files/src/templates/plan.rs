@@ -42,6 +42,9 @@ impl Plan {
                 None => plan.notes.push(format!("{} is left out: {why}", file.display())),
             }
         }
+        let unknown = parameters.keys().filter(|name| !plan.known_parameters.contains(*name));
+        let why = "no template declares it, and no table uses it. Check its spelling";
+        plan.notes.extend(unknown.map(|name| format!("--init-parameter {name} is ignored: {why}")));
         if let Some(path) = paths.first().filter(|_| plan.tables.is_empty()) {
             plan.notes.insert(0, located(path, &"no CreateTable request or template has a table"));
             return Err(plan.notes.join("; "));
@@ -51,6 +54,7 @@ impl Plan {
 
     fn add(&mut self, found: Self, file: &Path) -> Result<(), String> {
         self.notes.extend(found.notes.iter().map(|note| located(file, note)));
+        self.known_parameters.extend(found.known_parameters);
         for table in found.tables {
             if let Some(Table { name, source, .. }) =
                 self.tables.iter().find(|it| it.name == table.name)

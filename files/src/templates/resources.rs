@@ -84,6 +84,7 @@ pub(super) fn add_tables(
         }
         plan.tables.push(table(id, kind, properties)?);
     }
+    plan.known_parameters.extend(parameters.keys().filter(|name| resolver.knows(name)).cloned());
     if errors.is_empty() { Ok(()) } else { Err(format!("cannot resolve {}", errors.join("; "))) }
 }
 

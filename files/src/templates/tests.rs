@@ -115,6 +115,25 @@ fn a_folder_is_sorted_into_definitions_and_data() {
     assert!(why.contains("invalid JSON") && why.contains("line 1"), "{why}");
 }
 
+#[test]
+fn a_parameter_that_no_template_knows_is_named() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let other = json!({
+        "Parameters": {"Memory": {"Type": "Number"}},
+        "Resources": {"Other": {
+            "Type": "AWS::Serverless::SimpleTable",
+            "Properties": {"TableName": {"Fn::ImportValue": "Export"}},
+        }},
+    });
+    std::fs::write(folder.path().join("other.json"), other.to_string()).expect("written");
+    std::fs::write(folder.path().join("shop.yaml"), SHOP).expect("written");
+    let given = ["Stage", "Stgae", "Memory", "Export", "AWS::Region"];
+    let given = Parameters::from(given.map(|name| (name.to_owned(), "prod".to_owned())));
+    let mut notes = Plan::read(&[folder.path().to_owned()], &given).expect("valid").notes;
+    notes.retain(|note| note.contains("is ignored"));
+    assert!(matches!(&notes[..], [note] if note.contains("Stgae")), "{notes:?}");
+}
+
 proptest! {
     #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
 
