@@ -20,7 +20,7 @@ use super::output::{Failure, Format, Output, counted, print, unless_closed};
 /// The maximum number of full comparisons before a mismatch is reported.
 const ATTEMPTS: u32 = 5;
 /// The pause between two comparisons, which lets the index catch up.
-const PAUSE: Duration = Duration::from_secs(2);
+const PAUSE: Duration = Duration::from_secs(if cfg!(test) { 0 } else { 2 });
 /// How many items are read at the same time.
 const AT_ONCE: usize = 32;
 
@@ -65,7 +65,11 @@ impl Comparison {
 impl VerifyIndex {
     pub(super) async fn run(self) -> Result<(), Failure> {
         let connection = self.endpoints.connect_to_one_cluster().await?.about(&self.table);
-        let table = super::table::describe(&connection, &self.table).await?;
+        self.verify(&connection).await
+    }
+
+    async fn verify(&self, connection: &Connection) -> Result<(), Failure> {
+        let table = super::table::describe(connection, &self.table).await?;
         let table = connection.client.with_stored_indexes(table).await;
         let table = table.map_err(|error| connection.failure(error))?;
         let index = table.global_indexes.iter().find(|known| known.index.name == self.index);
@@ -82,7 +86,7 @@ impl VerifyIndex {
                 self.index
             )));
         }
-        let compare = || self.compare(&connection, &table.key_schema, &index.index);
+        let compare = || self.compare(connection, &table.key_schema, &index.index);
         let mut found = compare().await?;
         if self.rebuild && !found.matches() {
             let rebuilt = self.rebuild_index(&connection.client, &index.index).await;
@@ -208,5 +212,93 @@ impl VerifyIndex {
         items
             .try_fold(0, async |count, item| Ok(count + u64::from(is_in(&item).is_ok_and(|it| it))))
             .await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicBool, Ordering};
+
+    use clap::Parser as _;
+    use stator::LocalOptions;
+    use stator_client::transport::BoxFuture;
+    use stator_client::{
+        Answer, AttributeValue, CallOptions, DistanceFunction, GrpcTransport, KeyType, Request,
+        Transport, VectorIndex,
+    };
+
+    use super::*;
+
+    #[derive(clap::Parser)]
+    struct Command {
+        #[command(flatten)]
+        verify: VerifyIndex,
+    }
+
+    /// Answers scans of an index with `entries`, until the index is rebuilt.
+    struct DamagedIndex {
+        inner: GrpcTransport,
+        entries: Vec<EncodedItem>,
+        is_rebuilt: AtomicBool,
+    }
+
+    impl Transport for DamagedIndex {
+        fn call<'a>(
+            &'a self,
+            request: &'a Request,
+            options: CallOptions,
+        ) -> BoxFuture<'a, stator_model::Result<Answer>> {
+            Box::pin(async move {
+                let mut answer = Transport::call(&self.inner, request, options).await?;
+                let is_damaged = !self.is_rebuilt.load(Ordering::Relaxed);
+                match (request, &mut answer) {
+                    (Request::UpdateVectorIndex(_), _) => {
+                        self.is_rebuilt.store(true, Ordering::Relaxed);
+                    }
+                    (Request::Scan(scan), Answer::Scan(page))
+                        if is_damaged && scan.index_name.is_some() =>
+                    {
+                        page.items.clone_from(&self.entries);
+                    }
+                    _ => {}
+                }
+                Ok(answer)
+            })
+        }
+    }
+
+    fn entry(id: &str, element: f32) -> EncodedItem {
+        let packed = AttributeValue::B(element.to_le_bytes().to_vec().into());
+        let id = AttributeValue::from(id);
+        EncodedItem::encode(&Item::from([("id".to_owned(), id), ("v".to_owned(), packed)]))
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_damaged_vector_index_is_reported_and_rebuilt() {
+        let server = LocalOptions::new().start().await.expect("started");
+        let client = server.client();
+        let create = client.create_table().table_name("shop").partition_key("id", KeyType::S);
+        let index = VectorIndex::new("near", "v", 1, DistanceFunction::Cosine);
+        create.vector_index(index).send().await.expect("created");
+        client.wait_until_active("shop").await.expect("active");
+        let put = client.put_item().table_name("shop").item("id", "a");
+        put.item("v", AttributeValue::L(vec![1.0_f32.into()])).send().await.expect("put");
+
+        let flag = format!("--endpoints={}", server.endpoint());
+        for (case, entries) in [
+            ("intact", vec![entry("a", 1.0)]),
+            ("another vector", vec![entry("a", 2.0)]),
+            ("another item", vec![entry("b", 1.0)]),
+            ("no entry", Vec::new()),
+        ] {
+            let mut command = Command::parse_from(["verify", "shop", "near", flag.as_str()]).verify;
+            let mut connection = command.endpoints.connect().expect("valid");
+            let (inner, is_rebuilt) = (connection.transport.clone(), AtomicBool::new(false));
+            connection.client = Client::new(DamagedIndex { inner, entries, is_rebuilt });
+            let result = format!("{:?}", command.verify(&connection).await);
+            assert_eq!(result.contains("does not match"), case != "intact", "{case}: {result}");
+            command.rebuild = true;
+            command.verify(&connection).await.expect(case);
+        }
     }
 }

@@ -100,6 +100,19 @@ fn an_import_reads_the_backup_store_or_names_its_flag() {
 }
 
 #[test]
+fn an_import_fills_a_vector_index() {
+    let dir = directory();
+    std::fs::create_dir_all(dir.path().join("store/files")).expect("created");
+    let item = r#"{"Item":{"id":{"S":"a"},"v":{"L":[{"N":"3"},{"N":"4"}]}}}"#;
+    std::fs::write(dir.path().join("store/files/a.json"), item).expect("written");
+    let server = Running::start(local(dir.path(), &["--backup-store", "store"]));
+    let run = |line: &str| server.database().run(&Vec::from_iter(line.split(' ')));
+    run("import one --from files --key id:S --vector-index near=v:2,EUCLIDEAN --wait").ok();
+    let found = run("search one near --vector [0,0]").json();
+    assert_eq!(found, serde_json::json!({"score": 5.0, "item": {"id": "a"}}));
+}
+
+#[test]
 fn it_prints_the_lines_of_dynamodb_local_only_in_its_place() {
     let dir = directory();
     for (flag, expected) in [("--in-memory", false), ("-inMemory", true)] {

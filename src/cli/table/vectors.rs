@@ -78,6 +78,8 @@ pub(crate) fn missing(table: &str, name: &str) -> Failure {
 
 #[cfg(test)]
 mod tests {
+    use stator_sim::rng::Rng;
+
     use super::*;
 
     #[test]
@@ -91,6 +93,27 @@ mod tests {
             }
         }
         assert_eq!(parse("near=v:3"), parse("near=v:3,cosine/all"));
+    }
+
+    #[test]
+    fn a_changed_notation_is_refused_or_survives_a_round_trip() {
+        const WORDS: [&str; 11] = ["", "=", ":", ",", "/", "+", " ", "é", "9", ":S", ",filter=x:B"];
+        let mut accepted = 0;
+        for seed in 0..2000 {
+            let mut rng = Rng::new(seed);
+            let valid = "near=v:384,EUCLIDEAN,hash=shop:S,filter=price:N/INCLUDE:a+b";
+            let mut parts: Vec<&str> = valid.split("").collect();
+            for _ in 0..rng.between(1, 3) {
+                let at = rng.index(parts.len());
+                parts[at] = rng.pick(&WORDS);
+            }
+            let text = parts.concat();
+            if let Ok(index) = parse(&text) {
+                assert_eq!(parse(&notation(&index)).as_ref(), Ok(&index), "seed {seed}: {text}");
+                accepted += 1;
+            }
+        }
+        assert!((50..1950).contains(&accepted), "{accepted} were accepted");
     }
 
     #[test]
