@@ -152,7 +152,9 @@ EXPERIMENTS = [
             " the least that reaches a recall. pgvector has its default graph, binary parameters"
             " and prepared statements, and builds its index on all cores after a binary COPY."
             " Stator gets JSON with nine digits, in batches of 25; its load ends when its graph is"
-            " complete. usearch searches 32-bit floats inside a process, on all cores."
+            " complete. Its graph compares 8-bit codes, and pgvector's compares 32-bit floats;"
+            " `halfvec` is not measured. Both return exact scores. The generator shares their"
+            " cores. usearch searches 32-bit floats inside a process, on all cores."
         },
         [
             _target(DEFAULTS, STATOR, None, RECALL_BAR, RECALL_GOAL, RECALL),

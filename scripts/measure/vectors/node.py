@@ -3,6 +3,7 @@
 import contextlib
 import http.client
 import json
+import os
 import re
 import shutil
 import socket
@@ -24,6 +25,8 @@ TABLE, INDEX = "items", "nearest"
 EFFORT_TAG = "stator:search-effort"
 WRITERS, BATCH_ITEMS, ATTEMPTS = 8, 25, 100
 INDEX_SECONDS = 1800
+# Like PostgreSQL, the node has 2 GiB for its cache and 2 GiB for the graph, and can use all cores.
+FLAGS = ("--memory=2GiB", f"--query-threads={max(4, len(os.sched_getaffinity(0)))}")
 # Nine digits identify a 32-bit float.
 NUMBERS = b"[" + b",".join([b'{"N":"%.9g"}'] * DIMENSIONS) + b"]"
 PUT = b'{"PutRequest":{"Item":{"id":{"N":"%d"},"shelf":{"N":"%d"},"v":{"L":%b}}}}'
@@ -60,8 +63,7 @@ class Node(contextlib.ExitStack):
         """Fills a new node. Returns the seconds until its graph is complete."""
         self.close()
         shutil.rmtree(self.folder, ignore_errors=True)
-        # This is the size of PostgreSQL's buffers.
-        node = stator.node(self.program, self.folder, "--memory=2GiB", admin="127.0.0.1:0")
+        node = stator.node(self.program, self.folder, *FLAGS, admin="127.0.0.1:0")
         self.node = self.enter_context(node)
         self.pids = self.node.pids
         index = f"--vector-index={INDEX}=v:{DIMENSIONS},filter=shelf:N/KEYS_ONLY"

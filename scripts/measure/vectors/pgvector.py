@@ -1,4 +1,4 @@
-"""One PostgreSQL server with pgvector's HNSW, used in its fastest way.
+"""One PostgreSQL server with pgvector's HNSW, on 32-bit floats.
 
 Vectors travel in binary. The index is built after a COPY, in memory and on all cores. Searches are
 prepared, and planned once for each connection.
