@@ -108,6 +108,7 @@ fn an_import_fills_a_vector_index() {
     let server = Running::start(local(dir.path(), &["--backup-store", "store"]));
     let run = |line: &str| server.database().run(&Vec::from_iter(line.split(' ')));
     run("import one --from files --key id:S --vector-index near=v:2,EUCLIDEAN --wait").ok();
+    run("admin verify-index one near").ok();
     let found = run("search one near --vector [0,0]").json();
     assert_eq!(found, serde_json::json!({"score": 5.0, "item": {"id": "a"}}));
 }

@@ -28,7 +28,7 @@ pub(crate) fn parse(text: &str) -> Result<VectorIndex, String> {
         let distance = DistanceFunction::from_name(&option.to_ascii_uppercase());
         match (distance, option.split_once('=')) {
             (Some(distance), _) if !has_distance => {
-                (index.distance, has_distance) = (distance, true)
+                (index.distance, has_distance) = (distance, true);
             }
             (_, Some(("hash", attribute))) if index.hash.is_none() => {
                 let (name, key_type) = key(attribute)?;
