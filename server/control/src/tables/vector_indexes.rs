@@ -1,5 +1,6 @@
 //! The operations that define and describe vector indexes. The job of global indexes builds them.
 
+use futures::future::join_all;
 use stator_catalog::index_updates::{check_billing, update_vector};
 use stator_catalog::options::{OptionsChange, TableOptions};
 use stator_catalog::records::TableRecord;
@@ -63,10 +64,12 @@ impl TableOperations {
 
     /// Describes a table's vector indexes, with the number and size of their entries.
     pub async fn count_vector_indexes(&self, table: &TableRecord) -> Vec<VectorIndexDescription> {
-        let mut indexes = table.vector_indexes();
-        for it in &mut indexes {
-            (it.item_count, it.size_bytes) = self.count_index(table, &it.index.name).await;
-        }
-        indexes
+        // Each count can wait for a slow node, and a new region allows only a few seconds for all.
+        let count = |mut it: VectorIndexDescription| async move {
+            let counts = self.count_index(table, &it.index.name).await;
+            (it.item_count, it.size_bytes) = counts;
+            it
+        };
+        join_all(table.vector_indexes().into_iter().map(count)).await
     }
 }
