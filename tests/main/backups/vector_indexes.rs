@@ -1,4 +1,4 @@
-//! The definitions of vector indexes in DynamoDB's API, and in restores, imports and dumps.
+//! Vector indexes in DynamoDB's API: definitions, transactions, restores, imports and dumps.
 
 use serde_json::{Value, json};
 use stator::{DistanceFunction, IndexProjection, KeyType, LocalOptions, VectorIndex};
@@ -213,6 +213,81 @@ async fn a_restore_rebuilds_all_indexes_or_the_chosen_ones() {
             assert_finds(&node, name, kept).await;
         }
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restored_moment_has_the_vectors_of_that_moment() {
+    let dir = directory();
+    let node = start(dir.path()).await;
+    let client = &node.client;
+    let put = |item: Value| json!({"TableName": "music", "Item": item});
+    let far = |id: u32| with(item(id), &json!({"v": item(9)["v"]}));
+    // The restore must take this item's right vector from the archived changes.
+    ok(&node, "PutItem", &put(far(2))).await;
+    let enable = client.update_continuous_backups().table_name("music").enabled(true);
+    enable.send().await.expect("enabled");
+    ok(&node, "PutItem", &put(item(2))).await;
+    let moment_ms = moment().await;
+    ok(&node, "PutItem", &put(far(3))).await;
+    ok(&node, "PutItem", &put(item(4))).await;
+    client.delete_item().table_name("music").key("id", 1).send().await.expect("deleted");
+
+    // A backup makes all partitions upload at once.
+    let backup = client.create_backup().table_name("music").backup_name("first");
+    await_backup(client, &backup.send().await.expect("created").backup_arn).await;
+    let window = || client.describe_continuous_backups().table_name("music").send();
+    let wait = Wait::start();
+    while window().await.expect("described").latest_ms < moment_ms {
+        wait.again(format!("{moment_ms} is not uploaded")).await;
+    }
+    for (target, overrides, name) in
+        [("all", Value::Null, "near"), ("chosen", json!([index("renamed")]), "renamed")]
+    {
+        let request = json!({
+            "SourceTableName": "music", "TargetTableName": target, "VectorIndexOverride": overrides,
+            "RestoreDateTime": Duration::from_millis(moment_ms).as_secs_f64(),
+        });
+        ok(&node, "RestoreTableToPointInTime", &request).await;
+        client.wait_until_active(target).await.expect("restored");
+        assert_finds(&node, target, name).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_invalid_value_cancels_a_transaction_with_its_reason() {
+    let dir = directory();
+    let node = start(dir.path()).await;
+    let tagged = VectorIndex::new("tagged", "w", 1, DistanceFunction::Cosine);
+    let add = node.client.add_vector_index("music", tagged.partitioned_by("tag", KeyType::S));
+    add.send().await.expect("added");
+    node.client.wait_until_indexed("music", "tagged").await.expect("indexed");
+    let put = |item: Value| json!({"Put": {"TableName": "music", "Item": item}});
+    let vector = |second: Value| json!({"L": [{"N": "1"}, second]});
+    for (name, value, end) in [
+        ("v", json!({"S": "x"}), "v, Expected: L, Actual: S. IndexName: near"),
+        ("v", json!({"L": []}), "v, Expected: 2, Actual: 0. IndexName: near"),
+        ("v", vector(json!({"S": "x"})), "floating point number, Actual: S. IndexName: near"),
+        ("v", vector(json!({"N": "1e39"})), "[-3.4028235E38, 3.4028235E38]. IndexName: near"),
+        ("shop", json!({"S": "x"}), "mismatch. Expected: N, Actual: S. IndexName: near"),
+        // An empty key of a global index would refuse the request instead.
+        ("tag", json!({"S": ""}), "1 to 2048 bytes, Actual: 0. IndexName: tagged"),
+    ] {
+        let update = json!({"Update": {
+            "TableName": "music", "Key": {"id": {"N": "1"}}, "UpdateExpression": "SET #a = :a",
+            "ExpressionAttributeNames": {"#a": name}, "ExpressionAttributeValues": {":a": value},
+        }});
+        for invalid in [put(with(item(1), &json!({name: value}))), update] {
+            let request = json!({"TransactItems": [put(item(4)), invalid]});
+            let answer = node.call("TransactWriteItems", &request).await;
+            let reasons = &answer["CancellationReasons"];
+            assert_eq!(reasons[1]["Code"], "ValidationError", "{request}: {answer}");
+            assert_eq!(reasons[0]["Code"], "None", "{request}: {answer}");
+            let message = reasons[1]["Message"].as_str().expect("a message");
+            assert!(message.ends_with(end), "{request}: {answer}");
+        }
+    }
+    assert_eq!(items(&node.client, "music").await.len(), 3);
+    assert_finds(&node, "music", "near").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
