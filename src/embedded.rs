@@ -76,12 +76,14 @@ impl From<OpenError> for stator_client::Error {
 #[derive(Clone, Debug)]
 pub struct OpenOptions {
     config: NodeConfig,
+    vector_memory_bytes: Option<u64>,
 }
 
 impl Default for OpenOptions {
     fn default() -> Self {
         // A single node needs only one partition for a new table.
-        Self { config: NodeConfig { table_partitions: 1, ..NodeConfig::default() } }
+        let config = NodeConfig { table_partitions: 1, ..NodeConfig::default() };
+        Self { config, vector_memory_bytes: None }
     }
 }
 
@@ -97,6 +99,14 @@ impl OpenOptions {
     #[must_use]
     pub fn memory_bytes(mut self, bytes: u64) -> Self {
         self.config.memory = stator_server::config::ByteSize::new(bytes);
+        self
+    }
+
+    /// Sets the memory for vector indexes in bytes. It is in addition to the memory limit, and as
+    /// large by default.
+    #[must_use]
+    pub const fn vector_memory_bytes(mut self, bytes: u64) -> Self {
+        self.vector_memory_bytes = Some(bytes);
         self
     }
 
@@ -199,8 +209,8 @@ impl OpenOptions {
 
     async fn start(self, in_memory: bool) -> Result<Database, OpenError> {
         self.config.validate().map_err(OpenError::new)?;
-        Database::when_ready(Node::embedded(self.config, in_memory).await.map_err(OpenError::new)?)
-            .await
+        let node = Node::embedded(self.config, in_memory).await.map_err(OpenError::new)?;
+        Database::when_ready(node, self.vector_memory_bytes).await
     }
 }
 
@@ -226,7 +236,13 @@ pub struct Database {
 
 impl Database {
     /// Waits until a node that has just started is ready.
-    pub(crate) async fn when_ready(node: Node) -> Result<Self, OpenError> {
+    pub(crate) async fn when_ready(
+        node: Node,
+        vector_memory_bytes: Option<u64>,
+    ) -> Result<Self, OpenError> {
+        if let Some(bytes) = vector_memory_bytes {
+            node.set_vector_memory(stator_server::config::ByteSize::new(bytes));
+        }
         let node = Arc::new(node);
         node.wait_ready(READY_TIMEOUT).await.map_err(|reasons| OpenError(reasons.join("; ")))?;
         Ok(Self { client: Client::new(InProcess(node.clone())), node })
@@ -409,6 +425,24 @@ mod tests {
             assert!(identity().contains(after), "{}", identity());
             assert!(database.close().await);
         }
+    }
+
+    #[tokio::test]
+    async fn without_memory_for_vectors_a_search_scans() {
+        use crate::{DistanceFunction, KeyType, VectorIndex};
+        let database = OpenOptions::new().vector_memory_bytes(0).in_memory().await.expect("opens");
+        let client = database.client();
+        let create = client.create_table().table_name("points").partition_key("id", KeyType::N);
+        let index = VectorIndex::new("near", "v", 1, DistanceFunction::Euclidean);
+        create.vector_index(index).send().await.expect("created");
+        client.wait_until_indexed("points", "near").await.expect("active");
+        // With memory, the first search would start the load.
+        for _ in 0..20 {
+            let search = client.search_vectors().table_name("points").index_name("near");
+            search.search_vector([0.0_f32]).send().await.expect("searched");
+        }
+        let metrics = database.node.metrics().encode();
+        assert!(metrics.contains(r#"vector_searches_total{method="exact"} 0"#), "{metrics}");
     }
 
     #[tokio::test]

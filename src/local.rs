@@ -49,6 +49,7 @@ pub struct LocalOptions {
     are_separate: bool,
     init: Init,
     realistic_seed: Option<u64>,
+    vector_memory_bytes: Option<u64>,
 }
 
 impl Default for LocalOptions {
@@ -70,6 +71,7 @@ impl Default for LocalOptions {
             are_separate: false,
             init: Init::default(),
             realistic_seed: None,
+            vector_memory_bytes: None,
         }
     }
 }
@@ -157,6 +159,13 @@ impl LocalOptions {
         self
     }
 
+    /// Sets the memory for the vector indexes of each database, in bytes. The default is 512 MiB.
+    #[must_use]
+    pub const fn vector_memory_bytes(mut self, bytes: u64) -> Self {
+        self.vector_memory_bytes = Some(bytes);
+        self
+    }
+
     /// Whether [`Self::prepare`] can create tables.
     fn creates_tables(&self) -> bool {
         !self.init.is_empty()
@@ -190,7 +199,7 @@ impl LocalOptions {
             .map_err(OpenError::new)?;
         let admin_endpoint =
             node.admin().map(|at| format!("http://{}", NodeConfig::default().advertised(at)));
-        let database = Database::when_ready(node).await?;
+        let database = Database::when_ready(node, self.vector_memory_bytes).await?;
         self.prepare(&database).await?;
         Ok(LocalServer { endpoint: format!("http://{address}"), admin_endpoint, database, others })
     }

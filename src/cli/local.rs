@@ -8,7 +8,7 @@ use std::path::PathBuf;
 
 use clap::error::{ContextKind, ErrorKind};
 use stator::LocalOptions;
-use stator_server::config::LogFormat;
+use stator_server::config::{ByteSize, LogFormat};
 use stator_server::telemetry;
 
 pub(super) use self::dynamodb_local::translate_arguments;
@@ -81,6 +81,10 @@ pub(crate) struct Local {
     /// Refuse requests beyond this many per second with ThrottlingException
     #[arg(long, value_name = "PER_SECOND", value_parser = number::from(1..=u32::MAX))]
     rate: Option<u32>,
+
+    /// Use up to this much memory for the vector indexes of each database [default: 512MiB]
+    #[arg(long, value_name = "SIZE", value_parser = str::parse::<ByteSize>)]
+    vector_memory: Option<ByteSize>,
 
     /// Inject a mild mix of DynamoDB's faults, such as throttling and stale reads; the same seed
     /// gives the same faults
@@ -179,6 +183,9 @@ impl Local {
         let admin_port = self.admin_port.unwrap_or_else(|| self.default_admin_port());
         options = options.admin_listen(SocketAddr::new(self.host(), admin_port));
         options = options.insecure_console(self.insecure_console);
+        if let Some(size) = self.vector_memory {
+            options = options.vector_memory_bytes(size.bytes());
+        }
         if let Some(seed) = self.realistic {
             options = options.realistic(seed);
         }

@@ -22,7 +22,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use stator_model::sync::RwLock;
+use stator_model::vector::VectorIndex;
 use stator_storage::machine::{Committed, GroupId};
+use stator_vectors::VectorSet;
 use tokio::sync::Notify;
 
 pub use self::builder::run;
@@ -33,6 +35,8 @@ use crate::Replica;
 
 /// The most indexes that a node reports as over the budget.
 const REPORTED_MAX: usize = 10;
+/// Smaller caches cause no split, so that a tiny budget does not leave an index in many pieces.
+const SPLIT_BYTES_MIN: u64 = 64 << 20;
 
 /// The caches of a node's replicas.
 #[derive(Default)]
@@ -85,6 +89,16 @@ impl VectorCaches {
             }
         }
         indexes.into_iter().take(REPORTED_MAX).collect()
+    }
+
+    /// Whether a replica with so many entries needs over half of the budget, and a split can help.
+    /// It cannot if each of the cluster's `nodes` would get both children.
+    pub fn needs_split(&self, replica: &Replica, entries: u64, nodes: usize) -> bool {
+        VectorIndex::of_entries(&replica.spec.key_schema).is_some_and(|index| {
+            let entry_bytes = VectorSet::bytes_per_vector(index.dimensions as usize) as u64;
+            entries.saturating_mul(entry_bytes) > SPLIT_BYTES_MIN.max(self.budget.load(Relaxed) / 2)
+                && nodes > replica.configuration().voters().count()
+        })
     }
 
     /// Records entries that the engine contains. Call this before they are reported as applied.

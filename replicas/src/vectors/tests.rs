@@ -151,3 +151,29 @@ fn a_saved_graph_serves_restarts_and_ends_with_its_replica() {
     node.build_all();
     assert_eq!(files(&node).len(), 0);
 }
+
+#[test]
+fn a_child_starts_with_its_parents_graph() {
+    let mut node = loaded(1100);
+    let child = node.split();
+    let mut backlogs = Vec::new();
+    while !node.caches().get(child).is_some_and(|it| it.progress().has_read_files) {
+        assert!(node.build_once());
+        backlogs.push(node.caches().usage().unindexed);
+    }
+    assert!(backlogs.ends_with(&[1100, 0]), "{backlogs:?}");
+}
+
+#[test]
+fn a_large_cache_needs_a_split_only_if_another_node_can_take_a_child() {
+    let node = Fixture::new(4);
+    let replica = node.builder.replicas.get(GROUP).expect("it runs");
+    let entry_bytes = stator_vectors::VectorSet::bytes_per_vector(4) as u64;
+    let needs_split = |budget_mib: u64, cache_mib: u64, nodes: usize| {
+        node.caches().set_budget(budget_mib << 20);
+        node.caches().needs_split(&replica, (cache_mib << 20) / entry_bytes, nodes)
+    };
+    assert!(needs_split(512, 257, 4) && needs_split(1, 65, 4));
+    assert!(!needs_split(512, 257, 3), "each node has a replica");
+    assert!(!needs_split(512, 255, 4) && !needs_split(1, 63, 4));
+}

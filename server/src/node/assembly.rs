@@ -197,7 +197,11 @@ pub(super) fn assemble_node(
         #[cfg(feature = "server")]
         activity: activity::Activity::new(catalog.clone(), status.clone()),
         verify: Verify::new(&handles, state.clone(), status.clone(), service.clone(), dir.clone()),
-        splits: SplitLeader::new(super::tasks::upkeep_of(&membership), catalog.clone()),
+        splits: SplitLeader::new(
+            super::tasks::upkeep_of(&membership),
+            catalog.clone(),
+            peers.clone(),
+        ),
         request_ids: RequestIds::new(incarnation, random()),
         slow_log: SlowLog::new(identity.own.0, config.slow_request),
         snapshots: ReceivedSnapshots::new(resources.snapshots.clone(), resources.replicas.clone()),

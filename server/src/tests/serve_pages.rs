@@ -5,13 +5,15 @@ use std::time::Duration;
 
 use stator_model::api::{
     BatchGetItem, CreateTable, DescribeTable, KeysAndAttributes, PutItem, Query, Scan, ScanAnswer,
-    Segment, Select,
+    SearchVectors, Segment, Select, UpdateVectorIndex, VectorIndexUpdate,
 };
 use stator_model::key::Key;
 use stator_model::schema::{KeyAttribute, KeySchema, KeyType, TableStatus};
-use stator_model::{Answer, AttributeValue, EncodedItem, Item, Request};
+use stator_model::vector::{DistanceFunction, VectorIndex};
+use stator_model::{Answer, AttributeValue, EncodedItem, ErrorKind, Item, Request};
 use stator_server_data::config::NodeConfig;
 use stator_server_data::throttling::AnswerSpace;
+use stator_test_support::wait::until;
 
 use crate::node::Node;
 
@@ -264,4 +266,28 @@ async fn a_large_batch_leaves_the_runtime_even_if_its_shares_are_small() {
     tokio::time::timeout(Duration::from_millis(50), &mut large).await.expect_err("it waits");
     drop(threads);
     large.await;
+}
+
+#[tokio::test]
+async fn only_a_search_with_large_results_needs_more_memory() {
+    let (node, _) = node_with(1, 0).await;
+    for id in ["a", "b"] {
+        let item = EncodedItem::encode(&Item::from([
+            ("id".to_owned(), AttributeValue::from(id)),
+            ("v".to_owned(), AttributeValue::L(vec![1_u64.into()])),
+            ("text".to_owned(), AttributeValue::from("x".repeat(100_000))),
+        ]));
+        call(&node, PutItem { table_name: TABLE.to_owned(), item, ..PutItem::default() }).await;
+    }
+    let index = VectorIndex::new("near", "v", 1, DistanceFunction::Euclidean);
+    call(&node, UpdateVectorIndex::new(TABLE, VectorIndexUpdate::Create(index))).await;
+    let search = async |top_k: u32| {
+        let (service, request) =
+            (&node.inner.service, SearchVectors::new(TABLE, "near", [0.0_f32], top_k));
+        let answer = service.search_vectors(&request, &service.background_context(LONG)).await;
+        answer.map(|it| it.results.len()).map_err(|error| error.kind())
+    };
+    until("the backfill", async || search(2).await == Ok(2)).await;
+    let _taken = taken(&node);
+    assert_eq!((search(1).await, search(2).await), (Ok(1), Err(ErrorKind::Throttling)));
 }

@@ -10,12 +10,14 @@ use stator_model::key::Key;
 use stator_model::schema::KeyType;
 use stator_model::vector::{DistanceFunction, VectorIndex};
 use stator_model::{AttributeValue, EncodedItem, Item};
-use stator_storage::engine::Engine as _;
 use stator_storage::engine::memory::MemoryEngine;
+use stator_storage::engine::{Batch, Engine as _};
 use stator_storage::item::{Stamp, StoredItem};
 use stator_storage::key::item_key;
-use stator_storage::machine::{AppliedMark, Applier as _, Committed};
+use stator_storage::machine::{AppliedMark, Applier as _, Committed, GroupId};
+use stator_storage::partition::division::put_lineage;
 use stator_storage::partition::entry::{self, EntryHeader};
+use stator_storage::partition::split::{Split, SplitOrder};
 use stator_storage::partition::{Counters, PartitionApplier, PartitionSpec, initialise};
 use tempfile::TempDir;
 
@@ -212,6 +214,34 @@ impl Fixture {
             PartitionApplier::open(self.engine.clone(), self.spec.clone()).expect("opens");
         self.catch_up(true);
         self.register();
+    }
+
+    /// Replaces the replica by a child with all of its entries. No write or search may follow.
+    pub(super) fn split(&mut self) -> GroupId {
+        let children = [1, 2].map(|it| GroupId(GROUP.0 + it));
+        let split = Split {
+            order: SplitOrder { parent: GROUP, at: u64::MAX, children },
+            first_hash: 0,
+            last_hash: u64::MAX,
+            generation: 1,
+            index: FIRST_INDEX,
+            term: TERM,
+            members: self.spec.first_configuration().all().collect(),
+            last_change: 0,
+            streams: Vec::new(),
+        };
+        let (group, hash_end) = (children[0], u64::MAX - 1);
+        self.spec = Arc::new(PartitionSpec { group, hash_end, ..(*self.spec).clone() });
+        // The child's own records are in another engine, where no parent owns its range.
+        let (records, mut batch) = (Arc::new(MemoryEngine::new()), Batch::default());
+        let mark = AppliedMark::new(FIRST_INDEX, TERM, vec![1, 2, 3]);
+        initialise(records.as_ref(), &self.spec, Some(&mark)).expect("begun");
+        put_lineage(&self.spec, &[split], &mut batch);
+        records.write(&batch).expect("written");
+        self.follower = PartitionApplier::open(records, self.spec.clone()).expect("opens");
+        self.builder.replicas.remove(GROUP);
+        self.register();
+        group
     }
 
     pub(super) fn restart_node(&mut self) {

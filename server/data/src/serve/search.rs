@@ -9,7 +9,7 @@ use std::sync::Arc;
 use futures::StreamExt as _;
 use stator_catalog::indexes::{IndexOf, entries_of};
 use stator_model::Result;
-use stator_model::api::{SearchVectors, SearchVectorsAnswer};
+use stator_model::api::{Memory, SearchVectors, SearchVectorsAnswer};
 use stator_model::error::ErrorCode;
 use stator_model::schema::IndexStatus;
 use stator_model::search::{backfilling, no_such_index};
@@ -24,7 +24,9 @@ use crate::runtime::give_way;
 use crate::serve::Service;
 use crate::serve::index_reads::global_index;
 use crate::serve::local::Items;
+use crate::serve::page_reads::SMALL_READ_BYTES;
 use crate::serve::records::lookup::no_table;
+use crate::throttling::Permit;
 
 /// How many partitions one request searches at the same time.
 const PARTITIONS_AT_ONCE: usize = 16;
@@ -112,16 +114,31 @@ impl Service {
             Some(at) => at..at + 1,
             None => 0..entries.partitions().len(),
         };
-        let parts = partitions.map(|at| self.search_partition(request, plan, at, cx));
+        let parts = partitions.map(|at| async move {
+            let part = self.search_partition(request, plan, at, cx).await?;
+            part.map(|part| self.with_memory(part)).transpose()
+        });
         // In the order of the partitions, equal scores keep the order of their keys.
         let mut parts = futures::stream::iter(parts).buffered(PARTITIONS_AT_ONCE);
-        let mut answer = SearchVectorsAnswer::default();
+        let (mut answer, mut permit) = (SearchVectorsAnswer::default(), None::<Permit>);
         while let Some(part) = parts.next().await {
-            let Some(part) = part? else { return Ok(None) };
+            let Some((part, part_permit)) = part? else { return Ok(None) };
             answer.results.extend(part.results);
-            answer = search.prepared.answer(answer.results);
+            drop((permit, part_permit));
+            (answer, permit) = self.with_memory(search.prepared.answer(answer.results))?;
         }
         Ok(Some(answer))
+    }
+
+    /// Reserves memory for large results, which may have to wait for those of other partitions.
+    fn with_memory(
+        &self,
+        answer: SearchVectorsAnswer,
+    ) -> Result<(SearchVectorsAnswer, Option<Permit>)> {
+        let bytes: usize = answer.results.iter().map(|it| it.item.as_bytes().len()).sum();
+        let permit =
+            (bytes > SMALL_READ_BYTES).then(|| self.admission.admit(Memory::Message, bytes));
+        Ok((answer, permit.transpose()?))
     }
 
     async fn search_partition(

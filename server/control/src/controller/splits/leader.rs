@@ -18,6 +18,7 @@ use stator_server_data::catalog::state::Catalog;
 use stator_server_data::config::ExtraSettings;
 use stator_server_data::formats::WITH_SPLITS;
 use stator_server_data::metrics::cpu_time;
+use stator_server_data::peers::Peers;
 use stator_server_data::runtime::run_on_storage;
 use stator_server_data::wire::{from_split_order, to_split_answer};
 use stator_storage::partition::split::{SplitAnswer, SplitRefusal};
@@ -36,17 +37,19 @@ pub struct SplitLeader {
     /// The monotonic time and the process's CPU time at the last survey.
     surveyed: Mutex<Option<(u64, Duration)>>,
     catalog: Arc<Catalog>,
+    peers: Option<Arc<Peers>>,
     resources: Arc<Resources>,
 }
 
 impl SplitLeader {
-    pub fn new(upkeep: Upkeep, catalog: Arc<Catalog>) -> Arc<Self> {
+    pub fn new(upkeep: Upkeep, catalog: Arc<Catalog>, peers: Option<Arc<Peers>>) -> Arc<Self> {
         Arc::new(Self {
             split_bytes: AtomicU64::new(ExtraSettings::DEFAULT_SPLIT_SIZE.bytes()),
             resources: upkeep.node.clone(),
             splitter: Splitter::new(upkeep),
             surveyed: Mutex::default(),
             catalog,
+            peers,
         })
     }
 
@@ -65,10 +68,15 @@ impl SplitLeader {
         })
     }
 
-    /// Reports the partitions above `split_bytes`, and the load since the last survey.
+    /// Reports the partitions that are too large, and the load since the last survey.
     pub async fn survey(&self, split_bytes: u64) -> wire::SurveySplitsResponse {
         let load = self.take_load();
-        let groups = run_on_storage(&self.resources, move |it| led_groups(it, split_bytes)).await;
+        let others = self.peers.as_ref().map_or(0, |peers| {
+            peers.nodes().into_iter().filter(|node| !peers.is_removed(*node)).count()
+        });
+        let groups =
+            run_on_storage(&self.resources, move |it| led_groups(it, split_bytes, others + 1))
+                .await;
         let (large_groups, split_groups) = groups.unwrap_or_default();
         wire::SurveySplitsResponse { large_groups, split_groups, ..load }
     }
@@ -101,14 +109,15 @@ impl SplitLeader {
 }
 
 /// The led groups that a split would make smaller, largest first, and those that have split.
-fn led_groups(node: &Resources, split_bytes: u64) -> (Vec<u64>, Vec<u64>) {
+fn led_groups(node: &Resources, split_bytes: u64, nodes: usize) -> (Vec<u64>, Vec<u64>) {
     let (mut large, mut split) = (Vec::new(), Vec::new());
     for replica in node.replicas.all().iter().filter(|it| it.is_led_by(node.own)) {
         let group @ GroupId(id) = replica.spec.group;
         if replica.split().is_some() {
             split.push(id);
         } else if let Ok(Some(record)) = AppliedRecord::read(node.engine.as_ref(), group)
-            && record.counters.size_bytes > split_bytes
+            && (record.counters.size_bytes > split_bytes
+                || node.replicas.vectors.needs_split(replica, record.counters.item_count, nodes))
             && group != CATALOG_GROUP
             && is_divisible(&replica.spec)
         {
