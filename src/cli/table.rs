@@ -51,7 +51,7 @@ pub(super) enum Command {
     Create(Create),
     List(List),
     Describe(Describe),
-    Update(Update),
+    Update(Box<Update>),
     Ttl(Ttl),
     Tags(Tags),
     Split(Split),
