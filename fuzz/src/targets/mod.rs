@@ -32,13 +32,14 @@ pub use stator_backup::fuzz_objects as backups;
 pub use stator_files::templates::fuzz_template as templates;
 pub use stator_proto::access::fuzz_greeting as greetings;
 pub use stator_proto::policy::fuzz_policy as policies;
+pub use stator_vectors::fuzz_graph as graphs;
 pub use storage::*;
 
 /// A fuzz target.
 pub type Target = fn(&[u8]);
 
 /// All targets, by the name of their binary and corpus folder.
-pub const ALL: [(&str, Target); 35] = [
+pub const ALL: [(&str, Target); 36] = [
     ("items", items),
     ("values", values),
     ("numbers", numbers),
@@ -71,6 +72,7 @@ pub const ALL: [(&str, Target); 35] = [
     ("policies", policies),
     ("greetings", greetings),
     ("backups", backups),
+    ("graphs", graphs),
     ("clients", clients),
     ("peers", peers),
     ("replicas", replicas),

@@ -30,7 +30,7 @@ const PRUNED_LINKS: usize = 28;
 /// The length of the candidate list of an insertion.
 const INSERT_EFFORT: usize = 64;
 /// Pruning keeps more redundant links as this grows from 1.
-const ALPHA: f32 = 1.2;
+const ALPHA: f32 = 1.05;
 const DELETE_METHOD: InplaceDeleteMethod =
     InplaceDeleteMethod::VisitedAndTopK { k_value: 24, l_value: 48 };
 /// The links that replace each link of a deleted node.

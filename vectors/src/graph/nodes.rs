@@ -115,6 +115,7 @@ impl Nodes {
         &self.slots[node as usize].vector
     }
 
+    #[inline]
     pub(crate) fn code(&self, node: u32) -> Code<'_> {
         Code::new(self.codes.get(node))
     }
@@ -127,6 +128,7 @@ impl Nodes {
         self.codes.prefetch(node);
     }
 
+    #[inline]
     pub(super) fn distance(&self, from: Point<'_>, node: u32) -> f32 {
         let score = || self.metric.score(from.vector, self.vector(node));
         self.estimator.distance(from.code, self.code(node), score)

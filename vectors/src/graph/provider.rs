@@ -45,7 +45,7 @@ impl SetElement<u32> for Nodes {
     }
 }
 
-/// A node stays visible until its deletion is complete, because the library must find the links to it.
+/// A node stays linked during its deletion, because the library must find the links to it.
 impl Delete for Nodes {
     async fn delete(&self, _: &DefaultContext, _: &u32) -> ANNResult<()> {
         Ok(())

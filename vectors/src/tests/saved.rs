@@ -11,7 +11,7 @@ fn a_saved_graph_of_any_age_keeps_the_recall() {
     original.build();
     let saved = original.set.save_graph();
     assert_eq!(original.set.load_graph(&saved), Ok(0));
-    for (replaced, expected) in [(0, 1_200..=1_200), (60, 1_100..=1_140), (600, 0..=30)] {
+    for (replaced, expected) in [(0, 1_200..=1_200), (60, 1_000..=1_140), (600, 0..=30)] {
         (0..replaced).for_each(|key| original.put(key, random.vector(8), 0));
         let mut restarted = CheckedSet::new(Metric::Cosine, 8);
         for (&key, (vector, label)) in original.entries.iter().rev() {

@@ -1,0 +1,3 @@
+//! The saved graphs of vector indexes.
+#![no_main]
+stator_fuzz::target!(graphs);
