@@ -83,18 +83,6 @@ impl VectorSet {
         self.write(|contents| contents.remove(key))
     }
 
-    /// Removes the entries whose keys `keep` refuses. Searches wait meanwhile.
-    pub fn retain(&self, mut keep: impl FnMut(&[u8]) -> bool) {
-        self.write(|contents| {
-            for position in (0..contents.entries.list.len()).rev() {
-                let key = contents.entries.list[position].key.clone();
-                if !keep(&key) {
-                    contents.remove(&key);
-                }
-            }
-        });
-    }
-
     /// Links new vectors and unlinks removed ones, beside searches. Returns the number of steps done.
     /// A step takes about as long as a search.
     pub fn build(&self, max_steps: usize) -> usize {

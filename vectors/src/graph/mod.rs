@@ -130,7 +130,8 @@ impl Graph {
             let node = *backlog.pending.first()?;
             drop(backlog);
             self.nodes().set_linked(node, true);
-            complete(self.index.insert(&Strategy, &DefaultContext, &node, node))?;
+            // A failure only costs recall. Retrying it would stall all later nodes.
+            complete(self.index.insert(&Strategy, &DefaultContext, &node, node));
             self.backlog().pending.remove(&node);
             Some(BuildStep::Linked)
         } else {

@@ -93,8 +93,9 @@ fn memory_follows_the_entries() {
     let set = CheckedSet::large(Metric::Cosine, || random.vector(128)).set;
     let (full, estimate) = (set.bytes_used(), set.len() * VectorSet::bytes_per_vector(128));
     assert!(full.abs_diff(estimate) < estimate / 10, "{full}, expected {estimate}");
-    set.retain(|key| key[3] < 128);
+    let remove = |key: u32| set.remove(&key.to_be_bytes());
+    assert!((640..LARGE).all(remove));
     assert!(set.len() == 640 && set.bytes_used() < full * 3 / 4, "{set:?}: {}", set.bytes_used());
-    set.retain(|_| false);
+    assert!((0..640).all(remove));
     assert!(set.bytes_used() < 1024, "{}", set.bytes_used());
 }

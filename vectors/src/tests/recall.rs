@@ -69,7 +69,7 @@ fn answers_are_valid_and_repeatable_after_any_writes() {
             }
         }
         let saved = checked.set.save_graph();
-        checked.set.retain(|_| false);
+        (0..LARGE + 200).for_each(|key| checked.remove(key));
         checked.build();
         assert!(checked.set.bytes_used() < 1024, "{metric:?}: {}", checked.set.bytes_used());
         saved
