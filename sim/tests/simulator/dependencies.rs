@@ -5,7 +5,7 @@ use std::path::Path;
 
 /// Each crate, and the workspace crates that it may use. Crates that are not listed are not
 /// checked.
-const ALLOWED: [(&str, &[&str]); 12] = [
+const ALLOWED: [(&str, &[&str]); 13] = [
     ("model", &[]),
     ("machine", &[]),
     ("tls", &["machine"]),
@@ -14,7 +14,8 @@ const ALLOWED: [(&str, &[&str]); 12] = [
     ("consensus", &["storage", "model"]),
     ("catalog", &["consensus", "storage", "model"]),
     ("backup", &["storage", "model"]),
-    ("replicas", &["backup", "catalog", "consensus", "storage", "model"]),
+    ("vectors", &[]),
+    ("replicas", &["vectors", "backup", "catalog", "consensus", "storage", "model"]),
     ("files", &["proto", "model"]),
     ("client", &["proto", "tls", "machine", "model"]),
     (
@@ -36,7 +37,8 @@ const ALLOWED: [(&str, &[&str]); 12] = [
 
 /// External crates, and the only workspace crates that may use them. The root uses gRPC only for
 /// benchmark targets.
-const RESTRICTED: [(&[&str], &[&str]); 6] = [
+const RESTRICTED: [(&[&str], &[&str]); 7] = [
+    (&["diskann", "diskann-utils", "diskann-vector"], &["vectors"]),
     (&["fjall", "sled", "lsm-tree"], &["storage"]),
     (&["raft", "raft-proto", "protobuf", "slog"], &["consensus"]),
     (&["tonic", "tonic-prost", "prost", "h2"], &["proto", "client", "server", "root"]),

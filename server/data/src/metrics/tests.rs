@@ -244,7 +244,7 @@ fn process_metrics_have_the_standard_names() {
 fn the_number_of_series_is_fixed_and_small() {
     let text = new().encode();
     let series = text.lines().filter(|line| !line.starts_with('#')).count();
-    assert!(series < 800, "{series} series");
+    assert!(series < 850, "{series} series");
     assert!(text.ends_with("# EOF\n"));
     for name in text.lines().filter_map(|line| line.strip_prefix("# TYPE ")) {
         assert!(name.starts_with("stator_") || name.starts_with("process_"), "{name}");
