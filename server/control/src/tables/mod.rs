@@ -60,9 +60,6 @@ pub struct TableOperations {
     pub answered: Option<AnsweredChanges>,
     /// Whether the node is a database of `stator local`.
     pub is_for_tests: bool,
-    /// Lets the truncations of a reset wait in turn, because each write to the catalog makes every
-    /// waiting one read its record.
-    pub truncation_turn: tokio::sync::Mutex<()>,
 }
 
 impl TableOperations {

@@ -20,7 +20,6 @@ impl TableOperations {
         let service = &*self.service;
         self.begin_truncation(name, cx).await?;
         self.invalidate_everywhere(name, cx).await;
-        let _turn = if self.is_for_tests { Some(self.truncation_turn.lock().await) } else { None };
         let limit = match self.is_for_tests {
             true => cx.left(self.clock.monotonic_ns()) * 3 / 4,
             false => service.hold_limit(cx),
