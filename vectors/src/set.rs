@@ -136,7 +136,8 @@ impl VectorSet {
         Nodes::bytes_per_node(dimensions) + ENTRY_OVERHEAD + TYPICAL_KEY_BYTES
     }
 
-    /// Encodes the links, with a checksum. The result is empty if there are none. Writes wait meanwhile.
+    /// Serializes the graph's edges with a checksum, or returns no bytes if the graph is empty.
+    /// Blocks writes until it returns.
     pub fn save_graph(&self) -> Vec<u8> {
         let _builder = self.lock_builder();
         saved::save(&self.read().graph)

@@ -17,7 +17,7 @@ pub struct Overrides {
     /// The indexes to restore. `None` for all.
     pub local: Option<Vec<IndexOverride>>,
     pub global: Option<Vec<IndexOverride>>,
-    /// The types of their attributes mean nothing.
+    /// The vector indexes to restore. Their attribute types are ignored.
     pub vector: Option<Vec<VectorIndex>>,
 }
 
