@@ -7,7 +7,7 @@ use std::error::Error;
 use std::path::Path;
 
 use rustix::time::{ClockId, clock_gettime};
-use stator_vectors::{DEFAULT_EFFORT, Metric, Nearest, Search, VectorSet, unpack};
+use stator_vectors::{DEFAULT_EFFORT, Metric, Nearest, Search, VectorSet};
 
 const USAGE: &str = "expected the arguments FOLDER COUNT";
 const DIMENSIONS: usize = 384;
@@ -22,9 +22,7 @@ fn cpu_micros() -> f64 {
 
 fn read_floats(path: &Path) -> Result<Vec<f32>> {
     let bytes = std::fs::read(path).map_err(|error| format!("{}: {error}", path.display()))?;
-    let mut floats = Vec::new();
-    unpack(&bytes, &mut floats);
-    Ok(floats)
+    Ok(bytes.as_chunks().0.iter().copied().map(f32::from_le_bytes).collect())
 }
 
 struct Benchmark<'a> {

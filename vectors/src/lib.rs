@@ -28,7 +28,7 @@ mod set;
 mod tests;
 
 pub use error::VectorError;
-pub use metric::{Metric, unpack};
+pub use metric::Metric;
 pub use nearest::Nearest;
 #[doc(hidden)]
 pub use saved::fuzz_graph;

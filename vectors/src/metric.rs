@@ -53,12 +53,6 @@ impl Metric {
     }
 }
 
-/// Replaces the contents of `into` with the little-endian floats in `packed`.
-pub fn unpack(packed: &[u8], into: &mut Vec<f32>) {
-    into.clear();
-    into.extend(packed.as_chunks().0.iter().map(|bytes| f32::from_le_bytes(*bytes)));
-}
-
 fn cosine_distance(a: &[f32], b: &[f32], product: impl Fn(&[f32], &[f32]) -> f64) -> f64 {
     let norms = (product(a, a) * product(b, b)).sqrt();
     if norms == 0.0 { 1.0 } else { (1.0 - product(a, b) / norms).clamp(0.0, 2.0) }

@@ -15,6 +15,8 @@ use crate::quantized::{Code, code_bytes, encode};
 pub const DEFAULT_EFFORT: usize = 80;
 /// A place in the candidate list costs about as much as scanning this many vectors.
 const CANDIDATE_COST: f64 = 24.0;
+/// The candidate list grows with this power of the rank that a search must reach.
+const LENGTH_EXPONENT: f64 = 0.7;
 /// The number of entries from which a search estimates the share that its filter keeps.
 const SAMPLES: usize = 256;
 /// A scan prefetches this many codes ahead.
@@ -107,7 +109,8 @@ impl Searcher<'_> {
         let scan_cost = share * (self.entries.list.len() - pending.len()) as f64;
         // The expected rank of the last result among all linked nodes.
         let depth = search.limit.max(1) as f64 * linked as f64 / (share * live as f64);
-        let mut length = (search.effort as f64 * (depth / 10.0).max(1.0).sqrt()).max(2.0 * depth);
+        let growth = (depth / 10.0).max(1.0).powf(LENGTH_EXPONENT);
+        let mut length = (search.effort as f64 * growth).max(2.0 * depth);
         while length * CANDIDATE_COST < scan_cost {
             let (mut nodes, compared) = self.graph.search(self.query, length as usize)?;
             self.compared += compared;

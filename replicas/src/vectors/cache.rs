@@ -18,7 +18,7 @@ use bytes::Bytes;
 use stator_consensus::Configuration;
 use stator_model::search::label_of;
 use stator_model::sync::Mutex;
-use stator_model::vector::VectorIndex;
+use stator_model::vector::{VectorIndex, unpack};
 use stator_storage::engine::{Direction, KeyRange, Reader};
 use stator_storage::item::StoredItem;
 use stator_storage::key::{EngineKey, hex};
@@ -27,7 +27,7 @@ use stator_storage::partition::entry::Entry;
 use stator_storage::partition::generation::GenerationTicket;
 use stator_storage::partition::{AppliedRecord, DataGeneration, PartitionSpec};
 use stator_storage::{Error, Result};
-use stator_vectors::{VectorSet, unpack};
+use stator_vectors::VectorSet;
 
 use super::files::GraphFiles;
 use super::sets::{ONLY_SET, Sets};
@@ -286,8 +286,9 @@ impl Cache {
         let invalid = |why: &dyn Display| {
             Error::corruption(format!("entry {}", hex(key)), 0, why.to_string())
         };
-        let (entry, mut vector) = (StoredItem::open(value, key)?.item, Vec::new());
-        unpack(self.index.packed_vector(&entry).map_err(|it| invalid(&it))?, &mut vector);
+        let entry = StoredItem::open(value, key)?.item;
+        let packed = self.index.packed_vector(&entry).map_err(|it| invalid(&it))?;
+        let vector: Vec<f32> = unpack(packed).collect();
         let label = label_of(&self.index, &entry).map_err(|it| invalid(&it))?;
         let put = sets.change(self.hash_of(key), |set| set.put(key, &vector, &label));
         put.map_err(|it| invalid(&it))

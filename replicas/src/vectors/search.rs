@@ -11,13 +11,13 @@ use stator_model::expiry::Hidden;
 use stator_model::key::{hash64, partition_prefix};
 use stator_model::schema::KeySchema;
 use stator_model::search::{PreparedSearch, label_of};
-use stator_model::vector::VectorIndex;
+use stator_model::vector::{VectorIndex, unpack};
 use stator_model::{EncodedItem, Error, ErrorKind};
 use stator_storage::engine::{Direction, Engine, KeyRange, Reader};
 use stator_storage::item::StoredItem;
 use stator_storage::key::{ITEM_PREFIX_BYTES, hash_range};
 use stator_storage::partition::read::{Expired, ITEMS_BETWEEN_LOOKS, ReadError};
-use stator_vectors::{Nearest, Search, VectorSet, unpack};
+use stator_vectors::{Nearest, Search, VectorSet};
 
 use super::VectorCaches;
 use super::cache::CacheView;
@@ -194,7 +194,8 @@ impl ReplicaSearch {
         if !self.selects(key, &entry)? {
             return Ok(None);
         }
-        unpack(self.index.packed_vector(&entry)?, buffer);
+        buffer.clear();
+        buffer.extend(unpack(self.index.packed_vector(&entry)?));
         let score = metric_of(self.index.distance).score(self.prepared.vector(), buffer);
         best.offer(score, || (Bytes::copy_from_slice(key), entry.into_bytes()));
         Ok(Some(score))

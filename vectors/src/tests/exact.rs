@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use super::*;
-use crate::{VectorError, unpack};
+use crate::VectorError;
 
 #[test]
 fn scores_follow_their_definitions_at_any_magnitude() {
@@ -18,13 +18,6 @@ fn scores_follow_their_definitions_at_any_magnitude() {
     assert!(Metric::DotProduct.score(&[-1.0], &[0.0]).is_sign_positive());
     assert!((Metric::Cosine.score(&[1.0, 0.0], &[1.0, 1e-4]) / 5e-9 - 1.0).abs() < 1e-3);
     assert_eq!(METRICS.map(|metric| metric.compare(1.0, 2.0).is_lt()), [true, true, false]);
-}
-
-#[test]
-fn packed_floats_are_little_endian() {
-    let mut vector = vec![9.0];
-    unpack(&[0, 0, 0x80, 0x3f, 0, 0, 0, 0xc0], &mut vector);
-    assert_eq!(vector, [1.0, -2.0]);
 }
 
 #[test]

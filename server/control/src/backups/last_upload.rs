@@ -71,7 +71,7 @@ impl Backups {
             |it: &TableRecord| it.partitions.iter().any(|it| here.contains_key(&it.group));
         let tables = self.service.read_tables(&cx, |tables| {
             let archived = tables.all().filter(|it| is_here(it));
-            archived.map(|it| Arc::new(Table { record: TableRecord::clone(it) })).collect()
+            archived.map(|it| Arc::new(Table::new(TableRecord::clone(it)))).collect()
         });
         let tables: Vec<_> = tables.await.ok()?;
         let moment_ms = self.close_all(&tables, 0).await;

@@ -92,7 +92,7 @@ impl Backups {
         };
         let unaware = behind.into_iter().filter(is_unaware).collect();
         let cx = cx.for_an_attempt(CLOSE_TIMEOUT, self.clock.monotonic_ns());
-        self.service.close_time(&Table { record: source }.into(), unaware, moment_ms, &cx).await?;
+        self.service.close_time(&Table::new(source).into(), unaware, moment_ms, &cx).await?;
         Ok(true)
     }
 }

@@ -95,7 +95,7 @@ impl Backups {
         if let Some(archive) = &record.settings.archive {
             self.await_checks(&archive.folder, cx).await;
         }
-        let table = Arc::new(Table { record });
+        let table = Arc::new(Table::new(record));
         let moment_ms = self.service.fix_moment(&table, cx).await;
         let moment_ms = moment_ms.map_err(|error| error.with_applied(Applied::No))?;
         let name = request.backup_name.clone();

@@ -174,7 +174,7 @@ impl ArchiveRun<'_> {
 
     /// Replaces the recovery of a table that is being deleted by a backup of its last moment.
     async fn start_last_backup(&self, archive: &ArchiveSetting) -> Result<bool> {
-        let routes = Arc::new(Table { record: TableRecord::clone(self.table) });
+        let routes = Arc::new(Table::new(TableRecord::clone(self.table)));
         let now_ms = self.backups.service.fix_moment(&routes, &self.context()).await?;
         let moment_ms =
             self.record_archive(archive, Some(now_ms)).await?.ended_ms.unwrap_or(now_ms);

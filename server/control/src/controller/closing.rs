@@ -68,7 +68,7 @@ impl Closing {
         let new = || Progress { closed: BTreeSet::new(), answered: now, asked: now };
         let mut progress = tables().remove(&table.id).unwrap_or_else(new);
 
-        let routes = &Arc::new(Table { record: table.clone() });
+        let routes = &Arc::new(Table::new(table.clone()));
         let cx = &service.background_context(CALL_TIMEOUT);
         let mut answers = futures::stream::iter(progress.open(table))
             .map(|at| async move { (at, service.close_partition(routes, at, cx).await) })

@@ -47,7 +47,7 @@ impl Backups {
         else {
             return Err(pitr_not_enabled(&table.name));
         };
-        let now_ms = self.service.fix_moment(&Table { record: table.clone() }.into(), cx).await?;
+        let now_ms = self.service.fix_moment(&Table::new(table.clone()).into(), cx).await?;
         let window = match request.changes_from_ms {
             None => Window::Moment(request.moment_ms),
             Some(from_ms) => Window::Changes {

@@ -93,7 +93,7 @@ impl Corrections {
                 record.apply([StoredPartition { partition, split }]);
             }
         }
-        known.last.insert((table, Arc::new(Table { record }))).1.clone()
+        known.last.insert((table, Arc::new(Table::new(record)))).1.clone()
     }
 
     #[inline]

@@ -64,7 +64,7 @@ impl Catalog {
         let mut own = self.own.write();
         let mut record = own.1.record.clone();
         if record.partitions[0].update(configuration) {
-            *own = (configuration.clone(), Arc::new(Table { record }));
+            *own = (configuration.clone(), Arc::new(Table::new(record)));
         }
     }
 

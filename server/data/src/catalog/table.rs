@@ -1,11 +1,14 @@
 //! A table as this node knows it from the catalog.
 
+use std::sync::OnceLock;
+
 use stator_catalog::options::TableOptions;
 use stator_catalog::records::{
     CATALOG_GROUP, CATALOG_NAME, CATALOG_TABLE, PartitionRecord, TableRecord, catalog_schema,
 };
 use stator_catalog::settings::SettingsRecord;
 use stator_consensus::{GroupId, Member, NodeId, ReplicaId};
+use stator_model::api::Tags;
 use stator_model::expiry::Hidden;
 use stator_model::index_tags;
 use stator_model::schema::{GlobalIndex, KeySchema, TableStatus};
@@ -14,9 +17,15 @@ use stator_model::schema::{GlobalIndex, KeySchema, TableStatus};
 #[derive(Debug)]
 pub struct Table {
     pub record: TableRecord,
+    /// Parsed on first use.
+    tags: OnceLock<Tags>,
 }
 
 impl Table {
+    pub const fn new(record: TableRecord) -> Self {
+        Self { record, tags: OnceLock::new() }
+    }
+
     pub const fn schema(&self) -> &KeySchema {
         &self.record.key_schema
     }
@@ -36,13 +45,16 @@ impl Table {
 
     /// Whether the table's tags allow strong reads of a global index over HTTP.
     pub fn has_opted_in(&self, index_name: &str) -> bool {
-        TableOptions::of(&self.record)
-            .is_ok_and(|it| index_tags::has_opted_in(&it.tags, index_name))
+        index_tags::has_opted_in(self.tags(), index_name)
     }
 
     /// The effort that the table's tags set for searches of a vector index.
     pub(crate) fn search_effort(&self, index_name: &str) -> Option<usize> {
-        index_tags::search_effort(&TableOptions::of(&self.record).ok()?.tags, index_name)
+        index_tags::search_effort(self.tags(), index_name)
+    }
+
+    fn tags(&self) -> &Tags {
+        self.tags.get_or_init(|| TableOptions::of(&self.record).unwrap_or_default().tags)
     }
 
     /// Returns the filter that hides expired items from reads. `None` if the table does not hide
@@ -78,24 +90,22 @@ impl Table {
         let members = (1..)
             .zip(nodes)
             .map(|(replica, node)| Member { replica: ReplicaId(replica), node: *node });
-        Self {
-            record: TableRecord {
-                name: CATALOG_NAME.to_owned(),
-                id: CATALOG_TABLE,
-                status: TableStatus::Active,
-                key_schema: catalog_schema(),
-                created_ms: 0,
-                deletion_protection: true,
-                settings: SettingsRecord::default(),
-                options: None,
-                copies: None,
-                lineage: Default::default(),
-                partitions: vec![PartitionRecord::founded(
-                    CATALOG_GROUP,
-                    (0, u64::MAX),
-                    members.collect(),
-                )],
-            },
-        }
+        Self::new(TableRecord {
+            name: CATALOG_NAME.to_owned(),
+            id: CATALOG_TABLE,
+            status: TableStatus::Active,
+            key_schema: catalog_schema(),
+            created_ms: 0,
+            deletion_protection: true,
+            settings: SettingsRecord::default(),
+            options: None,
+            copies: None,
+            lineage: Default::default(),
+            partitions: vec![PartitionRecord::founded(
+                CATALOG_GROUP,
+                (0, u64::MAX),
+                members.collect(),
+            )],
+        })
     }
 }

@@ -172,7 +172,7 @@ impl Permissions {
         match self.service.table(name, cx).await {
             Err(error) if error.kind() == ErrorKind::ResourceNotFound => {
                 let record = self.service.table_record(name, cx).await?;
-                Ok(record.map(|record| Arc::new(Table { record })))
+                Ok(record.map(|record| Arc::new(Table::new(record))))
             }
             found => found.map(Some),
         }

@@ -217,7 +217,7 @@ impl Backups {
             self.service.table_record(&archive.table.name, &cx).await?.filter(uploads)
         {
             let progress = self.status.progress_of(&record).await;
-            live = Some((Arc::new(Table { record }), progress));
+            live = Some((Arc::new(Table::new(record)), progress));
         }
         Ok(Some(Promises { archive, live, backups, now_ms }))
     }

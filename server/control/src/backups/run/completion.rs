@@ -117,7 +117,7 @@ impl ArchiveRun<'_> {
         why: &str,
     ) -> Result<bool> {
         let (backups, routes) =
-            (self.backups, Arc::new(Table { record: TableRecord::clone(self.table) }));
+            (self.backups, Arc::new(Table::new(TableRecord::clone(self.table))));
         let text = format!(
             "the deletion of {} has needed a new copy for its last backup: {why}",
             self.table.name

@@ -126,7 +126,7 @@ impl Service {
                 self.catalog.tables.remove(&place.table_name);
                 let record = Box::pin(self.table_record(&place.table_name, cx)).await?;
                 let record = record.filter(|record| record.id == place.table_id);
-                Ok(record.map(|record| self.with_splits(Arc::new(Table { record }), cx)))
+                Ok(record.map(|record| self.with_splits(Arc::new(Table::new(record)), cx)))
             }
         }
     }

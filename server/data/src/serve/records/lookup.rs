@@ -191,7 +191,7 @@ impl Service {
                 self.catalog.tables.remove(name);
                 return Err(no_table());
             };
-            let table = Arc::new(Table { record });
+            let table = Arc::new(Table::new(record));
             self.catalog.tables.insert(table.clone(), ticket, self.clock.monotonic_ns());
             Ok(self.with_splits(table, cx))
         })

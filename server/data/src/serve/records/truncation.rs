@@ -40,7 +40,7 @@ impl Service {
                 unavailable(&what).with_applied(Applied::No)
             })?;
             let record = record.filter(|it| it.status == TableStatus::Active);
-            Ok(Arc::new(Table { record: record.ok_or_else(no_table)? }))
+            Ok(Arc::new(Table::new(record.ok_or_else(no_table)?)))
         })
     }
 }

@@ -88,7 +88,7 @@ impl Service {
             .map(shard_of)
             .chain(record.partitions.iter().map(|partition| ShardId(partition.group.0)))
             .collect();
-        let table = Arc::new(Table { record });
+        let table = Arc::new(Table::new(record));
         let lineage = ShardLineage { service: self, cx, table, stream: &arn, begun_ms };
         let mut skipped = BTreeSet::new();
         // Children come first, so a skipped shard passes that on to all its ancestors.
