@@ -5,7 +5,7 @@ use std::path::Path;
 
 /// Each crate, and the workspace crates that it may use. Crates that are not listed are not
 /// checked.
-const ALLOWED: [(&str, &[&str]); 13] = [
+const ALLOWED: [(&str, &[&str]); 14] = [
     ("model", &[]),
     ("machine", &[]),
     ("tls", &["machine"]),
@@ -15,6 +15,7 @@ const ALLOWED: [(&str, &[&str]); 13] = [
     ("catalog", &["consensus", "storage", "model"]),
     ("backup", &["storage", "model"]),
     ("vectors", &[]),
+    ("triggers", &["proto", "tls", "machine", "model"]),
     ("replicas", &["vectors", "backup", "catalog", "consensus", "storage", "model"]),
     ("files", &["proto", "model"]),
     ("client", &["proto", "tls", "machine", "model"]),
@@ -23,6 +24,7 @@ const ALLOWED: [(&str, &[&str]); 13] = [
         &[
             "catalog",
             "backup",
+            "triggers",
             "replicas",
             "consensus",
             "storage",
@@ -44,9 +46,9 @@ const RESTRICTED: [(&[&str], &[&str]); 7] = [
     (&["tonic", "tonic-prost", "prost", "h2"], &["proto", "client", "server", "root"]),
     (
         &["tokio", "tokio-stream"],
-        &["machine", "proto", "replicas", "sim", "client", "server", "root"],
+        &["machine", "proto", "replicas", "triggers", "sim", "client", "server", "root"],
     ),
-    (&["object_store"], &["server"]),
+    (&["object_store"], &["triggers", "server"]),
     (&["rand", "getrandom", "fastrand"], &[]),
 ];
 

@@ -1,0 +1,1 @@
+//! The events, filters and HTTP calls of triggers.
