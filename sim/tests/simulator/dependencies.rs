@@ -5,7 +5,7 @@ use std::path::Path;
 
 /// Each crate, and the workspace crates that it may use. Crates that are not listed are not
 /// checked.
-const ALLOWED: [(&str, &[&str]); 14] = [
+const ALLOWED: [(&str, &[&str]); 15] = [
     ("model", &[]),
     ("machine", &[]),
     ("tls", &["machine"]),
@@ -17,7 +17,8 @@ const ALLOWED: [(&str, &[&str]); 14] = [
     ("vectors", &[]),
     ("triggers", &["proto", "tls", "machine", "model"]),
     ("replicas", &["vectors", "backup", "catalog", "consensus", "storage", "model"]),
-    ("files", &["proto", "model"]),
+    ("parquet", &["model"]),
+    ("files", &["parquet", "proto", "model"]),
     ("client", &["proto", "tls", "machine", "model"]),
     (
         "server",
@@ -39,7 +40,7 @@ const ALLOWED: [(&str, &[&str]); 14] = [
 
 /// External crates, and the only workspace crates that may use them. The root uses gRPC only for
 /// benchmark targets.
-const RESTRICTED: [(&[&str], &[&str]); 7] = [
+const RESTRICTED: [(&[&str], &[&str]); 8] = [
     (&["diskann", "diskann-utils", "diskann-vector"], &["vectors"]),
     (&["fjall", "sled", "lsm-tree"], &["storage"]),
     (&["raft", "raft-proto", "protobuf", "slog"], &["consensus"]),
@@ -48,6 +49,7 @@ const RESTRICTED: [(&[&str], &[&str]); 7] = [
         &["tokio", "tokio-stream"],
         &["machine", "proto", "replicas", "triggers", "sim", "client", "server", "root"],
     ),
+    (&["parquet"], &["parquet"]),
     (&["object_store"], &["triggers", "server"]),
     (&["rand", "getrandom", "fastrand"], &[]),
 ];

@@ -1,0 +1,1 @@
+//! Converts items to Parquet and back.
