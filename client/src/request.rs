@@ -15,6 +15,7 @@ pub mod stream;
 pub mod table;
 pub mod tags;
 pub mod transaction;
+pub mod trigger;
 pub mod truncation;
 pub mod vector_index;
 

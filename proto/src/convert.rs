@@ -63,16 +63,20 @@ macro_rules! convert_same_variants {
 }
 
 /// Converts between messages and types with the same fields, which have no literals outside of
-/// their crate. The field in square brackets is a list of such messages.
+/// their crate. The field in square brackets is a list of such messages. A field whose types
+/// differ names two functions, as in `convert_same_fields`.
 macro_rules! convert_growing {
     ($(
-        $typed:ident <-> $message:ident { $($field:ident),* } $([$list:ident])?
+        $typed:ident <-> $message:ident {
+            $($field:ident $(: $to:ident / $from:ident)?),*
+        } $([$list:ident])?
     )*) => { $(
         #[allow(unused_variables, reason = "a message may have no fields")]
         impl From<api::$typed> for v1::$message {
             fn from(typed: api::$typed) -> Self {
+                $(let $field = typed.$field; $(let $field = $to($field);)?)*
                 Self {
-                    $($field: typed.$field,)*
+                    $($field,)*
                     $($list: super::list_to_wire(typed.$list),)?
                 }
             }
@@ -84,7 +88,11 @@ macro_rules! convert_growing {
 
             fn try_from(message: v1::$message) -> Result<Self> {
                 let mut typed = Self::default();
-                $(typed.$field = message.$field;)*
+                $(
+                    let $field = message.$field;
+                    $(let $field = $from($field)?;)?
+                    typed.$field = $field;
+                )*
                 $(typed.$list = super::list_from_wire(message.$list)?;)?
                 Ok(typed)
             }
@@ -105,6 +113,7 @@ mod stream;
 mod table;
 mod tags;
 mod transaction;
+mod trigger;
 mod truncation;
 mod vector_index;
 mod write;

@@ -28,6 +28,7 @@ mod table;
 mod tables;
 pub mod tags;
 mod transactions;
+mod triggers;
 mod truncation;
 pub mod validate;
 mod vector_indexes;
@@ -61,6 +62,7 @@ pub use tags::{
     UntagResource, UntagResourceAnswer,
 };
 pub use transactions::*;
+pub use triggers::*;
 pub use truncation::*;
 pub use vector_indexes::*;
 

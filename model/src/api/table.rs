@@ -617,6 +617,60 @@ macro_rules! with_operations {
                     messages: TruncateTableRequest -> TruncateTableResponse,
                     rpc: [truncate_table], peer_id: [],
                 }
+                /// Creates a trigger, which sends the records of a table's stream to a receiver.
+                CreateTrigger -> TriggerDescription {
+                    access: ChangeTables, forwarded: false, memory: Message,
+                    permission: ManageTriggers on Table, tables: { |it| [&it.table_name] },
+                } {
+                    handler: triggers.create_trigger,
+                    messages: CreateTriggerRequest -> TriggerDescription,
+                    rpc: [create_trigger], peer_id: [],
+                }
+                /// Changes, pauses or resumes a trigger. It keeps its position.
+                UpdateTrigger -> TriggerDescription {
+                    access: ChangeTables, forwarded: false, memory: Message,
+                    permission: ManageTriggers on Table, tables: { |it| [&it.table_name] },
+                } {
+                    handler: triggers.update_trigger,
+                    messages: UpdateTriggerRequest -> TriggerDescription,
+                    rpc: [update_trigger], peer_id: [],
+                }
+                /// Deletes a trigger.
+                DeleteTrigger -> TriggerDescription {
+                    access: ChangeTables, forwarded: false, memory: Message,
+                    permission: ManageTriggers on Table, tables: { |it| [&it.table_name] },
+                } {
+                    handler: triggers.delete_trigger,
+                    messages: DeleteTriggerRequest -> TriggerDescription,
+                    rpc: [delete_trigger], peer_id: [],
+                }
+                /// Describes the triggers of a table.
+                ListTriggers -> ListTriggersAnswer {
+                    access: ReadTables, forwarded: false, memory: Message,
+                    permission: ListTriggers on Table, tables: { |it| [&it.table_name] },
+                } {
+                    handler: triggers.list_triggers,
+                    messages: ListTriggersRequest -> ListTriggersResponse,
+                    rpc: [list_triggers], peer_id: [],
+                }
+                /// Lists the batches that a trigger has abandoned, the oldest first.
+                ListTriggerFailures -> ListTriggerFailuresAnswer {
+                    access: ReadTables, forwarded: false, memory: Message,
+                    permission: ListTriggers on Table, tables: { |it| [&it.table_name] },
+                } {
+                    handler: triggers.list_trigger_failures,
+                    messages: ListTriggerFailuresRequest -> ListTriggerFailuresResponse,
+                    rpc: [list_trigger_failures], peer_id: [],
+                }
+                /// Sends an abandoned batch again, and deletes it if the receiver accepts it.
+                ResendTriggerFailure -> ResendTriggerFailureAnswer {
+                    access: ChangeTables, forwarded: false, memory: Page,
+                    permission: ManageTriggers on Table, tables: { |it| [&it.table_name] },
+                } {
+                    handler: triggers.resend_trigger_failure,
+                    messages: ResendTriggerFailureRequest -> ResendTriggerFailureResponse,
+                    rpc: [resend_trigger_failure], peer_id: [],
+                }
             }
             others {
                 // Both gRPC and DynamoDB's API over HTTP have these.
@@ -634,6 +688,12 @@ macro_rules! with_operations {
                 DescribeContributorInsights: ReadTables, DescribeContributorInsights on Table;
                 DescribeKinesisStreamingDestination:
                     ReadTables, DescribeKinesisStreamingDestination on Table;
+                EnableKinesisStreamingDestination:
+                    ChangeTables, EnableKinesisStreamingDestination on Table;
+                UpdateKinesisStreamingDestination:
+                    ChangeTables, UpdateKinesisStreamingDestination on Table;
+                DisableKinesisStreamingDestination:
+                    ChangeTables, DisableKinesisStreamingDestination on Table;
                 DescribeTableReplicaAutoScaling:
                     ReadTables, DescribeTableReplicaAutoScaling on Table;
                 ListBulkOperations: ReadTables, ListBulkOperations on Table;

@@ -32,6 +32,7 @@ mod tables;
 #[cfg(test)]
 mod tests;
 mod transactions;
+mod triggers;
 mod truncation;
 mod values;
 mod vector_indexes;

@@ -40,13 +40,15 @@ const LATER: [&str; 8] = [
 ];
 
 /// Stator's own actions.
-const OF_STATOR: [&str; 16] = [
+const OF_STATOR: [&str; 18] = [
     "AddRegion",
     "DeleteStoredBackups",
     "DescribeCluster",
     "ListRegions",
+    "ListTriggers",
     "ManageCertificates",
     "ManageKeys",
+    "ManageTriggers",
     "ReadMetrics",
     "ReadStore",
     "RemoveLostNodes",
@@ -83,6 +85,8 @@ impl Action {
     pub const READ_METRICS: Self = Self::named("ReadMetrics");
     /// Reading files in the backup store, which may be exports of any table.
     pub const READ_STORE: Self = Self::named("ReadStore");
+    /// Making nodes send the changes of a table to other hosts.
+    pub const MANAGE_TRIGGERS: Self = Self::named("ManageTriggers");
     /// Asking for the routes of a table. One of [`Action::WITH_ROUTES`] allows it.
     pub(super) const DESCRIBE_ROUTES: Self = Self(COUNT);
     /// The calls between regions, which no policy allows.
@@ -162,7 +166,8 @@ impl Action {
     /// Whether version 0.1.2 lacks it.
     fn is_later(self) -> bool {
         LATER.contains(&self.name())
-            || ["DeleteStoredBackups", "TruncateTable"].contains(&self.name())
+            || ["DeleteStoredBackups", "ListTriggers", "ManageTriggers", "TruncateTable"]
+                .contains(&self.name())
     }
 
     const fn name(self) -> &'static str {

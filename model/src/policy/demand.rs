@@ -82,6 +82,11 @@ impl<'a> Demand<'a> {
                 Some(place) => place.parse::<WatchPlace>().ok().map(|it| it.stream.label),
                 None => enabled_stream.map(str::to_owned),
             },
+            Request::CreateTrigger(_)
+            | Request::UpdateTrigger(_)
+            | Request::ListTriggers(_)
+            | Request::ListTriggerFailures(_)
+            | Request::ResendTriggerFailure(_) => enabled_stream.map(str::to_owned),
             Request::DescribeBackup(it) => last(&it.backup_arn),
             Request::DeleteBackup(it) => last(&it.backup_arn),
             Request::VerifyBackup(it) => last(&it.backup_arn),

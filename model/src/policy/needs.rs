@@ -96,6 +96,14 @@ impl Request {
             Self::RestoreTableFromBackup(it) => restore_needs(whole, &it.target_table_name),
             Self::RestoreTableToPointInTime(it) => restore_needs(whole, &it.target_table_name),
             Self::ImportTable(_) => vec![whole, Need::new(Action::READ_STORE, Resource::Cluster)],
+            // The errors in a list come from the receiver, and can quote records.
+            Self::CreateTrigger(_)
+            | Self::UpdateTrigger(_)
+            | Self::ListTriggers(_)
+            | Self::ListTriggerFailures(_)
+            | Self::ResendTriggerFailure(_) => {
+                vec![whole, Need::new(action!(GetRecords), Resource::Stream(self.table_name()))]
+            }
             Self::RestoreStoredSettings(_) => settings_needs(whole),
             _ => {
                 let others = self.table_names().into_iter().skip(1);

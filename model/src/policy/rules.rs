@@ -8,6 +8,7 @@ use super::condition::Condition;
 use super::facts::ConditionKey;
 use super::principal::Principal;
 use super::{Action, Effect, Facts, Policy, Statement};
+use crate::api::{OperationKind, TRIGGER_FAILURES_TABLE};
 use crate::{Error, Result};
 
 /// The values of an element such as `Action`, or of its negation `NotAction`.
@@ -142,11 +143,18 @@ impl Rules {
     /// Decides with this policy of a key, and with the policy of the resource if it has one.
     #[must_use]
     pub fn decide(&self, of_resource: Option<&Self>, facts: &Facts<'_>) -> Verdict {
+        if facts.demand.need.resource.table_name() == Some(TRIGGER_FAILURES_TABLE)
+            && !self.may_use_failures(facts)
+        {
+            return Verdict::NotAllowed;
+        }
         let least = if facts.demand.needs_allow { Verdict::NotAllowed } else { Verdict::Allowed };
         let decide = |action: Action| {
             let own = self.verdict(action, facts).max(least);
             match of_resource.map(|it| it.verdict(action, facts)) {
                 Some(Verdict::Denied) if own == Verdict::Allowed => Verdict::DeniedByResource,
+                // Otherwise a key with `dynamodb:*` could grant itself the right to call out.
+                _ if action == Action::MANAGE_TRIGGERS => own,
                 Some(Verdict::Allowed) => own.max(Verdict::Allowed),
                 // The denial must not show a stranger that the table exists.
                 _ => own,
@@ -158,6 +166,15 @@ impl Rules {
         // The Rust client asks for the routes of each table that it uses, so each use allows that.
         let is_allowed = Action::WITH_ROUTES.into_iter().any(|it| decide(it) == Verdict::Allowed);
         if is_allowed { Verdict::Allowed } else { Verdict::NotAllowed }
+    }
+
+    /// The table of failures has items of all tables. So only a key that could give itself any
+    /// permission may create or use it.
+    fn may_use_failures(&self, facts: &Facts<'_>) -> bool {
+        let (action, manage) = (facts.demand.need.action, OperationKind::CreateKey.need(None));
+        action.reaches_no_items() && action != OperationKind::CreateTable.need(None).action
+            || self.verdict(manage.action, &Facts::new(facts.call, manage.into()))
+                == Verdict::Allowed
     }
 
     fn verdict(&self, action: Action, facts: &Facts<'_>) -> Verdict {

@@ -794,6 +794,22 @@ static DESCRIBE_CONTRIBUTOR_INSIGHTS_INPUT: Shape = unbounded(Kind::Structure(&[
     required("TableName", &TABLE_ARN),
     member("IndexName", &INDEX_NAME),
 ]));
+static APPROXIMATE_CREATION_DATE_TIME_PRECISION: Shape =
+    unbounded(Kind::Enum(&["MILLISECOND", "MICROSECOND"]));
+static ENABLE_KINESIS_STREAMING_CONFIGURATION: Shape = unbounded(Kind::Structure(&[member(
+    "ApproximateCreationDateTimePrecision",
+    &APPROXIMATE_CREATION_DATE_TIME_PRECISION,
+)]));
+static KINESIS_STREAMING_DESTINATION_INPUT: Shape = unbounded(Kind::Structure(&[
+    required("TableName", &TABLE_ARN),
+    required("StreamArn", &STREAM_ARN),
+    member("EnableKinesisStreamingConfiguration", &ENABLE_KINESIS_STREAMING_CONFIGURATION),
+]));
+static UPDATE_KINESIS_STREAMING_DESTINATION_INPUT: Shape = unbounded(Kind::Structure(&[
+    required("TableName", &TABLE_ARN),
+    required("StreamArn", &STREAM_ARN),
+    member("UpdateKinesisStreamingConfiguration", &ENABLE_KINESIS_STREAMING_CONFIGURATION),
+]));
 static LIST_BULK_OPERATIONS_INPUT: Shape = unbounded(Kind::Structure(&[
     member("MaxResults", &LIST_EXPORTS_MAX_LIMIT),
     member("NextToken", &TEXT),
@@ -865,6 +881,9 @@ pub(super) fn request(operation: &str) -> Option<&'static Shape> {
         "GetResourcePolicy" => &GET_RESOURCE_POLICY_INPUT,
         "DescribeContributorInsights" => &DESCRIBE_CONTRIBUTOR_INSIGHTS_INPUT,
         "DescribeKinesisStreamingDestination" => &DESCRIBE_TABLE_INPUT,
+        "EnableKinesisStreamingDestination" => &KINESIS_STREAMING_DESTINATION_INPUT,
+        "UpdateKinesisStreamingDestination" => &UPDATE_KINESIS_STREAMING_DESTINATION_INPUT,
+        "DisableKinesisStreamingDestination" => &KINESIS_STREAMING_DESTINATION_INPUT,
         "DescribeTableReplicaAutoScaling" => &DESCRIBE_TABLE_INPUT,
         "ListBulkOperations" => &LIST_BULK_OPERATIONS_INPUT,
         "ListContributorInsights" => &LIST_CONTRIBUTOR_INSIGHTS_INPUT,

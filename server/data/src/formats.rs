@@ -16,6 +16,8 @@ pub const WITH_STRONG_INDEX_READS: u32 = 7;
 pub const WITH_IAM_POLICIES: u32 = 7;
 /// The format from which tables may have vector indexes.
 pub const WITH_VECTOR_INDEXES: u32 = 7;
+/// The format from which tables may have triggers.
+pub const WITH_TRIGGERS: u32 = 7;
 /// The format from which partitions may split (R63).
 pub const WITH_SPLITS: u32 = 7;
 /// The format from which partitions may have locks, commit records and tokens (R47).

@@ -40,6 +40,8 @@ pub(super) fn tables_of(kind: OperationKind) -> &'static [&'static str] {
         | Kind::ListBackups
         | Kind::ListContributorInsights
         | Kind::ListExports
+        | Kind::ListTriggers
+        | Kind::ListTriggerFailures
         | Kind::ListImports => &["songs"],
         _ if kind.name().starts_with("List") => &[],
         _ if matches!(kind.access(), Access::ReadCluster | Access::ChangeCluster) => &[],
@@ -133,6 +135,12 @@ pub(super) fn typed() -> Vec<Request> {
         UpdateSplits::new("songs").into(),
         DescribeSplits::new("songs").into(),
         TruncateTable::new("songs").into(),
+        CreateTrigger::new("songs", "mail", TriggerOptions::default()).into(),
+        UpdateTrigger::new("songs", "mail", TriggerOptions::default()).into(),
+        DeleteTrigger::new("songs", "mail").into(),
+        ListTriggers::new("songs").into(),
+        ListTriggerFailures::new("songs", "mail").into(),
+        ResendTriggerFailure::new("songs", "mail", "1").into(),
         ListStoredClusters::default().into(),
         ListStoredBackups::default().into(),
         VerifyStoredTable::default().into(),

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use stator_catalog::records::TableRecord;
 use stator_model::api::{Access, OperationKind};
-use stator_model::policy::{Demand, Need, Verdict};
+use stator_model::policy::{self, Demand, Need, Verdict};
 use stator_model::{Error, Result};
 use stator_server_data::context::{CallContext, Caller, Identity};
 use stator_server_data::permissions::{KeyCall, denied};
@@ -103,12 +103,14 @@ fn authorize_anonymous(node: &NodeParts, action: &Action<'_>) -> Result<()> {
     use OperationKind::{ChangeKey, CreateKey, ListKeys, RequireTls, RevokeCertificate};
     let Some(security) = &node.access.security else { return Ok(()) };
     let kind = action.kind;
-    // A key or a policy that a stranger creates during the switch would outlast it.
+    // A key, a policy or a trigger that a stranger creates during the switch would outlast it.
+    let outlasts = |need: &Need<'_>| {
+        need.action.changes_resource_policy() || need.action == policy::Action::MANAGE_TRIGGERS
+    };
     let is_for_administrators =
         matches!(kind, CreateKey | ChangeKey | ListKeys | RevokeCertificate | RequireTls)
             || kind == OperationKind::RestoreStoredSettings
-            || action.access == Access::ChangeTables
-                && action.needs().iter().any(|need| need.action.changes_resource_policy());
+            || action.access == Access::ChangeTables && action.needs().iter().any(outlasts);
     if security.is_required() || is_for_administrators {
         return Err(missing_key());
     }

@@ -3,7 +3,8 @@
 use serde_json::{Value, json};
 use stator_model::Request;
 use stator_model::api::{
-    Access, GlobalIndexUpdate, OperationKind, ReplicaUpdate, StreamSwitch, UpdateTable,
+    Access, GlobalIndexUpdate, OperationKind, ReplicaUpdate, StreamSwitch, TriggerOptions,
+    UpdateTable,
 };
 use stator_model::shape::{Document, Field};
 use stator_model::stream::table_arn;
@@ -69,6 +70,12 @@ pub fn of_request(request: &Request) -> String {
         Request::ImportTable(it) => {
             json!({"S3BucketSource": {"S3Bucket": it.bucket, "S3KeyPrefix": it.prefix}})
         }
+        Request::CreateTrigger(it) => of_trigger(&it.trigger_name, &it.options),
+        Request::UpdateTrigger(it) => of_trigger(&it.trigger_name, &it.options),
+        Request::DeleteTrigger(it) => json!({"TriggerName": it.trigger_name}),
+        Request::ResendTriggerFailure(it) => {
+            json!({"TriggerName": it.trigger_name, "Id": it.id, "Discards": it.discards})
+        }
         Request::CreateBackup(it) => json!({"BackupName": it.backup_name}),
         Request::DeleteBackup(it) => json!({"BackupArn": it.backup_arn}),
         Request::RestoreTableFromBackup(it) => json!({
@@ -100,6 +107,16 @@ pub fn of_request(request: &Request) -> String {
 /// A URL without its user and its query.
 fn without_secrets(url: &str) -> Option<&str> {
     url.split('?').next()?.rsplit('@').next()
+}
+
+/// The path of a webhook is often its secret, so only the host appears.
+fn of_trigger(name: &str, options: &TriggerOptions) -> Value {
+    let host =
+        options.url.as_deref().and_then(|url| without_secrets(url.split(['/', '#']).nth(2)?));
+    json!({
+        "TriggerName": name, "Host": host, "FunctionName": options.function,
+        "Paused": options.is_paused, "Filters": options.filters.as_ref().map(Vec::len),
+    })
 }
 
 fn of_update(update: &UpdateTable) -> Value {

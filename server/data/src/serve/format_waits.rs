@@ -8,7 +8,7 @@ use stator_model::{Error, Result};
 use crate::context::CallContext;
 use crate::formats::{
     WITH_CHECKED_BACKUPS, WITH_IAM_POLICIES, WITH_SPLITS, WITH_STRONG_INDEX_READS,
-    WITH_TRANSACTIONS, WITH_VECTOR_INDEXES,
+    WITH_TRANSACTIONS, WITH_TRIGGERS, WITH_VECTOR_INDEXES,
 };
 use crate::serve::Service;
 
@@ -68,6 +68,11 @@ impl Service {
     /// Waits briefly until no node would take a vector index for a global one.
     pub async fn await_vector_format(&self, cx: &CallContext) -> Result<()> {
         self.require_format(WITH_VECTOR_INDEXES, "Vector indexes", "0.1.3", SPLIT_TIMEOUT, cx).await
+    }
+
+    /// Waits briefly until all nodes know triggers.
+    pub async fn await_trigger_format(&self, cx: &CallContext) -> Result<()> {
+        self.require_format(WITH_TRIGGERS, "Triggers", "0.1.3", SPLIT_TIMEOUT, cx).await
     }
 
     /// Waits briefly for the format of splits, because an earlier stream would be fixed (R72).
