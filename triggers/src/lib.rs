@@ -1,1 +1,66 @@
 //! The events, filters and HTTP calls of triggers.
+//!
+//! This crate is internal to Stator. Its API can change in any release.
+//!
+//! [`Filter`] selects changes, and [`Outbound`] sends them to a [`Target`]. The caller batches and
+//! retries them, and stores its position.
+//!
+//! # Invariants
+//! - Each connection to a receiver goes to an IP address that [`AllowedHosts`] has accepted.
+//! - A trigger names a secret. Only the operator chooses which files are secrets.
+//! - No error contains a secret, the path or query of a URL, or the body of an answer.
+
+mod answer;
+mod aws;
+mod client;
+mod event;
+mod filter;
+mod fuzz;
+mod hosts;
+mod kinesis;
+mod outbound;
+mod secrets;
+
+pub use self::aws::AwsSettings;
+pub use self::client::ClusterPorts;
+pub use self::event::{Source, lambda_event};
+pub use self::filter::Filter;
+pub use self::fuzz::fuzz_trigger;
+pub use self::hosts::{AllowedHosts, parse_url};
+pub use self::outbound::{Outbound, Settings, Target};
+
+/// Why a batch was not delivered completely.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Failure {
+    /// How many records at the start of the batch have succeeded.
+    pub delivered: usize,
+    /// Whether the records may be the cause.
+    pub kind: FailureKind,
+    /// One line for the user.
+    pub message: String,
+}
+
+/// Whether a failure counts as an attempt.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FailureKind {
+    /// The receiver got the records, and failed or timed out.
+    Rejected,
+    /// No handler has run. As in Lambda, only the limit on age ends the retries.
+    Unavailable,
+}
+
+impl Failure {
+    fn rejected(message: String) -> Self {
+        Self { delivered: 0, kind: FailureKind::Rejected, message }
+    }
+
+    fn unavailable(message: String) -> Self {
+        Self { delivered: 0, kind: FailureKind::Unavailable, message }
+    }
+}
+
+/// Whether a text has 1 to `len_max` ASCII letters, digits and `others`.
+fn is_word(text: &str, len_max: usize, others: &str) -> bool {
+    (1..=len_max).contains(&text.len())
+        && text.chars().all(|it| it.is_ascii_alphanumeric() || others.contains(it))
+}

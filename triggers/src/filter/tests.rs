@@ -1,0 +1,108 @@
+//! The operators, and the agreement of filters with the written event.
+
+use proptest::collection::{btree_map, vec};
+use proptest::prelude::*;
+use proptest::test_runner::RngSeed;
+use serde_json::json;
+
+use super::*;
+use crate::fuzz::{encode_item, sample_record, sample_source};
+use crate::lambda_event;
+
+fn selects(pattern: &str, record: &Record) -> bool {
+    Filter::parse(&[pattern.to_owned()]).expect(pattern).matches(&sample_source(), record)
+}
+
+#[test]
+fn each_operator_accepts_and_refuses() {
+    const NAME: &str = "NewImage.name.S";
+    for (path, accepts, refuses) in [
+        (NAME, r#""x","Blue*Tea""#, r#""Blue",null,"""#),
+        (NAME, r#"{"prefix":"Bl"}"#, r#"{"prefix":"bl"},{"prefix":"Tea"}"#),
+        (NAME, r#"{"suffix":{"equals-ignore-case":"TEA"}}"#, r#"{"suffix":"Bl"}"#),
+        (NAME, r#"{"equals-ignore-case":"blue*TEA"}"#, r#"{"equals-ignore-case":"b*"}"#),
+        (NAME, r#"{"wildcard":"B*e\\**a"}"#, r#"{"wildcard":"B\\*"},{"wildcard":"*ea*a"}"#),
+        (NAME, r#"{"anything-but":"x"}"#, r#"{"anything-but":["x","Blue*Tea"]}"#),
+        (NAME, r#"{"anything-but":{"suffix":"B"}}"#, r#"{"anything-but":{"prefix":["B"]}}"#),
+        (NAME, r#"{"exists":true}"#, r#"{"exists":false}"#),
+        ("NewImage.name", r#"{"exists":false}"#, r#"{"exists":true}"#),
+        ("OldImage.name.S", r#"{"exists":false}"#, r#"{"anything-but":"x"},null"#),
+        ("NewImage.list.L.BOOL", "true", r#"false,"true",{"exists":false}"#),
+        ("NewImage.list.L.S", r#"{"cidr":"10.0.0.0/8"}"#, r#"{"cidr":"10.0.0.0/16"}"#),
+        ("SizeBytes", r#"{"numeric":[">",1,"<=",40]}"#, r#"{"numeric":[">",1,"<",40]}"#),
+        ("SizeBytes", "4e1", r#"41,"40""#),
+    ] {
+        let test = |list: &str| {
+            selects(&format!(r#"{{"dynamodb":{{"{path}":[{list}]}}}}"#), &sample_record(1))
+        };
+        assert_eq!([accepts, refuses].map(test), [true, false], "{path} {accepts}");
+    }
+}
+
+#[test]
+fn all_members_and_any_alternative_must_match() {
+    let (source, record) = (sample_source(), sample_record(1));
+    let (yes, no) = (r#"{"eventName":["INSERT"]}"#, r#"{"eventName":["INSERT"],"eventID":["x"]}"#);
+    assert!(selects(&format!(r#"{{"$or":[{no},{yes}]}}"#), &record));
+    assert!(!selects(&format!(r#"{{"$or":[{no},{no}]}}"#), &record));
+    assert!(Filter::parse(&[no, yes].map(String::from)).expect("valid").matches(&source, &record));
+    assert!(Filter::default().matches(&source, &record));
+}
+
+#[test]
+fn invalid_patterns_are_refused() {
+    let patterns = r#"x [] {} {"a":1} {"a":[]} {"a":{}} {"a":[[]]} {"a":[{"like":"x"}]} {"$or":[1]}
+        {"a":[{"prefix":1}]} {"a":[{"numeric":[">"]}]} {"N":[1]} {"N":[{"numeric":[">",1]}]}"#;
+    let long = json!({"a": ["x".repeat(PATTERN_BYTES_MAX)]}).to_string();
+    for pattern in patterns.split_whitespace().chain([long.as_str()]) {
+        assert!(Filter::parse(&[pattern.to_owned()]).is_err(), "{pattern}");
+    }
+    assert!(Filter::parse(&vec![r#"{"a":[1]}"#.to_owned(); PATTERNS_MAX + 1]).is_err());
+}
+
+fn any_value() -> impl Strategy<Value = Value> {
+    let leaf = (any::<String>(), any::<i32>(), 0..8_usize).prop_map(|(text, number, kind)| {
+        let all = json!([
+            {"S": text}, {"N": number.to_string()}, {"B": "AP8="}, {"BOOL": number.is_positive()},
+            {"NULL": true}, {"SS": [text]}, {"NS": ["1", "2.5"]}, {"BS": ["AA==", "AQ=="]},
+        ]);
+        all[kind].clone()
+    });
+    leaf.prop_recursive(3, 12, 3, |inner| {
+        let list = vec(inner.clone(), 0..3).prop_map(|it| json!({"L": it}));
+        prop_oneof![list, btree_map("[ab.]{1,3}", inner, 0..3).prop_map(|it| json!({"M": it}))]
+    })
+}
+
+/// Returns a pattern for each leaf, which asks for its value or else for `other`.
+fn leaf_patterns(json: &Value, other: Option<&Value>) -> Vec<Value> {
+    match json {
+        Value::Array(list) => list.iter().flat_map(|it| leaf_patterns(it, other)).collect(),
+        Value::Object(members) => {
+            let mut all = Vec::new();
+            for (name, value) in members {
+                all.extend(leaf_patterns(value, other).iter().map(|it| json!({name: it})));
+            }
+            all
+        }
+        leaf => vec![json!([other.unwrap_or(leaf)])],
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: 64, rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
+
+    #[test]
+    fn a_filter_sees_each_leaf_of_the_written_event(value in any_value(), by_expiry in any::<bool>()) {
+        let item = json!({"value": value});
+        let record = Record { old_image: Some(encode_item(&item)), by_expiry, ..sample_record(1) };
+        let event = lambda_event(&sample_source(), std::slice::from_ref(&record)).expect("valid");
+        let event: Value = serde_json::from_slice(&event).expect("JSON");
+        prop_assert_eq!(&event["Records"][0]["dynamodb"]["OldImage"], &item);
+        for other in [None, Some(json!({"exists": false})), Some(json!("another text"))] {
+            for pattern in leaf_patterns(&event["Records"], other.as_ref()) {
+                prop_assert_eq!(selects(&pattern.to_string(), &record), other.is_none(), "{}", pattern);
+            }
+        }
+    }
+}

@@ -1,0 +1,127 @@
+//! Calls a server that each test starts on loopback.
+
+use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
+use tokio::net::TcpListener;
+
+use super::*;
+use crate::FailureKind;
+use crate::fuzz::{sample_record, sample_source};
+
+struct Fixture {
+    outbound: Outbound,
+    url: String,
+    /// The head of each request, after the number of its connection.
+    heads: Arc<Mutex<Vec<String>>>,
+}
+
+impl Fixture {
+    /// The server sends each status and body in turn. An empty status closes the connection.
+    async fn start(answers: Vec<(&'static str, &'static str)>) -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+        let url = format!("http://{}", listener.local_addr().expect("an address"));
+        let heads = Arc::<Mutex<Vec<String>>>::default();
+        tokio::spawn(serve(listener, answers, heads.clone()));
+        let endpoint = parse_url(&url).ok();
+        let aws = AwsSettings {
+            lambda_endpoint: endpoint.clone(),
+            kinesis_endpoint: endpoint,
+            ..AwsSettings::default()
+        };
+        let outbound = Outbound::default();
+        outbound.configure(Settings { aws, ..loopback() }, Box::new(Vec::new));
+        Self { outbound, url, heads }
+    }
+
+    fn hook(&self) -> Target {
+        Target::Url { url: format!("{}/hook?a=b", self.url), secret: None }
+    }
+
+    async fn send(&self, target: &Target) -> Result<(), (FailureKind, usize)> {
+        let (source, records) = (sample_source(), [1, 1, 2].map(sample_record));
+        let sent =
+            self.outbound.send(target, &source, &records, true, Duration::from_secs(60)).await;
+        sent.map_err(|it| (it.kind, it.delivered))
+    }
+}
+
+fn loopback() -> Settings {
+    let mut hosts = AllowedHosts::default();
+    hosts.add("loopback").expect("valid");
+    Settings { hosts, ..Settings::default() }
+}
+
+async fn serve(
+    listener: TcpListener,
+    answers: Vec<(&'static str, &'static str)>,
+    heads: Arc<Mutex<Vec<String>>>,
+) -> std::io::Result<()> {
+    let (mut stream, mut number) = (BufReader::new(listener.accept().await?.0), 1);
+    for (status, body) in answers {
+        let mut head = format!("{number} ");
+        while stream.read_line(&mut head).await? > 2 {}
+        let length = head.lines().find_map(|it| it.strip_prefix("content-length: "));
+        let mut request = vec![0; length.expect("a length").parse::<usize>().expect("a number")];
+        stream.read_exact(&mut request).await?;
+        heads.lock().push(head);
+        if status.is_empty() {
+            drop(stream);
+            stream = BufReader::new(listener.accept().await?.0);
+            number += 1;
+        } else {
+            let answer =
+                format!("HTTP/1.1 {status}\r\ncontent-length: {}\r\n\r\n{body}", body.len());
+            stream.write_all(answer.as_bytes()).await?;
+        }
+    }
+    // Keep the port, so that no other test gets it.
+    std::future::pending().await
+}
+
+#[tokio::test]
+async fn a_connection_is_reused_or_replaced_and_no_redirect_is_followed() {
+    let partly = r#"{"batchItemFailures":[{"itemIdentifier":"2"}]}"#;
+    let redirect = "307 Temporary Redirect\r\nlocation: /other";
+    let test =
+        Fixture::start(vec![(redirect, ""), ("200 OK", partly), ("", ""), ("200 OK", "")]).await;
+    assert_eq!(test.send(&test.hook()).await, Err((FailureKind::Rejected, 0)));
+    assert_eq!(test.send(&test.hook()).await, Err((FailureKind::Rejected, 2)));
+    assert_eq!(test.send(&test.hook()).await, Ok(()));
+    let heads = test.heads.lock();
+    let lines: Vec<&str> = heads.iter().filter_map(|it| it.lines().next()).collect();
+    assert_eq!(lines, [1, 1, 1, 2].map(|number| format!("{number} POST /hook?a=b HTTP/1.1")));
+}
+
+#[tokio::test]
+async fn each_batch_is_subject_to_the_current_settings() {
+    let test = Fixture::start(vec![("200 OK", ""); 3]).await;
+    assert_eq!(test.outbound.check(&test.hook()).await, Ok(()));
+    assert_eq!(test.send(&test.hook()).await, Ok(()));
+    let port = parse_url(&test.url).expect("valid").port().expect("a port");
+    for (settings, own) in [(Settings::default(), 0), (loopback(), port)] {
+        test.outbound.configure(settings, Box::new(move || vec![("127.0.0.1".to_owned(), own)]));
+        assert!(test.outbound.check(&test.hook()).await.is_err());
+        assert_eq!(test.send(&test.hook()).await, Err((FailureKind::Unavailable, 0)));
+    }
+    assert_eq!(test.heads.lock().len(), 1);
+}
+
+#[tokio::test]
+async fn calls_of_lambda_and_kinesis_are_signed() {
+    let first = r#"{"Records":[{"SequenceNumber":"1"}]}"#;
+    let second = r#"{"Records":[{"SequenceNumber":"2"},{"ErrorCode":"InternalFailure"}]}"#;
+    let test =
+        Fixture::start(vec![("200 OK", "null"), ("200 OK", first), ("200 OK", second)]).await;
+    assert_eq!(test.send(&Target::Function { name: "f".to_owned() }).await, Ok(()));
+    let stream_arn = "arn:aws:kinesis:eu-west-1:1:stream/s".to_owned();
+    let stream = Target::Kinesis { stream_arn, in_microseconds: false };
+    assert_eq!(test.send(&stream).await, Err((FailureKind::Unavailable, 2)));
+    let heads = test.heads.lock();
+    for (at, part) in [
+        (0, "POST /2015-03-31/functions/f/invocations "),
+        (0, "/us-east-1/lambda/aws4_request"),
+        (1, "x-amz-target: Kinesis_20131202.PutRecords"),
+        (2, "/eu-west-1/kinesis/aws4_request"),
+    ] {
+        assert!(heads[at].contains(part), "{}", heads[at]);
+    }
+}
