@@ -17,6 +17,7 @@
 //! - [`reconcile`]: one pass of the controller, which makes the cluster match the records.
 //! - [`moves`]: one pass of the part of the controller that replaces, adds and moves replicas.
 //! - `splits`: the part of the controller that splits partitions.
+//! - `triggers`: the definitions of a table's triggers.
 //! - `truncation`: replaces a table by an empty one.
 
 #![allow(missing_docs, reason = "an internal crate: most of its names say it all")]
@@ -46,5 +47,7 @@ pub mod settings;
 pub mod splits;
 #[cfg(test)]
 mod testing;
+#[doc(hidden)]
+pub mod triggers;
 #[doc(hidden)]
 pub mod truncation;

@@ -1,8 +1,8 @@
-//! The settings of a table: its streams, expiry, regions, indexes and backups.
+//! The settings of a table: its streams, expiry, regions, indexes, backups and triggers.
 //!
 //! Each change creates a new version. The controller sends it to every partition, and then records
 //! that all have applied it. Until then the table is `UPDATING`, and its settings cannot be changed
-//! again. As in DynamoDB, the table stays `ACTIVE` if only its expiry or its archive changes.
+//! again. As in DynamoDB, the table stays `ACTIVE` if only its expiry, archive or triggers change.
 
 use std::collections::BTreeMap;
 
@@ -19,6 +19,7 @@ use crate::archives::{ArchiveSetting, Filling, Restored};
 use crate::indexes::{IndexOf, IndexRecord};
 use crate::records::{Fields, malformed, number};
 use crate::regions::RegionsRecord;
+use crate::triggers::TriggerRecord;
 
 /// The settings of a table.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -46,6 +47,10 @@ pub struct SettingsRecord {
     pub filling: Option<Filling>,
     /// Needs format 7.
     pub restored: Option<Restored>,
+    /// Needs format 7.
+    pub triggers: Vec<TriggerRecord>,
+    /// The version that last changed a trigger.
+    pub triggers_version: u64,
 }
 
 /// The record of a table's change stream, enabled or disabled.
@@ -67,9 +72,9 @@ impl SettingsRecord {
     }
 
     /// Whether the table's status is `UPDATING`: a settings change is pending, and it is not just a
-    /// change of expiry or of the archive.
+    /// change of expiry, of the archive or of a trigger.
     pub fn is_updating(&self) -> bool {
-        let quiet = [self.expiry_version, self.archive_version];
+        let quiet = [self.expiry_version, self.archive_version, self.triggers_version];
         let quiet = quiet.into_iter().filter(|version| *version > self.taken_up).count();
         self.version.saturating_sub(self.taken_up) > quiet as u64
     }
@@ -166,6 +171,7 @@ impl SettingsRecord {
             indexes: self.indexes.iter().filter_map(IndexRecord::for_partitions).collect(),
             archive: self.archive.as_ref().map(|archive| archive.folder.clone()),
             restore: None,
+            triggers: self.triggers.iter().map(TriggerRecord::for_partitions).collect(),
         }
     }
 
@@ -210,6 +216,11 @@ impl SettingsRecord {
         if self.archive_version > 0 {
             map.insert("archive_version".to_owned(), number(self.archive_version));
         }
+        if self.triggers_version > 0 {
+            let triggers = self.triggers.iter().map(TriggerRecord::to_value).collect();
+            map.insert("triggers".to_owned(), AttributeValue::L(triggers));
+            map.insert("triggers_version".to_owned(), number(self.triggers_version));
+        }
         if !self.indexes.is_empty() {
             let indexes = self.indexes.iter().map(IndexRecord::to_value).collect();
             map.insert("indexes".to_owned(), AttributeValue::L(indexes));
@@ -234,7 +245,10 @@ impl SettingsRecord {
         let archive = fields.optional("archive", Fields::map)?;
         let filling = fields.optional("filling", Fields::map)?;
         let restored = fields.optional("restored", Fields::map)?;
+        let triggers = fields.optional("triggers", Fields::list)?.unwrap_or_default();
         Ok(Self {
+            triggers: triggers.iter().map(TriggerRecord::from_value).collect::<Result<_>>()?,
+            triggers_version: fields.optional("triggers_version", Fields::number)?.unwrap_or(0),
             archive: archive.map(|map| ArchiveSetting::from_fields(&Fields(map))).transpose()?,
             archive_version: fields.optional("archive_version", Fields::number)?.unwrap_or(0),
             filling: filling.map(|map| Filling::from_fields(&Fields(map))).transpose()?,

@@ -77,6 +77,8 @@ pub fn check(table: &TableRecord, is_for_tests: bool) -> Result<()> {
         "it is in other regions, which would keep the items. Remove them first"
     } else if settings.stream().is_some() && !is_for_tests {
         "it has a stream, whose readers would miss the deletions. Disable the stream first"
+    } else if !settings.triggers.is_empty() && !is_for_tests {
+        "it has triggers or Kinesis destinations, which would miss the deletions. Remove them first"
     } else if archive.is_some_and(|it| it.recovery.is_some()) {
         "it has point-in-time recovery. Disable that first"
     } else if has_backup_in_progress(table) {
@@ -132,6 +134,10 @@ fn successor_settings(table: &TableRecord) -> SettingsRecord {
     let (old, mut new) = (&table.settings, SettingsRecord::default());
     if let Some(stream) = old.stream() {
         new = new.with_stream(stream.view, stream.begun_ms, 0);
+    }
+    let label = old.stream().map(|stream| stream.begun_ms);
+    for trigger in old.triggers.iter().filter(|it| it.stream.is_none() || it.stream == label) {
+        new = new.with_trigger(trigger.clone());
     }
     if old.expires_by.is_some() {
         new = new.with_expiry(old.expires_by.clone(), old.hides_expired);

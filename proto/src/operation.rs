@@ -106,7 +106,7 @@ macro_rules! operations {
                     $($(Operation::$id => Self::of_access(OperationKind::$name.access()),)?)*
                     Operation::Unspecified | Operation::Transaction | Operation::CloseTime => Self::Write,
                     Operation::ConfirmIndex | Operation::ReadBundle => Self::Read,
-                    Operation::WriteBundle => Self::Write,
+                    Operation::WriteBundle | Operation::JoinTrigger => Self::Write,
                 }
             }
         }
@@ -154,7 +154,7 @@ macro_rules! operations {
                     let message = v1::$request::decode(bytes).map_err(|e| malformed(&e))?;
                     Ok(api::$name::try_from(message)?.into())
                 })?)*
-                Operation::Unspecified | Operation::Transaction | Operation::CloseTime
+                Operation::Unspecified | Operation::Transaction | Operation::CloseTime | Operation::JoinTrigger
                 | Operation::ReadBundle | Operation::WriteBundle | Operation::ConfirmIndex => {
                     Err(unknown(operation.as_str_name()))
                 }
@@ -194,7 +194,7 @@ macro_rules! operations {
                     })?;
                     Ok(Answer::$name(message.try_into()?))
                 })?)*
-                Operation::Unspecified | Operation::Transaction | Operation::CloseTime
+                Operation::Unspecified | Operation::Transaction | Operation::CloseTime | Operation::JoinTrigger
                 | Operation::ReadBundle | Operation::WriteBundle | Operation::ConfirmIndex => {
                     Err(unknown(operation.as_str_name()))
                 }

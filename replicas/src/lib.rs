@@ -33,6 +33,7 @@
 //! - [`feeds`]: fills global indexes and other regions. [`upkeep`]: deletes expired items, old
 //!   changes and tombstones.
 //! - [`archive`]: uploads partitions to the backup store, and restores them.
+//! - `triggers`: delivers changes to functions and other receivers, each as a `stream_record`.
 //! - `splits`: splits the partitions that this node leads. `load`: measures their use.
 //! - `vectors`: searches the replicas of vector indexes, and builds their graphs.
 //! - `supervisor`: starts and stops the background work of leaders.
@@ -85,8 +86,12 @@ pub mod snapshots;
 #[doc(hidden)]
 pub mod splits;
 #[doc(hidden)]
+pub mod stream_record;
+#[doc(hidden)]
 pub mod supervisor;
 pub mod transactions;
+#[doc(hidden)]
+pub mod triggers;
 pub mod upkeep;
 #[doc(hidden)]
 pub mod vectors;

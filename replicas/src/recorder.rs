@@ -9,6 +9,7 @@ use stator_storage::partition::PartitionEvaluator;
 
 use crate::archive::ArchiveEvent;
 use crate::host::Token;
+use crate::triggers::TriggerEvent;
 
 /// The result of sending or installing a snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -76,6 +77,8 @@ pub trait Recorder: Send + Sync + 'static {
 
     /// An object was uploaded, which compression has shrunk by `saved_bytes`.
     fn archive_compressed(&self, _saved_bytes: usize) {}
+
+    fn trigger(&self, _event: TriggerEvent) {}
 }
 
 /// Records nothing.

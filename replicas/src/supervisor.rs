@@ -1,6 +1,6 @@
 //! Starts and stops the background work of the partitions that this node leads. There are two kinds:
 //!
-//! - A `Duty` has tasks for each partition whose settings ask for them: feeds and archives.
+//! - A `Duty` has tasks for each partition whose settings ask for them: feeds, archives, triggers.
 //! - A round is one task that visits all partitions: expiry, trimming, tombstones, locks and tokens.
 //!   So an idle partition needs no timer, and the round bounds the work of the whole node.
 //!

@@ -250,6 +250,10 @@ mutations! {
     EndBeforeChanges,
     /// A feed removes an entry of a vector index only if the change log has the old vector.
     VectorStays,
+    /// R86: a trigger stores its position before the receiver has accepted the batch.
+    PositionBeforeDelivery,
+    /// R87: a child delivers to a trigger before its parent has ended.
+    ChildDeliversEarly,
 }
 
 #[cfg(feature = "mutations")]

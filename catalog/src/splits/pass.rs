@@ -32,6 +32,8 @@ pub trait Parents {
     async fn cancel(&self, at: NodeId, order: SplitOrder) -> Option<SplitAnswer>;
     /// Whether a parent is known to upload nothing more to the table's current archive.
     async fn has_ended_archive(&self, table: &TableRecord, parent: &Parent) -> bool;
+    /// Whether a parent is known to deliver nothing more to the trigger with this id.
+    async fn has_ended_trigger(&self, table: &TableRecord, parent: &Parent, id: u64) -> bool;
 }
 
 /// The inputs of one pass over the tables.
@@ -188,6 +190,15 @@ impl<'a, C: Cluster, P: Parents> SplitPass<'a, C, P> {
         parents.cloned().collect()
     }
 
+    async fn has_ended_triggers(&self, table: &TableRecord, parent: &Parent) -> bool {
+        for trigger in &table.settings.triggers {
+            if !self.parents.has_ended_trigger(table, parent, trigger.id).await {
+                return false;
+            }
+        }
+        true
+    }
+
     /// A node that misses a removal finds it in the parent's record.
     async fn retire_parents(&self, table: &mut TableRecord) -> Result<bool> {
         let mut retired = 0;
@@ -195,6 +206,7 @@ impl<'a, C: Cluster, P: Parents> SplitPass<'a, C, P> {
             let is_retired = retired < RETIRED_AT_ONCE
                 && (table.settings.archive.is_none()
                     || self.parents.has_ended_archive(table, &parent).await)
+                && self.has_ended_triggers(table, &parent).await
                 && retire(&self.cluster.records(), table, &parent.stored()).await?;
             if !is_retired {
                 continue;

@@ -151,7 +151,7 @@ pub(super) fn is_expired(table: &TableRecord, parent: &Parent, timing: &SplitTim
         && (!has_shard || age_ms >= timing.retention_ms)
 }
 
-/// Whether a parent may retire, apart from the table's archive. Its own replicas do not matter.
+/// Whether a parent may retire, apart from archives and triggers. Its own replicas do not matter.
 pub(super) fn may_retire<'a>(
     table: &TableRecord,
     parent: &Parent,

@@ -114,10 +114,11 @@ async fn trim_changes(upkeep: &Upkeep, replica: &Arc<Replica>, most: u64) -> boo
             return Ok(Trim::default());
         }
         let settings = Settings::read(engine.as_ref(), group)?;
-        // Keep changes for the retention period if the table has a stream, and until all other
-        // regions and the backup store have received them.
+        // Keep changes for the retention period if the table has a stream or a trigger, and until
+        // all other regions and the backup store have received them.
         let is_small = log.size_bytes <= most;
-        let oldest_ms = if settings.streams.is_empty() && is_small { u64::MAX } else { oldest_ms };
+        let is_unread = settings.streams.is_empty() && settings.triggers.is_empty();
+        let oldest_ms = if is_unread && is_small { u64::MAX } else { oldest_ms };
         let others = settings.regions.iter().flat_map(|regions| &regions.others);
         let received = others
             .map(|other| feeds.region_progress(group, other).next_entry.saturating_sub(1))

@@ -23,6 +23,7 @@ use stator_storage::partition::spec::MEMBERS_MAX;
 use stator_storage::partition::split::{
     ANCESTORS_MAX, Split, SplitAnswer, SplitOrder, SplitRefusal,
 };
+use stator_storage::partition::trigger::TableTrigger;
 use stator_storage::partition::{OtherRegion, Regions, TableIndex, TableSettings, TableStream};
 
 /// Describes a replica for the node that must create it.
@@ -215,6 +216,11 @@ pub fn to_table_settings(settings: &TableSettings) -> wire::TableSettings {
         view: StreamView::from(stream.view).into(),
         is_on: stream.is_on,
     });
+    let triggers = settings.triggers.iter().map(|it| wire::TableTrigger {
+        id: it.id,
+        stream: it.stream,
+        starts_at_oldest: it.starts_at_oldest,
+    });
     wire::TableSettings {
         version: settings.version,
         streams: streams.collect(),
@@ -227,6 +233,7 @@ pub fn to_table_settings(settings: &TableSettings) -> wire::TableSettings {
         indexes: settings.indexes.iter().map(to_table_index).collect(),
         archive: settings.archive.clone(),
         restore: settings.restore.clone(),
+        triggers: triggers.collect(),
     }
 }
 
@@ -268,6 +275,11 @@ pub fn from_table_settings(settings: &wire::TableSettings) -> Option<TableSettin
         let view = stream_view(stream.view)?;
         Some(TableStream { label: stream.label, view, is_on: stream.is_on })
     });
+    let triggers = settings.triggers.iter().map(|it| TableTrigger {
+        id: it.id,
+        stream: it.stream,
+        starts_at_oldest: it.starts_at_oldest,
+    });
     Some(TableSettings {
         version: settings.version,
         streams: streams.collect::<Option<_>>()?,
@@ -279,6 +291,7 @@ pub fn from_table_settings(settings: &wire::TableSettings) -> Option<TableSettin
         indexes: settings.indexes.iter().map(from_table_index).collect::<Option<_>>()?,
         archive: settings.archive.clone(),
         restore: settings.restore.clone(),
+        triggers: triggers.collect(),
     })
 }
 

@@ -19,7 +19,7 @@
 //! - `replica/`: [`spec`], [`record`], [`settings`] and the state of the [`archive`] are stored
 //!   besides the items. [`generation`] lets readers detect replaced data. [`lifecycle`] starts and
 //!   deletes a replica. The `lineage` lists each `split` that has led to the partition or ended it.
-//!   A `division` replaces a split entry that is lost.
+//!   A `division` replaces a split entry that is lost. Each `trigger` has a position.
 //! - `write_path/`: [`entry`], [`overlay`], [`known`] (a cache), [`evaluator`] and [`applier`]
 //!   carry out a write. Writes also maintain the [`expiry`] queue and the size of each item
 //!   [`collection`]. A `split_entry` gives the hashes to two children.
@@ -56,7 +56,7 @@ pub use changes::{change, change_log, stream};
 pub use feeds::{feed, regions, source, tombstone};
 pub use replica::{archive, generation, lifecycle, record, settings, spec};
 #[doc(hidden)]
-pub use replica::{division, handover, lineage, split};
+pub use replica::{division, handover, lineage, split, trigger};
 pub use snapshots::{install, snapshot};
 #[doc(hidden)]
 pub use write_path::split_entry;

@@ -35,6 +35,7 @@ pub(super) struct State {
     removed: BTreeSet<(GroupId, NodeId, u64)>,
     pub(super) refusal: Option<SplitRefusal>,
     pub(super) has_ended_archives: bool,
+    pub(super) has_ended_triggers: bool,
     /// The table at the moment when its deletion began.
     pub(super) deleted: Option<TableRecord>,
 }
@@ -142,6 +143,10 @@ impl Parents for World {
 
     async fn has_ended_archive(&self, _: &TableRecord, _: &Parent) -> bool {
         self.state.lock().has_ended_archives
+    }
+
+    async fn has_ended_trigger(&self, _: &TableRecord, _: &Parent, _: u64) -> bool {
+        self.state.lock().has_ended_triggers
     }
 }
 

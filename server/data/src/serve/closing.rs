@@ -172,8 +172,8 @@ impl Service {
     }
 }
 
-fn decode<T: Message + Default>(message: Bytes) -> Result<T> {
-    T::decode(message).map_err(|error| Error::internal(format!("invalid time: {error}")))
+pub(super) fn decode<T: Message + Default>(message: Bytes) -> Result<T> {
+    T::decode(message).map_err(|error| Error::internal(format!("invalid message: {error}")))
 }
 
 /// It counts as a read, because it can be repeated.

@@ -26,6 +26,7 @@ mod settings;
 mod stages;
 pub(crate) mod streams;
 mod transactions;
+mod triggers;
 mod upkeep;
 mod watch;
 
@@ -40,6 +41,7 @@ use stator_replicas::disk_space::DiskSpace;
 use stator_replicas::feeds::FeedProgress;
 use stator_replicas::lifecycle::Lifecycle;
 use stator_replicas::runtime::Executor;
+use stator_replicas::triggers::Triggers;
 use stator_replicas::{Replicas, Resources};
 use stator_storage::engine::Engine;
 use tokio::sync::Notify;
@@ -82,6 +84,7 @@ pub struct Service {
     remote_clocks: RemoteClocks,
     feeds: Arc<FeedProgress>,
     archives: Arc<Archives>,
+    pub triggers: Arc<Triggers>,
     index_rounds: IndexRounds,
     recent_writes: RecentWrites,
     recent_tokens: RecentTokens,
@@ -136,6 +139,7 @@ impl Service {
             remote_clocks: RemoteClocks::default(),
             feeds: context.feeds,
             archives: context.archives,
+            triggers: Arc::default(),
             index_rounds: IndexRounds::default(),
             recent_writes: RecentWrites::default(),
             recent_tokens: RecentTokens::default(),

@@ -19,20 +19,20 @@ use stator_catalog::records::TableRecord;
 use stator_catalog::settings::begun_ms;
 use stator_consensus::GroupId;
 use stator_model::api::{
-    EventName, GetRecords, GetRecordsAnswer, GetShardIterator, GetShardIteratorAnswer, Operation,
-    Record, ShardIteratorType,
+    GetRecords, GetRecordsAnswer, GetShardIterator, GetShardIteratorAnswer, Operation, Record,
+    ShardIteratorType,
 };
 use stator_model::error::ErrorCode;
 use stator_model::limits::{GET_RECORDS_BYTES_MAX, GET_RECORDS_MAX, SHARD_ITERATOR_MS};
 use stator_model::schema::StreamView;
 use stator_model::stream::{SequenceNumber, ShardId, ShardIterator, StartTime, StreamArn};
-use stator_model::{EncodedItem, Error, ErrorKind, Result};
+use stator_model::{Error, ErrorKind, Result};
 use stator_replicas::Replica;
+use stator_replicas::stream_record::record;
 use stator_storage::engine::Reader;
 use stator_storage::item::Region;
-use stator_storage::key::primary_key;
 use stator_storage::partition::read::ReadError;
-use stator_storage::partition::{ChangePosition, ItemChange, PartitionSpec, StreamShard};
+use stator_storage::partition::{ChangePosition, PartitionSpec, StreamShard};
 
 use self::lineage::END;
 use crate::catalog::table::Table;
@@ -210,8 +210,11 @@ impl Service {
                 return Err(Error::new(ErrorKind::ExpiredIterator, what).into());
             }
             let read = of.read(from, limit, GET_RECORDS_BYTES_MAX)?.ok_or_else(trimmed)?;
+            // Fall back to the configured region name, in case the table has stopped being
+            // replicated to other regions.
+            let (view, own) = (of.stream().view, of.own_region().or(own));
             let records =
-                read.changes.into_iter().map(|(at, change)| record(spec, of, own, at, change));
+                read.changes.into_iter().map(|(at, change)| record(spec, view, own, at, change));
             let next = (!of.is_over(read.next)).then(|| {
                 let next = if of.has_reached_split(read.next) { END } else { number(read.next) };
                 ShardIterator { stream: stream.clone(), shard, next, given_ms: now_ms }.to_string()
@@ -326,57 +329,6 @@ fn following(last: SequenceNumber) -> SequenceNumber {
 /// Parses a position or an id from a node's answer.
 pub(super) fn answered<T: FromStr>(text: &str) -> Result<T> {
     text.parse().map_err(|_| Error::internal("invalid position in a shard"))
-}
-
-/// Converts a change to a record of the stream.
-fn record(
-    spec: &PartitionSpec,
-    of: &StreamShard<'_>,
-    own_region: Option<Region>,
-    at: ChangePosition,
-    change: ItemChange,
-) -> Result<Record, ReadError> {
-    let corrupt = |what: &str| {
-        let place = format!("change {} of entry {}", at.ordinal, at.index);
-        stator_storage::Error::corruption(place, 0, what)
-    };
-    let key = primary_key(&spec.key_schema, &change.key).ok_or_else(|| corrupt("it has no key"))?;
-    let keys = EncodedItem::encode(&key.to_attributes(&spec.key_schema));
-    // Find the region whose write lost a conflict. A conflict record carries the loser's stamp. If
-    // `change.beats` is set, a remote write won and this region lost.
-    let view = of.stream().view;
-    let lost_region = match (change.is_conflict, view) {
-        (true, _) => Some(change.stamp.region),
-        (false, StreamView::ImagesAndConflicts) if change.beats => {
-            // Fall back to the configured region name, in case the table has stopped being
-            // replicated to other regions.
-            of.own_region().or(own_region)
-        }
-        _ => None,
-    };
-    let old_image = change.old.filter(|_| view.has_old());
-    let new_image = change.new.filter(|_| view.has_new());
-    let mut size_bytes = 0;
-    for item in [Some(&keys), old_image.as_ref(), new_image.as_ref()].into_iter().flatten() {
-        size_bytes += item.stored_size().map_err(|error| corrupt(error.message()))? as u64;
-    }
-    Ok(Record {
-        event_id: format!("{:016x}{:016x}{:08x}", spec.group.0, at.index, at.ordinal),
-        event_name: match (change.existed, change.exists) {
-            _ if change.is_conflict => EventName::Conflict,
-            (_, false) => EventName::Remove,
-            (true, true) => EventName::Modify,
-            (false, true) => EventName::Insert,
-        },
-        created_ms: change.wall_ms,
-        keys,
-        old_image,
-        new_image,
-        sequence_number: number(at).to_string(),
-        size_bytes,
-        by_expiry: change.by_itself,
-        lost_region: lost_region.map(|region| region.as_str().to_owned()),
-    })
 }
 
 /// The size of a record without its items: ids, names and numbers.

@@ -178,12 +178,12 @@ impl Restore {
     }
 }
 
-fn put_optional<const N: usize>(out: &mut Vec<u8>, numbers: Option<[u64; N]>) {
+pub(super) fn put_optional<const N: usize>(out: &mut Vec<u8>, numbers: Option<[u64; N]>) {
     out.put_u8(numbers.is_some().into());
     numbers.into_iter().flatten().for_each(|number| out.put_u64(number));
 }
 
-fn optional<const N: usize>(cursor: &mut Cursor) -> Option<Option<[u64; N]>> {
+pub(super) fn optional<const N: usize>(cursor: &mut Cursor) -> Option<Option<[u64; N]>> {
     if flag(cursor)? { numbers(cursor).map(Some) } else { Some(None) }
 }
 

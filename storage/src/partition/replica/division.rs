@@ -69,8 +69,9 @@ impl Division<'_> {
             };
             self.stage_heir(engine, heir, &first, &old, &mut batch)?;
         }
-        let Settings { version, streams, .. } = old.take_up(self.table, record.mark.index, 0);
-        let last = Settings { version, streams, ..Settings::default() };
+        let Settings { version, streams, triggers, .. } =
+            old.take_up(self.table, record.mark.index, 0);
+        let last = Settings { version, streams, triggers, ..Settings::default() };
         batch.put(settings::key_of(group), last.encode(group));
         put_lineage(self.parent, self.splits, &mut batch);
         ReplicaRecord { spec: self.parent.clone(), is_released: true }.put(&mut batch)?;
@@ -92,6 +93,7 @@ impl Division<'_> {
         let summary = Summary::read(reader, &Summary::key(self.parent.group))?.unwrap_or_default();
         let time = summary.commit_time.max(self.now_ms << WALL_SHIFT);
         let mut new = old.take_up(self.table, first.mark.index + 1, time);
+        new.triggers.iter_mut().for_each(|it| *it = it.inherited(first.mark.index));
         if let Some(expiry) = &mut new.expiry {
             expiry.is_queued = first.counters.item_count == 0;
         }

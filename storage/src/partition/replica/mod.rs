@@ -14,3 +14,5 @@ pub mod settings;
 pub mod spec;
 #[doc(hidden)]
 pub mod split;
+#[doc(hidden)]
+pub mod trigger;

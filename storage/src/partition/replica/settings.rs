@@ -7,8 +7,9 @@
 //! ```text
 //! format 1 · version 8 · count of streams 2, each: label 8 · view 1 · first entry 8 · last entry 8, or all ones
 //! · expiry 1 (0 none, 1 some items are not queued yet, 2 all are) · if there is any: the attribute
-//! · in format 3, of a table that is archived or restored: 0, or 1 and the archive · 0, or 1 and the restore
-//! · in formats 2 and 3, of a table of several regions, or with global indexes: forwarded until 8 · count of regions 1 (0 or 1) · its regions · of
+//! · from format 3 on, of a table that is archived or restored: 0, or 1 and the archive · 0, or 1 and the restore
+//! · in format 4: count of triggers 2 · the triggers
+//! · from format 2 on, of a table of several regions, or with global indexes: forwarded until 8 · count of regions 1 (0 or 1) · its regions · of
 //! each global index: epoch 8 · name · partition key · sort key, or type 0 · projection, as in `spec`
 //! · crc32 of the key and all before
 //! ```
@@ -22,6 +23,7 @@ use stator_model::schema::{GlobalIndex, StreamView};
 
 use super::archive::{Archive, Restore};
 use super::spec;
+use super::trigger::{TRIGGERS_MAX, TableTrigger, Trigger};
 use crate::engine::Reader;
 use crate::error::{Error, Result};
 use crate::key::EngineKey;
@@ -35,8 +37,11 @@ pub const FORMAT: u8 = 1;
 /// The format for tables in several regions or with global indexes.
 pub const FORMAT_WITH_FOLLOWERS: u8 = 2;
 
-/// The format for tables that are archived or restored, and the newest one that can be read.
+/// The format for tables that are archived or restored.
 pub const FORMAT_WITH_ARCHIVE: u8 = 3;
+
+/// The format for tables with triggers, and the newest one that can be read.
+const FORMAT_WITH_TRIGGERS: u8 = 4;
 
 /// Maximum length of an attribute's name in bytes. DynamoDB's limit counts characters.
 const ATTRIBUTE_BYTES_MAX: usize = 4 * KEY_ATTRIBUTE_NAME_BYTES_MAX;
@@ -62,6 +67,8 @@ pub struct TableSettings {
     pub archive: Option<String>,
     /// The manifest in the store from which the partitions load their items.
     pub restore: Option<String>,
+    /// The table's triggers.
+    pub triggers: Vec<TableTrigger>,
 }
 
 /// A global index, as partitions of its table know it.
@@ -106,6 +113,8 @@ pub struct Settings {
     pub archive: Option<Archive>,
     /// What the partition has loaded, while the table is restored.
     pub restore: Option<Restore>,
+    /// What the partition has delivered to each trigger.
+    pub triggers: Vec<Trigger>,
 }
 
 /// The settings for expiry.
@@ -178,11 +187,26 @@ impl Settings {
             Some(known) if known.manifest == manifest => known.clone(),
             _ => Restore { manifest, after: Bytes::new(), end: None },
         });
-        Self { version, streams, expiry, regions, indexes, passed_on_until, archive, restore }
+        let triggers = table.triggers.iter().take(TRIGGERS_MAX).map(|of| {
+            let known = self.trigger(of.id).filter(|known| known.of == *of);
+            known.unwrap_or_else(|| Trigger::begin(*of, index))
+        });
+        let triggers = triggers.collect();
+        Self {
+            version,
+            streams,
+            expiry,
+            regions,
+            indexes,
+            passed_on_until,
+            archive,
+            restore,
+            triggers,
+        }
     }
 
     /// Which item images the change log stores for local writes. `None` if no stream, region,
-    /// global index or archive needs the changes. Only streams and archives need images.
+    /// global index, archive or trigger needs the changes. Regions and indexes need no images.
     #[must_use]
     pub fn images(&self) -> Option<Images> {
         self.images_if(self.regions.is_some() || !self.indexes.is_empty())
@@ -228,9 +252,11 @@ impl Settings {
 
     fn images_if(&self, has_consumers: bool) -> Option<Images> {
         let on = self.streams.iter().filter(|stream| stream.last.is_none());
+        let needs_both = self.triggers.iter().any(|trigger| trigger.of.stream.is_none());
         on.map(|stream| Images { old: stream.view.has_old(), new: stream.view.has_new() })
             .chain(has_consumers.then(Images::default))
             .chain(self.archive.as_ref().map(|it| Images { old: it.start.is_some(), new: true }))
+            .chain(needs_both.then_some(Images { old: true, new: true }))
             .reduce(|a, b| Images { old: a.old || b.old, new: a.new || b.new })
     }
 
@@ -242,7 +268,9 @@ impl Settings {
 
     /// The oldest format that can hold these settings.
     const fn format(&self) -> u8 {
-        if self.archive.is_some() || self.restore.is_some() {
+        if !self.triggers.is_empty() {
+            FORMAT_WITH_TRIGGERS
+        } else if self.archive.is_some() || self.restore.is_some() {
             FORMAT_WITH_ARCHIVE
         } else if self.regions.is_some() || !self.indexes.is_empty() {
             FORMAT_WITH_FOLLOWERS
@@ -283,6 +311,10 @@ impl Settings {
             out.put_u8(self.restore.is_some().into());
             self.restore.iter().for_each(|restore| restore.put(&mut out));
         }
+        if format >= FORMAT_WITH_TRIGGERS {
+            out.put_u16(cursor::count(self.triggers.len()));
+            self.triggers.iter().for_each(|trigger| trigger.put(&mut out));
+        }
         if format >= FORMAT_WITH_FOLLOWERS {
             out.put_u64(self.passed_on_until);
             out.put_u8(u8::from(self.regions.is_some()));
@@ -304,7 +336,7 @@ impl Settings {
     /// it is newer than this code.
     pub fn decode(group: GroupId, value: &Bytes) -> Result<Self> {
         let place = format!("the settings of group {}", group.0);
-        let format = cursor::format_of(value, FORMAT_WITH_ARCHIVE);
+        let format = cursor::format_of(value, FORMAT_WITH_TRIGGERS);
         let mut cursor = cursor::open(&key_of(group), value, format, &place)?;
         Self::parse(&mut cursor, format)
             .filter(|settings| cursor.is_empty() && settings.format() == format)
@@ -348,6 +380,11 @@ impl Settings {
         }
         if format >= FORMAT_WITH_ARCHIVE && regions::flag(cursor)? {
             settings.restore = Some(Restore::parse(cursor)?);
+        }
+        if format >= FORMAT_WITH_TRIGGERS {
+            let count = cursor.u16().filter(|count| usize::from(*count) <= TRIGGERS_MAX)?;
+            settings.triggers =
+                (0..count).map(|_| Trigger::parse(cursor)).collect::<Option<_>>()?;
         }
         settings.passed_on_until = cursor.u64()?;
         if regions::flag(cursor)? {

@@ -210,6 +210,7 @@ impl Evaluator for PartitionEvaluator {
             }
             PartitionRequest::Sums
             | PartitionRequest::Configure(_)
+            | PartitionRequest::Trigger(_)
             | PartitionRequest::Split(..) => entry::HEADER_BYTES,
             PartitionRequest::Trim(trim) => entry::HEADER_BYTES * (1 + trim.entries.len()),
             PartitionRequest::Expire(items) => {
@@ -378,6 +379,13 @@ impl Evaluator for PartitionEvaluator {
             }
             PartitionRequest::Archive(step) => {
                 Evaluated { outcome: self.archive(step, draft)?, rests_on: self.newest_index() }
+            }
+            PartitionRequest::Trigger(step) => {
+                let has_split = self.ledger.table.split_phase() == SplitPhase::Split;
+                if let Some(settings) = self.state.settings.after(&step, has_split) {
+                    self.put_settings(settings, draft);
+                }
+                Evaluated { outcome: PartitionOutcome::Done, rests_on: self.newest_index() }
             }
             PartitionRequest::Split(order, step) => self.split(order, step, draft)?,
             PartitionRequest::Metered(request) => {

@@ -81,14 +81,15 @@ impl SplitEntry<'_> {
 
     /// The parent keeps only the readers of its change log that the children cannot serve.
     pub(super) fn parent_settings(&self) -> Settings {
-        let Settings { version, streams, archive, .. } = self.settings.clone();
-        Settings { version, streams, archive, ..Settings::default() }
+        let Settings { version, streams, archive, triggers, .. } = self.settings.clone();
+        Settings { version, streams, archive, triggers, ..Settings::default() }
     }
 
     fn child_settings(&self, counters: Counters) -> Settings {
         let mut settings = self.settings.clone();
         let handover = Handover::new(self.split.index, self.transactions.commit_time);
         settings.archive = settings.archive.map(|archive| archive.inherited(handover));
+        settings.triggers.iter_mut().for_each(|it| *it = it.inherited(self.split.index));
         if let Some(expiry) = &mut settings.expiry {
             // The queue belongs to the parent's group, so the child's leader builds a new one.
             expiry.is_queued = counters.item_count == 0;

@@ -23,6 +23,7 @@ use stator_consensus::{GroupId, NodeId};
 use stator_model::Result;
 use stator_model::sync::Mutex;
 use stator_proto::peer::v1 as wire;
+use stator_replicas::triggers::TriggerCluster as _;
 use stator_replicas::upkeep::UpkeepService as _;
 use stator_server_data::formats::WITH_SPLITS;
 use stator_server_data::planted::planted_in_splits;
@@ -257,5 +258,9 @@ impl Parents for SplitJob {
 
     async fn has_ended_archive(&self, table: &TableRecord, parent: &Parent) -> bool {
         self.replicas.status.has_ended_archive(table, parent.partition.group).await
+    }
+
+    async fn has_ended_trigger(&self, table: &TableRecord, parent: &Parent, id: u64) -> bool {
+        self.replicas.service.join_trigger(&table.name, parent.partition.group, id).await.is_some()
     }
 }

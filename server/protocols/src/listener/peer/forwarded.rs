@@ -122,6 +122,10 @@ impl PeerService {
                 let (service, request) = (&self.node.service, message.request.clone());
                 return Box::pin(service.serve_forwarded_confirmation(&replica, request, cx)).await;
             }
+            if message.operation() == wire::Operation::JoinTrigger {
+                let (service, request) = (&self.node.service, message.request.clone());
+                return Box::pin(service.serve_forwarded_join(&replica, request, cx)).await;
+            }
             if message.operation() == wire::Operation::CloseTime {
                 let close =
                     self.node.service.serve_forwarded_close(&replica, message.request.clone(), cx);

@@ -6,6 +6,7 @@ use super::*;
 use crate::item::Region;
 use crate::partition::archive::Backlog;
 use crate::partition::regions::OtherRegion;
+use crate::partition::trigger::{TriggerLosses, TriggerStage, TriggerStep};
 
 const GROUP: GroupId = GroupId(3);
 
@@ -41,9 +42,10 @@ fn any_settings() -> impl Strategy<Value = Settings> {
         },
     );
     let indexes = prop::collection::vec(index, 0..3);
+    let triggers = prop::collection::vec(any_trigger(), 0..3);
     let backups = (prop::option::of(any_archive()), prop::option::of(any_restore()));
-    (any::<u64>(), streams, prop::option::of(expiry), regions, indexes, backups).prop_map(
-        |(version, streams, expiry, regions, indexes, (archive, restore))| {
+    (any::<u64>(), streams, prop::option::of(expiry), regions, indexes, backups, triggers).prop_map(
+        |(version, streams, expiry, regions, indexes, (archive, restore), triggers)| {
             let (regions, passed_on_until) = regions.unzip();
             let passed_on_until = passed_on_until.unwrap_or_default();
             Settings {
@@ -55,9 +57,37 @@ fn any_settings() -> impl Strategy<Value = Settings> {
                 passed_on_until,
                 archive,
                 restore,
+                triggers,
             }
         },
     )
+}
+
+fn any_trigger() -> impl Strategy<Value = Trigger> {
+    any::<([u64; 4], Option<u64>, bool, u32)>().prop_map(
+        |(numbers, stream, starts_at_oldest, ordinal)| {
+            let [id, index, missed_ms, abandoned] = numbers;
+            let mut trigger = Trigger::begin(TableTrigger { id, stream, starts_at_oldest }, index);
+            trigger.next.ordinal = ordinal;
+            Trigger { losses: TriggerLosses { missed_ms, abandoned }, ..trigger }
+        },
+    )
+}
+
+#[test]
+fn late_steps_undo_no_progress_of_a_trigger() {
+    let table = |id| {
+        let triggers = vec![TableTrigger { id, stream: None, starts_at_oldest: false }];
+        Box::new(TableSettings { version: id, triggers, ..TableSettings::default() })
+    };
+    let settings = Settings::default().take_up(&table(2), 9, 0);
+    let earlier = Trigger::begin(settings.triggers[0].of, 5);
+    assert_eq!(settings.after(&TriggerStep::Advance(earlier), false), None);
+    let join = |id, has_split| settings.after(&TriggerStep::Join(table(id)), has_split);
+    assert_eq!(join(1, true).unwrap().trigger(2), settings.trigger(2));
+    assert_eq!(join(3, false), None);
+    let later = join(3, true).unwrap();
+    assert_eq!((later.trigger(2), later.triggers[0].stage), (None, TriggerStage::Ended));
 }
 
 fn any_archive() -> impl Strategy<Value = Archive> {

@@ -16,6 +16,7 @@ use crate::partition::expiry::Due;
 use crate::partition::settings::TableSettings;
 use crate::partition::split::SplitOrder;
 use crate::partition::transactions::{Owner, Step, StepOutcome};
+use crate::partition::trigger::TriggerStep;
 
 /// A request to a partition's leader.
 #[derive(Clone, Debug, PartialEq)]
@@ -59,6 +60,9 @@ pub enum PartitionRequest {
     /// A step of a split.
     #[doc(hidden)]
     Split(SplitOrder, SplitStep),
+    /// A step of a trigger.
+    #[doc(hidden)]
+    Trigger(TriggerStep),
     /// Run the inner request, and report the capacity that it consumes.
     Metered(Box<Self>),
 }
@@ -70,7 +74,7 @@ impl PartitionRequest {
     #[must_use]
     pub fn makes_room(&self, is_scarce: bool) -> bool {
         match self {
-            Self::Configure(_) | Self::Trim(_) | Self::Forget { .. } => true,
+            Self::Configure(_) | Self::Trim(_) | Self::Forget { .. } | Self::Trigger(_) => true,
             Self::Archive(step) => !matches!(step, ArchiveStep::Load { .. }),
             // A table is deleted only after its splits are cancelled.
             Self::Split(_, SplitStep::Cancel) => true,

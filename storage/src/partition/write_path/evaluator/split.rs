@@ -74,7 +74,10 @@ impl PartitionRequest {
             // A split parent only maintains its change log.
             (
                 SplitPhase::Split,
-                Self::Sums | Self::Trim(_) | Self::Archive(ArchiveStep::Advance(_)),
+                Self::Sums
+                | Self::Trim(_)
+                | Self::Trigger(_)
+                | Self::Archive(ArchiveStep::Advance(_)),
             ) => false,
             (SplitPhase::Split, Self::Transaction(step)) if matches!(**step, Step::Ask(_)) => {
                 !planted(Mutation::ParentAnswersAsk)

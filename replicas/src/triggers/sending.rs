@@ -1,0 +1,153 @@
+//! Makes one attempt to deliver a batch, or abandons it at the limits of its trigger.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use stator_model::api::Record;
+use stator_model::backoff::Backoff;
+use stator_storage::mutation::{Mutation, planted};
+use stator_storage::partition::trigger::Trigger;
+use tokio::sync::Semaphore;
+
+use super::retries::Retries;
+use super::task::TriggerTask;
+use super::{
+    AbandonReason, AbandonedBatch, SendOutcome, TriggerDuty, TriggerEvent, TriggerReceiver,
+    TriggerSource,
+};
+use crate::runtime::{Instant, Runtime};
+
+/// The shortest and the longest pause after a failure.
+const PAUSE_MIN: Duration = Duration::from_millis(50);
+const PAUSE_MAX: Duration = Duration::from_secs(10);
+
+/// The state of a task that belongs to one definition. So a changed trigger retries at once.
+pub(super) struct Sender {
+    pub(super) source: TriggerSource,
+    receiver: Result<Box<dyn TriggerReceiver>, String>,
+    calls: Arc<Semaphore>,
+    /// When the next batch got its first record.
+    pub(super) window_start: Option<Instant>,
+    pub(super) retries: Retries,
+    /// The receiver's last failure, until it accepts a batch.
+    error: String,
+    backoff: Backoff,
+    /// The start and the length of the last pause.
+    pause: Option<(Instant, Duration)>,
+}
+
+impl Sender {
+    pub(super) fn new(duty: &TriggerDuty, source: TriggerSource) -> Self {
+        Self {
+            receiver: duty.transport.open(&source),
+            calls: duty.triggers.calls_of(source.table_id, source.trigger.id),
+            source,
+            window_start: None,
+            retries: Retries::default(),
+            error: String::new(),
+            backoff: Backoff::new(PAUSE_MIN, PAUSE_MAX),
+            pause: None,
+        }
+    }
+
+    /// Whether a record passes the filters. While they are unknown, all records stay.
+    pub(super) fn accepts(&self, record: &Record) -> bool {
+        self.receiver.as_ref().ok().is_none_or(|it| it.accepts(record))
+    }
+
+    pub(super) fn pause_left(&self, runtime: &Runtime) -> Option<Duration> {
+        let (start, length) = self.pause?;
+        length.checked_sub(runtime.since(start)).filter(|left| !left.is_zero())
+    }
+
+    /// Sends or abandons the first `len` records of the queue, which are at least one.
+    pub(super) async fn attempt(&mut self, task: &mut TriggerTask, len: usize) {
+        if planted(Mutation::PositionBeforeDelivery) {
+            let early = Trigger { next: task.queue.positions[len - 1].next(), ..task.progress };
+            task.store(early).await;
+        }
+        let calls = self.calls.clone();
+        let _permit = calls.acquire().await;
+        // The leadership or the definition may have changed during the wait.
+        if !task.is_current() {
+            return;
+        }
+        let Err(problem) = self.call(task, len).await else {
+            (self.window_start, task.status.problem) = (None, None);
+            self.backoff.reset();
+            return;
+        };
+        if self.receiver.is_err() {
+            self.receiver = task.duty.transport.open(&self.source);
+        }
+        let pause = self.backoff.next_pause();
+        let was_shorter = self.pause.is_none_or(|(_, last)| last < pause);
+        if pause == PAUSE_MAX && was_shorter {
+            let (table, trigger) = (&self.source.table_name, &self.source.trigger.name);
+            tracing::warn!(table, trigger, %problem, "a trigger keeps failing: will retry");
+        }
+        self.pause = Some((task.runtime().now(), pause));
+        task.record(TriggerEvent::Failed);
+        task.status.problem = Some(problem);
+        task.queue.rewind();
+    }
+
+    async fn call(&mut self, task: &mut TriggerTask, len: usize) -> Result<(), String> {
+        let receiver = self.receiver.as_ref().map_err(String::clone)?;
+        if let Some((count, reason)) = self.beyond_limits(task, len) {
+            let (records, attempts) = (&task.queue.records[..count], self.retries.attempts);
+            let batch = AbandonedBatch { records, reason, attempts, error: &self.error };
+            let stored = receiver.abandon(batch).await;
+            stored.map_err(|error| format!("cannot store an abandoned batch: {error}"))?;
+            let losses = &mut task.progress.losses;
+            losses.abandoned = losses.abandoned.saturating_add(count as u64);
+            task.record(TriggerEvent::Abandoned(count as u64));
+            task.advance(count);
+            return Ok(());
+        }
+        let outcome = receiver.send(&task.queue.records[..len]).await;
+        self.error = match outcome {
+            SendOutcome::Delivered => {
+                self.delivered(task, len);
+                return Ok(());
+            }
+            SendOutcome::Failed { delivered, error } => {
+                let delivered = delivered.min(len - 1);
+                if delivered > 0 {
+                    self.delivered(task, delivered);
+                }
+                let failed = &task.queue.positions[..len - delivered];
+                if self.retries.fail(failed, self.source.trigger.bisects) || self.is_exhausted() {
+                    self.backoff.reset();
+                }
+                error
+            }
+            SendOutcome::Unavailable(error) => error,
+        };
+        Err(self.error.clone())
+    }
+
+    fn delivered(&mut self, task: &mut TriggerTask, count: usize) {
+        task.record(TriggerEvent::Delivered(count as u64));
+        task.advance(count);
+        self.retries.attempts = 0;
+        self.backoff.reset();
+        self.error.clear();
+    }
+
+    fn is_exhausted(&self) -> bool {
+        self.source.trigger.retries_max.is_some_and(|most| self.retries.attempts > most)
+    }
+
+    /// How many of the first `len` records to abandon, if any.
+    fn beyond_limits(&self, task: &TriggerTask, len: usize) -> Option<(usize, AbandonReason)> {
+        if self.is_exhausted() {
+            return Some((len, AbandonReason::Retries));
+        }
+        let age_max = Duration::from_millis(self.source.trigger.age_max_ms?);
+        let oldest_ms = task.duty.upkeep.service.older_than(age_max)?;
+        let old =
+            task.queue.records[..len].iter().take_while(|it| it.created_ms < oldest_ms).count();
+        (old > 0).then_some((old, AbandonReason::Age))
+    }
+}
