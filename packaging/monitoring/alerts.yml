@@ -127,6 +127,25 @@ groups:
         annotations:
           summary: "Index {{ $labels.index }} of table {{ $labels.table }} lags by {{ $value | humanizeDuration }}"
 
+      - alert: StatorTriggerLags
+        expr: max by (job) (stator_trigger_lag_seconds) > 60
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "A trigger lags by {{ $value | humanizeDuration }}"
+
+      - alert: StatorTriggerMissesChanges
+        expr: sum by (job) (increase(stator_trigger_gaps_total[1h])) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "Changes have expired before a trigger delivered them"
+
+      - alert: StatorTriggerAbandonsBatches
+        expr: sum by (job) (increase(stator_trigger_records_total{result="abandoned"}[1h])) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "A trigger has moved batches to the table of failures"
+
       - alert: StatorClocksDisagree
         expr: min by (job) (stator_clocks_agree) == 0
         for: 5m

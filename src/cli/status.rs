@@ -162,9 +162,18 @@ fn json(cluster: &DescribeClusterResponse, polled: &[serde_json::Value]) -> Resu
         "backup_store_warnings": cluster.backup_store_warnings,
         "settings_backup_problem": cluster.settings_backup_problem,
         "splits": splits,
+        "triggers": Vec::from_iter(cluster.triggers.iter().map(trigger)),
         "partition_count": cluster.partition_count,
         "partitions": cluster.partitions.iter().map(partition).collect::<Vec<_>>(),
     }))
+}
+
+fn trigger(it: &stator_proto::v1::TriggerHealth) -> serde_json::Value {
+    json!({
+        "table": it.table_name, "name": it.trigger_name, "lag_ms": it.lag_ms,
+        "paused": it.is_paused, "failing": it.is_failing, "ended": it.has_ended,
+        "missed_ms": it.missed_ms, "abandoned_ms": it.abandoned_ms,
+    })
 }
 
 fn table_splits(table: &TableSplits) -> serde_json::Value {

@@ -96,7 +96,7 @@ impl Request {
             Self::RestoreTableFromBackup(it) => restore_needs(whole, &it.target_table_name),
             Self::RestoreTableToPointInTime(it) => restore_needs(whole, &it.target_table_name),
             Self::ImportTable(_) => vec![whole, Need::new(Action::READ_STORE, Resource::Cluster)],
-            // The errors in a list come from the receiver, and can quote records.
+            // Even the lists show what the receiver has answered about records.
             Self::CreateTrigger(_)
             | Self::UpdateTrigger(_)
             | Self::ListTriggers(_)

@@ -11,6 +11,7 @@
 //! |---|---|
 //! | the entry of requests | `entry`, `health`, `parts` |
 //! | background tasks | `recovery`, `controller`, `upkeep`, `feeds` |
+//! | triggers | `triggers` |
 //! | PartiQL | `statements` |
 //! | who may call, and how much | `identity`, `throttling` |
 //! | tables and the cluster | `activity`, `cleanup`, `imports`, `exports`, `bulk`, `restores`, `backups`, `indexes`, `insights`, `tags`, `tables`, `regions`, `membership`, `verify`, `jobs`, `status` |
@@ -59,5 +60,10 @@ pub mod tables;
 pub mod tags;
 #[cfg(feature = "server")]
 pub mod throttling;
+#[cfg(feature = "server")]
+pub mod triggers;
+#[cfg(not(feature = "server"))]
+#[path = "triggers/no_server.rs"]
+pub mod triggers;
 pub mod upkeep;
 pub mod verify;

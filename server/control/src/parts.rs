@@ -59,6 +59,7 @@ pub struct NodeParts {
     pub service: Arc<Service>,
     pub tables: Arc<TableOperations>,
     pub backups: Arc<Backups>,
+    pub triggers: crate::triggers::TriggerOperations,
     pub status: Arc<StatusReader>,
     pub membership: Arc<Membership>,
     pub splits: Arc<SplitLeader>,

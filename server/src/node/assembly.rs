@@ -27,6 +27,7 @@ use stator_server_control::parts::NodeParts;
 use stator_server_control::regions::Regions;
 use stator_server_control::status::StatusReader;
 use stator_server_control::tables::TableOperations;
+use stator_server_control::triggers::TriggerOperations;
 use stator_server_control::verify::Verify;
 #[cfg(feature = "server")]
 use stator_server_control::{
@@ -202,6 +203,7 @@ pub(super) fn assemble_node(
             catalog.clone(),
             peers.clone(),
         ),
+        triggers: TriggerOperations::new(tables.clone(), &membership),
         request_ids: RequestIds::new(incarnation, random()),
         slow_log: SlowLog::new(identity.own.0, config.slow_request),
         snapshots: ReceivedSnapshots::new(resources.snapshots.clone(), resources.replicas.clone()),
@@ -259,6 +261,7 @@ fn membership(
         admission: context.admission.clone(),
         feeds: context.feeds.clone(),
         archives: context.archives.clone(),
+        triggers: context.triggers.clone(),
         store_check: Default::default(),
         disk_pace: Arc::new(DiskPace::new(storage.stores.syncs.clone())),
         lifecycle: context.lifecycle.clone(),

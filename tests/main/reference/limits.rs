@@ -17,7 +17,7 @@ const INTERNAL: [&str; 6] = [
 ];
 
 /// Other limits: what each bounds, the directory that defines it, and its constant.
-const OTHERS: [(&str, &str, &str); 11] = [
+const OTHERS: [(&str, &str, &str); 16] = [
     ("Partitions in a cluster", "catalog/src/partitions", "CLUSTER_PARTITIONS_MAX"),
     ("Nodes in a cluster", "server/control/src/membership", "NODES_MAX"),
     ("Nodes of `stator cluster`", "src/cli/cluster", "NODES_MAX"),
@@ -25,6 +25,11 @@ const OTHERS: [(&str, &str, &str); 11] = [
     ("Origins in `--cors`", "server/data/src/config", "ORIGINS_MAX"),
     ("Size of a file of settings or access keys", "server/data/src/config", "FILE_BYTES_MAX"),
     ("Tags of a table", "model/src/api", "TAGS_MAX"),
+    ("Triggers of a table", "catalog/src", "TRIGGERS_MAX"),
+    ("Records in a trigger's batch", "model/src/api", "TRIGGER_BATCH_MAX"),
+    ("Window of a trigger", "model/src/api", "TRIGGER_WINDOW_MS"),
+    ("Timeout of a trigger", "model/src/api", "TRIGGER_TIMEOUT_MS"),
+    ("Size of a trigger's filters", "model/src/api", "TRIGGER_FILTERS_BYTES_MAX"),
     ("Size of a request over HTTP", "model/src", "BATCH_BYTES_MAX"),
     ("Size of an item in Stator's encoding", "model/src", "LOGGED_WRITE_BYTES_MAX"),
     ("Size of the text of one item in a file for `stator load`", "files/src", "RECORD_BYTES_MAX"),

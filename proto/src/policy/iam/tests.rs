@@ -2,7 +2,9 @@ use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 use serde_json::{Value, json};
 use stator_model::Request;
-use stator_model::api::{OperationKind as Kind, TagResource, Tags, TruncateTable};
+use stator_model::api::{
+    CreateTrigger, OperationKind as Kind, TRIGGER_FAILURES_TABLE, TagResource, Tags, TruncateTable,
+};
 use stator_model::policy::{Decision, Demand, Facts, Parameters, Verdict};
 
 use super::*;
@@ -141,6 +143,39 @@ fn a_deny_of_deleting_items_forbids_a_truncation() {
         let rules = of_key(&[json!({"Action": "stator:TruncateTable"}), deny]);
         assert_eq!(request.demands().iter().all(|it| allows(&rules, *it)), expected, "{denied}");
     }
+}
+
+#[test]
+fn a_trigger_needs_its_own_action_and_all_records_of_the_stream() {
+    let request = Request::from(CreateTrigger::new("app", "mail", Default::default()));
+    let [manage, data] = ["stator:ManageTriggers", "dynamodb:*"].map(|it| json!({"Action": it}));
+    let tenant = json!({"Condition": {"ForAllValues:StringLike": {"dynamodb:LeadingKeys": "a"}}});
+    let may_create = |statements: &[&Value]| {
+        let rules = of_key(&Vec::from_iter(statements.iter().copied().cloned()));
+        request.demands().iter().all(|it| allows(&rules, *it))
+    };
+    assert!(may_create(&[&manage, &data]));
+    assert!(!may_create(&[&data]) && !may_create(&[&manage]) && !may_create(&[&manage, &tenant]));
+
+    let facts = Facts::new(sample_call(), on_app(Kind::CreateTrigger));
+    let of_table = of_key(&[json!({})]);
+    assert_eq!(of_key(&[data]).decide(Some(&of_table), &facts), Verdict::NotAllowed);
+}
+
+#[test]
+fn only_an_administrator_reaches_the_items_in_the_table_of_failures() {
+    let (admin, data) = (of_key(&[json!({})]), of_key(&[json!({"Action": "dynamodb:*"})]));
+    let on_failures = |kind: Kind| Demand::from(kind.need(Some(TRIGGER_FAILURES_TABLE)));
+    for kind in [
+        Kind::Scan,
+        Kind::PutItem,
+        Kind::GetRecords,
+        Kind::CreateTable,
+        Kind::RestoreTableFromBackup,
+    ] {
+        assert!(allows(&admin, on_failures(kind)) && !allows(&data, on_failures(kind)), "{kind:?}");
+    }
+    assert!(allows(&data, on_failures(Kind::DescribeTable)));
 }
 
 #[test]

@@ -1,28 +1,28 @@
 //! Refuses exports and imports in a build without the feature `server`.
 
-use stator_model::api::{self, Operation};
-use stator_model::{Error, ErrorKind, Result};
-use stator_server_data::context::CallContext;
-
 use crate::backups::Backups;
 
 macro_rules! refuse {
-    ($($handler:ident $(($extra:ty))?: $request:ident,)*) => {
-        impl Backups { $(
+    ($part:ident, $features:literal; $($handler:ident $(($extra:ty))?: $request:ident,)*) => {
+        impl $part { $(
             pub(crate) async fn $handler(
                 &self,
-                _: &api::$request,
+                _: &stator_model::api::$request,
                 $(_: $extra,)?
-                _: &CallContext,
-            ) -> Result<<api::$request as Operation>::Answer> {
-                let text = "Exports and imports need a build with the feature `server`";
-                Err(Error::new(ErrorKind::UnknownOperation, text))
+                _: &stator_server_data::context::CallContext,
+            ) -> stator_model::Result<
+                <stator_model::api::$request as stator_model::api::Operation>::Answer,
+            > {
+                let text = concat!($features, " need a build with the feature `server`");
+                Err(stator_model::Error::new(stator_model::ErrorKind::UnknownOperation, text))
             }
         )* }
     };
 }
+pub(crate) use refuse;
 
 refuse! {
+    Backups, "Exports and imports";
     export_table(Option<()>): ExportTableToPointInTime,
     describe_export: DescribeExport,
     list_exports: ListExports,

@@ -21,6 +21,7 @@ use crate::status::moves::evacuations;
 use crate::status::partitions::describe_partitions;
 use crate::status::splits::describe_splits;
 use crate::status::state::ClusterState;
+use crate::status::triggers::describe_triggers;
 
 /// A description has at most so many failures of backups and restores.
 const FAILURES_MAX: usize = 20;
@@ -159,6 +160,7 @@ pub async fn describe_state(
             .status
             .describe_backups(cluster, ignored_clock_jump.map_or(0, |it| it.ahead_ms)),
         splits: membership.table_splits(cluster),
+        triggers: describe_triggers(cluster, membership.resources.runtime.clock.wall_ms()),
         backup_risks,
         backup_store_warnings: cluster.store_warnings(),
         ignored_clock_jump,

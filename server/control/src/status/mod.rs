@@ -17,6 +17,7 @@ pub mod state;
 pub mod stored_logs;
 #[cfg(test)]
 pub(crate) mod testing;
+pub(crate) mod triggers;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
@@ -73,6 +74,7 @@ pub struct StatusReader {
     pub admission: Arc<Admission>,
     pub feeds: Arc<FeedProgress>,
     pub archives: Arc<Archives>,
+    pub triggers: Arc<stator_replicas::triggers::Triggers>,
     pub store_check: tokio::sync::watch::Sender<wire::StoreCheck>,
     pub disk_pace: Arc<DiskPace>,
     pub lifecycle: Arc<Lifecycle>,
@@ -228,6 +230,7 @@ impl StatusReader {
             is_seeded: leads && self.is_seeded(spec),
             is_told: leads && self.feeds.replication_state(spec.group).is_replicated,
             region_lags: if leads { self.region_lags(spec.group) } else { Vec::new() },
+            triggers: if leads { self.triggers_here(spec.group) } else { Vec::new() },
             compared_at: compared.index,
             differs: compared.differs,
             suspects: compared.founders_mask(&configuration),

@@ -91,7 +91,7 @@ impl TableOperations {
 
     /// Waits until the change that has produced the record `changed` is complete, and until the
     /// nodes that answer have dropped their cached records of the table.
-    async fn await_completion(&self, changed: &TableRecord, cx: &CallContext) {
+    pub(crate) async fn await_completion(&self, changed: &TableRecord, cx: &CallContext) {
         let service = &*self.service;
         if changed.status != TableStatus::Active || changed.settings.is_pending() {
             let awaits_backfill = changed.status == TableStatus::Creating

@@ -298,7 +298,7 @@ impl TableOperations {
 }
 
 /// Refuses to update a table that is not open, or whose earlier settings are still being applied.
-fn check_updatable(record: &TableRecord, changes_settings: bool) -> Result<()> {
+pub(crate) fn check_updatable(record: &TableRecord, changes_settings: bool) -> Result<()> {
     let is_busy = changes_settings && record.settings.is_updating();
     if record.status != TableStatus::Active || !record.is_open() || is_busy {
         return Err(busy(record, "updated"));

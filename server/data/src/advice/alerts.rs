@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use stator_proto::v1::{
     DescribeClusterResponse, Liveness, NodeSecurity, RecentRequests, RegionLag, TableBackups,
+    TriggerHealth,
 };
 
 use super::testing::{Fault, copies, health, healthy, lose_copy, with};
@@ -16,6 +17,11 @@ fn requests(cluster: &mut DescribeClusterResponse) -> &mut RecentRequests {
 fn backups(cluster: &mut DescribeClusterResponse) -> &mut TableBackups {
     cluster.backups = vec![TableBackups { table_name: "music".into(), ..Default::default() }];
     &mut cluster.backups[0]
+}
+
+fn trigger(cluster: &mut DescribeClusterResponse) -> &mut TriggerHealth {
+    cluster.triggers = vec![TriggerHealth { table_name: "music".into(), ..Default::default() }];
+    &mut cluster.triggers[0]
 }
 
 fn security(cluster: &mut DescribeClusterResponse) -> &mut NodeSecurity {
@@ -68,6 +74,9 @@ const RULES: &[(&str, &str, Fault)] = &[
     ("IndexLags", "index year of music lags", |it| {
         health(it).index_lags_ms = [("music:year".into(), 60_001)].into();
     }),
+    ("TriggerLags", "of music lags by 60 s", |it| trigger(it).lag_ms = Some(60_001)),
+    ("TriggerMissesChanges", "has missed changes", |it| trigger(it).missed_ms = Some(0)),
+    ("TriggerAbandonsBatches", "has abandoned", |it| trigger(it).abandoned_ms = Some(0)),
     ("ClocksDisagree", "clocks", |it| it.clocks_disagree = true),
     ("CertificateExpires", "expires", |it| security(it).first_expiry_ms = 1000),
     ("SecurityProblem", "node 3: why", |it| security(it).problems = vec!["why".into()]),

@@ -14,6 +14,7 @@ mod stop;
 mod tables;
 #[cfg(test)]
 mod testing;
+mod triggers;
 mod vectors;
 
 use std::collections::BTreeMap;
@@ -31,6 +32,8 @@ pub use self::nodes::{address, founding, node_troubles};
 pub use self::splits::{split_text, splits_of};
 pub use self::stop::{StopCheck, StopVerdict};
 pub use self::tables::unavailable_tables;
+#[doc(hidden)]
+pub use self::triggers::trigger_problems;
 
 /// How urgent a finding is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -92,6 +95,7 @@ pub fn findings(cluster: &DescribeClusterResponse, now_ms: u64) -> Vec<Finding> 
     all.extend(cluster.nodes.iter().flat_map(vectors::over_budget));
     all.extend(drains(cluster));
     all.extend(cluster.splits.iter().flat_map(splits::findings));
+    all.extend(triggers::findings(cluster, now_ms));
     all.extend(clocks(cluster));
     all.extend(security::findings(cluster, now_ms));
     all.extend(transactions(cluster));

@@ -42,6 +42,7 @@ mod requests;
 #[cfg(test)]
 mod tests;
 mod transactions;
+mod triggers;
 mod vectors;
 
 /// A gauge that is never negative.
@@ -74,6 +75,7 @@ pub struct GroupCounts {
 pub struct Metrics {
     registry: Registry,
     requests: requests::Requests,
+    triggers: triggers::TriggerMetrics,
     #[doc(hidden)]
     pub transactions: transactions::TransactionMetrics,
     #[doc(hidden)]
@@ -237,6 +239,7 @@ impl Metrics {
             job_failures: t.counter("job_failures", "Failed steps of background jobs, which the node retries"),
             injected_faults: t.counter("injected_faults", "Faults that `stator local` has injected into requests"),
             backups: backups::BackupMetrics::register(t),
+            triggers: triggers::TriggerMetrics::register(t),
             vectors: vectors::VectorMetrics::register(t),
             access: access::AccessMetrics::register(t),
             cluster: cluster::ClusterMetrics::register(t),

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use stator_consensus::Effects;
 use stator_replicas::archive::ArchiveEvent;
+use stator_replicas::triggers::TriggerEvent;
 use stator_replicas::{Recorder, SnapshotStep, Token};
 use stator_storage::partition::PartitionEvaluator;
 
@@ -18,6 +19,10 @@ impl Recorder for Metrics {
             effects.truncations,
             effects.refused_messages,
         );
+    }
+
+    fn trigger(&self, event: TriggerEvent) {
+        self.triggers.record(&event);
     }
 
     fn engine_failed(&self) {

@@ -36,6 +36,7 @@ mod fields;
 mod fuzz;
 mod insights;
 mod items;
+mod kinesis;
 pub mod large;
 mod legacy;
 mod operations;
@@ -83,6 +84,7 @@ pub(crate) use self::error::Refusal;
 use self::fields::Fields;
 pub use self::fuzz::fuzz_request;
 use self::insights::InsightsCall;
+use self::kinesis::KinesisCall;
 use self::partiql::JsonAnswer;
 use self::policies::PolicyCall;
 use self::region::GivenArn;
@@ -130,6 +132,7 @@ enum Work {
     Bulk(Box<BulkCall>),
     Policy(Box<PolicyCall>),
     Insights(InsightsCall),
+    Kinesis(Box<KinesisCall>),
     Statement(ExecuteStatement),
     Statements(BatchExecuteStatement),
     Transaction(ExecuteTransaction),
@@ -209,6 +212,7 @@ impl Call {
             Work::Backup(call) => Scope::Request(&call.request),
             Work::Bulk(call) => call.scope(self.kind),
             Work::Insights(call) => call.scope(self.kind),
+            Work::Kinesis(call) => call.scope(),
             Work::Policy(call) => call.scope(),
             Work::Statement(it) => return Action::of_statements(it, body_bytes),
             Work::Statements(it) => return Action::of_statements(it, body_bytes),
@@ -265,6 +269,7 @@ impl Call {
                 }),
             },
             Work::Insights(call) => Box::pin(call.answer(&node.tables, cx)).await,
+            Work::Kinesis(call) => Box::pin(call.answer(&node.triggers, cx)).await,
             Work::Statement(statement) => Box::pin(execute(statement, node, cx)).await,
             Work::Statements(batch) => Box::pin(execute(batch, node, cx)).await,
             Work::Transaction(transaction) => Box::pin(execute(transaction, node, cx)).await,
@@ -380,6 +385,9 @@ fn convert_others(kind: OperationKind, mut fields: Fields<'_>) -> Result<Work> {
     }
     if let Some(call) = InsightsCall::read(kind, &mut fields)? {
         return Ok(Work::Insights(call));
+    }
+    if let Some(call) = KinesisCall::read(kind, &mut fields) {
+        return Ok(Work::Kinesis(call.into()));
     }
     if let Some(call) = TableCall::read(operation, &mut fields)? {
         return Ok(Work::Table(call));

@@ -14,7 +14,7 @@ const DYNAMODB: &str = "DynamoDB_20120810.";
 const STREAMS: &str = "DynamoDBStreams_20120810.";
 
 /// Alternatives to refused operations.
-const INSTEAD: [(&[&str], &str); 3] = [
+const INSTEAD: [(&[&str], &str); 2] = [
     (
         &["CreateGlobalTable", "UpdateGlobalTable", "DescribeGlobalTable"],
         "use UpdateTable with ReplicaUpdates",
@@ -22,14 +22,6 @@ const INSTEAD: [(&[&str], &str); 3] = [
     (
         &["DescribeGlobalTableSettings", "UpdateGlobalTableSettings"],
         "use UpdateTable in each region",
-    ),
-    (
-        &[
-            "EnableKinesisStreamingDestination",
-            "UpdateKinesisStreamingDestination",
-            "DisableKinesisStreamingDestination",
-        ],
-        "use DynamoDB Streams",
     ),
 ];
 
@@ -75,9 +67,6 @@ pub(super) fn constant(operation: &str) -> Option<Value> {
 pub(super) fn disabled(operation: &str, table: &TableDescription) -> Option<Value> {
     let name = &table.table_name;
     Some(match operation {
-        "DescribeKinesisStreamingDestination" => {
-            json!({"TableName": name, "KinesisDataStreamDestinations": []})
-        }
         "DescribeTableReplicaAutoScaling" => {
             let replicas = table.replicas.iter().map(|replica| {
                 json!({"RegionName": replica.region_name, "ReplicaStatus": replica.status.name()})
@@ -103,7 +92,7 @@ fn manual() -> String {
             "UpdateContributorInsights",
             "switches the sample of [hot keys](../operations/console.md#hot-keys)",
         ),
-        ("DescribeKinesisStreamingDestination", "no destinations"),
+        ("DescribeKinesisStreamingDestination", "omits disabled destinations"),
         ("DescribeTableReplicaAutoScaling", "replicas without scaling policies"),
         ("ListContributorInsights", "lists the enabled ones"),
         ("ListGlobalTables", "an empty list"),

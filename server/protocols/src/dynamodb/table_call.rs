@@ -71,9 +71,7 @@ impl TableCall {
                 let request = DeleteTable { table_name: fields.table_name() };
                 call(request.into(), Change::Nothing)
             }
-            "DescribeTable"
-            | "DescribeKinesisStreamingDestination"
-            | "DescribeTableReplicaAutoScaling" => {
+            "DescribeTable" | "DescribeTableReplicaAutoScaling" => {
                 let request = DescribeTable { table_name: fields.table_name() };
                 call(request.into(), Change::Nothing)
             }

@@ -1,0 +1,258 @@
+//! The table of failures, with the batches that triggers have abandoned.
+//!
+//! A record can be larger than an item, so a batch is stored in parts:
+//!
+//! | `source` | `id` | content |
+//! |---|---|---|
+//! | the table and the trigger | the batch's id | its summary |
+//! | the same, and the batch's id | a number | a part of a `GetRecordsResponse` |
+//!
+//! The summary is written last and deleted first, and expiry deletes whatever remains. The id
+//! depends only on the records, so storing a batch twice is harmless.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use prost::Message as _;
+use stator_catalog::records::{Fields, TableRecord, number};
+use stator_catalog::settings::SettingsRecord;
+use stator_catalog::triggers::TriggerRecord;
+use stator_model::api::{
+    CreateTable, DeleteItem, GetItem, GetRecordsAnswer, ListTriggerFailuresAnswer, PutItem, Query,
+    QueryAnswer, Record, Select, TRIGGER_FAILURES_TABLE as TABLE, TriggerFailure,
+};
+use stator_model::schema::{KeyAttribute, KeySchema, KeyType, StreamView};
+use stator_model::{AttributeValue, EncodedItem, Error, ErrorKind, Item, Result};
+use stator_proto::v1::GetRecordsResponse;
+use stator_replicas::triggers::{AbandonReason, AbandonedBatch, TriggerSource};
+use stator_server_data::audit::detail::shortened;
+use stator_server_data::context::CallContext;
+use stator_server_data::serve::Service;
+
+use crate::tables::TableOperations;
+
+const KEPT_SECONDS: u64 = 14 * 86_400;
+/// Above this size of the table, a trigger may have only `RESERVED_BATCHES`. So one trigger can
+/// neither fill the disks nor block the others.
+const FAILURES_BYTES_MAX: u64 = 1 << 30;
+const RESERVED_BATCHES: u32 = 100;
+const PART_BYTES: usize = 256 << 10;
+const PARTS_MAX: u64 = 256;
+const ERROR_BYTES_MAX: usize = 400;
+const PAGE_BATCHES: u32 = 1000;
+const STORE_TIMEOUT: Duration = Duration::from_secs(30);
+
+impl TableOperations {
+    /// Stores a batch in the table of failures, and creates that table if needed.
+    pub async fn store_abandoned(
+        &self,
+        source: &TriggerSource,
+        batch: AbandonedBatch<'_>,
+    ) -> Result<()> {
+        let TriggerSource { table_name, table_id, trigger, view, .. } = source;
+        let cx = &self.service.background_context(STORE_TIMEOUT);
+        let table = self.table_of_failures(cx).await?;
+        let stored = StoredFailures::new(&self.service, table_name, *table_id, trigger, cx);
+        if self.status.count_items(&table).await.1 > FAILURES_BYTES_MAX
+            && stored.count().await? >= RESERVED_BATCHES
+        {
+            let command = format!("stator trigger resend {table_name} {}", trigger.name);
+            let what = format!("The table {TABLE} is full: run `{command}`");
+            return Err(Error::new(ErrorKind::LimitExceeded, what));
+        }
+        stored.add(batch, *view, self.clock.wall_ms()).await
+    }
+
+    async fn table_of_failures(&self, cx: &CallContext) -> Result<TableRecord> {
+        let attribute = |name: &str| KeyAttribute { name: name.to_owned(), key_type: KeyType::S };
+        let key_schema = KeySchema::new(attribute("source"), Some(attribute("id")));
+        if let Some(table) = self.service.table_record(TABLE, cx).await? {
+            // Another region must not get the items of tables that are not shared with it.
+            if table.key_schema != key_schema || table.settings.regions.is_some() {
+                let what = format!("The table {TABLE} has other keys or regions: delete it");
+                return Err(Error::validation(what));
+            }
+            return Ok(table);
+        }
+        let request = CreateTable {
+            table_name: TABLE.to_owned(),
+            key_schema,
+            partitions: Some(1),
+            deletion_protection: false,
+            stream: None,
+            global_indexes: Vec::new(),
+        };
+        let expiring = |first: SettingsRecord| first.with_expiry(Some("expires".to_owned()), false);
+        let table = self.create_record(&request, expiring, None, None, cx).await?;
+        self.await_completion(&table, cx).await;
+        Ok(table)
+    }
+}
+
+/// A stored batch, without its records.
+pub(super) struct BatchSummary {
+    failure: TriggerFailure,
+    pub(super) view: StreamView,
+    parts: u64,
+}
+
+impl BatchSummary {
+    fn from_item(item: &Item) -> Option<Self> {
+        let (fields, mut failure) = (Fields(item), TriggerFailure::default());
+        failure.id = fields.text("id").ok()?.to_owned();
+        failure.failed_ms = fields.number("failed_ms").ok()?;
+        failure.records = fields.number("records").ok()?.try_into().ok()?;
+        failure.attempts = fields.number("attempts").ok()?.try_into().ok()?;
+        failure.reason = fields.text("reason").ok()?.to_owned();
+        let view = StreamView::from_name(fields.text("view").ok()?)?;
+        Some(Self { failure, view, parts: fields.number("parts").ok()?.min(PARTS_MAX) })
+    }
+}
+
+/// The stored batches of one trigger.
+pub(super) struct StoredFailures<'a> {
+    service: &'a Service,
+    cx: &'a CallContext,
+    /// A later table or trigger with the same name has another source, even in a restored cluster.
+    source: String,
+}
+
+impl<'a> StoredFailures<'a> {
+    pub(super) fn new(
+        service: &'a Service,
+        table_name: &str,
+        table_id: u32,
+        trigger: &TriggerRecord,
+        cx: &'a CallContext,
+    ) -> Self {
+        let TriggerRecord { name, id, created_ms, .. } = trigger;
+        Self { service, cx, source: format!("{table_name}/{name}/{table_id}-{id}-{created_ms}") }
+    }
+
+    async fn add(&self, batch: AbandonedBatch<'_>, view: StreamView, now_ms: u64) -> Result<()> {
+        let Some(first) = batch.records.first() else { return Ok(()) };
+        let all = GetRecordsAnswer { records: batch.records.to_vec(), next_shard_iterator: None };
+        let bytes = Bytes::from(GetRecordsResponse::from(all).encode_to_vec());
+        let id = format!("{:013}-{}-{}", first.created_ms, first.sequence_number, checksum(&bytes));
+        let (mut parts, expires) = (0, now_ms / 1000 + KEPT_SECONDS);
+        for part in bytes.chunks(PART_BYTES) {
+            let mut item = self.part_key(&id, parts);
+            item.insert("data".to_owned(), bytes.slice_ref(part).into());
+            self.put(item, expires).await?;
+            parts += 1;
+        }
+        let limit = match batch.reason {
+            AbandonReason::Retries => "too many retries",
+            AbandonReason::Age => "too old",
+        };
+        let reason = format!("{limit}: {}", shortened(batch.error, ERROR_BYTES_MAX));
+        let mut summary = key(&self.source, &id);
+        summary.extend([
+            ("failed_ms".to_owned(), number(now_ms)),
+            ("records".to_owned(), number(batch.records.len() as u64)),
+            ("attempts".to_owned(), number(batch.attempts.into())),
+            ("reason".to_owned(), reason.trim_end_matches(": ").into()),
+            ("view".to_owned(), view.name().into()),
+            ("parts".to_owned(), number(parts)),
+        ]);
+        self.put(summary, expires).await
+    }
+
+    /// Counts the batches of the first page.
+    pub(super) async fn count(&self) -> Result<u32> {
+        Ok(self.page(Some(Select::Count), None).await?.count)
+    }
+
+    pub(super) async fn list(&self, after: Option<&str>) -> Result<ListTriggerFailuresAnswer> {
+        let page = self.page(None, after).await?;
+        let mut answer = ListTriggerFailuresAnswer::default();
+        for item in &page.items {
+            answer.failures.extend(BatchSummary::from_item(&item.decode()?).map(|it| it.failure));
+        }
+        let last = page.last_evaluated_key.unwrap_or_default();
+        answer.next_token = last.get("id").and_then(AttributeValue::as_s).map(str::to_owned);
+        Ok(answer)
+    }
+
+    pub(super) async fn summary(&self, id: &str) -> Result<BatchSummary> {
+        BatchSummary::from_item(&self.get(key(&self.source, id)).await?).ok_or_else(|| {
+            let what = format!("The trigger has no abandoned batch {id}");
+            Error::new(ErrorKind::ResourceNotFound, what)
+        })
+    }
+
+    pub(super) async fn records(&self, batch: &BatchSummary) -> Result<Vec<Record>> {
+        let (id, mut bytes) = (&batch.failure.id, Vec::<u8>::new());
+        let damaged = || Error::validation(format!("The batch {id} is incomplete: discard it"));
+        for part in 0..batch.parts {
+            let item = self.get(self.part_key(id, part)).await?;
+            let data = item.get("data").and_then(AttributeValue::as_b).ok_or_else(damaged)?;
+            bytes.extend_from_slice(data);
+        }
+        if !id.ends_with(&checksum(&bytes)) {
+            return Err(damaged());
+        }
+        let message = GetRecordsResponse::decode(Bytes::from(bytes)).map_err(|_| damaged())?;
+        Ok(GetRecordsAnswer::try_from(message)?.records)
+    }
+
+    pub(super) async fn delete(&self, batch: &BatchSummary) -> Result<()> {
+        let mut keys = vec![key(&self.source, &batch.failure.id)];
+        keys.extend((0..batch.parts).map(|part| self.part_key(&batch.failure.id, part)));
+        for key in keys {
+            let delete = DeleteItem { table_name: TABLE.to_owned(), key, ..DeleteItem::default() };
+            self.service.write(&delete, self.cx).await?;
+        }
+        Ok(())
+    }
+
+    fn part_key(&self, id: &str, part: u64) -> Item {
+        key(&format!("{}/{id}", self.source), &part.to_string())
+    }
+
+    async fn put(&self, mut item: Item, expires: u64) -> Result<()> {
+        item.insert("expires".to_owned(), number(expires));
+        let item = EncodedItem::encode(&item);
+        let put = PutItem { table_name: TABLE.to_owned(), item, ..PutItem::default() };
+        self.service.write(&put, self.cx).await.map(drop)
+    }
+
+    /// A missing item is empty.
+    async fn get(&self, key: Item) -> Result<Item> {
+        let table_name = TABLE.to_owned();
+        let get = GetItem { table_name, key, consistent_read: true, ..GetItem::default() };
+        let found = self.service.get_item(&get, self.cx).await.map(|answer| answer.item);
+        or_empty(found)?.unwrap_or_default().decode()
+    }
+
+    async fn page(&self, select: Option<Select>, after: Option<&str>) -> Result<QueryAnswer> {
+        let query = Query {
+            table_name: TABLE.to_owned(),
+            key_condition_expression: "#s = :s".to_owned(),
+            expression_attribute_names: [("#s".to_owned(), "source".to_owned())].into(),
+            expression_attribute_values: [(":s".to_owned(), self.source.as_str().into())].into(),
+            exclusive_start_key: after.map(|id| key(&self.source, id)),
+            limit: Some(PAGE_BATCHES),
+            consistent_read: Some(true),
+            select,
+            ..Query::default()
+        };
+        or_empty(self.service.query(&query, self.cx).await)
+    }
+}
+
+fn key(source: &str, id: &str) -> Item {
+    [("source".to_owned(), source.into()), ("id".to_owned(), id.into())].into()
+}
+
+fn checksum(bytes: &[u8]) -> String {
+    format!("{:08x}", crc32fast::hash(bytes))
+}
+
+/// The table does not exist before the first failure.
+fn or_empty<T: Default>(read: Result<T>) -> Result<T> {
+    match read {
+        Err(error) if error.kind() == ErrorKind::ResourceNotFound => Ok(T::default()),
+        read => read,
+    }
+}

@@ -1,0 +1,101 @@
+//! The Kinesis destination of a table: a trigger with a reserved name, which needs no stream.
+
+use stator_catalog::records::TableRecord;
+use stator_catalog::triggers::{TriggerRecord, TriggerTarget};
+use stator_model::api::KINESIS_TRIGGER;
+use stator_model::{Error, Result};
+use stator_server_data::context::CallContext;
+
+use super::TriggerOperations;
+
+/// The most records that one call of PutRecords takes.
+const BATCH_SIZE: u32 = 500;
+
+/// A stream of Kinesis that receives the changes of a table.
+#[derive(Debug)]
+pub struct KinesisDestination {
+    pub stream_arn: String,
+    /// Whether the times in its records are in microseconds, instead of milliseconds.
+    pub has_microseconds: bool,
+}
+
+impl KinesisDestination {
+    fn of(trigger: &TriggerRecord) -> Option<Self> {
+        let TriggerTarget::Kinesis { stream_arn, has_microseconds } = trigger.target.clone() else {
+            return None;
+        };
+        Some(Self { stream_arn, has_microseconds })
+    }
+
+    fn target(&self) -> TriggerTarget {
+        let (stream_arn, has_microseconds) = (self.stream_arn.clone(), self.has_microseconds);
+        TriggerTarget::Kinesis { stream_arn, has_microseconds }
+    }
+
+    /// The trigger that sends to this stream. `action` is for the error.
+    fn find<'a>(&self, table: &'a TableRecord, action: &str) -> Result<&'a TriggerRecord> {
+        let trigger = table.settings.trigger(KINESIS_TRIGGER);
+        let is_same = trigger.and_then(Self::of).is_some_and(|it| it.stream_arn == self.stream_arn);
+        trigger.filter(|_| is_same).ok_or_else(|| wrong_state("ACTIVE", action))
+    }
+}
+
+fn wrong_state(needed: &str, action: &str) -> Error {
+    Error::validation(format!(
+        "Table is not in a valid state to enable Kinesis Streaming Destination: \
+         KinesisStreamingDestination must be {needed} to perform {action} operation."
+    ))
+}
+
+impl TriggerOperations {
+    pub async fn describe_kinesis(
+        &self,
+        table_name: &str,
+        cx: &CallContext,
+    ) -> Result<Option<KinesisDestination>> {
+        let table = self.tables.existing_table(table_name, cx).await?;
+        Ok(table.settings.trigger(KINESIS_TRIGGER).and_then(KinesisDestination::of))
+    }
+
+    pub async fn enable_kinesis(
+        &self,
+        table_name: &str,
+        to: &KinesisDestination,
+        cx: &CallContext,
+    ) -> Result<()> {
+        let define = |table: &TableRecord| {
+            if table.settings.trigger(KINESIS_TRIGGER).is_some() {
+                return Err(wrong_state("DISABLED or ENABLE_FAILED", "ENABLE"));
+            }
+            let now_ms = self.tables.clock.wall_ms();
+            let new = TriggerRecord::new(KINESIS_TRIGGER.to_owned(), to.target(), None, now_ms);
+            // Only an invalid record counts as an attempt, and it must not block its partition.
+            Ok(TriggerRecord { batch_size: BATCH_SIZE, bisects: true, retries_max: Some(2), ..new })
+        };
+        self.store(table_name, cx, define).await.map(drop)
+    }
+
+    pub async fn update_kinesis(
+        &self,
+        table_name: &str,
+        to: &KinesisDestination,
+        cx: &CallContext,
+    ) -> Result<()> {
+        let define = |table: &TableRecord| {
+            to.find(table, "UPDATE").map(|old| TriggerRecord { target: to.target(), ..old.clone() })
+        };
+        self.store(table_name, cx, define).await.map(drop)
+    }
+
+    pub async fn disable_kinesis(
+        &self,
+        table_name: &str,
+        to: &KinesisDestination,
+        cx: &CallContext,
+    ) -> Result<()> {
+        let settings = |table: &TableRecord| {
+            to.find(table, "DISABLE").map(|old| table.settings.without_trigger(&old.name))
+        };
+        self.change(table_name, cx, settings).await.map(drop)
+    }
+}

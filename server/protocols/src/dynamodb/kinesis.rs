@@ -1,0 +1,99 @@
+//! Translates the four operations on Kinesis destinations.
+
+use serde_json::json;
+use stator_model::api::OperationKind::{
+    self, DescribeKinesisStreamingDestination as Describe,
+    DisableKinesisStreamingDestination as Disable, EnableKinesisStreamingDestination as Enable,
+    UpdateKinesisStreamingDestination as Update,
+};
+use stator_model::api::{ListTriggers, Request};
+use stator_model::policy::{Demand, Parameters};
+use stator_model::{Error, Result};
+use stator_server_control::entry::Scope;
+use stator_server_control::triggers::TriggerOperations;
+use stator_server_control::triggers::kinesis::KinesisDestination;
+use stator_server_data::context::CallContext;
+
+use super::answer::without_nulls;
+use super::fields::Fields;
+
+const PRECISION: &str = "ApproximateCreationDateTimePrecision";
+
+/// A request about the Kinesis destination of a table.
+#[derive(Debug)]
+pub(super) struct KinesisCall {
+    kind: OperationKind,
+    /// A request on the table's enabled stream, with which policies find that stream.
+    on_stream: Request,
+    stream_arn: String,
+    precision: Option<String>,
+}
+
+const fn configuration(kind: OperationKind) -> &'static str {
+    match kind {
+        Update => "UpdateKinesisStreamingConfiguration",
+        _ => "EnableKinesisStreamingConfiguration",
+    }
+}
+
+impl KinesisCall {
+    /// Returns `None` if the operation is of another kind.
+    pub(super) fn read(kind: OperationKind, fields: &mut Fields<'_>) -> Option<Self> {
+        matches!(kind, Describe | Enable | Update | Disable).then(|| Self {
+            kind,
+            on_stream: ListTriggers::new(fields.table_name()).into(),
+            stream_arn: fields.text("StreamArn").unwrap_or_default(),
+            precision: fields.structure(configuration(kind)).and_then(|mut it| it.text(PRECISION)),
+        })
+    }
+
+    /// A new destination makes nodes call out, and gets whole items even without a stream.
+    pub(super) fn scope(&self) -> Scope<'_> {
+        let table = Some(self.on_stream.table_name());
+        if self.kind != Enable {
+            return Scope::of_table(table);
+        }
+        let kinds = [Enable, OperationKind::CreateTrigger, OperationKind::Scan];
+        let mut demands = Vec::from(kinds.map(|kind| Demand::from(kind.need(table))));
+        let parameters = Parameters::Request(&self.on_stream, 1);
+        let mut changes = OperationKind::GetRecords.need(table).with(parameters);
+        changes.needs_allow = false;
+        demands.push(changes);
+        Scope::Needs(demands)
+    }
+
+    /// Executes the request and writes the answer. As for tables, it shows the state during the
+    /// change, although that is complete.
+    pub(super) async fn answer(
+        &self,
+        triggers: &TriggerOperations,
+        cx: &CallContext,
+    ) -> Result<Vec<u8>> {
+        let table = self.on_stream.table_name();
+        let has_microseconds = self.precision.as_deref() == Some("MICROSECOND");
+        let to = &KinesisDestination { stream_arn: self.stream_arn.clone(), has_microseconds };
+        let status = match self.kind {
+            Enable => triggers.enable_kinesis(table, to, cx).await.map(|()| "ENABLING"),
+            Update if self.precision.is_none() => {
+                Err(Error::validation(format!("{} needs {PRECISION}", configuration(Update))))
+            }
+            Update => triggers.update_kinesis(table, to, cx).await.map(|()| "UPDATING"),
+            Disable => triggers.disable_kinesis(table, to, cx).await.map(|()| "DISABLING"),
+            _ => return Ok(describe(table, triggers.describe_kinesis(table, cx).await?)),
+        }?;
+        let mut answer =
+            json!({"TableName": table, "StreamArn": self.stream_arn, "DestinationStatus": status});
+        if self.kind != Disable {
+            answer[configuration(self.kind)] = without_nulls(json!({PRECISION: self.precision}));
+        }
+        Ok(answer.to_string().into_bytes())
+    }
+}
+
+fn describe(table: &str, destination: Option<KinesisDestination>) -> Vec<u8> {
+    let list = Vec::from_iter(destination.map(|it| {
+        let precision = if it.has_microseconds { "MICROSECOND" } else { "MILLISECOND" };
+        json!({"StreamArn": it.stream_arn, "DestinationStatus": "ACTIVE", PRECISION: precision})
+    }));
+    json!({"TableName": table, "KinesisDataStreamDestinations": list}).to_string().into_bytes()
+}
