@@ -44,5 +44,7 @@ pub use embedded::{Database, OpenError, OpenOptions, in_memory, open};
 pub use local::{LocalOptions, LocalServer, local};
 pub use stator_client::*;
 #[cfg(feature = "server")]
+pub use stator_server::config::TriggerSettings;
+#[cfg(feature = "server")]
 #[doc(inline)]
 pub use stator_server::{Fault, FaultKind, FaultStatus};

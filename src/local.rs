@@ -11,7 +11,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use stator_client::Client;
-use stator_server::config::{ByteSize, NodeConfig};
+use stator_server::config::{ByteSize, NodeConfig, TriggerSettings};
 use stator_server::{Node, Sockets};
 
 use self::databases::Registry;
@@ -50,6 +50,7 @@ pub struct LocalOptions {
     init: Init,
     realistic_seed: Option<u64>,
     vector_memory_bytes: Option<u64>,
+    triggers: TriggerSettings,
 }
 
 impl Default for LocalOptions {
@@ -72,6 +73,7 @@ impl Default for LocalOptions {
             init: Init::default(),
             realistic_seed: None,
             vector_memory_bytes: None,
+            triggers: TriggerSettings::default(),
         }
     }
 }
@@ -166,6 +168,24 @@ impl LocalOptions {
         self
     }
 
+    /// Sets the hosts, secrets and endpoints for triggers. By default, they may call only loopback.
+    #[must_use]
+    pub fn trigger_settings(mut self, settings: TriggerSettings) -> Self {
+        self.triggers = settings;
+        self
+    }
+
+    /// Applies the remaining settings to a started node, and waits until it is ready.
+    async fn open(&self, node: Node) -> Result<Database, OpenError> {
+        let mut triggers = self.triggers.clone();
+        triggers.trigger_hosts.get_or_insert_with(|| vec!["loopback".to_owned()]);
+        if let Err(error) = node.set_trigger_settings(&triggers) {
+            node.shutdown().await;
+            return Err(OpenError::new(error));
+        }
+        Database::when_ready(node, self.vector_memory_bytes).await
+    }
+
     /// Whether [`Self::prepare`] can create tables.
     fn creates_tables(&self) -> bool {
         !self.init.is_empty()
@@ -188,7 +208,11 @@ impl LocalOptions {
         self.choose_folder();
         let mut sockets = Sockets::bind(&self.config).await.map_err(OpenError::new)?;
         let address = self.config.advertised(sockets.address().map_err(OpenError::new)?);
-        let others = self.are_separate.then(|| Arc::new(Registry::new(self.clone(), &address)));
+        let others = self.are_separate.then(|| {
+            let mut shared = self.clone();
+            shared.config.admin_listen = sockets.admin_address();
+            Arc::new(Registry::new(shared, &address))
+        });
         if let Some(others) = others.clone() {
             sockets.share_with(others);
         }
@@ -199,7 +223,7 @@ impl LocalOptions {
             .map_err(OpenError::new)?;
         let admin_endpoint =
             node.admin().map(|at| format!("http://{}", NodeConfig::default().advertised(at)));
-        let database = Database::when_ready(node, self.vector_memory_bytes).await?;
+        let database = self.open(node).await?;
         self.prepare(&database).await?;
         Ok(LocalServer { endpoint: format!("http://{address}"), admin_endpoint, database, others })
     }

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 
 use clap::error::{ContextKind, ErrorKind};
 use stator::LocalOptions;
-use stator_server::config::{ByteSize, LogFormat};
+use stator_server::config::{ByteSize, LogFormat, TriggerSettings};
 use stator_server::telemetry;
 
 pub(super) use self::dynamodb_local::translate_arguments;
@@ -85,6 +85,9 @@ pub(crate) struct Local {
     /// Use up to this much memory for the vector indexes of each database [default: 512MiB]
     #[arg(long, value_name = "SIZE", value_parser = str::parse::<ByteSize>)]
     vector_memory: Option<ByteSize>,
+
+    #[command(flatten)]
+    triggers: TriggerSettings,
 
     /// Inject a mild mix of DynamoDB's faults, such as throttling and stale reads; the same seed
     /// gives the same faults
@@ -183,6 +186,7 @@ impl Local {
         let admin_port = self.admin_port.unwrap_or_else(|| self.default_admin_port());
         options = options.admin_listen(SocketAddr::new(self.host(), admin_port));
         options = options.insecure_console(self.insecure_console);
+        options = options.trigger_settings(self.triggers.clone());
         if let Some(size) = self.vector_memory {
             options = options.vector_memory_bytes(size.bytes());
         }
@@ -212,6 +216,7 @@ pub(crate) async fn run(local: Local) -> Result<(), Failure> {
     let local = local.with_defaults();
     let filter = telemetry::with_requests(&local.log_filter, local.log_requests);
     telemetry::install(LogFormat::Text, &filter).map_err(Failure::usage)?;
+    local.triggers.resolve().map_err(Failure::usage)?;
     raise_open_files();
     let mut stop = Stop::listen(false).map_err(Failure::refused)?;
     let server = local.options().start().await.map_err(Failure::refused)?;

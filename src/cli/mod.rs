@@ -105,7 +105,7 @@ enum Command {
     // Boxed, because it has many more flags than the other commands.
     Serve(Box<serve::Serve>),
     Cluster(cluster::Cluster),
-    Local(local::Local),
+    Local(Box<local::Local>),
     Bench(crate::bench::Bench),
     /// Run the server that `stator bench` measures as the target `echo` or `echo-http`
     #[command(hide = true)]
@@ -190,7 +190,7 @@ fn run(command: Command) -> Result<(), Failure> {
     let running: LocalBoxFuture<'_, Result<(), Failure>> = match command {
         Command::Serve(serve) => Box::pin(serve::run(*serve)),
         Command::Cluster(cluster) => Box::pin(cluster::run(cluster)),
-        Command::Local(local) => Box::pin(local::run(local)),
+        Command::Local(local) => Box::pin(local::run(*local)),
         Command::Bench(bench) => Box::pin(crate::bench::run(bench)),
         Command::Echo(echo) => Box::pin(crate::bench::echo(echo)),
         Command::Table(table) => Box::pin(table::run(table)),

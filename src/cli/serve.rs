@@ -96,7 +96,7 @@ pub(super) fn raise_open_files() {
 
 /// Runs a node until it is asked to stop.
 pub(crate) async fn run(serve: Serve) -> Result<(), Failure> {
-    let loaded = serve.settings.clone().load_with_extra(serve.extra, variables());
+    let loaded = serve.settings.clone().load_with_extra(serve.extra.clone(), variables());
     let (config, extra) = loaded.map_err(Failure::usage)?;
     let filter = telemetry::with_requests(&config.log_filter, config.log_requests);
     telemetry::install(config.log_format, &filter).map_err(Failure::usage)?;
@@ -122,6 +122,10 @@ pub(crate) async fn run(serve: Serve) -> Result<(), Failure> {
     let node = started
         .inspect_err(|error| report_removal(error.was_removed()))
         .map_err(Failure::refused)?;
+    if let Err(error) = node.set_trigger_settings(&extra.triggers) {
+        node.shutdown().await;
+        return Err(Failure::usage(error));
+    }
     node.set_split_size(extra.split_size.unwrap_or(ExtraSettings::DEFAULT_SPLIT_SIZE));
     if let Some(size) = extra.vector_memory {
         node.set_vector_memory(size);

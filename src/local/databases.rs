@@ -207,7 +207,7 @@ impl Registry {
         }
         let started = Node::separate_database(config, folder.is_none()).await;
         let (node, services) = started.map_err(OpenError::new)?;
-        let database = Database::when_ready(node, self.options.vector_memory_bytes).await?;
+        let database = self.options.open(node).await?;
         Ok(Running { services: Arc::new(services), database, last_used: Instant::now() })
     }
 

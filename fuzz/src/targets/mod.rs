@@ -32,6 +32,7 @@ pub use stator_backup::fuzz_objects as backups;
 pub use stator_files::templates::fuzz_template as templates;
 pub use stator_proto::access::fuzz_greeting as greetings;
 pub use stator_proto::policy::fuzz_policy as policies;
+pub use stator_triggers::fuzz_trigger as triggers;
 pub use stator_vectors::fuzz_graph as graphs;
 pub use storage::*;
 
@@ -39,7 +40,7 @@ pub use storage::*;
 pub type Target = fn(&[u8]);
 
 /// All targets, by the name of their binary and corpus folder.
-pub const ALL: [(&str, Target); 36] = [
+pub const ALL: [(&str, Target); 37] = [
     ("items", items),
     ("values", values),
     ("numbers", numbers),
@@ -73,6 +74,7 @@ pub const ALL: [(&str, Target); 36] = [
     ("greetings", greetings),
     ("backups", backups),
     ("graphs", graphs),
+    ("triggers", triggers),
     ("clients", clients),
     ("peers", peers),
     ("replicas", replicas),

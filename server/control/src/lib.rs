@@ -14,7 +14,7 @@
 //! | triggers | `triggers` |
 //! | PartiQL | `statements` |
 //! | who may call, and how much | `identity`, `throttling` |
-//! | tables and the cluster | `activity`, `cleanup`, `imports`, `exports`, `bulk`, `restores`, `backups`, `indexes`, `insights`, `tags`, `tables`, `regions`, `membership`, `verify`, `jobs`, `status` |
+//! | tables and the cluster | `activity`, `cleanup`, `imports`, `exports`, `bulk`, `restores`, `backups`, `indexes`, `insights`, `tags`, `outbound`, `tables`, `regions`, `membership`, `verify`, `jobs`, `status` |
 #![allow(missing_docs, rustdoc::private_intra_doc_links, reason = "the crate is internal")]
 #![cfg_attr(
     not(feature = "server"),
@@ -45,6 +45,8 @@ pub mod indexes;
 pub mod insights;
 pub mod jobs;
 pub mod membership;
+#[cfg(feature = "server")]
+pub mod outbound;
 pub mod parts;
 pub mod recovery;
 #[cfg(feature = "server")]

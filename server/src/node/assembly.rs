@@ -275,6 +275,8 @@ fn membership(
     Arc::new(Membership {
         #[cfg(feature = "server")]
         policies: Arc::default(),
+        #[cfg(feature = "server")]
+        outbound: Arc::default(),
         record: NodeRecord {
             id: resources.own,
             address,

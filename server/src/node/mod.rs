@@ -22,6 +22,8 @@ mod loops;
 mod metered_disk;
 mod open;
 mod open_storage;
+#[cfg(feature = "server")]
+mod outbound;
 mod shutdown;
 mod sockets;
 mod standalone;

@@ -99,6 +99,13 @@ impl Sockets {
         sender
     }
 
+    /// The address of the admin port.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn admin_address(&self) -> Option<SocketAddr> {
+        self.admin.as_ref()?.local_addr().ok()
+    }
+
     /// The address for clients and other nodes.
     ///
     /// # Errors

@@ -111,6 +111,13 @@ fn leader_tasks(node: &NodeParts) -> Vec<Task> {
     let transactions =
         Transactions { runtime: resources.runtime.clone(), service: service.clone() };
     let supervisor = upkeep.supervisor(Arc::new(routes));
+    #[cfg(feature = "server")]
+    let supervisor = {
+        let (outbound, tables) = (node.membership.outbound.clone(), node.tables.clone());
+        let transport =
+            Arc::new(stator_server_control::outbound::HttpTransport { outbound, tables });
+        service.triggers.clone().add_to(supervisor, upkeep.clone(), service.clone(), transport)
+    };
     let supervisor = status.archives.clone().add_to(supervisor, upkeep);
     transactions.add_to(supervisor, resources.clone()).into_tasks()
 }

@@ -10,7 +10,7 @@ use tokio::process::{ChildStdin, ChildStdout, Command};
 
 use super::plan::NodePlan;
 use super::scheduling::use_batch_policy;
-use crate::cli::serve::{ReadyLine, RemovedLine};
+use crate::cli::serve::{ReadyLine, RemovedLine, variables};
 
 /// How long to wait for a node to stop before killing it. This exceeds the shutdown timeout of
 /// `stator serve`.
@@ -88,6 +88,9 @@ impl Child {
         }
         if let Some(memory) = plan.memory {
             command.arg(format!("--memory={memory}"));
+        }
+        if !variables().any(|it| it.0.eq_ignore_ascii_case("STATOR_TRIGGER_HOSTS")) {
+            command.arg("--trigger-hosts=loopback");
         }
         command.envs(crate::cli::allocator::for_node(plan.memory));
         remove_variables(&mut command, &NOT_PASSED_ON);

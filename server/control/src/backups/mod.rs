@@ -54,6 +54,8 @@ use stator_server_data::metrics::Metrics;
 use stator_server_data::serve::Service;
 use stator_server_data::snapshots::pace::Pace;
 
+#[cfg(feature = "server")]
+pub use self::bucket::trigger_credentials;
 use self::checks::run::{DamageJob, JumpJob, RoundJob};
 pub(crate) use self::moments::MomentObjects;
 pub(crate) use self::operations::in_use;

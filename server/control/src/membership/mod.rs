@@ -65,6 +65,9 @@ pub struct Membership {
     pub roster: roster::Roster,
     #[cfg(feature = "server")]
     pub policies: Arc<stator_server_data::permissions::ParsedCache>,
+    /// Makes the calls of triggers.
+    #[cfg(feature = "server")]
+    pub outbound: Arc<stator_triggers::Outbound>,
 }
 
 impl Membership {

@@ -1,11 +1,11 @@
 //! More settings of a node. They are separate, because programs build [`NodeConfig`](super::NodeConfig)
 //! and [`PartialConfig`](super::PartialConfig) by literals, which a new field would break.
 
-use super::ByteSize;
 use super::value::Value;
+use super::{ByteSize, TriggerSettings};
 
-/// The settings that `Node::set_split_size` and `Node::set_vector_memory` apply, from one source.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+/// The settings that methods such as `Node::set_split_size` apply, from one source.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "cli", derive(clap::Args))]
 #[non_exhaustive]
 pub struct ExtraSettings {
@@ -18,6 +18,10 @@ pub struct ExtraSettings {
     /// Use up to this much memory for vector indexes, in addition to --memory [default: as --memory]
     #[cfg_attr(feature = "cli", arg(long, value_name = "SIZE", value_parser = parse_size))]
     pub vector_memory: Option<ByteSize>,
+
+    /// The settings for the calls of triggers.
+    #[cfg_attr(feature = "cli", command(flatten))]
+    pub triggers: TriggerSettings,
 }
 
 impl ExtraSettings {
@@ -50,13 +54,25 @@ mod tests {
     use crate::config::layers::load_with_extra;
 
     #[test]
+    #[cfg(feature = "server")]
+    fn the_hosts_of_triggers_are_read_and_checked() {
+        let load = |hosts: &str| {
+            let variables = [("STATOR_TRIGGER_HOSTS".to_owned(), hosts.to_owned())];
+            load_with_extra(None, variables, PartialConfig::default(), ExtraSettings::default())
+                .map(|it| it.1.triggers.trigger_hosts.unwrap_or_default())
+        };
+        assert_eq!(load("a.test:81, loopback").expect("valid"), ["a.test:81", "loopback"]);
+        assert!(load("").expect("valid").is_empty() && load("a.test/path").is_err());
+    }
+
+    #[test]
     fn a_flag_overrides_a_variable_and_that_a_piped_file() {
         let load = |flag: Option<u64>, variable: &str| {
             let (reader, mut writer) = std::io::pipe().expect("a pipe");
             writer.write_all(b"split_size = '3MiB'\nvector_memory = 4194304").expect("written");
             drop(writer);
             let file = PathBuf::from(format!("/dev/fd/{}", reader.as_raw_fd()));
-            let flags = ExtraSettings { split_size: flag.map(ByteSize::mib), vector_memory: None };
+            let flags = ExtraSettings { split_size: flag.map(ByteSize::mib), ..Default::default() };
             let variables = [("STATOR_SPLIT_SIZE".to_owned(), variable.to_owned())];
             let loaded = load_with_extra(Some(&file), variables, PartialConfig::default(), flags);
             let extra = loaded.expect("valid").1;

@@ -2,27 +2,25 @@
 
 use std::fs;
 use std::net::SocketAddr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use super::extra::ExtraSize;
 use super::names;
 use super::value::Value;
-use super::{AccessKeys, AdminListen, ConfigError, ExtraSettings, NodeConfig, PartialConfig};
+use super::{
+    AccessKeys, AdminListen, ConfigError, ExtraSettings, NodeConfig, PartialConfig, TriggerSettings,
+};
 use crate::text;
 
 /// The maximum size of a file of settings or access keys.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
-// `PartialConfig` only checks these settings, and `ExtraSettings` has their values.
-const SPLIT_SIZE: &str = "split_size";
-const VECTOR_MEMORY: &str = "vector_memory";
-
 /// Generates the code that handles each setting. A field that is missing in the list does not
-/// compile.
+/// compile. `PartialConfig` only checks the settings after the semicolon: `ExtraSettings` has them.
 macro_rules! settings {
-    ($($name:ident)+) => {
+    ($($name:ident)+; $($extra:ident: $type:ty),+) => {
         /// The names of all settings.
-        pub(super) const NAMES: &[&str] = &[$(stringify!($name),)+ SPLIT_SIZE, VECTOR_MEMORY];
+        pub(super) const NAMES: &[&str] = &[$(stringify!($name),)+ $(stringify!($extra),)+];
 
         impl PartialConfig {
             /// Combines two sources: these settings override those of `base`.
@@ -34,7 +32,7 @@ macro_rules! settings {
             fn set_toml(&mut self, name: &str, value: &toml::Value) -> Result<(), Problem> {
                 match name {
                     $(stringify!($name) => self.$name = Some(Value::from_toml(value)?),)+
-                    SPLIT_SIZE | VECTOR_MEMORY => _ = ExtraSize::from_toml(value)?,
+                    $(stringify!($extra) => _ = <$type as Value>::from_toml(value)?,)+
                     _ => return Err(Problem::Unknown),
                 }
                 Ok(())
@@ -43,7 +41,7 @@ macro_rules! settings {
             fn set_text(&mut self, name: &str, text: &str) -> Result<(), Problem> {
                 match name {
                     $(stringify!($name) => self.$name = Some(Value::parse(text)?),)+
-                    SPLIT_SIZE | VECTOR_MEMORY => _ = ExtraSize::parse(text)?,
+                    $(stringify!($extra) => _ = <$type as Value>::parse(text)?,)+
                     _ => return Err(Problem::Unknown),
                 }
                 Ok(())
@@ -58,7 +56,9 @@ settings! {
     min_free snapshot_rate scrub_rate replace_after stream_retention change_log_budget reads insecure rebuild_engine log_format log_filter slow_request request_timeout max_connections
     max_in_flight_requests accept_data_loss require_signed_bodies certs_dir audit_log audit_items audit_budget
     transfer_buckets
-    table_partitions query_threads backup_store backup_credentials backup_interval backup_rate insecure_console log_requests otlp_endpoint
+    table_partitions query_threads backup_store backup_credentials backup_interval backup_rate insecure_console log_requests otlp_endpoint;
+    split_size: ExtraSize, vector_memory: ExtraSize,
+    trigger_hosts: Vec<String>, trigger_secrets: PathBuf, trigger_credentials: PathBuf, lambda_endpoint: String, kinesis_endpoint: String
 }
 
 /// Why a setting was refused.
@@ -238,18 +238,37 @@ pub(super) fn load_with_extra(
     let (file, table) = file.map(read_config).transpose()?.unwrap_or_default();
     let environment = PartialConfig::from_env(variables.iter().cloned())?;
     let config = flags.over(environment).over(file).build_with(&variables)?;
-    // The environment and the file have been checked above.
-    let size = |name: &str| {
-        let mut all = names::prefixed_variables(variables.iter().cloned());
-        let size = match all.find(|it| it.1.eq_ignore_ascii_case(name)) {
-            Some((_, _, text)) => ExtraSize::parse(&text),
-            None => ExtraSize::from_toml(table.get(name)?),
-        };
-        size.ok().map(|it| it.0)
+    let sources = CheckedSources { variables, table };
+    let size = |name: &str| sources.get::<ExtraSize>(name).map(|it| it.0);
+    let split_size = extra.split_size.or_else(|| size("split_size"));
+    let vector_memory = extra.vector_memory.or_else(|| size("vector_memory"));
+    let own = extra.triggers;
+    let triggers = TriggerSettings {
+        trigger_hosts: own.trigger_hosts.or_else(|| sources.get("trigger_hosts")),
+        trigger_secrets: own.trigger_secrets.or_else(|| sources.get("trigger_secrets")),
+        trigger_credentials: own.trigger_credentials.or_else(|| sources.get("trigger_credentials")),
+        lambda_endpoint: own.lambda_endpoint.or_else(|| sources.get("lambda_endpoint")),
+        kinesis_endpoint: own.kinesis_endpoint.or_else(|| sources.get("kinesis_endpoint")),
     };
-    let split_size = extra.split_size.or_else(|| size(SPLIT_SIZE));
-    let vector_memory = extra.vector_memory.or_else(|| size(VECTOR_MEMORY));
-    Ok((config, ExtraSettings { split_size, vector_memory }))
+    #[cfg(feature = "server")]
+    triggers.resolve()?;
+    Ok((config, ExtraSettings { split_size, vector_memory, triggers }))
+}
+
+/// The environment and the file, after [`PartialConfig`] has checked their values.
+struct CheckedSources {
+    variables: Vec<(String, String)>,
+    table: toml::Table,
+}
+
+impl CheckedSources {
+    fn get<T: Value>(&self, name: &str) -> Option<T> {
+        let mut all = names::prefixed_variables(self.variables.iter().cloned());
+        match all.find(|it| it.1.eq_ignore_ascii_case(name)) {
+            Some((_, _, text)) => T::parse(&text).ok(),
+            None => T::from_toml(self.table.get(name)?).ok(),
+        }
+    }
 }
 
 /// Returns the settings together with all values of the file, because a pipe can be read only once.

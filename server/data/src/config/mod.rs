@@ -32,6 +32,7 @@ pub use self::layers::load;
 pub use self::memory::MemoryPlan;
 pub use self::names::{check_variables, ignored_variables};
 pub use self::partial::PartialConfig;
+pub use self::triggers::TriggerSettings;
 #[doc(hidden)]
 pub use self::validate::{is_address, is_name};
 pub use self::value::{
@@ -50,6 +51,7 @@ mod names;
 mod partial;
 #[cfg(test)]
 mod tests;
+mod triggers;
 mod validate;
 mod value;
 

@@ -1,11 +1,13 @@
-//! The key that signs the requests to a bucket.
+//! The key that signs the requests to a bucket, or those of triggers to AWS.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use object_store::CredentialProvider;
-use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey as Key, AwsCredential};
+use object_store::aws::{
+    AmazonS3Builder, AmazonS3ConfigKey as Key, AwsCredential, AwsCredentialProvider,
+};
+use object_store::{CredentialProvider, StaticCredentialProvider};
 use stator_server_data::config::{ConfigError, keys_in};
 use stator_server_data::runtime::run_blocking;
 use tokio::sync::Mutex;
@@ -33,11 +35,7 @@ pub(super) fn with_credentials(
             let set = OF_ROLES.into_iter().filter_map(|(name, key)| Some((key, variable(name)?)));
             Ok(set.fold(builder, |builder, (key, value)| builder.with_config(key, value)))
         }
-        (Some(file), _) => {
-            let last =
-                LastRead { key: key_in(file)?.into(), at: Instant::now(), has_failed: false };
-            Ok(builder.with_credentials(Arc::new(KeyFile { path: file.into(), last: last.into() })))
-        }
+        (Some(file), _) => Ok(builder.with_credentials(follow_file("backup_credentials", file)?)),
         (None, Some((id, secret))) => {
             let key = checked(id, secret, variable("AWS_SESSION_TOKEN"))?;
             let builder =
@@ -51,9 +49,41 @@ pub(super) fn with_credentials(
     }
 }
 
-fn key_in(file: &Path) -> Result<AwsCredential, ConfigError> {
-    let keys = keys_in("backup_credentials", file)?;
-    let several = || ConfigError::new("backup_credentials", file.display(), "expected one key");
+/// Finds the key for Lambda and Kinesis in the same way. It sends no request.
+pub fn trigger_credentials(
+    setting: Option<&Path>,
+    variable: impl Fn(&str) -> Option<String>,
+) -> Result<Option<AwsCredentialProvider>, ConfigError> {
+    const NAME: &str = "trigger_credentials";
+    match setting {
+        Some(file) if file == Path::new("role") => {
+            // The library offers its providers for roles only as a part of a bucket's client.
+            let builder = AmazonS3Builder::new().with_bucket_name("unused");
+            let builder =
+                variable("AWS_REGION").into_iter().fold(builder, AmazonS3Builder::with_region);
+            let client = with_credentials(builder, setting, variable)?.build();
+            let client = client.map_err(|why| ConfigError::new(NAME, "role", why))?;
+            Ok(Some(client.credentials().clone()))
+        }
+        Some(file) => follow_file(NAME, file).map(Some),
+        None => {
+            let pair = variable("AWS_ACCESS_KEY_ID").zip(variable("AWS_SECRET_ACCESS_KEY"));
+            let Some((key_id, secret_key)) = pair else { return Ok(None) };
+            let key = AwsCredential { key_id, secret_key, token: variable("AWS_SESSION_TOKEN") };
+            Ok(Some(Arc::new(StaticCredentialProvider::new(key))))
+        }
+    }
+}
+
+fn follow_file(setting: &'static str, file: &Path) -> Result<AwsCredentialProvider, ConfigError> {
+    let last =
+        LastRead { key: key_in(setting, file)?.into(), at: Instant::now(), has_failed: false };
+    Ok(Arc::new(KeyFile { setting, path: file.into(), last: last.into() }))
+}
+
+fn key_in(setting: &'static str, file: &Path) -> Result<AwsCredential, ConfigError> {
+    let keys = keys_in(setting, file)?;
+    let several = || ConfigError::new(setting, file.display(), "expected one key");
     let (id, key) = keys.only().ok_or_else(several)?;
     checked(id.clone(), key.secret.clone(), key.session_token.clone())
 }
@@ -65,7 +95,7 @@ fn checked(
     token: Option<String>,
 ) -> Result<AwsCredential, ConfigError> {
     if !token.iter().chain([&key_id]).flat_map(|it| it.chars()).all(|it| it.is_ascii_graphic()) {
-        return Err(ConfigError::text("the access key for the bucket has an invalid character"));
+        return Err(ConfigError::text("the access key has an invalid character"));
     }
     Ok(AwsCredential { key_id, secret_key, token })
 }
@@ -73,6 +103,7 @@ fn checked(
 /// Follows the key in a file. While the file is invalid, the last valid key stays.
 #[derive(Debug)]
 struct KeyFile {
+    setting: &'static str,
     path: PathBuf,
     last: Mutex<LastRead>,
 }
@@ -89,18 +120,18 @@ impl CredentialProvider for KeyFile {
     type Credential = AwsCredential;
 
     async fn get_credential(&self) -> object_store::Result<Arc<AwsCredential>> {
-        let (mut last, path) = (self.last.lock().await, self.path.clone());
+        let (mut last, setting, path) = (self.last.lock().await, self.setting, self.path.clone());
         if last.at.elapsed() >= REREAD_AFTER
-            && let Ok(read) = run_blocking(move || key_in(&path)).await
+            && let Ok(read) = run_blocking(move || key_in(setting, &path)).await
         {
             last.at = Instant::now();
             let had_failed = std::mem::replace(&mut last.has_failed, read.is_err());
             match read {
                 Ok(key) if key != *last.key => {
-                    tracing::info!(file = %self.path.display(), "reloaded the key of a bucket");
+                    tracing::info!(file = %self.path.display(), "reloaded an access key");
                     last.key = key.into();
                 }
-                Err(error) if !had_failed => tracing::warn!(%error, "the bucket keeps its old key"),
+                Err(error) if !had_failed => tracing::warn!(%error, "the old access key stays"),
                 _ => {}
             }
         }
