@@ -1,6 +1,5 @@
 //! Sends a batch to a URL, a function or a stream of Kinesis, in as many calls as it needs.
 
-use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,7 +9,6 @@ use hyper::HeaderMap;
 use hyper::header::{CONTENT_TYPE, HeaderValue};
 use stator_model::api::Record;
 use stator_model::sync::Mutex;
-use tokio::sync::Semaphore;
 use url::Url;
 
 use crate::answer::Answer;
@@ -24,11 +22,9 @@ mod tests;
 
 /// Lambda accepts events up to 6 MiB.
 const EVENT_BYTES_MAX: usize = 6_000_000;
-/// The calls in flight to one target. A slow target holds only so many sockets and events.
-const CALLS_MAX: usize = 64;
 
 /// The receiver of a trigger.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Target {
     /// An HTTP endpoint that gets Lambda's event.
     Url {
@@ -66,7 +62,6 @@ pub struct Settings {
 #[derive(Default)]
 pub struct Outbound {
     sender: Mutex<Arc<Sender>>,
-    permits: Mutex<BTreeMap<Target, Arc<Semaphore>>>,
 }
 
 /// The state that depends on the settings.
@@ -115,8 +110,6 @@ impl Outbound {
         reports_item_failures: bool,
         timeout: Duration,
     ) -> Result<(), Failure> {
-        // The semaphore is never closed.
-        let _permit = self.permits_of(target).acquire_owned().await;
         let sender = self.sender.lock().clone();
         let mut done = 0;
         while done < records.len() {
@@ -129,17 +122,6 @@ impl Outbound {
             }
         }
         Ok(())
-    }
-
-    fn permits_of(&self, target: &Target) -> Arc<Semaphore> {
-        let mut all = self.permits.lock();
-        if let Some(permits) = all.get(target) {
-            return permits.clone();
-        }
-        all.retain(|_, permits| Arc::strong_count(permits) > 1);
-        let permits = Arc::new(Semaphore::new(CALLS_MAX));
-        all.insert(target.clone(), permits.clone());
-        permits
     }
 }
 
