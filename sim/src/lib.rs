@@ -11,7 +11,8 @@
 //!    faults, pauses, slow and full disks, engine failures, and clock drift and jumps. In 40% of
 //!    the seeds, the members of groups change meanwhile, and from seed 100 on, 12% lose a node for
 //!    good. Some seeds also run transactions, see [`has_transactions`], or split partitions, see
-//!    [`has_splits`]. Invariants are checked throughout.
+//!    [`has_splits`], or have a trigger, see [`has_triggers`]. Invariants are checked
+//!    throughout.
 //! 2. Liveness phase: all faults end. Each partition must serve again within a time limit and have
 //!    its copies, and replicas must converge.
 //! 3. The history of each item is checked for linearizability, and that of the transactions for
@@ -59,7 +60,10 @@ pub use invariants::Violation;
 pub use parallel::{all_cores, run_many};
 pub use stator_storage::mutation;
 pub use world::coverage::{Coverage, REQUIRED};
-pub use world::plan::{FIRST_SPLIT_SEED, has_backups, has_splits, has_transactions, has_vectors};
+pub use world::plan::{
+    FIRST_SPLIT_SEED, FIRST_TRIGGER_SEED, has_backups, has_splits, has_transactions, has_triggers,
+    has_vectors,
+};
 pub use world::trace::Sink;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};

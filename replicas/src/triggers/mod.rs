@@ -70,6 +70,8 @@ pub struct TriggerStatus {
     pub missed_ms: Option<u64>,
     /// The number of records in abandoned batches.
     pub abandoned: u64,
+    /// When this leader last abandoned a batch.
+    pub abandoned_ms: Option<u64>,
 }
 
 /// What the tasks of a node share with each other and with its requests.

@@ -98,8 +98,8 @@ impl TriggerTask {
             return None;
         }
         // Read these first, so that the settings are at least as new.
-        let split = self.replica.split().map(|split| split.index);
-        let applied = self.replica.view.applied().max(split.unwrap_or(0));
+        let applied = self.replica.view.applied();
+        let has_split = self.replica.split().is_some_and(|split| split.index <= applied);
         let settings = self.duty.upkeep.node.settings_of(&self.replica)?;
         let stored = settings.trigger(self.progress.of.id);
         let Some(stored) = stored.filter(|it| it.of == self.progress.of && !it.has_ended()) else {
@@ -112,17 +112,17 @@ impl TriggerTask {
         if self.progress.stage != stored.stage || self.until_store() == Some(Duration::ZERO) {
             return self.store(self.progress).await.then_some(Next::Now);
         }
-        let Some(shard) = self.shard(&settings, applied, split.is_some()) else {
+        let Some(shard) = self.shard(&settings, applied, has_split) else {
             self.report_gap();
             return Some(self.end());
         };
         // A split parent gets no new settings.
-        if split.is_some() || self.version != Some(settings.version) {
+        if has_split || self.version != Some(settings.version) {
             self.read_definition(sender, settings.version, shard.view).await?;
         }
         match sender {
             Some(sender) => self.deliver(sender, shard).await,
-            None if split.is_some() => Some(self.end()),
+            None if has_split => Some(self.end()),
             None => Some(Next::Entry(None)),
         }
     }

@@ -25,6 +25,7 @@ impl World {
             && self.check_index().is_ok()
             && self.check_all_finished().is_ok()
             && self.check_backups_complete().is_ok()
+            && self.invariants.deliveries.check_complete().is_ok()
     }
 
     /// Checks, at the end of a run, that replicas have converged and histories are linearizable.
@@ -49,6 +50,7 @@ impl World {
         self.check("regions", self.check_regions());
         self.check("indexes", self.check_index());
         self.check("backups", self.check_backups_complete());
+        self.check("triggers", self.invariants.deliveries.check_complete());
         if self.failure.is_none() {
             let result = self.check_backups();
             self.check("backups", result);

@@ -151,6 +151,7 @@ impl World {
             ("splits of an index", is_index),
             ("splits with a region", settings.regions.is_some() && !is_index),
             ("splits with an archive", settings.archive.is_some()),
+            ("splits with a trigger", !settings.triggers.is_empty()),
         ] {
             self.coverage.add(counter, applies.into());
         }

@@ -26,6 +26,7 @@ pub(crate) mod replicas;
 pub(crate) mod stamps;
 pub(crate) mod tables;
 pub(crate) mod transactions;
+pub(crate) mod triggers;
 
 /// An invariant that does not hold.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -66,6 +67,7 @@ pub(crate) struct Invariants {
     pub(crate) transactions: transactions::TransactionHistory,
     pub(crate) commit_times: commit_times::CommitTimes,
     pub(crate) archived: backups::Archived,
+    pub(crate) deliveries: triggers::Deliveries,
     /// The number of items merged from another region.
     pub(crate) merged: u64,
 }

@@ -14,6 +14,7 @@ use stator_replicas::runtime::{Executor as _, Runtime};
 use stator_replicas::snapshots::files::SnapshotFiles;
 use stator_replicas::snapshots::outgoing::{self, Order};
 use stator_replicas::splits::Splitter;
+use stator_replicas::triggers::Triggers;
 use stator_replicas::upkeep::Upkeep;
 use stator_replicas::wiring::{LoopOptions, connect};
 use stator_replicas::{Replicas, Resources};
@@ -230,6 +231,11 @@ impl World {
             world.start(endpoint.clone().control_splits());
         }
         let mut supervisor = upkeep.supervisor(endpoint.clone());
+        if self.plan.layout.triggers {
+            let triggers = Arc::new(Triggers::default());
+            supervisor =
+                triggers.add_to(supervisor, upkeep.clone(), endpoint.clone(), endpoint.clone());
+        }
         if self.plan.layout.backups {
             supervisor = self.archives(world).add_to(supervisor, upkeep);
         }

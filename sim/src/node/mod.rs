@@ -18,6 +18,7 @@ mod snapshots;
 mod splits;
 pub(crate) mod store;
 pub(crate) mod transactions;
+mod triggers;
 mod upkeep;
 
 use std::collections::BTreeSet;

@@ -339,6 +339,10 @@ fn record_committed(
     invariants.transactions.committed(&decoded.writes).map_err(|message| ("no_fault", message))?;
     let times = invariants.commit_times.committed(group, &decoded.writes);
     times.map_err(|message| ("commit_times", message))?;
+    if world.plan.layout.triggers {
+        let positions = invariants.deliveries.committed(group, entry.index, &decoded.writes);
+        positions.map_err(|message| ("triggers", message))?;
+    }
     for write in &decoded.writes {
         invariants
             .archived

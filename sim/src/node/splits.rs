@@ -124,4 +124,8 @@ impl Parents for WorldHandle {
         let group = parent.partition.group;
         self.with(move |world| world.invariants.archived.has_ended(group)).await
     }
+
+    async fn has_ended_trigger(&self, _: &TableRecord, parent: &Parent, id: u64) -> bool {
+        self.end_of_trigger(parent.partition.group, id).await.is_some()
+    }
 }

@@ -36,6 +36,7 @@ impl UpkeepService for Endpoint {
             PartitionRequest::Archive(ArchiveStep::Restart(_)) => "gaps in archives",
             PartitionRequest::Archive(_) => "steps of archives",
             PartitionRequest::Split(..) => "steps of splits",
+            PartitionRequest::Trigger(_) => "positions of triggers stored",
             _ => "items expired",
         };
         let written =

@@ -152,6 +152,8 @@ impl World {
         settings.indexes = indexes::indexes(root, self.plan.layout);
         let is_archived = self.plan.layout.backups && groups().any(|it| it == root);
         settings.archive = is_archived.then(|| ARCHIVE.to_owned());
+        let trigger = self.plan.layout.trigger().filter(|_| groups().any(|it| it == root));
+        settings.triggers = trigger.iter().map(|it| it.for_partitions()).collect();
         // Expiry is off in every fourth version, including the first, so that existing items must
         // be queued when it is enabled.
         settings.expires_by = (settings.version % 4 != 1).then(|| EXPIRY_ATTRIBUTE.to_owned());

@@ -9,6 +9,7 @@ use stator_catalog::records::{
     CATALOG_GROUP, CATALOG_NAME, CATALOG_TABLE, PartitionRecord, TableRecord, catalog_schema,
 };
 use stator_catalog::settings::SettingsRecord;
+use stator_catalog::triggers::{TriggerRecord, TriggerTarget};
 use stator_consensus::{GroupId, NodeId, ReplicaId};
 use stator_model::error::ErrorKind;
 use stator_model::key::Key;
@@ -57,6 +58,8 @@ pub(crate) struct Layout {
     pub(crate) splits: bool,
     /// Whether the index is a vector index.
     pub(crate) vectors: bool,
+    /// Whether the callers' table has a trigger.
+    pub(crate) triggers: bool,
 }
 
 impl Layout {
@@ -77,6 +80,20 @@ impl Layout {
         Rng::new(self.rank_seed.wrapping_add(group.0)).shuffle(&mut nodes);
         nodes.truncate(count);
         nodes
+    }
+
+    /// The trigger of the callers' table. It needs no stream, because those come and go.
+    pub(crate) fn trigger(self) -> Option<TriggerRecord> {
+        let mut rng = Rng::new(self.rank_seed);
+        self.triggers.then(|| TriggerRecord {
+            id: 1,
+            batch_size: rng.pick(&[3, 100]),
+            window_ms: rng.pick(&[0, 0, 300]),
+            bisects: rng.chance(500),
+            retries_max: rng.pick(&[None, Some(0), Some(1)]),
+            age_max_ms: rng.pick(&[None, Some(3_000)]),
+            ..TriggerRecord::new("t".to_owned(), TriggerTarget::Function("f".to_owned()), None, 0)
+        })
     }
 
     /// The group and node of the replica that starts late.
@@ -175,6 +192,9 @@ pub(crate) fn initial_tables(layout: Layout) -> BTreeMap<GroupId, TableRecord> {
             }
             // The groups of all initial tables share one range of ids.
             table.lineage.state.last_group = group.0 * 1000;
+            if let Some(trigger) = layout.trigger().filter(|_| table.id == TABLE_ID) {
+                table.settings = table.settings.with_trigger(trigger).once_taken_up();
+            }
             table.settings.archive = (layout.backups && table.id == TABLE_ID).then(|| {
                 ArchiveSetting { folder: ARCHIVE.to_owned(), recovery: None, backups: Vec::new() }
             });

@@ -131,7 +131,8 @@ impl World {
             .with_transactions(seed)
             .with_backups(seed)
             .with_splits(seed)
-            .with_vectors(seed);
+            .with_vectors(seed)
+            .with_triggers(seed);
         let nodes = (0..plan.layout.nodes()).map(|node| Node::new(node, &plan, &mut rng)).collect();
         let mut world = Self {
             now: 0,

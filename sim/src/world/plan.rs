@@ -59,6 +59,15 @@ pub const fn has_vectors(seed: u64) -> bool {
     seed >= FIRST_LOSS_SEED && seed % 11 == 3
 }
 
+/// The first seed with a trigger.
+pub const FIRST_TRIGGER_SEED: u64 = 1_000_000;
+
+/// Whether a seed has a trigger: 1,000 of those with splits.
+#[must_use]
+pub const fn has_triggers(seed: u64) -> bool {
+    seed / 1_000 == FIRST_TRIGGER_SEED / 1_000
+}
+
 /// The parameters of a run.
 #[derive(Debug)]
 pub(crate) struct Plan {
@@ -145,6 +154,7 @@ impl Plan {
                 backups: false,
                 splits: false,
                 vectors: false,
+                triggers: false,
             },
             blackout: scenario_rng.pick(&[
                 BlackoutTrigger::Any,
@@ -214,6 +224,12 @@ impl Plan {
     /// Lets a vector index take the place of the global one.
     pub(crate) const fn with_vectors(mut self, seed: u64) -> Self {
         self.layout.vectors = has_vectors(seed);
+        self
+    }
+
+    /// Gives the callers' table a trigger.
+    pub(crate) const fn with_triggers(mut self, seed: u64) -> Self {
+        self.layout.triggers = has_triggers(seed);
         self
     }
 

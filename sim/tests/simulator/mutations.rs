@@ -9,7 +9,9 @@ use std::fs;
 
 use stator_model::sync::Mutex;
 use stator_sim::mutation::{Mutation, plant};
-use stator_sim::{Violation, has_backups, has_splits, has_transactions, has_vectors, run};
+use stator_sim::{
+    Violation, has_backups, has_splits, has_transactions, has_triggers, has_vectors, run,
+};
 
 /// The number of seeds to search for each bug.
 const SEEDS: usize = 400;
@@ -68,14 +70,15 @@ fn find(mutation: Mutation, rule: &str, may_find: fn(u64) -> bool) {
 }
 
 /// Defines a test for each bug. Those after the first semicolon need a seed with transactions,
-/// those after the second one a seed with backups, then with splits, and then with vectors.
+/// those after the second one a seed with backups, then with splits, vectors and triggers.
 macro_rules! mutations {
     (
         $($name:ident => $mutation:ident,)* ;
         $($in_transaction:ident => $bug:ident,)* ;
         $($in_backup:ident => $backup_bug:ident,)* ;
         $($in_split:ident => $split_bug:ident,)* ;
-        $($in_vectors:ident => $vector_bug:ident,)*
+        $($in_vectors:ident => $vector_bug:ident,)* ;
+        $($in_trigger:ident => $trigger_bug:ident,)*
     ) => {
         mutations!(
             $($name => $mutation if |_| true,)*
@@ -83,6 +86,7 @@ macro_rules! mutations {
             $($in_backup => $backup_bug if has_backups,)*
             $($in_split => $split_bug if has_splits,)*
             $($in_vectors => $vector_bug if has_vectors,)*
+            $($in_trigger => $trigger_bug if has_triggers,)*
         );
     };
     ($($name:ident => $mutation:ident if $may_find:expr,)*) => {
@@ -215,4 +219,7 @@ mutations! {
     r74_an_end_before_the_last_changes => EndBeforeChanges,
     ;
     a_deleted_vector_stays_in_its_index => VectorStays,
+    ;
+    r86_a_position_stored_before_the_delivery => PositionBeforeDelivery,
+    r87_a_child_delivers_before_its_parent => ChildDeliversEarly,
 }

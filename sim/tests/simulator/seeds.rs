@@ -1,6 +1,6 @@
 //! Runs many seeds. All must pass, and together they must reach the required coverage.
 
-use stator_sim::{Coverage, FIRST_SPLIT_SEED, all_cores, run_many};
+use stator_sim::{Coverage, FIRST_SPLIT_SEED, FIRST_TRIGGER_SEED, all_cores, run_many};
 
 /// The number of seeds with splits, unless `STATOR_SIM_SEEDS` gives one. Half as many have none.
 const SEEDS: u64 = 300;
@@ -19,6 +19,15 @@ fn seeds_pass_and_reach_everything() {
 fn more_seeds_with_splits_pass() {
     let coverage = run_all(FIRST_SPLIT_SEED + count() / 10..FIRST_SPLIT_SEED + count());
     assert!(coverage.count("transactions committed") > 0);
+}
+
+#[test]
+fn seeds_with_triggers_pass() {
+    let coverage = run_all(FIRST_TRIGGER_SEED..FIRST_TRIGGER_SEED + 8);
+    assert!(coverage.count("splits with a trigger") > 0, "{coverage}");
+    for what in ["delivered", "repeated", "abandoned"] {
+        assert!(coverage.count(&format!("records of a trigger {what}")) > 0, "{what}\n{coverage}");
+    }
 }
 
 #[test]

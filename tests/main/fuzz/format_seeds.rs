@@ -16,9 +16,10 @@ use stator_storage::key::EngineKey;
 use stator_storage::machine::{AppliedMark, GroupId};
 use stator_storage::partition::transactions::records::Record as _;
 use stator_storage::partition::transactions::{AttemptId, Intent, Lock, Owner};
+use stator_storage::partition::trigger::TableTrigger;
 use stator_storage::partition::{
     AppliedRecord, ChangePosition, Counters, Expiry, ItemChange, Member, PartitionSpec,
-    ReplicaState, Settings, SnapshotHeader, Stream,
+    ReplicaState, Settings, SnapshotHeader, Stream, TableSettings,
 };
 
 pub(super) type Seed = (&'static str, &'static str, Vec<u8>);
@@ -79,6 +80,11 @@ fn settings() -> Settings {
     }
 }
 
+fn with_trigger() -> Settings {
+    let triggers = vec![TableTrigger { id: 4, stream: Some(2), starts_at_oldest: true }];
+    settings().take_up(&TableSettings { version: 4, triggers, ..TableSettings::default() }, 9, 0)
+}
+
 pub(super) fn all() -> Vec<Seed> {
     let encoded = EncodedItem::encode(&item());
     let key = Key::of_item(&schema(), &item()).expect("a key");
@@ -136,6 +142,7 @@ pub(super) fn all() -> Vec<Seed> {
         ("transaction_records", "lock", without_checksum(&lock(&encoded).seal(b"fuzz"))),
         ("changes", "modified", without_checksum(&change(&engine_key.encode(), &encoded))),
         ("settings", "stream", without_checksum(&settings().encode(GroupId(7)))),
+        ("settings", "trigger", without_checksum(&with_trigger().encode(GroupId(7)))),
         ("snapshot_frames", "header", without_checksum(&header.encode())),
         ("snapshot_frames", "chunk", chunk(&engine_key.encode(), &stored.seal(b"fuzz"))),
         ("entries", "put-and-delete", entry(&engine_key.encode(), &stored.seal(b"fuzz"))),

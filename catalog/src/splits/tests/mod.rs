@@ -18,6 +18,7 @@ use crate::nodes::NodeState;
 use crate::reconcile::reconcile;
 use crate::records::TableRecord;
 use crate::testing::{Rng, run};
+use crate::triggers::{TriggerRecord, TriggerTarget};
 
 const DAY: u64 = 86_400_000;
 const MINUTE: u64 = 60_000;
@@ -127,6 +128,12 @@ fn a_parent_stays_for_its_streams_its_archive_and_its_children() {
             world.state.lock().has_ended_archives = has_ended;
         };
         assert_eq!(stays(&archive), [usize::from(!has_ended); 3]);
+        let trigger = |world: &World, _| {
+            let trigger = TriggerRecord::new("t".into(), TriggerTarget::Url("u".into()), None, 0);
+            change(world, |it| it.settings = it.settings.with_trigger(trigger));
+            world.state.lock().has_ended_triggers = has_ended;
+        };
+        assert_eq!(stays(&trigger), [usize::from(!has_ended); 3]);
     }
 }
 

@@ -5,6 +5,7 @@ mod cluster;
 mod feeds;
 mod losses;
 mod requests;
+mod triggers;
 
 use std::sync::Arc;
 

@@ -1,0 +1,149 @@
+//! A trigger passes from a parent to its children (R87).
+
+use futures::future::{BoxFuture, ready};
+use stator_catalog::settings::SettingsRecord;
+use stator_catalog::triggers::{TriggerRecord, TriggerStart, TriggerTarget};
+use stator_consensus::GroupId;
+use stator_model::api::Record;
+use stator_model::schema::StreamView;
+use stator_model::sync::Mutex;
+use stator_storage::partition::trigger::{Trigger, TriggerLosses, TriggerStep};
+use stator_storage::partition::{ChangeLog, PartitionRequest, PartitionSpec, change_log};
+use tokio::task::JoinSet;
+
+use super::cluster::{Cluster, Service};
+use super::{Arc, FIRST, ITEMS, LEAVES, PARENT, SECOND, wait_for};
+use crate::Resources;
+use crate::supervisor::Supervisor;
+use crate::triggers::{
+    AbandonedBatch, SendOutcome, TriggerCluster, TriggerReceiver, TriggerSource, TriggerTransport,
+    Triggers,
+};
+use crate::upkeep::UpkeepService as _;
+
+/// The catalog and the receiver of one node.
+#[derive(Clone)]
+struct Outside {
+    node: Arc<Resources>,
+    settings: SettingsRecord,
+    received: Arc<Mutex<Vec<Record>>>,
+}
+
+impl TriggerCluster for Outside {
+    fn trigger_definition<'a>(
+        &'a self,
+        _: &'a PartitionSpec,
+        _: u64,
+        _: u64,
+    ) -> BoxFuture<'a, stator_model::Result<Option<TriggerRecord>>> {
+        Box::pin(ready(Ok(self.settings.triggers.first().cloned())))
+    }
+
+    fn join_trigger<'a>(
+        &'a self,
+        _: &'a str,
+        parent: GroupId,
+        id: u64,
+    ) -> BoxFuture<'a, Option<TriggerLosses>> {
+        Box::pin(async move {
+            let parent = self.node.replicas.get(parent)?;
+            let join = TriggerStep::Join(Box::new(self.settings.for_partitions()));
+            Service.write(&parent, PartitionRequest::Trigger(join)).await;
+            self.node
+                .settings_of(&parent)?
+                .trigger(id)
+                .filter(Trigger::has_ended)
+                .map(|it| it.losses)
+        })
+    }
+}
+
+impl TriggerTransport for Outside {
+    fn open(&self, _: &TriggerSource) -> Result<Box<dyn TriggerReceiver>, String> {
+        Ok(Box::new(self.clone()))
+    }
+}
+
+impl TriggerReceiver for Outside {
+    fn accepts(&self, _: &Record) -> bool {
+        true
+    }
+
+    fn send<'a>(&'a self, records: &'a [Record]) -> BoxFuture<'a, SendOutcome> {
+        self.received.lock().extend_from_slice(records);
+        Box::pin(ready(SendOutcome::Delivered))
+    }
+
+    fn abandon<'a>(&'a self, _: AbandonedBatch<'a>) -> BoxFuture<'a, Result<(), String>> {
+        Box::pin(ready(Err("no batch fails".to_owned())))
+    }
+}
+
+fn trigger(stream: Option<u64>) -> TriggerRecord {
+    TriggerRecord::new("t".to_owned(), TriggerTarget::Function("f".to_owned()), stream, 0)
+}
+
+async fn configure(cluster: &Cluster, group: GroupId, settings: &SettingsRecord) {
+    let (_, replica) = cluster.leader(group).await;
+    assert!(Service.write(&replica, PartitionRequest::Configure(settings.for_partitions())).await);
+}
+
+/// A partition that has logged [`ITEMS`] changes, and has then split.
+async fn after_split(settings: &SettingsRecord) -> Cluster {
+    let cluster = Cluster::filled(1).await;
+    configure(&cluster, PARENT, settings).await;
+    cluster.write(ITEMS..2 * ITEMS).await;
+    cluster.split(FIRST).await;
+    cluster
+}
+
+/// Runs the triggers until `is_done`, and returns their records.
+async fn deliver(
+    cluster: &Cluster,
+    settings: SettingsRecord,
+    is_done: impl Fn(&Triggers, usize) -> bool,
+) -> Vec<Record> {
+    let (upkeep, _) = cluster.leader(PARENT).await;
+    let outside =
+        Arc::new(Outside { node: upkeep.node.clone(), settings, received: Arc::default() });
+    let (triggers, mut tasks) = (Arc::new(Triggers::default()), JoinSet::new());
+    let supervisor = Supervisor::new(upkeep.node.clone(), Arc::default());
+    tasks
+        .spawn(triggers.clone().add_to(supervisor, upkeep, outside.clone(), outside.clone()).run());
+    wait_for("the trigger", || is_done(&triggers, outside.received.lock().len())).await;
+    tasks.shutdown().await;
+    outside.received.lock().clone()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_later_trigger_begins_with_the_changes_of_ancestors() {
+    let settings = SettingsRecord::default().with_stream(StreamView::NewImage, 5, 0);
+    let cluster = after_split(&settings).await;
+    cluster.split(SECOND).await;
+    let oldest =
+        TriggerRecord { start: TriggerStart::TrimHorizon, batch_size: 3, ..trigger(Some(5)) };
+    let settings = settings.with_trigger(oldest);
+    for leaf in LEAVES {
+        configure(&cluster, leaf, &settings).await;
+    }
+    cluster.write(2 * ITEMS..3 * ITEMS).await;
+    let records = deliver(&cluster, settings, |_, count| count as u64 == 2 * ITEMS).await;
+    let parent = format!("{:016x}", PARENT.0);
+    assert!(records[..ITEMS as usize].iter().all(|it| it.event_id.starts_with(&parent)));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_paused_parent_ends_when_its_changes_expire_and_a_child_reports_that() {
+    let paused = TriggerRecord { is_paused: true, ..trigger(None) };
+    let settings = SettingsRecord::default().with_trigger(paused);
+    let cluster = after_split(&settings).await;
+    let (upkeep, parent) = cluster.leader(PARENT).await;
+    let (engine, through) = (upkeep.node.engine.as_ref(), parent.view.applied());
+    let log = ChangeLog::read(engine, PARENT).expect("read");
+    let trim = change_log::oldest(engine, PARENT, &log, through, usize::MAX, |_, _| true);
+    assert!(Service.write(&parent, PartitionRequest::Trim(trim.expect("read"))).await);
+    let reports = |triggers: &Triggers, _: usize| {
+        triggers.status(FIRST.children[0]).iter().any(|it| it.missed_ms.is_some())
+    };
+    assert!(deliver(&cluster, settings, reports).await.is_empty());
+}
