@@ -3,7 +3,7 @@
 //! # Map
 //! - [`serve`] runs a node, [`cluster`] runs several as processes of their own, [`local`] a server
 //!   for tests. [`stop`]: what stops them. [`aws`]: how to reach them with the AWS CLI.
-//! - [`table`], [`region`], [`item`], [`transact`], [`query`], [`search`], [`sql`], [`changes`], [`dump`], [`backup`],
+//! - [`table`], [`region`], [`item`], [`transact`], [`query`], [`search`], [`sql`], [`changes`], [`trigger`], [`dump`], [`backup`],
 //!   [`restore`], [`bulk`], [`status`], [`node`], [`key`], [`cert`], [`admin`], [`throughput`]: the
 //!   commands that use a database.
 //! - [`endpoints`], [`credentials`]: how they reach it. [`values`], [`json_argument`]: items on the
@@ -58,6 +58,7 @@ pub(crate) mod stop;
 mod table;
 mod throughput;
 pub(crate) mod transact;
+mod trigger;
 mod values;
 mod verify_index;
 
@@ -122,6 +123,8 @@ enum Command {
     Search(search::Search),
     Sql(sql::Sql),
     Changes(changes::Changes),
+    #[command(subcommand)]
+    Trigger(trigger::Command),
     Dump(dump::Dump),
     Load(dump::LoadArgs),
     #[command(subcommand)]
@@ -202,6 +205,7 @@ fn run(command: Command) -> Result<(), Failure> {
         Command::Search(search) => Box::pin(search.run()),
         Command::Sql(sql) => Box::pin(sql::run(sql)),
         Command::Changes(changes) => Box::pin(changes::run(changes)),
+        Command::Trigger(trigger) => Box::pin(trigger::run(trigger)),
         Command::Dump(dump) => Box::pin(dump::dump(dump)),
         Command::Load(load) => Box::pin(dump::load(load)),
         Command::Backup(backup) => Box::pin(backup::run(backup)),

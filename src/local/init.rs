@@ -1,4 +1,4 @@
-//! Creates tables and loads their items when a database starts.
+//! Creates tables, their items and their triggers when a database starts.
 
 use std::collections::HashMap;
 use std::fs::File;
@@ -7,10 +7,10 @@ use std::sync::{Arc, OnceLock};
 
 use stator_client::{Client, TableDescription, TableStatus};
 use stator_files::mark::{self, Mark};
-use stator_files::templates::{Parameters, Plan, Table};
+use stator_files::templates::{Parameters, Plan, Table, Trigger};
 use stator_files::{Change, Columns, Options, Record, Source};
 use stator_model::EncodedItem;
-use stator_model::api::WriteRequest;
+use stator_model::api::{CreateTrigger, ListTriggers, WriteRequest};
 use stator_model::key::Key;
 use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;
@@ -32,7 +32,8 @@ pub(super) struct Init {
 impl LocalOptions {
     /// Creates tables at the start, from a file or a folder with CreateTable requests, or with
     /// templates of CloudFormation or SAM. Data files that are named after a table are loaded into
-    /// it. A table that exists stays as it is. This can be called several times.
+    /// it. Triggers in these files are created last. A table or trigger that exists stays as it is.
+    /// This can be called several times.
     #[must_use]
     pub fn init(mut self, path: impl Into<PathBuf>) -> Self {
         self.init.paths.push(path.into());
@@ -58,8 +59,8 @@ impl Init {
         if self.is_empty() {
             return Ok(());
         }
-        let client = database.client();
-        for table in &self.read().await?.tables {
+        let (client, plan) = (database.client(), self.read().await?);
+        for table in &plan.tables {
             let Table { name, source, .. } = table;
             if let Ok(found) = client.describe_table().table_name(name).send().await {
                 if found.table.status != TableStatus::Deleting {
@@ -82,6 +83,14 @@ impl Init {
                 }
             }
         }
+        for Trigger { request, source, is_optional, .. } in &plan.triggers {
+            let place = format!("{}: the trigger {}", source.display(), request.trigger_name);
+            match create_trigger(&client, request).await {
+                Ok(()) => {}
+                Err(why) if *is_optional => tracing::warn!("{place} is left out: {why}"),
+                Err(why) => return Err(format!("{place}: {why}")),
+            }
+        }
         Ok(())
     }
 
@@ -102,6 +111,14 @@ impl Init {
 
 fn text(error: impl std::fmt::Display) -> String {
     format!("{error}")
+}
+
+async fn create_trigger(client: &Client, request: &CreateTrigger) -> stator_client::Result<()> {
+    let existing = client.execute(ListTriggers::new(&request.table_name)).await?.triggers;
+    if existing.iter().all(|it| it.trigger_name != request.trigger_name) {
+        client.execute(request.clone()).await?;
+    }
+    Ok(())
 }
 
 /// Loads the data files of a new table.

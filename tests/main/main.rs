@@ -73,4 +73,6 @@ mod splits;
 #[cfg(feature = "cli")]
 mod traces;
 #[cfg(feature = "cli")]
+mod triggers;
+#[cfg(feature = "cli")]
 mod vector_settings;

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use object_store::ObjectStore;
 use stator_model::sync::Mutex;
-use stator_server::config::{ByteSize, NodeConfig};
+use stator_server::config::{ByteSize, NodeConfig, TriggerSettings};
 use stator_server::{Node, Sockets, Storage};
 use tokio::time::sleep;
 
@@ -398,6 +398,9 @@ async fn serve(number: u8, config: NodeConfig, storage: Arc<dyn Storage>, report
     match Node::serve_on(storage, config, sockets).await {
         Ok(node) => {
             let _counted = CountOnExit(&node, &reports);
+            let mut triggers = TriggerSettings::default();
+            triggers.trigger_hosts = Some(vec![format!("10.0.0.{CLIENTS}")]);
+            node.set_trigger_settings(&triggers).expect("valid settings");
             if needs_agreement {
                 reports.lock().awaits_agreement = false;
             }

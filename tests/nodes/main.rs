@@ -20,6 +20,7 @@
 //! cargo test --workspace --profile sim --test nodes -- losses 0 300
 //! cargo test --workspace --profile sim --test nodes -- routes
 //! cargo test --workspace --profile sim --test nodes -- vectors 0 100
+//! cargo test --workspace --profile sim --test nodes -- triggers 0 100
 //! cargo test --workspace --profile sim --test nodes -- jobs [FROM TO]
 //! cargo test --workspace --profile sim --test nodes -- jobs calls [NUMBER]   # each store call fails in a run of its own
 //! cargo test --workspace --profile sim --test nodes -- jobs mutations
@@ -37,7 +38,8 @@
 //! [`routes`]: the share of forwarded gets on nine nodes.
 //! [`unrecorded_split`]: requests and shards while the catalog cannot record a split.
 //! [`vectors`]: searches after crashes, splits, moves and other events.
-//! [`scenario`] runs these five.
+//! [`triggers`]: the delivery of changes through such events.
+//! [`scenario`] runs these six.
 
 #![allow(clippy::print_stdout)]
 
@@ -54,6 +56,7 @@ mod routes;
 mod scenario;
 mod splits;
 mod storage;
+mod triggers;
 mod unrecorded_split;
 mod vectors;
 
@@ -218,6 +221,7 @@ fn main() -> ExitCode {
                 & routes::run()
                 & unrecorded_split::run()
                 & vectors::run_seeds(vectors::SEEDS)
+                & triggers::run_seeds(triggers::SEEDS)
         }
         ["routes"] => routes::run(),
         ["jobs"] => jobs::run_seeds(jobs::SEEDS),
@@ -231,6 +235,7 @@ fn main() -> ExitCode {
         ["jobs", from, to] => jobs::run_seeds(number(from)..number(to)),
         ["losses", from, to] => losses::run_seeds(number(from)..number(to)),
         ["vectors", from, to] => vectors::run_seeds(number(from)..number(to)),
+        ["triggers", from, to] => triggers::run_seeds(number(from)..number(to)),
         ["seeds", from, to] => run_seeds(number(from)..number(to)),
         ["replay", seed] => replay(number(seed)),
         ["trace", seed, file] => {

@@ -1,14 +1,16 @@
 //! Runs a cluster whose faults are chosen by a script on the host of the clients.
 
 use std::collections::VecDeque;
+use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use object_store::ObjectStore;
 use stator_model::sync::Mutex;
 
 use crate::cluster::{CLIENTS, Cluster};
 use crate::machine::{Host, World};
-use crate::{PANIC, ROUND_MS};
+use crate::{PANIC, ROUND_MS, on_all_processors};
 
 /// Something that happens to a host.
 #[derive(Clone, Copy, Debug)]
@@ -28,6 +30,22 @@ pub(crate) enum Step {
 
 /// The steps that follow the current tick.
 pub(crate) type Steps = Arc<Mutex<VecDeque<Step>>>;
+
+/// Runs a script for each seed, and returns whether all passed.
+pub(crate) fn run_seeds<F>(name: &str, seeds: Range<u64>, operate: fn(u64, Steps) -> F) -> bool
+where
+    F: Future<Output = Result<(), String>> + Send + 'static,
+{
+    let has_failed = AtomicBool::new(false);
+    on_all_processors(seeds, |seed| match run(seed, None, |_, steps| operate(seed, steps)) {
+        Ok(((), ms)) => println!("{name} {seed}: {} s", ms / 1000),
+        Err(why) => {
+            println!("{name} {seed} FAILED: {why}");
+            has_failed.store(true, Relaxed);
+        }
+    });
+    !has_failed.into_inner()
+}
 
 /// Runs a script to its end. Returns its result, and its virtual milliseconds.
 pub(crate) fn run<T, F>(

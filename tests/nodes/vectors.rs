@@ -4,17 +4,15 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
-use stator::{AttributeValue, Client, KeyType};
+use stator::{AttributeValue, Client, GrpcTransport, KeyType};
 use stator_model::vector::{DistanceFunction, VectorIndex};
 use stator_proto::v1::NodeState;
 use stator_sim::rng::Rng;
 use tokio::time::sleep;
 
 use crate::cluster::{JOINING_NODE, NODE_OF_OTHER_REGION, NODES, address};
-use crate::on_all_processors;
 use crate::round::{connect, count_copies, within};
 use crate::scenario::{self, Step, Steps};
 use crate::splits::split;
@@ -51,17 +49,7 @@ enum Event {
 
 /// Runs the seeds, and returns whether all passed.
 pub(crate) fn run_seeds(seeds: Range<u64>) -> bool {
-    let has_failed = AtomicBool::new(false);
-    on_all_processors(seeds, |seed| {
-        match scenario::run(seed, None, |_, steps| operate(seed, steps)) {
-            Ok(((), ms)) => println!("vectors {seed}: {} s", ms / 1000),
-            Err(why) => {
-                println!("vectors {seed} FAILED: {why}");
-                has_failed.store(true, Relaxed);
-            }
-        }
-    });
-    !has_failed.into_inner()
+    scenario::run_seeds("vectors", seeds, operate)
 }
 
 async fn operate(seed: u64, steps: Steps) -> Result<(), String> {
@@ -89,7 +77,15 @@ async fn operate(seed: u64, steps: Steps) -> Result<(), String> {
     Ok(())
 }
 
-fn text(error: impl std::fmt::Display) -> String {
+/// Starts to drain a node. Fails while it has replicas.
+pub(crate) async fn drain(transport: &GrpcTransport, node: u64) -> Result<(), String> {
+    transport.set_node_state(node, NodeState::Draining).await.map_err(text)?;
+    let partitions = transport.describe_cluster().await.map_err(text)?.partitions;
+    let left = partitions.iter().find(|it| it.replicas.iter().any(|it| it.node_id == node));
+    left.map_or(Ok(()), |partition| Err(format!("{partition:?}")))
+}
+
+pub(crate) fn text(error: impl std::fmt::Display) -> String {
     format!("{error}")
 }
 
@@ -152,16 +148,7 @@ impl Application {
             Event::Move => {
                 self.steps.lock().push_back(Step::Join(JOINING_NODE));
                 self.nodes.push(JOINING_NODE);
-                let (transport, node) = (&transport, u64::from(node));
-                within("the node is drained", || async move {
-                    transport.set_node_state(node, NodeState::Draining).await.map_err(text)?;
-                    let partitions = transport.describe_cluster().await.map_err(text)?.partitions;
-                    let left = partitions
-                        .iter()
-                        .find(|it| it.replicas.iter().any(|it| it.node_id == node));
-                    left.map_or(Ok(()), |partition| Err(format!("{partition:?}")))
-                })
-                .await?;
+                within("the node is drained", || drain(&transport, node.into())).await?;
             }
         }
         self.check_all().await?;

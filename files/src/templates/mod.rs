@@ -3,19 +3,22 @@
 //!
 //! `plan` sorts files into definitions and data. `yaml` converts YAML to JSON values, `functions`
 //! evaluates a template's intrinsic functions, and `resources` turns its tables into requests of
-//! DynamoDB's API. The server validates those like any other request.
+//! DynamoDB's API. The server validates those like any other request. `triggers` reads triggers.
 
 mod functions;
 mod plan;
 mod resources;
 #[cfg(test)]
 mod tests;
+mod triggers;
 mod yaml;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use serde_json::Value;
+
+pub use self::triggers::Trigger;
 
 /// The deepest nesting of values, and of functions.
 const DEPTH_MAX: usize = 64;
@@ -27,12 +30,14 @@ const VALUE_BYTES: usize = 64;
 /// The user's values for the parameters of templates, by name.
 pub type Parameters = BTreeMap<String, String>;
 
-/// The tables to create.
+/// The tables and triggers to create.
 #[derive(Debug, Default)]
 #[non_exhaustive]
 pub struct Plan {
     /// The tables, in the order of their files.
     pub tables: Vec<Table>,
+    /// The triggers, which are created after all tables have their items.
+    pub triggers: Vec<Trigger>,
     /// One line for each file, property or parameter that is left out.
     pub notes: Vec<String>,
     known_parameters: BTreeSet<String>,
@@ -55,7 +60,7 @@ pub struct Table {
     logical_id: Option<String>,
 }
 
-/// Reads the text of one file. Returns `None` if it is neither a template nor a request.
+/// Reads the text of one file. Returns `None` if it has no template, request or trigger.
 fn parse(text: &str, is_json: bool, parameters: &Parameters) -> Result<Option<Plan>, String> {
     let documents = if is_json {
         let values = serde_json::Deserializer::from_str(text).into_iter::<Value>();
@@ -73,6 +78,12 @@ fn parse(text: &str, is_json: bool, parameters: &Parameters) -> Result<Option<Pl
             for request in requests {
                 plan.get_or_insert_with(Plan::default).tables.push(Table::of(request.clone())?);
             }
+        }
+        // An item of a data file can have an attribute `triggers` too.
+        let list = document["triggers"].as_array();
+        let list = list.filter(|all| all.iter().any(|it| it["TriggerName"].is_string()));
+        for element in list.into_iter().flatten() {
+            plan.get_or_insert_with(Plan::default).triggers.push(triggers::listed(element)?);
         }
     }
     Ok(plan)

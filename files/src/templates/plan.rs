@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 
-use super::{Parameters, Plan, Table, parse};
+use super::{Parameters, Plan, Table, Trigger, parse};
 use crate::{Options, text};
 
 /// CloudFormation accepts templates of up to 1 MB.
@@ -35,7 +35,8 @@ impl Plan {
             }
         }
         for file in others {
-            let why = "it defines no table, and is no data file that is named after one";
+            let why =
+                "it defines no table or trigger, and is no data file that is named after a table";
             match plan.table_of(&file) {
                 Some(table) => table.data.push(file),
                 None if paths.contains(&file) => return Err(located(&file, &why)),
@@ -45,7 +46,9 @@ impl Plan {
         let unknown = parameters.keys().filter(|name| !plan.known_parameters.contains(*name));
         let why = "no template declares it, and no table uses it. Check its spelling";
         plan.notes.extend(unknown.map(|name| format!("--init-parameter {name} is ignored: {why}")));
-        if let Some(path) = paths.first().filter(|_| plan.tables.is_empty()) {
+        if let Some(path) =
+            paths.first().filter(|_| plan.tables.is_empty() && plan.triggers.is_empty())
+        {
             plan.notes.insert(0, located(path, &"no CreateTable request or template has a table"));
             return Err(plan.notes.join("; "));
         }
@@ -55,6 +58,9 @@ impl Plan {
     fn add(&mut self, found: Self, file: &Path) -> Result<(), String> {
         self.notes.extend(found.notes.iter().map(|note| located(file, note)));
         self.known_parameters.extend(found.known_parameters);
+        for trigger in found.triggers {
+            self.triggers.push(Trigger { source: file.to_owned(), ..trigger });
+        }
         for table in found.tables {
             if let Some(Table { name, source, .. }) =
                 self.tables.iter().find(|it| it.name == table.name)
@@ -116,7 +122,7 @@ fn read_definitions(file: &Path, parameters: &Parameters) -> Result<Option<Plan>
     let bytes = read_start(file).map_err(|why| why.to_string())?;
     let text = String::from_utf8_lossy(&bytes);
     // Other files in a project's folder need not be valid.
-    if !text.contains("KeySchema") && !text.contains("AWS::") {
+    if !["KeySchema", "AWS::", "TriggerName"].iter().any(|mark| text.contains(*mark)) {
         return Ok(None);
     }
     if bytes.len() as u64 > DEFINITION_BYTES_MAX {

@@ -3,6 +3,7 @@
 use serde_json::{Map, Value, json};
 
 use super::functions::Resolver;
+use super::triggers::add_triggers;
 use super::{Parameters, Plan, Table, typed};
 
 const TABLE: &str = "AWS::DynamoDB::Table";
@@ -43,8 +44,8 @@ pub(super) fn is_table(resource: &Value) -> bool {
     matches!(resource["Type"].as_str(), Some(TABLE | GLOBAL_TABLE | SIMPLE_TABLE))
 }
 
-/// Adds the tables of a template to `plan`. The error names every required property that cannot be
-/// resolved.
+/// Adds the tables of a template and their triggers to `plan`. The error names every required
+/// property that cannot be resolved.
 pub(super) fn add_tables(
     template: &Value,
     parameters: &Parameters,
@@ -84,6 +85,7 @@ pub(super) fn add_tables(
         }
         plan.tables.push(table(id, kind, properties)?);
     }
+    add_triggers(template, &mut resolver, plan);
     plan.known_parameters.extend(parameters.keys().filter(|name| resolver.knows(name)).cloned());
     if errors.is_empty() { Ok(()) } else { Err(format!("cannot resolve {}", errors.join("; "))) }
 }

@@ -7,6 +7,7 @@ use super::functions::Resolver;
 use super::{Parameters, Plan, fuzz_template, parse, yaml};
 
 const SHOP: &str = include_str!("shop.yaml");
+const TRIGGERS: &str = include_str!("triggers.yaml");
 
 fn shop(parameters: &[(&str, &str)]) -> Result<Plan, String> {
     let parameters = parameters.iter().map(|it| (it.0.to_owned(), it.1.to_owned())).collect();
@@ -33,6 +34,34 @@ fn a_template_becomes_requests() {
 
     let plan = shop(&[("Stage", "prod"), ("Key.Arn", "k")]).expect("valid");
     assert_eq!((names(&plan), plan.notes.len()), (vec!["Audit", "orders-prod", "Users"], 0));
+}
+
+#[test]
+fn mappings_and_events_of_streams_become_triggers() {
+    let plan = parse(TRIGGERS, false, &Parameters::new()).expect("valid").expect("a template");
+    let [audit, ship] = &plan.triggers[..] else { panic!("{plan:?}") };
+    let options = &audit.request.options;
+    assert_eq!((options.function.as_deref(), options.is_paused), (Some("audit-local"), Some(true)));
+    assert_eq!((options.window_ms, options.retries_max), (Some(2000), Some(-1)));
+    let ship = &ship.request;
+    assert_eq!((&*ship.table_name, &*ship.trigger_name), ("orders", "ShipNew"));
+    assert!(ship.starts_at_oldest && ship.options.reports_item_failures == Some(true));
+    assert_eq!(ship.options.filters, Some(vec![r#"{"eventName": ["INSERT"]}"#.to_owned()]));
+    assert_eq!(plan.notes, ["AuditOrders.DestinationConfig is left out: it is not supported"]);
+}
+
+#[test]
+fn a_listed_trigger_names_its_mistake() {
+    for (property, part) in [
+        ("Url: u", "needs a TableName"),
+        ("URL: u", "unknown property"),
+        ("BatchSize: many", "invalid BatchSize"),
+        ("FilterCriteria: {Pattern: p}", "invalid FilterCriteria"),
+    ] {
+        let text = format!("triggers: [{{TriggerName: ship, {property}}}]");
+        let why = parse(&text, false, &Parameters::new()).expect_err(property);
+        assert!(why.contains(part), "{why}");
+    }
 }
 
 #[test]

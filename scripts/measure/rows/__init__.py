@@ -14,6 +14,7 @@ from . import (
     secure,
     shop,
     split,
+    triggers,
     vectors,
 )
 
@@ -25,6 +26,7 @@ _MODULES = (
     growth,
     large_node,
     split,
+    triggers,
     vectors,
     secure,
     backups,

@@ -6,6 +6,7 @@ mod forms;
 mod guard;
 mod pages;
 mod search;
+mod triggers;
 mod vectors;
 
 use std::io::{Read as _, Write as _};

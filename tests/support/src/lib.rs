@@ -3,6 +3,7 @@
 //! - [`process`]: runs the program, as a node or as a command.
 //! - [`cluster`]: a cluster of real processes.
 //! - [`wait`]: waits for a condition.
+//! - [`receiver`]: an HTTP endpoint for triggers.
 //! - [`relay`]: a connection between nodes that can be blocked.
 //! - [`secure`]: certificates, and signed requests.
 //! - [`small_disk`]: a file system that a test can fill.
@@ -15,6 +16,7 @@ use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 pub mod cluster;
 pub mod keys;
 pub mod process;
+pub mod receiver;
 pub mod relay;
 pub mod secure;
 pub mod small_disk;

@@ -26,11 +26,12 @@ const SECTIONS: [(Section, &str, &str); 4] = [
     (Section::Backups, "/backups", "Backups"),
 ];
 
-const TABLE_TABS: [(&str, &str); 6] = [
+const TABLE_TABS: [(&str, &str); 7] = [
     ("", "Overview"),
     ("/items", "Items"),
     ("/vectors", "Vectors"),
     ("/changes", "Changes"),
+    ("/triggers", "Triggers"),
     ("/backups", "Backups"),
     ("/settings", "Settings"),
 ];

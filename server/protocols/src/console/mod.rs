@@ -39,8 +39,8 @@ use self::databases::DatabaseChoice;
 use self::layout::Page;
 use self::notices::Notices;
 use self::pages::{
-    backups, changes, cluster, item, items, pitr, settings, sql, table, tables, vector_indexes,
-    vectors,
+    backups, changes, cluster, item, items, pitr, settings, sql, table, tables, trigger_forms,
+    triggers, vector_indexes, vectors,
 };
 use self::session::Sessions;
 use self::snapshot::Snapshots;
@@ -172,6 +172,15 @@ async fn route(visit: &Visit<'_>, head: &Parts) -> Result<Reply> {
         (POST, ["tables", name, "vectors", "delete"]) => page!(vector_indexes::delete(visit, name)),
         (GET | POST, ["tables", name, "changes"]) => page!(changes::show(visit, name)),
         (POST, ["tables", name, "stream"]) => page!(changes::enable(visit, name)),
+        (GET, ["tables", name, "triggers"]) => page!(triggers::list(visit, name)),
+        (POST, ["tables", name, "triggers"]) => page!(trigger_forms::create(visit, name)),
+        (GET, ["tables", name, "trigger"]) => page!(triggers::show(visit, name)),
+        (POST, ["tables", name, "trigger"]) => page!(trigger_forms::update(visit, name)),
+        (POST, ["tables", name, "trigger", action @ ("pause" | "resume")]) => {
+            page!(trigger_forms::set_paused(visit, name, *action == "pause"))
+        }
+        (POST, ["tables", name, "trigger", "delete"]) => page!(trigger_forms::delete(visit, name)),
+        (POST, ["tables", name, "trigger", "resend"]) => page!(triggers::resend(visit, name)),
         (GET, ["sql"]) => page!(sql::show(visit, false)),
         (POST, ["sql"]) => page!(sql::show(visit, true)),
         (GET, ["backups"]) => page!(backups::list(visit)),

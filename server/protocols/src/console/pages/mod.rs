@@ -14,5 +14,7 @@ pub(super) mod settings;
 pub(super) mod sql;
 pub(super) mod table;
 pub(super) mod tables;
+pub(super) mod trigger_forms;
+pub(super) mod triggers;
 pub(super) mod vector_indexes;
 pub(super) mod vectors;

@@ -1,0 +1,18 @@
+#!/usr/bin/env bash
+# Runs real receivers behind triggers: scripts/check/triggers.sh [Powertools] [Kinesis]
+#
+# Powertools: a handler with its batch processor fails at random, while nodes are killed and the table splits. Kinesis: a destination at moto's server.
+# The first run installs both into target/sdks. STATOR=PROGRAM uses a program that is built already. Needs python3 with the module venv.
+set -euo pipefail
+if [[ ${1-} == --help ]]; then exec sed -n '2,/^set/s/^# \{0,1\}//p' "$0"; fi
+cd "$(dirname "$0")/../.."
+# shellcheck source=scripts/check/sdks/install.sh
+source scripts/check/sdks/install.sh
+install_python triggers boto3==1.45.6 aws-lambda-powertools==3.42.2 moto==5.2.7 flask==3.1.3 flask-cors==6.1.0 standardwebhooks==1.0.0
+if [ -z "${STATOR-}" ]; then
+  cargo build --workspace --bin stator
+  STATOR=$PWD/target/debug/stator
+fi
+unset AWS_SESSION_TOKEN AWS_PROFILE
+export STATOR AWS_ACCESS_KEY_ID=any AWS_SECRET_ACCESS_KEY=any AWS_REGION=us-east-1 AWS_EC2_METADATA_DISABLED=true
+exec "$SDKS/triggers/bin/python" -B scripts/check/triggers_test.py "$@"

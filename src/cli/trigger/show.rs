@@ -1,0 +1,133 @@
+//! `stator trigger list` and `show`.
+
+use serde_json::{Value, json};
+use stator_client::api::{ListTriggers, TriggerDescription};
+
+use super::Selected;
+use crate::cli::endpoints::{Connection, Endpoints};
+use crate::cli::output::{Failure, Format, Output, note, print, time};
+use crate::cli::table::names;
+
+/// List triggers and Kinesis destinations, with their lag
+#[derive(Debug, clap::Args)]
+pub(in crate::cli) struct List {
+    /// Name of the table [default: all tables]
+    table: Option<String>,
+
+    #[command(flatten)]
+    output: Output,
+    #[command(flatten)]
+    endpoints: Endpoints,
+}
+
+impl List {
+    pub(super) async fn run(self) -> Result<(), Failure> {
+        let connection = self.endpoints.connect()?;
+        let triggers = match &self.table {
+            Some(table) => of_table(&connection, table).await?,
+            None => of_all_tables(&connection).await?,
+        };
+        if self.output.json(Format::Text) {
+            return print(triggers.iter().map(fields).collect::<Value>());
+        }
+        if triggers.is_empty() {
+            return print("There are no triggers.");
+        }
+        let heads = ["TABLE", "TRIGGER", "STATE", "LAG", "ABANDONED", "RECEIVER"];
+        let mut rows = vec![heads.map(str::to_owned)];
+        for trigger in &triggers {
+            let TriggerDescription { table_name, trigger_name, .. } = trigger;
+            if let Some(why) = &trigger.last_error {
+                note(format_args!("WARNING: {trigger_name} of {table_name}: {why:?}"));
+            }
+            if trigger.missed > 0 {
+                note(format_args!(
+                    "WARNING: {trigger_name} of {table_name} has missed expired changes"
+                ));
+            }
+            let lag = trigger.lag_ms.map(|ms| format!("{:.1} s", ms as f64 / 1e3));
+            rows.push([
+                table_name.clone(),
+                trigger_name.clone(),
+                trigger.state().to_owned(),
+                lag.unwrap_or_else(|| "unknown".to_owned()),
+                trigger.abandoned.to_string(),
+                trigger.receiver().to_owned(),
+            ]);
+        }
+        self.output.columns(&rows)
+    }
+}
+
+async fn of_table(
+    connection: &Connection,
+    table: &str,
+) -> Result<Vec<TriggerDescription>, Failure> {
+    match connection.client.execute(ListTriggers::new(table)).await {
+        Ok(answer) => Ok(answer.triggers),
+        Err(error) => Err(connection.failure_in(error, [table]).await),
+    }
+}
+
+async fn of_all_tables(connection: &Connection) -> Result<Vec<TriggerDescription>, Failure> {
+    let mut triggers = Vec::new();
+    for table in names(connection).await? {
+        match connection.client.execute(ListTriggers::new(table)).await {
+            Ok(answer) => triggers.extend(answer.triggers),
+            Err(error) if error.is_resource_not_found() => {}
+            Err(error) => return Err(connection.failure(error)),
+        }
+    }
+    Ok(triggers)
+}
+
+pub(super) async fn find(
+    connection: &Connection,
+    Selected { table, name, .. }: &Selected,
+) -> Result<TriggerDescription, Failure> {
+    let found = of_table(connection, table).await?.into_iter().find(|it| it.trigger_name == *name);
+    found.ok_or_else(|| {
+        Failure::refused(format!(
+            "the table {table} has no trigger {name}: see `stator trigger list {table}`"
+        ))
+    })
+}
+
+pub(super) fn print_one(trigger: &TriggerDescription, output: Output) -> Result<(), Failure> {
+    let mut fields = fields(trigger);
+    if let Some(fields) = fields.as_object_mut().filter(|_| !output.json(Format::Text)) {
+        fields.retain(|_, value| !value.is_null());
+    }
+    output.fields(&fields)
+}
+
+fn fields(trigger: &TriggerDescription) -> Value {
+    let options = &trigger.options;
+    let limit = |limit: Option<i32>| limit.filter(|it| *it >= 0);
+    let pattern = |text: &String| text.parse::<Value>().unwrap_or_else(|_| text.as_str().into());
+    let filters: Value = options.filters.iter().flatten().map(pattern).collect();
+    let start = if trigger.starts_at_oldest { "TRIM_HORIZON" } else { "LATEST" };
+    json!({
+        "table": trigger.table_name,
+        "trigger": trigger.trigger_name,
+        "state": trigger.state(),
+        "url": options.url,
+        "function": options.function,
+        "kinesis_stream": trigger.kinesis_stream_arn,
+        "secret": options.secret,
+        "starting_position": start,
+        "batch_size": options.batch_size,
+        "batch_window_ms": options.window_ms,
+        "call_timeout_ms": options.timeout_ms,
+        "filters": filters,
+        "report_item_failures": options.reports_item_failures,
+        "bisect": options.bisects,
+        "max_retries": limit(options.retries_max),
+        "max_age_seconds": limit(options.age_max_s),
+        "created": time(trigger.created_ms),
+        "lag_ms": trigger.lag_ms,
+        "last_error": trigger.last_error,
+        "has_missed_changes": trigger.missed > 0,
+        "abandoned": trigger.abandoned,
+    })
+}

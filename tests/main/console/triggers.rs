@@ -1,0 +1,37 @@
+//! The console creates, changes and deletes a trigger, and sends an abandoned batch again.
+
+use super::pages::music;
+use crate::triggers::Endpoint;
+
+const LIST: &str = "/tables/orders/triggers";
+const ONE: &str = "/tables/orders/trigger";
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_trigger_is_created_repaired_and_deleted() {
+    let endpoint = Endpoint::start().await;
+    let (_server, console, database) = music(&[]);
+    console.get("/tables/music/triggers").shows(200, "Enable the stream first");
+    database.run(&["table", "create", "orders", "--key=id:S", "--stream=KEYS_ONLY"]).ok();
+    let submit = |form: &str, path: &str, retries: &str| {
+        let url = format!("{}{path}", endpoint.url);
+        console.post(form, &[("name", "ship"), ("receiver", &url), ("retries", retries)])
+    };
+    let press = |button: &str, field: &str, value: &str| {
+        console.post(&format!("{ONE}/{button}"), &[("name", "ship"), (field, value)])
+    };
+    assert_eq!(submit(LIST, "/picky", "few").shows(400, "whole number").field("retries"), "few");
+    assert_eq!(submit(LIST, "/picky", "0").shows(200, "ship is created").field("retries"), "0");
+
+    database.run(&["item", "put", "orders", "--item", r#"{"id": "bad"}"#]).ok();
+    let page = console.get(LIST).link("ship").expect("a link to the trigger");
+    let id = console.wait_for(&page, &["Send again"]).field("id");
+    press("resend", "id", &id).shows(400, "failed again");
+    assert_eq!(submit(ONE, "/fixed", "").shows(200, "ship is saved").field("retries"), "");
+    press("resend", "id", &id).shows(200, "No batch waits");
+    endpoint.receives("/fixed", &["bad"]);
+
+    press("pause", "", "").shows(200, "ship paused");
+    press("resume", "", "").shows(200, "Pause");
+    press("delete", "confirmed", "shop").shows(400, "differs");
+    press("delete", "confirmed", "ship").shows(200, "The table has no triggers");
+}
