@@ -218,6 +218,21 @@ test("a vector index finds similar items", async (t) => {
   assert.deepEqual(errors, []);
 });
 
+test("a trigger is created and paused", async (t) => {
+  const { page, errors, stator } = await start(t, "--nodes=1");
+  stator("table create shop --key id:S --stream NEW_IMAGE");
+  await page.goto("/tables/shop/triggers");
+  await page.getByLabel("Name of the trigger").fill("ship");
+  // The table has no changes, so nothing is sent.
+  await page.getByLabel("URL, or name").fill("http://127.0.0.1:9000");
+  await look(page, "triggers");
+  await press(page, "Create the trigger");
+  await press(page, "Pause");
+  await see(page, "The trigger ship is paused");
+  await look(page, "trigger");
+  assert.deepEqual(errors, []);
+});
+
 test("an index, a search, expiry and a restore to a time", async (t) => {
   const { page, errors, stator } = await start(t, "--nodes=1");
   const notes = Array.from({ length: 12 }, (_, n) => [`note${n}`, "some text"]);

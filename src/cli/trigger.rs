@@ -104,7 +104,7 @@ pub(super) struct Update {
     shown: Shown,
 }
 
-/// Delete a trigger and its position
+/// Delete a trigger, with its pending and abandoned changes
 #[derive(Debug, clap::Args)]
 pub(super) struct Delete {
     /// Delete without asking
@@ -166,7 +166,7 @@ impl Create {
         let connection = trigger.endpoints.connect()?;
         let answer = match connection.client.execute(request.clone()).await {
             // The node checks this last, so an invalid trigger enables no stream.
-            Err(error) if error.code() == Some(ErrorCode::TriggerNeedsStream) => {
+            Err(error) if error.code() == Some(ErrorCode::StreamNotEnabled) => {
                 enable_stream(&connection, &trigger.table).await?;
                 connection.client.execute(request).await
             }
@@ -207,7 +207,7 @@ impl Delete {
         if !self.yes {
             show::find(&connection, &self.trigger).await?;
             let text = format!(
-                "Delete the trigger {name} of {table}? It will not deliver its pending changes."
+                "Delete the trigger {name} of {table}? It will not deliver its pending or abandoned changes."
             );
             Question { text, what: "to delete the trigger", declined: "nothing was deleted" }
                 .ask()?;

@@ -8,7 +8,8 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use stator::api::{CreateTrigger, TriggerOptions};
+use futures::TryStreamExt as _;
+use stator::api::{CreateTrigger, ListTriggers, TriggerOptions};
 use stator::{Client, Item, KeyType, StreamView};
 use stator_model::sync::Mutex;
 use stator_sim::rng::Rng;
@@ -127,7 +128,9 @@ async fn create(client: &Client, url: &str, bisects: bool) -> Result<(), String>
     options.timeout_ms = Some(1000);
     options.reports_item_failures = Some(true);
     options.bisects = Some(bisects);
-    client.execute(CreateTrigger::new(TABLE, "count", options)).await.map(drop).map_err(text)
+    let created = client.execute(CreateTrigger::new(TABLE, "count", options)).await;
+    let listed = client.execute(ListTriggers::new(TABLE)).await.map_err(text)?.triggers;
+    if listed.is_empty() { Err(format!("{created:?}")) } else { Ok(()) }
 }
 
 async fn write(client: &Client, rng: &mut Rng) -> Result<(), String> {

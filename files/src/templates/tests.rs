@@ -168,10 +168,11 @@ proptest! {
 
     #[test]
     fn a_changed_template_never_panics(
+        template in select(vec![SHOP, TRIGGERS]),
         at in any::<Index>(),
         word in select(vec!["[]", "{}", "~", "!Ref Orders", "!Sub ${", "*units", "!If []", "é", ":"]),
     ) {
-        let mut lines: Vec<String> = SHOP.lines().map(str::to_owned).collect();
+        let mut lines: Vec<String> = template.lines().map(str::to_owned).collect();
         let line = at.get_mut(&mut lines);
         *line = format!("{}: {word}", line.split(':').next().unwrap_or_default());
         fuzz_template(lines.join("\n").as_bytes());

@@ -15,6 +15,7 @@ use crate::message::quoted;
 const MAPPING: &str = "AWS::Lambda::EventSourceMapping";
 const FUNCTION: &str = "AWS::Lambda::Function";
 const SAM_FUNCTION: &str = "AWS::Serverless::Function";
+const NAME_CHARS_MAX: usize = 64;
 
 /// A trigger to create.
 #[derive(Debug, Default)]
@@ -143,7 +144,9 @@ impl Mapping<'_> {
         let Some(table) = self.table(resolver)? else { return Ok(()) };
         let mut request = CreateTrigger::default();
         request.table_name = table;
-        request.trigger_name = self.name.to_owned();
+        // CDK's logical ids are long, and end with a hash.
+        let excess = self.name.len().saturating_sub(NAME_CHARS_MAX);
+        request.trigger_name = self.name.chars().skip(excess).collect();
         request.options.function = Some(self.function(resolver)?);
         for (name, value) in self.properties.as_object().into_iter().flatten() {
             let is_supported = match name.as_str() {

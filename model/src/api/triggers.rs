@@ -160,6 +160,26 @@ pub struct TriggerDescription {
     pub abandoned: u64,
 }
 
+impl TriggerDescription {
+    /// The URL, the function, or the ARN of the Kinesis stream.
+    #[must_use]
+    pub fn receiver(&self) -> &str {
+        let all = [&self.options.url, &self.options.function, &self.kinesis_stream_arn];
+        all.into_iter().find_map(|it| it.as_deref()).unwrap_or_default()
+    }
+
+    /// One word for people: `paused`, `failing`, `ended` or `active`.
+    #[must_use]
+    pub const fn state(&self) -> &'static str {
+        match self.options.is_paused {
+            Some(true) => "paused",
+            _ if self.last_error.is_some() => "failing",
+            _ if self.has_ended => "ended",
+            _ => "active",
+        }
+    }
+}
+
 /// Lists the batches that a trigger has abandoned, the oldest first.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]

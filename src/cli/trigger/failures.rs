@@ -12,7 +12,7 @@ use crate::cli::output::{Failure, Format, Question, note, print, time};
 /// Longer than the longest call of a function.
 const RESEND_TIMEOUT: Duration = Duration::from_secs(16 * 60);
 
-/// Send abandoned batches again
+/// Send abandoned batches again, the oldest first
 ///
 /// They go to the trigger's current receiver, which may have newer changes of their keys already. A
 /// delivered batch leaves the list of failures.
@@ -43,7 +43,6 @@ async fn read(connection: &Connection, trigger: &Selected) -> Result<Vec<Trigger
         failures.extend(page.failures);
         request.next_token = page.next_token;
         if request.next_token.is_none() {
-            failures.sort_by_key(|it| it.failed_ms);
             return Ok(failures);
         }
     }

@@ -40,9 +40,9 @@ impl List {
             if let Some(why) = &trigger.last_error {
                 note(format_args!("WARNING: {trigger_name} of {table_name}: {why:?}"));
             }
-            if trigger.missed > 0 {
+            if let Some(at) = trigger.missed_ms.map(time) {
                 note(format_args!(
-                    "WARNING: {trigger_name} of {table_name} has missed expired changes"
+                    "WARNING: {trigger_name} of {table_name} missed expired changes at {at}"
                 ));
             }
             let lag = trigger.lag_ms.map(|ms| format!("{:.1} s", ms as f64 / 1e3));
@@ -127,7 +127,7 @@ fn fields(trigger: &TriggerDescription) -> Value {
         "created": time(trigger.created_ms),
         "lag_ms": trigger.lag_ms,
         "last_error": trigger.last_error,
-        "has_missed_changes": trigger.missed > 0,
-        "abandoned": trigger.abandoned,
+        "missed_changes_at": trigger.missed_ms.map(time),
+        "abandoned_batches": trigger.abandoned,
     })
 }

@@ -174,7 +174,7 @@ pub(in crate::console) async fn set_paused(
 pub(super) fn deletion_form(form: &Form, table: &str) -> Panel {
     let body = html! {
         form .stack method="post" action={ "/tables/" (table) "/trigger/delete" } {
-            p .soft { "The trigger will not deliver its pending changes." }
+            p .soft { "The trigger will not deliver its pending or abandoned changes." }
             input type="hidden" name="name" value=(form.get("name"));
             (required(form, "confirmed", &format!("Type {} to confirm", form.get("name"))))
             button .danger { "Delete the trigger" }

@@ -20,7 +20,7 @@ pub(super) fn path_of(table: &str, name: &str, after: &str) -> String {
 }
 
 async fn read(visit: &Visit<'_>, table: &str) -> Result<Vec<TriggerDescription>> {
-    // A URL can contain a token, and an error can quote an item.
+    // A URL can contain a token.
     visit.data_context()?;
     Ok(visit.call(ListTriggers::new(table)).await?.triggers)
 }
@@ -47,11 +47,11 @@ fn overview(visit: &Visit<'_>, triggers: &[TriggerDescription]) -> Markup {
             @if triggers.is_empty() {
                 p .soft { "The table has no triggers. A trigger sends its changes to an HTTP endpoint or a Lambda function." }
             } @else {
-                (grid(&["Trigger", "State", "Receiver", ">Lag", ">Abandoned changes", ""], &rows))
+                (grid(&["Trigger", "State", "Receiver", ">Lag", ">Abandoned batches", ""], &rows))
             }
             @for trigger in triggers {
                 @if let Some(why) = &trigger.last_error { p .finding.warning.wrap { (trigger.trigger_name) ": " (why) } }
-                @if trigger.missed > 0 { p .finding.alarm { (trigger.trigger_name) " has missed changes, because they expired." } }
+                @if let Some(ms) = trigger.missed_ms { p .finding.alarm { (trigger.trigger_name) " missed expired changes at " (moment(ms)) "." } }
             }
         }
     }
@@ -61,12 +61,11 @@ fn row(visit: &Visit<'_>, trigger: &TriggerDescription) -> Markup {
     let (table, name) = (trigger.table_name.as_str(), trigger.trigger_name.as_str());
     let is_paused = trigger.options.is_paused == Some(true);
     let tone = match &trigger.last_error {
-        _ if is_paused => "plain",
+        _ if is_paused || trigger.has_ended => "plain",
         Some(_) => "warning",
         None => "good",
     };
-    let may_pause = trigger.kinesis_stream_arn.is_none()
-        && visit.may(OperationKind::UpdateTrigger, Some(table));
+    let may_pause = visit.may(OperationKind::UpdateTrigger, Some(table));
     html! {
         tr {
             th scope="row" { a href=(path_of(table, name, "")) { (name) } }
@@ -88,10 +87,10 @@ pub(in crate::console) async fn show(visit: &Visit<'_>, table: &str) -> Result<P
     let failures = failures.unwrap_or_else(|error| html! { p .finding { (error.message()) } });
     let body = html! {
         (overview(visit, std::slice::from_ref(&trigger)))
+        section #failures .card data-live { h2 { "Abandoned batches" } (failures) }
         @if trigger.kinesis_stream_arn.is_some() {
             p .soft { "Change a Kinesis destination through DynamoDB's API." }
         } @else {
-            section #failures .card data-live { h2 { "Abandoned batches" } (failures) }
             div .columns {
                 (update_form(&fields_of(&trigger), table).card_for(visit, OperationKind::UpdateTrigger, table))
                 div { (deletion_form(&visit.form, table).card_for(visit, OperationKind::DeleteTrigger, table)) }
