@@ -68,8 +68,6 @@ pub struct TriggerStatus {
     pub problem: Option<String>,
     /// When the trigger last skipped trimmed changes.
     pub missed_ms: Option<u64>,
-    /// The number of records in abandoned batches.
-    pub abandoned: u64,
     /// When this leader last abandoned a batch.
     pub abandoned_ms: Option<u64>,
 }

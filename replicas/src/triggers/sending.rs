@@ -99,8 +99,6 @@ impl Sender {
             let batch = AbandonedBatch { records, reason, attempts, error: &self.error };
             let stored = receiver.abandon(batch).await;
             stored.map_err(|error| format!("cannot store an abandoned batch: {error}"))?;
-            let losses = &mut task.progress.losses;
-            losses.abandoned = losses.abandoned.saturating_add(count as u64);
             task.status.abandoned_ms = Some(task.runtime().clock.wall_ms());
             task.record(TriggerEvent::Abandoned(count as u64));
             task.advance(count);

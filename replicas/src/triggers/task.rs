@@ -259,12 +259,7 @@ impl TriggerTask {
             let id = self.progress.of.id;
             let ended = self.duty.cluster.join_trigger(&spec.table_name, order.parent, id).await;
             let Some(inherited) = ended else { return Next::Poll };
-            // Only one child takes the losses, so that the table's sum stays the same.
-            if order.children[0] == spec.group {
-                let own = &mut self.progress.losses;
-                own.missed_ms = own.missed_ms.max(inherited.missed_ms);
-                own.abandoned = own.abandoned.saturating_add(inherited.abandoned);
-            }
+            self.progress.merge(&Trigger { losses: inherited, ..self.progress });
         }
         self.progress.stage = TriggerStage::Delivering;
         Next::Now
@@ -321,7 +316,6 @@ impl TriggerTask {
         let status = TriggerStatus {
             waits_for_parent: stage == TriggerStage::Waiting,
             missed_ms: (losses.missed_ms > 0).then_some(losses.missed_ms),
-            abandoned: losses.abandoned,
             ..self.status.clone()
         };
         self.duty.triggers.statuses.lock().insert((self.replica.spec.group, of.id), status);

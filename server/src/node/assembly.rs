@@ -378,6 +378,7 @@ fn service_context(
         catalog,
         feeds,
         archives: Arc::new(archives(storage.backup_store.clone(), &storage.source_stores, config)),
+        triggers: Arc::default(),
         router,
         admission,
         metrics: metrics.clone(),

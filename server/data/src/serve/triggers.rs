@@ -51,9 +51,9 @@ impl TriggerCluster for Service {
             if let Some(trigger) = local.filter(Trigger::has_ended) {
                 return Some(trigger.losses);
             }
-            let JoinTriggerResponse { has_ended, missed_ms, abandoned } =
+            let JoinTriggerResponse { has_ended, missed_ms } =
                 self.ask_trigger_parent(table_name, parent, id).await.ok()?;
-            has_ended.then_some(TriggerLosses { missed_ms, abandoned })
+            has_ended.then_some(TriggerLosses { missed_ms })
         })
     }
 }
@@ -125,12 +125,8 @@ impl Service {
             self.feeds.reconfigure(replica.spec.group);
             let losses =
                 self.trigger_here(replica, id).filter(Trigger::has_ended).map(|it| it.losses);
-            let TriggerLosses { missed_ms, abandoned } = losses.unwrap_or_default();
-            Attempt::Done(Ok(JoinTriggerResponse {
-                has_ended: losses.is_some(),
-                missed_ms,
-                abandoned,
-            }))
+            let TriggerLosses { missed_ms } = losses.unwrap_or_default();
+            Attempt::Done(Ok(JoinTriggerResponse { has_ended: losses.is_some(), missed_ms }))
         })
     }
 

@@ -3,7 +3,7 @@
 //! the options.
 //!
 //! ```text
-//! id 8 · 0, or 1 · stream 8 · starts at the oldest change 1 · stage 1 · next: index 8, ordinal 4 · missed 8 · abandoned 8
+//! id 8 · 0, or 1 · stream 8 · starts at the oldest change 1 · stage 1 · next: index 8, ordinal 4 · missed 8
 //! ```
 
 use bytes::BufMut;
@@ -45,8 +45,6 @@ pub enum TriggerStage {
 pub struct TriggerLosses {
     /// When it last skipped trimmed changes, by the wall clock, or 0.
     pub missed_ms: u64,
-    /// The number of records in abandoned batches.
-    pub abandoned: u64,
 }
 
 /// The progress of a trigger in one partition.
@@ -102,7 +100,6 @@ impl Trigger {
         self.stage = self.stage.max(other.stage);
         self.next = self.next.max(other.next);
         self.losses.missed_ms = self.losses.missed_ms.max(other.losses.missed_ms);
-        self.losses.abandoned = self.losses.abandoned.max(other.losses.abandoned);
     }
 
     pub(super) fn put(&self, out: &mut Vec<u8>) {
@@ -112,7 +109,6 @@ impl Trigger {
         out.put_u64(self.next.index);
         out.put_u32(self.next.ordinal);
         out.put_u64(self.losses.missed_ms);
-        out.put_u64(self.losses.abandoned);
     }
 
     pub(super) fn parse(cursor: &mut Cursor) -> Option<Self> {
@@ -122,7 +118,7 @@ impl Trigger {
             of: TableTrigger { id, stream, starts_at_oldest: flag(cursor)? },
             stage: *stages.get(usize::from(cursor.u8()?))?,
             next: ChangePosition { index: cursor.u64()?, ordinal: cursor.u32()? },
-            losses: TriggerLosses { missed_ms: cursor.u64()?, abandoned: cursor.u64()? },
+            losses: TriggerLosses { missed_ms: cursor.u64()? },
         })
     }
 }

@@ -64,12 +64,12 @@ fn any_settings() -> impl Strategy<Value = Settings> {
 }
 
 fn any_trigger() -> impl Strategy<Value = Trigger> {
-    any::<([u64; 4], Option<u64>, bool, u32)>().prop_map(
+    any::<([u64; 3], Option<u64>, bool, u32)>().prop_map(
         |(numbers, stream, starts_at_oldest, ordinal)| {
-            let [id, index, missed_ms, abandoned] = numbers;
+            let [id, index, missed_ms] = numbers;
             let mut trigger = Trigger::begin(TableTrigger { id, stream, starts_at_oldest }, index);
             trigger.next.ordinal = ordinal;
-            Trigger { losses: TriggerLosses { missed_ms, abandoned }, ..trigger }
+            Trigger { losses: TriggerLosses { missed_ms }, ..trigger }
         },
     )
 }
