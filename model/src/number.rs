@@ -180,6 +180,14 @@ impl Number {
         Some(if self.negative { -absolute } else { absolute })
     }
 
+    /// The significant digits, and the power of ten of the last one.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn to_parts(&self) -> (i128, i32) {
+        let digits = self.coefficient as i128;
+        (if self.negative { -digits } else { digits }, self.exponent as i32)
+    }
+
     /// Removes the fraction: `-1.7` becomes `-1`.
     #[must_use]
     pub fn truncated(&self) -> Self {

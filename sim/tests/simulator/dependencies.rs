@@ -5,7 +5,7 @@ use std::path::Path;
 
 /// Each crate, and the workspace crates that it may use. Crates that are not listed are not
 /// checked.
-const ALLOWED: [(&str, &[&str]); 15] = [
+const ALLOWED: [(&str, &[&str]); 14] = [
     ("model", &[]),
     ("machine", &[]),
     ("tls", &["machine"]),
@@ -17,8 +17,7 @@ const ALLOWED: [(&str, &[&str]); 15] = [
     ("vectors", &[]),
     ("triggers", &["proto", "tls", "machine", "model"]),
     ("replicas", &["vectors", "backup", "catalog", "consensus", "storage", "model"]),
-    ("parquet", &["model"]),
-    ("files", &["parquet", "proto", "model"]),
+    ("files", &["proto", "model"]),
     ("client", &["proto", "tls", "machine", "model"]),
     (
         "server",
@@ -49,7 +48,7 @@ const RESTRICTED: [(&[&str], &[&str]); 8] = [
         &["tokio", "tokio-stream"],
         &["machine", "proto", "replicas", "triggers", "sim", "client", "server", "root"],
     ),
-    (&["parquet"], &["parquet"]),
+    (&["parquet"], &["files"]),
     (&["object_store"], &["triggers", "server"]),
     (&["rand", "getrandom", "fastrand"], &[]),
 ];

@@ -1,1 +1,0 @@
-//! Converts items to Parquet and back.
