@@ -35,6 +35,7 @@ mod tables;
 mod tables_completion;
 mod tables_copies;
 mod throttling_writes;
+mod triggers;
 mod upkeep_balance;
 mod upkeep_compression;
 mod verify_background;

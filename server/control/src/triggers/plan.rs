@@ -4,7 +4,8 @@ use stator_catalog::records::TableRecord;
 use stator_catalog::settings::SettingsRecord;
 use stator_catalog::triggers::{TRIGGERS_MAX, TriggerRecord, TriggerStart, TriggerTarget};
 use stator_model::api::{
-    CreateTrigger, TRIGGER_FAILURES_TABLE, TriggerDescription, TriggerOptions, UpdateTrigger,
+    CreateTrigger, KINESIS_TRIGGER, TRIGGER_FAILURES_TABLE, TriggerDescription, TriggerOptions,
+    UpdateTrigger,
 };
 use stator_model::error::ErrorCode;
 use stator_model::{Error, ErrorKind, Result};
@@ -28,12 +29,9 @@ pub(super) fn created(
         let what = format!("The table {table_name} already has a trigger {trigger_name}");
         return Err(Error::new(ErrorKind::ResourceInUse, what));
     }
-    let stream = table.settings.stream().ok_or_else(|| {
-        let what = format!("A trigger needs a stream: enable one for the table {table_name}");
-        Error::validation(what).with_code(ErrorCode::StreamNotEnabled)
-    })?;
+    let stream = table.settings.stream().map(|stream| stream.begun_ms);
     let target = target(options).ok_or_else(|| Error::internal("The trigger has no receiver"))?;
-    let mut new = TriggerRecord::new(trigger_name.clone(), target, Some(stream.begun_ms), now_ms);
+    let mut new = TriggerRecord::new(trigger_name.clone(), target, stream, now_ms);
     if request.starts_at_oldest {
         new.start = TriggerStart::TrimHorizon;
     }
@@ -66,6 +64,11 @@ pub(super) fn settings(table: &TableRecord, trigger: TriggerRecord) -> Result<Se
         None if table.settings.triggers.len() >= TRIGGERS_MAX => {
             let what = format!("A table can have at most {TRIGGERS_MAX} triggers");
             Err(Error::new(ErrorKind::LimitExceeded, what))
+        }
+        // This check comes last, because a caller may enable the stream and try again.
+        None if trigger.stream.is_none() && trigger.name != KINESIS_TRIGGER => {
+            let what = format!("A trigger needs a stream: enable one for the table {}", table.name);
+            Err(Error::validation(what).with_code(ErrorCode::StreamNotEnabled))
         }
         _ => Ok(table.settings.with_trigger(trigger)),
     }
