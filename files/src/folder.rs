@@ -6,6 +6,7 @@
 //! | dynamodump | `schema.json` | `data/*.json` |
 //! | Data Pipeline, EMR | `manifest` | those that it lists |
 //! | Spark, Glue, Hive | `_SUCCESS`, or names such as `part-00000` | all that are not hidden |
+//! | writers of Parquet | only Parquet files, or folders such as `year=2024` | also those in these folders |
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -16,6 +17,7 @@ use serde::Deserialize;
 
 use crate::export::{self, ENTRIES_MAX};
 use crate::message::shortened;
+use crate::parquet::folders as parquet_folders;
 use crate::{Definition, mark};
 
 const SCHEMA: &str = "schema.json";
@@ -61,6 +63,9 @@ impl Folder {
         if found.is_empty() {
             found = export::find(path, has_data)?;
         }
+        if found.is_empty() {
+            found = export::find(path, has_only_parquet)?;
+        }
         let is_named = |folder: &&PathBuf| folder.ends_with(table) && is_backup(folder);
         let named: Vec<_> = found.iter().filter(is_named).collect();
         let folder = match (&found[..], &named[..]) {
@@ -72,7 +77,7 @@ impl Folder {
             )),
             ([one, other, ..], _) => Err(export::several(one, other)),
             ([], _) => Err(format!(
-                "the folder is not an export to S3 (it has no {}), a backup of dynamodump ({SCHEMA}), or output of Data Pipeline ({MANIFEST}) or Spark (_SUCCESS). To load the files in it, give them, as in {}",
+                "the folder is not an export to S3 (it has no {}), a backup of dynamodump ({SCHEMA}), output of Data Pipeline ({MANIFEST}) or Spark (_SUCCESS), or a folder of Parquet files. To load the files in it, give them, as in {}",
                 export::MANIFEST,
                 path.join("*").display()
             )),
@@ -100,6 +105,9 @@ impl Folder {
             (if data.is_dir() { parts(&data)? } else { Vec::new() }, Some(schema))
         } else if folder.join(MANIFEST).is_file() {
             (parse(&folder.join(MANIFEST), MANIFEST_BYTES_MAX, |json| listed(folder, json))?, None)
+        } else if let Some(files) = parquet_folders::list(folder)? {
+            let files = files.into_iter().map(|path| (path, None)).collect();
+            return Ok(Self { files, ..Self::default() });
         } else {
             (parts(folder)?, None)
         };
@@ -152,6 +160,11 @@ fn has_data(folder: &Path) -> bool {
     [SCHEMA, MANIFEST, "_SUCCESS"].iter().any(|mark| folder.join(mark).is_file()) || has_parts()
 }
 
+fn has_only_parquet(folder: &Path) -> bool {
+    let paths = visible(folder).unwrap_or_default();
+    !paths.is_empty() && paths.iter().all(|path| parquet_folders::is_parquet(path))
+}
+
 /// Whether a file has a name as from Spark (`part-00000`), Glue (`run-1-part-r-00000`) or Hive
 /// (`000000_0`).
 pub(crate) fn is_part(name: &str) -> bool {
@@ -162,16 +175,16 @@ pub(crate) fn is_part(name: &str) -> bool {
 }
 
 /// Whether a path is a folder such as `year=2024`, whose files lack that attribute.
-fn is_partition(path: &Path) -> bool {
+pub(crate) fn is_partition(path: &Path) -> bool {
     name_of(path).contains('=') && path.is_dir()
 }
 
-fn name_of(path: &Path) -> String {
+pub(crate) fn name_of(path: &Path) -> String {
     path.file_name().unwrap_or_default().to_string_lossy().into_owned()
 }
 
 /// Returns the entries of a folder, without marks, checksums and the progress files of loads.
-fn visible(folder: &Path) -> Result<Vec<PathBuf>, String> {
+pub(crate) fn visible(folder: &Path) -> Result<Vec<PathBuf>, String> {
     let refused = |why| format!("cannot read {}: {why}", folder.display());
     let mut paths = Vec::new();
     for (count, entry) in fs::read_dir(folder).map_err(refused)?.enumerate() {
@@ -189,19 +202,25 @@ fn visible(folder: &Path) -> Result<Vec<PathBuf>, String> {
     Ok(paths)
 }
 
-/// Returns the files of a folder that contains nothing but data.
-fn parts(folder: &Path) -> Result<Vec<PathBuf>, String> {
+/// Refuses the output of a job that still runs or has failed.
+pub(crate) fn check_done(folder: &Path) -> Result<(), String> {
     if folder.join("_temporary").is_dir() && !folder.join("_SUCCESS").is_file() {
         return Err(
             "the folder has _temporary and no _SUCCESS: the job that writes it is not done"
                 .to_owned(),
         );
     }
+    Ok(())
+}
+
+/// Returns the files of a folder that contains nothing but data.
+fn parts(folder: &Path) -> Result<Vec<PathBuf>, String> {
+    check_done(folder)?;
     let mut paths = visible(folder)?;
     paths.sort_by_cached_key(|path| natural_order(&name_of(path)));
     match paths.iter().find(|path| path.is_dir()) {
         Some(inner) if is_partition(inner) => Err(format!(
-            "it is partitioned output of Spark, Glue or Hive: the files lack the attribute in the name of {}. Write the data without partitions",
+            "it is partitioned output of Spark, Glue or Hive: the files lack the attribute in the name of {}. Write the data without partitions, or as Parquet",
             inner.display()
         )),
         Some(inner) => {

@@ -1,4 +1,4 @@
-//! Reads files of items, whose format is recognized by their content, and writes CSV.
+//! Reads files of items, whose format is recognized by their content, and writes CSV and Parquet.
 //!
 //! [`Source::open`] recognizes a file, and [`Source::read`] passes each change in it to the caller.
 //! The data takes these steps:
@@ -12,10 +12,11 @@
 //!
 //! [`folder`] finds the data files in the folders that other programs write, and [`export`] those
 //! of a DynamoDB export to S3. [`Packer`] compresses a dump, and `mark` identifies one in CSV.
-//! `templates` reads the definitions of tables for `stator local --init`.
+//! `templates` reads the definitions of tables for `stator local --init`. `parquet` has its own
+//! steps and bounds, and shares only the last step.
 //!
 //! # Invariants
-//! - A file is read once, from start to end, so that it can be a pipe.
+//! - A file of text is read once, from start to end, so that it can be a pipe.
 //! - Memory is bounded: by 1 MiB for the sample, 32 MiB for the text of one item or of a model of
 //!   NoSQL Workbench, and the window of the compression. JSON with more values than fit into an
 //!   item is not parsed.
@@ -37,6 +38,8 @@ mod kinds;
 pub mod mark;
 mod message;
 mod packer;
+#[doc(hidden)]
+pub mod parquet;
 mod sample;
 mod sink;
 #[doc(hidden)]
@@ -51,7 +54,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::io::{self, Read};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
 pub use encoding_rs::Encoding;
 use stator_model::schema::{GlobalIndexDescription, KeyAttribute, KeySchema};
@@ -63,6 +66,7 @@ use self::kinds::{Input, Kind, workbench};
 pub use self::kinds::{dump, table};
 use self::message::shortened;
 pub use self::packer::{Compression, Packer};
+use self::parquet::source::ParquetSource;
 use self::sample::Sample;
 pub use self::sink::Invalid;
 use self::sink::Sink;
@@ -73,10 +77,13 @@ pub const INCOMPLETE_SCAN: &str = "the file is incomplete: its last page has a L
 
 /// An open input file whose format has been detected.
 pub struct Source {
-    kind: &'static Kind,
-    sample: Sample,
-    text: Text,
+    content: Content,
     options: Options,
+}
+
+enum Content {
+    Text { kind: &'static Kind, sample: Box<Sample>, text: Text },
+    Parquet(Box<ParquetSource>),
 }
 
 /// Settings for reading a file.
@@ -200,19 +207,38 @@ impl Source {
         if kind.name == workbench::KIND.name {
             sample = workbench::whole(&mut text)?;
         }
-        Ok(Some(Self { kind, sample, text, options }))
+        Ok(Some(Self { content: Content::Text { kind, sample: Box::new(sample), text }, options }))
+    }
+
+    /// Opens a Parquet file. The folders in `path` may name attributes. Reading adds the file's
+    /// size to `progress`, row by row.
+    ///
+    /// # Errors
+    /// The file is damaged, exceeds a limit, or has unsupported columns.
+    #[doc(hidden)]
+    pub fn open_parquet(
+        file: std::fs::File,
+        path: &std::path::Path,
+        progress: Arc<AtomicU64>,
+        options: Options,
+    ) -> Result<Self, String> {
+        let file = ParquetSource::open(file, path, progress).map_err(shortened)?;
+        Ok(Self { content: Content::Parquet(Box::new(file)), options })
     }
 
     /// The name of the file's kind.
     #[must_use]
     pub fn kind(&self) -> &'static str {
-        self.kind.name
+        match &self.content {
+            Content::Text { kind, .. } => kind.name,
+            Content::Parquet(_) => "Parquet",
+        }
     }
 
     /// Whether the file is a table of text, such as CSV.
     #[must_use]
     pub fn is_table(&self) -> bool {
-        self.kind.name == table::KIND.name
+        self.kind() == table::KIND.name
     }
 
     /// The schema of the table, if the file was written by `stator dump`.
@@ -220,8 +246,13 @@ impl Source {
     /// # Errors
     /// If the first line of the dump is invalid.
     pub fn header(&self) -> Result<Option<dump::Header>, String> {
-        let is_dump = self.kind.name == dump::KIND.name;
-        is_dump.then(|| dump::Header::parse(&self.sample.text)).transpose()
+        let line = match &self.content {
+            Content::Text { kind, sample, .. } => {
+                (kind.name == dump::KIND.name).then_some(sample.text.as_str())
+            }
+            Content::Parquet(file) => file.header(),
+        };
+        line.map(dump::Header::parse).transpose()
     }
 
     /// The table's keys and indexes, if the file contains them.
@@ -229,8 +260,10 @@ impl Source {
     /// # Errors
     /// If they are invalid, or the file has several tables but not [`Options::table`].
     pub fn definition(&self) -> Result<Option<Definition>, String> {
-        let definition = if self.kind.name == workbench::KIND.name {
-            workbench::definition(&self.sample.text, &self.options.table).map(Some)
+        let definition = if let Content::Text { kind, sample, .. } = &self.content
+            && kind.name == workbench::KIND.name
+        {
+            workbench::definition(&sample.text, &self.options.table).map(Some)
         } else {
             self.header().and_then(|header| header.as_ref().map(Definition::of_dump).transpose())
         };
@@ -253,15 +286,21 @@ impl Source {
             Err(invalid) => Err(invalid.to_string()),
         };
         let is_cut = Arc::new(AtomicBool::new(false));
-        let rest: Box<dyn Read + Send> = if self.sample.is_whole {
-            Box::new(io::empty())
-        } else {
-            Box::new(Cut(Arc::clone(&is_cut)))
-        };
-        let (sample, options) = (&self.sample, &self.options);
-        let text = text::continued(sample, rest);
+        let options = &self.options;
         let sink = &mut Sink::new(columns, options, &mut each);
-        match (self.kind.read)(Input { sample, text, columns, options, sink }) {
+        let read = match &self.content {
+            Content::Text { kind, sample, .. } => {
+                let rest: Box<dyn Read + Send> = if sample.is_whole {
+                    Box::new(io::empty())
+                } else {
+                    Box::new(Cut(Arc::clone(&is_cut)))
+                };
+                let text = text::continued(sample, rest);
+                (kind.read)(Input { sample, text, columns, options, sink })
+            }
+            Content::Parquet(file) => file.read(sink),
+        };
+        match read {
             Err(why) if first.is_none() && !is_cut.load(Relaxed) => Err(shortened(why)),
             _ => Ok(first),
         }
@@ -292,10 +331,15 @@ impl Source {
         columns: &Columns,
         each: &mut dyn FnMut(Result<Record, Invalid>) -> Result<(), String>,
     ) -> Result<Summary, String> {
-        let (sample, text, options) = (&self.sample, self.text, &self.options);
+        let options = &self.options;
         let mut sink = Sink::new(columns, options, each);
-        let input = Input { sample, text, columns, options, sink: &mut sink };
-        (self.kind.read)(input).map_err(shortened)?;
+        let read = match self.content {
+            Content::Text { kind, sample, text } => {
+                (kind.read)(Input { sample: &sample, text, columns, options, sink: &mut sink })
+            }
+            Content::Parquet(file) => file.read(&mut sink),
+        };
+        read.map_err(shortened)?;
         Ok(sink.finish())
     }
 }

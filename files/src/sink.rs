@@ -48,7 +48,7 @@ pub(crate) struct Sink<'a> {
     pub(crate) columns: &'a Columns,
     /// See [`Options::import`].
     pub(crate) is_import: bool,
-    keeps_rows: bool,
+    pub(crate) keeps_rows: bool,
     each: Each<'a>,
     /// The number of changes so far, including invalid ones.
     pub(crate) count: u64,

@@ -15,8 +15,8 @@
 //!   thread of its own, and `rounds` writes the items. `repeats` counts items with the same key,
 //!   and `skipped` records invalid ones. `chain` decides whether exports follow each other, and
 //!   `exports` keeps the result in the cluster.
-//! - `write`: the command `dump`. `extension` reads the name of its file. `csv` writes the format
-//!   that needs to know all columns first.
+//! - `write`: the command `dump`. `extension` reads the name of its file. `csv` and `parquet` write
+//!   the formats that need to know all columns first.
 //! - `progress`: what both save and report. `marks`: how a load recognizes a CSV dump.
 //!
 //! # Resuming
@@ -34,6 +34,7 @@ mod exports;
 mod extension;
 mod load;
 mod marks;
+mod parquet;
 mod progress;
 mod repeats;
 mod rounds;

@@ -22,7 +22,10 @@ const BINARY: [(&[u8], &str); 15] = [
     (b"\xff\x06\0\0sNaPpY", SNAPPY),
     (b"\x78\x9c", "it is compressed with zlib (.deflate). Write it again with gzip or zstd"),
     (b"7z\xbc\xaf\x27\x1c", "it is a 7-Zip archive. Unpack it"),
-    (b"PAR1", "it is a Parquet file. Save it as CSV or JSON"),
+    (
+        b"PAR1",
+        "it is a Parquet file. Only `stator load` reads those, and only if they are intact and not compressed as a whole",
+    ),
     (b"Obj\x01", "it is an Avro file. Save it as CSV or JSON"),
     (b"ARROW1\0\0", "it is an Arrow or Feather file. Save it as CSV or JSON"),
     (b"SEQ\x06", "it is a SequenceFile of Hadoop. Save it as text or JSON"),

@@ -10,7 +10,7 @@ use stator_files::table::{Survey, Writer};
 use stator_proto::json::{item_from_dynamodb_json, item_to_dynamodb_json, parse};
 
 use super::progress::{DumpProgress, Tracker};
-use super::write::{Dump, DumpFormat, Lines};
+use super::write::{Dump, DumpFormat, Lines, temporary};
 use crate::cli::endpoints::Connection;
 use crate::cli::output::Failure;
 
@@ -25,15 +25,7 @@ pub(super) async fn write_table(
     lines: &mut Lines,
     tracker: &Tracker<DumpProgress>,
 ) -> Result<Vec<String>, Failure> {
-    let temporary =
-        |error: io::Error| Failure::refused(format!("cannot use a temporary file: {error}"));
-    // Create the temporary file next to the dump, where there is space for the items.
-    let file = match dump.out.as_deref().map(|out| out.parent()) {
-        Some(Some(dir)) if !dir.as_os_str().is_empty() => tempfile::tempfile_in(dir),
-        Some(_) => tempfile::tempfile_in("."),
-        None => tempfile::tempfile(),
-    };
-    let mut file = BufWriter::new(file.map_err(temporary)?);
+    let mut file = BufWriter::new(dump.temporary_file()?);
     let keys: Vec<String> = table.key_schema.own_keys().map(|key| key.name.clone()).collect();
     let (mut survey, mut bytes) = (Survey::default(), 0);
     let scan = connection.client.scan().table_name(&dump.table).consistent_read(!dump.eventual);

@@ -8,9 +8,9 @@ use super::write::DumpFormat;
 use crate::cli::output::note;
 
 /// Extensions of formats that a dump cannot have.
-const UNSUPPORTED: [&str; 16] = [
-    "7z", "avro", "bz2", "ion", "lz4", "ods", "orc", "parquet", "tar", "tgz", "xls", "xlsx", "xml",
-    "xz", "yaml", "zip",
+const UNSUPPORTED: [&str; 15] = [
+    "7z", "avro", "bz2", "ion", "lz4", "ods", "orc", "tar", "tgz", "xls", "xlsx", "xml", "xz",
+    "yaml", "zip",
 ];
 
 /// Returns the format and the compression for the file `out`. The user's `format` comes first.
@@ -26,6 +26,7 @@ pub(super) fn choose(out: Option<&Path>, format: Option<DumpFormat>) -> (DumpFor
     let named = match extension {
         "csv" => Some(DumpFormat::Csv),
         "tsv" => Some(DumpFormat::Tsv),
+        "parquet" => Some(DumpFormat::Parquet),
         _ => None,
     };
     let chosen = format.or(named).unwrap_or_default();
@@ -35,10 +36,11 @@ pub(super) fn choose(out: Option<&Path>, format: Option<DumpFormat>) -> (DumpFor
     };
     if !fits {
         note(format_args!(
-            "{} is written as {}, not as .{extension}. The name can select .csv, .tsv, .gz and .zst",
+            "{} is written as {}, not as .{extension}. The name can select .csv, .tsv, .parquet, .gz and .zst",
             path.display(),
             chosen.description()
         ));
     }
-    (chosen, compression)
+    // Parquet compresses its pages. No program could read a file that is compressed as a whole.
+    (chosen, if chosen == DumpFormat::Parquet { Compression::None } else { compression })
 }

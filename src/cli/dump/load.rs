@@ -27,7 +27,7 @@ const SAVE_EVERY: u64 = 1000;
 /// Recognizes the format of each file: dumps of `stator dump`, JSON lines and arrays (plain or
 /// DynamoDB's JSON), exports of DynamoDB to S3, output of `aws dynamodb scan`, files for
 /// `aws dynamodb batch-write-item`, models of NoSQL Workbench, exports of Data Pipeline and Hive,
-/// and CSV or TSV with a header. Files can be compressed with gzip or zstd.
+/// Parquet, and CSV or TSV with a header. Files of text can be compressed with gzip or zstd.
 ///
 /// An item replaces the one with the same key, so the same file can be loaded again. Continue a
 /// load that was interrupted with --resume.
@@ -36,8 +36,8 @@ pub(crate) struct LoadArgs {
     /// Name of the table to write to
     table: String,
 
-    /// Files to read, in this order: - is standard input, and a folder is an export to S3 or output
-    /// of dynamodump, Data Pipeline or Spark
+    /// Files to read, in this order: - is standard input, and a folder is an export to S3, Parquet
+    /// files, or output of dynamodump, Data Pipeline or Spark
     ///
     /// Exports are loaded in the order of their times. They must be of one table, and leave no gap.
     #[arg(value_name = "FILE", default_value = "-")]

@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use stator_files::folder::{Folder, natural_order};
 use stator_files::{
     Columns, Definition, Encoding, INCOMPLETE_SCAN, Invalid, Options, Record, Source, Summary,
+    parquet,
 };
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
@@ -139,13 +140,12 @@ impl Files {
                 let file = File::open(&path);
                 Box::new(file.map_err(|why| Failure::usage(format!("cannot read {name}: {why}")))?)
             };
-            let from = CountingReader { from, bytes: Arc::clone(&self.bytes) };
             let mut options = self.options.clone();
             options.file_name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
             if !options.from_dump && !options.no_quotes {
                 options.from_dump = is_marked(&path).map_err(|why| refused(&name, why))?;
             }
-            let source = Source::open_with(from, self.code_page, options);
+            let source = self.recognize(from, &path, options);
             match source.map_err(|why| refused(&name, why))? {
                 Some(source) => return Ok(Some(Opened { source, name, items, is_incremental })),
                 // Skip an empty file unless a manifest expects items: exports have a file even for
@@ -158,6 +158,33 @@ impl Files {
             }
         }
         Ok(None)
+    }
+
+    /// Opens a file as Parquet or as text, by its first bytes.
+    fn recognize(
+        &self,
+        mut from: Box<dyn Read + Send>,
+        path: &Path,
+        options: Options,
+    ) -> Result<Option<Source>, String> {
+        let (mut start, bytes) = (Vec::new(), Arc::clone(&self.bytes));
+        let read = from.by_ref().take(parquet::START.len() as u64).read_to_end(&mut start);
+        read.map_err(|why| why.to_string())?;
+        let is_parquet = start == parquet::START;
+        let mut from = io::Cursor::new(start).chain(from);
+        if !is_parquet {
+            let from = CountingReader { from: Box::new(from), bytes };
+            return Source::open_with(from, self.code_page, options);
+        }
+        let file = if !is_stdin(path) && path.is_file() {
+            File::open(path).map_err(|why| why.to_string())?
+        } else {
+            // The schema is at the end of the file, and a pipe cannot seek.
+            let copy =
+                tempfile::tempfile().and_then(|mut to| io::copy(&mut from, &mut to).map(|_| to));
+            copy.map_err(|why| format!("cannot copy it to a temporary file: {why}"))?
+        };
+        Source::open_parquet(file, path, bytes, options).map(Some)
     }
 
     /// Reads `first` and the remaining files on a blocking thread. Returns a channel of their

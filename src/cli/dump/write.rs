@@ -1,7 +1,7 @@
 //! `stator dump`: writes a table's items to a file or to standard output.
 
 use std::fs::{File, OpenOptions};
-use std::io::{self, Seek as _, SeekFrom, Write};
+use std::io::{self, IsTerminal as _, Seek as _, SeekFrom, Write};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use stator_files::{Compression, Packer};
 use stator_proto::json::{item_from_dynamodb_json, item_to_dynamodb_json, item_to_plain_json};
 
 use super::progress::{DumpProgress, ProgressFile, Tracker};
-use super::{csv, extension};
+use super::{csv, extension, parquet};
 use crate::cli::endpoints::{Connection, Endpoints};
 use crate::cli::output::{Failure, counted, note};
 
@@ -35,9 +35,15 @@ pub(crate) struct Dump {
     #[arg(long, value_name = "FILE")]
     pub(super) out: Option<PathBuf>,
 
-    /// Write in this format [default: csv or tsv for a FILE with that extension, otherwise stator]
+    /// Write in this format [default: csv, tsv or parquet for a FILE with that extension, otherwise
+    /// stator]
     #[arg(long, value_name = "FORMAT", value_enum)]
     format: Option<DumpFormat>,
+
+    /// Take the columns of Parquet from this file, as in `id string, total decimal(18,2)` [default:
+    /// infer them from the items]
+    #[arg(long, value_name = "FILE")]
+    schema: Option<PathBuf>,
 
     /// Continue a dump that was interrupted
     #[arg(long, requires = "out")]
@@ -51,7 +57,22 @@ pub(crate) struct Dump {
     endpoints: Endpoints,
 }
 
+/// The failure of a temporary file.
+pub(super) fn temporary(error: impl std::fmt::Display) -> Failure {
+    Failure::refused(format!("cannot use a temporary file: {error}"))
+}
+
 impl Dump {
+    /// Creates a temporary file next to the dump, where there is space for the items.
+    pub(super) fn temporary_file(&self) -> Result<File, Failure> {
+        let file = match self.out.as_deref().map(|out| out.parent()) {
+            Some(Some(dir)) if !dir.as_os_str().is_empty() => tempfile::tempfile_in(dir),
+            Some(_) => tempfile::tempfile_in("."),
+            None => tempfile::tempfile(),
+        };
+        file.map_err(temporary)
+    }
+
     /// Checks that all pages of the scan were from one table.
     pub(super) async fn check_table(
         &self,
@@ -85,12 +106,14 @@ pub(super) enum DumpFormat {
     Csv,
     /// Like csv, with tabs between the cells
     Tsv,
+    /// Typed columns, for DuckDB, Spark and pandas: `stator load` creates the same table
+    Parquet,
 }
 
 impl DumpFormat {
-    /// Whether the format has a header with all attributes, so that it cannot be resumed.
+    /// Whether the format has columns for the attributes, so that it cannot be resumed.
     pub(super) fn is_table(self) -> bool {
-        matches!(self, Self::Csv | Self::Tsv)
+        matches!(self, Self::Csv | Self::Tsv | Self::Parquet)
     }
 
     pub(super) fn description(self) -> &'static str {
@@ -98,6 +121,7 @@ impl DumpFormat {
             Self::Stator | Self::Json | Self::DynamodbJson => "JSON lines",
             Self::Csv => "CSV",
             Self::Tsv => "TSV",
+            Self::Parquet => "Parquet",
         }
     }
 }
@@ -105,7 +129,7 @@ impl DumpFormat {
 /// The output of a dump, with the counts of bytes and items written so far.
 pub(super) struct Lines {
     pub(super) to: Packer<Box<dyn Write + Send>>,
-    name: String,
+    pub(super) name: String,
     /// The file of `--out`, for syncs.
     file: Option<Arc<File>>,
     pub(super) format: DumpFormat,
@@ -124,7 +148,15 @@ pub(crate) async fn dump(dump: Dump) -> Result<(), Failure> {
             "--resume: a dump in the format {name} cannot be resumed"
         )));
     }
+    let is_parquet = format == DumpFormat::Parquet;
+    if dump.schema.is_some() && !is_parquet {
+        return Err(Failure::usage("--schema needs --format parquet"));
+    }
+    if is_parquet && dump.out.is_none() && io::stdout().is_terminal() {
+        return Err(Failure::usage("Parquet is binary: give --out, or redirect the output"));
+    }
     let table = super::without_quorum::describe(&connection, &dump.table, dump.eventual).await?;
+    let schema = dump.schema.as_deref().map(|it| parquet::read_schema(it, &table)).transpose()?;
     let file = dump.out.as_deref().map(ProgressFile::of_dump);
     let before: Option<DumpProgress> = match &file {
         Some(file) if dump.resume => {
@@ -148,7 +180,9 @@ pub(crate) async fn dump(dump: Dump) -> Result<(), Failure> {
     let progress = lines.progress(table.table_id, start_key.clone());
     let file = file.filter(|_| !format.is_table());
     let tracker = Tracker::start(progress, file, None)?;
-    let written = if format.is_table() {
+    let written = if is_parquet {
+        parquet::write_table(&connection, &dump, &table, schema, &mut lines, &tracker).await
+    } else if format.is_table() {
         csv::write_table(&connection, &dump, &table, &mut lines, &tracker).await
     } else {
         let written = write_table(&connection, &dump, &table, start_key, &mut lines, &tracker);
@@ -255,7 +289,7 @@ impl Lines {
             self.write(&match self.format {
                 DumpFormat::Json => item_to_plain_json(item),
                 DumpFormat::DynamodbJson => json!({ "Item": typed }),
-                DumpFormat::Stator | DumpFormat::Csv | DumpFormat::Tsv => typed,
+                _ => typed,
             })?;
             self.has_more_than_json |= !item.values().all(is_plain);
             self.items += 1;

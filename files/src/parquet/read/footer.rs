@@ -1,0 +1,142 @@
+//! Reads the metadata at the end of a file.
+//!
+//! The library builds the schema by recursion, and copies each column's path. So a pass over the
+//! footer's Thrift first bounds the schema's depth and size.
+
+use parquet::file::metadata::{ParquetMetaData, ParquetMetaDataReader};
+use parquet::file::reader::{ChunkReader as _, Length as _};
+
+use super::encodings::varint;
+use super::guard::guarded;
+use super::{Storage, damaged};
+use crate::parquet::FOOTER_BYTES_MAX;
+
+const COLUMNS_MAX: usize = 4096;
+/// A list takes two levels, so this is enough for the deepest item.
+const DEPTH_MAX: usize = 64;
+const NAME_BYTES_MAX: usize = 1024;
+const THRIFT_DEPTH_MAX: usize = 16;
+
+// Types of Thrift's compact protocol.
+const STOP: u8 = 0;
+const TRUE: u8 = 1;
+const FALSE: u8 = 2;
+const BYTE: u8 = 3;
+const I16: u8 = 4;
+const I32: u8 = 5;
+const I64: u8 = 6;
+const DOUBLE: u8 = 7;
+const BINARY: u8 = 8;
+const LIST: u8 = 9;
+const STRUCT: u8 = 12;
+
+pub(super) fn read(storage: &Storage) -> Result<ParquetMetaData, String> {
+    let missing = || damaged("it has no footer");
+    let end = storage.len().checked_sub(8).ok_or_else(missing)?;
+    let tail = guarded(|| storage.get_bytes(end, 8))?;
+    let Some((length, b"PAR1")) = tail.split_first_chunk() else { return Err(missing()) };
+    let length = u32::from_le_bytes(*length) as usize;
+    let start = end.checked_sub(length as u64).ok_or_else(missing)?;
+    if length > FOOTER_BYTES_MAX {
+        let mib = FOOTER_BYTES_MAX >> 20;
+        return Err(format!("its footer has more than {mib} MiB. Write several smaller files"));
+    }
+    let footer = guarded(|| storage.get_bytes(start, length))?;
+    if !Thrift(&footer).has_small_schema().ok_or_else(|| damaged("its footer is invalid"))? {
+        return Err(format!(
+            "its schema is too large: the limits are {COLUMNS_MAX} columns, {DEPTH_MAX} levels and {NAME_BYTES_MAX} bytes for a name"
+        ));
+    }
+    let metadata = guarded(|| ParquetMetaDataReader::decode_metadata(&footer))?;
+    let mut groups = metadata.row_groups().iter().map(|group| group.num_rows());
+    let rows = groups.try_fold(0_i64, |sum, rows| sum.checked_add(rows).filter(|_| rows >= 0));
+    if rows != Some(metadata.file_metadata().num_rows()) {
+        return Err(damaged("its counts of rows differ"));
+    }
+    Ok(metadata)
+}
+
+/// The bytes that are not read yet. Methods return `None` for invalid ones.
+struct Thrift<'a>(&'a [u8]);
+
+impl Thrift<'_> {
+    /// Reads a `FileMetaData`, which starts with the version and the schema.
+    fn has_small_schema(&mut self) -> Option<bool> {
+        self.field(0).filter(|it| *it == (1, I32))?;
+        self.skip(I32, 0)?;
+        self.field(1).filter(|it| *it == (2, LIST))?;
+        // The number of fields that each open group still expects.
+        let (mut groups, mut columns) = (vec![1], 0);
+        for _ in 0..self.list()?.0 {
+            while groups.pop_if(|left| *left == 0).is_some() {}
+            *groups.last_mut()? -= 1;
+            let (name_bytes, children) = self.schema_element()?;
+            columns += usize::from(children == 0);
+            if columns > COLUMNS_MAX || groups.len() > DEPTH_MAX || name_bytes > NAME_BYTES_MAX {
+                return Some(false);
+            }
+            groups.push(children);
+        }
+        // This proves that the other lists are as long as they claim.
+        self.skip(STRUCT, 0).map(|()| true)
+    }
+
+    /// Returns the length of the name and the number of children.
+    fn schema_element(&mut self) -> Option<(usize, usize)> {
+        let (mut field, mut name_bytes, mut children) = ((0, STOP), 0, 0);
+        loop {
+            field = self.field(field.0)?;
+            match field {
+                (_, STOP) => return Some((name_bytes, children)),
+                (4, BINARY) => name_bytes = self.binary()?,
+                (5, I32) => children = varint(&mut self.0)? / 2,
+                (1..=3 | 6..=9, I32) | (10, STRUCT) | (11.., _) => self.skip(field.1, 0)?,
+                _ => return None,
+            }
+        }
+    }
+
+    /// Returns the id and the type of the next field.
+    fn field(&mut self, previous: u8) -> Option<(u8, u8)> {
+        let header = *self.0.split_off_first()?;
+        match (header >> 4, header & 15) {
+            (0, kind @ 1..) => Some(((varint(&mut self.0)? / 2).try_into().ok()?, kind)),
+            (delta, kind) => Some((previous.checked_add(delta)?, kind)),
+        }
+    }
+
+    /// Returns the number and the type of the elements.
+    fn list(&mut self) -> Option<(usize, u8)> {
+        let header = *self.0.split_off_first()?;
+        let length = if header >> 4 == 15 { varint(&mut self.0)? } else { (header >> 4).into() };
+        // Only in a list does a boolean take a byte.
+        Some((length, (header & 15).max(BYTE)))
+    }
+
+    fn binary(&mut self) -> Option<usize> {
+        let length = varint(&mut self.0)?;
+        self.0.split_off(..length).map(<[u8]>::len)
+    }
+
+    fn skip(&mut self, kind: u8, depth: usize) -> Option<()> {
+        match kind {
+            _ if depth > THRIFT_DEPTH_MAX => None,
+            TRUE | FALSE => Some(()),
+            BYTE => self.0.split_off(..1).map(drop),
+            I16 | I32 | I64 => varint(&mut self.0).map(drop),
+            DOUBLE => self.0.split_off(..8).map(drop),
+            BINARY => self.binary().map(drop),
+            LIST => {
+                let (length, kind) = self.list()?;
+                (0..length).try_for_each(|_| self.skip(kind, depth + 1))
+            }
+            STRUCT => loop {
+                match self.field(0)?.1 {
+                    STOP => return Some(()),
+                    kind => self.skip(kind, depth + 1)?,
+                }
+            },
+            _ => None,
+        }
+    }
+}

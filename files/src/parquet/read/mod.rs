@@ -1,0 +1,106 @@
+//! Reads the rows of an untrusted file, in bounded memory.
+//!
+//! `footer` checks the metadata, and `layout` maps its schema to attributes. For each column,
+//! `pages` unpacks one page at a time with `codec`, and `cursor` returns its values one by one.
+//! `rows` assembles them into items, with the conversions of `scalars`.
+//!
+//! The library trusts sizes in the file, and a failed allocation cannot be caught. So these modules
+//! check each size first, with the help of `encodings`. `guard` turns the library's panics into
+//! errors.
+
+mod codec;
+mod cursor;
+mod encodings;
+mod footer;
+mod guard;
+mod layout;
+mod pages;
+mod rows;
+mod scalars;
+
+use std::sync::Arc;
+
+use parquet::file::metadata::ParquetMetaData;
+
+use self::cursor::Cursor;
+use self::layout::Node;
+pub(super) use self::pages::Storage;
+use super::{CREATOR, SCHEMA_KEY, Schema};
+use crate::Change;
+
+/// A file whose columns are all supported.
+pub(super) struct Reader {
+    storage: Arc<Storage>,
+    metadata: ParquetMetaData,
+    fields: Vec<(String, Node)>,
+}
+
+/// Receives a row, or the reason why it is no valid item.
+type Each<'a> = &'a mut dyn FnMut(Result<Change, String>) -> Result<(), String>;
+
+impl Reader {
+    pub(super) fn open(storage: Storage) -> Result<Self, String> {
+        let metadata = footer::read(&storage)?;
+        let mut reader = Self { storage: Arc::new(storage), metadata, fields: Vec::new() };
+        let schema = reader.property(SCHEMA_KEY).map(str::parse::<Schema>).transpose();
+        let schema = schema.map_err(damaged)?.unwrap_or_default();
+        reader.fields = layout::of_file(reader.metadata.file_metadata().schema(), &schema)?;
+        for column in reader.metadata.row_groups().iter().flat_map(|group| group.columns()) {
+            codec::of_column(column)?;
+        }
+        Ok(reader)
+    }
+
+    /// Returns an entry of the footer's key-value metadata.
+    pub(super) fn property(&self, key: &str) -> Option<&str> {
+        let entries = self.metadata.file_metadata().key_value_metadata()?;
+        entries.iter().find(|entry| entry.key == key)?.value.as_deref()
+    }
+
+    pub(super) fn is_from_stator(&self) -> bool {
+        self.metadata.file_metadata().created_by().is_some_and(|it| it.starts_with(CREATOR))
+    }
+
+    pub(super) fn has_column(&self, name: &str) -> bool {
+        self.fields.iter().any(|field| field.0 == name)
+    }
+
+    pub(super) fn rows(&self) -> u64 {
+        self.metadata.file_metadata().num_rows().unsigned_abs()
+    }
+
+    /// Passes all rows to `each`, from the first one.
+    pub(super) fn read(&self, each: Each<'_>) -> Result<(), String> {
+        for group in self.metadata.row_groups().iter().filter(|group| group.num_rows() > 0) {
+            let memory = Arc::default();
+            let cursors = group.columns().iter().map(|it| Cursor::open(&self.storage, it, &memory));
+            let mut cursors = cursors.collect::<Result<Vec<_>, _>>()?;
+            for _ in 0..group.num_rows() {
+                each(rows::read(&self.fields, &mut cursors)?)?;
+            }
+            cursors.iter_mut().try_for_each(Cursor::expect_end)?;
+        }
+        Ok(())
+    }
+}
+
+/// Returns all rows of a small file, for tests and fuzzing.
+///
+/// # Errors
+/// If the file or one of its rows is invalid, or its items have more than 64 MiB.
+pub fn read_bytes(file: Vec<u8>) -> Result<Vec<Change>, String> {
+    let (mut changes, mut free) = (Vec::new(), 64_usize << 20);
+    Reader::open(Storage::Memory(file.into()))?.read(&mut |change| {
+        let change = change?;
+        let (Change::Put(item) | Change::Delete(item)) = &change;
+        let size = stator_model::size::item_size(item).max(256);
+        free = free.checked_sub(size).ok_or("the file is too large for memory")?;
+        changes.push(change);
+        Ok(())
+    })?;
+    Ok(changes)
+}
+
+fn damaged(why: impl std::fmt::Display) -> String {
+    format!("the Parquet file is damaged or cut short ({why}). Copy or write it again")
+}

@@ -1,0 +1,38 @@
+//! Damaged and oversized files are refused.
+
+use super::*;
+
+#[test]
+fn no_changed_byte_causes_a_crash() {
+    let file = fixture("deltas");
+    let names = Vec::from_iter((0..140).map(|at| AttributeValue::from(format!("n{at}"))));
+    let rows = read_bytes(file.clone()).unwrap();
+    assert!(matches!(&rows[..], [Change::Put(first), _] if first["a"] == names.into()));
+    for at in 0..file.len() {
+        assert!(read_bytes(file[..at].to_vec()).unwrap_err().contains("cut short"));
+        // The last one makes a count huge.
+        for bytes in [&[file[at] ^ 1][..], &[0], &[0xfe, 0xff, 0xff, 0xff, 0xff, 0x7f]] {
+            let mut changed = file.clone();
+            changed[at..].iter_mut().zip(bytes).for_each(|(old, new)| *old = *new);
+            assert!(read_bytes(changed).ok().is_none_or(|rows| rows.len() == 2));
+        }
+    }
+}
+
+#[test]
+fn a_changed_value_in_a_dump_is_detected() {
+    let (mut file, _) = round_trip(&"a string".parse().unwrap(), &[item("a", "some text")]);
+    let gzip = file.windows(2).position(|bytes| bytes == b"\x1f\x8b").unwrap();
+    file[gzip + 20] ^= 1;
+    let why = read_bytes(file).unwrap_err();
+    assert!(why.starts_with("column \"a\": the Parquet file is damaged"), "{why}");
+}
+
+#[test]
+fn a_deep_schema_is_refused_before_it_overflows_the_stack() {
+    // 65,536 optional groups, each with one field.
+    let groups = b"\x35\x02\x18\x01a\x15\x02\0".repeat(1 << 16);
+    let footer = [&b"\x15\x02\x19\xfc\x80\x80\x04"[..], &groups, b"\0"].concat();
+    let file = [&b"PAR1"[..], &footer, &(footer.len() as u32).to_le_bytes(), b"PAR1"].concat();
+    assert!(read_bytes(file).unwrap_err().contains("schema is too large"));
+}

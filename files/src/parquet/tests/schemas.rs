@@ -1,0 +1,78 @@
+//! Inferred schemas, and those of users.
+
+use stator_model::schema::{KeyAttribute, KeyType};
+
+use super::*;
+
+#[test]
+fn values_get_a_type_that_holds_them_exactly() {
+    for (values, expected) in [
+        (["-9223372036854775808", "0"].map(number), "a long"),
+        (["9223372036854775808", "0"].map(number), "a decimal(38,0)"),
+        (["-9999999999999999", "0.25"].map(number), "a decimal(18,2)"),
+        (["1e16", "0.25"].map(number), "a decimal(38,2)"),
+        (["0.30000000000000004", "1"].map(number), "a double"),
+        (["0.30000000000000005", "1"].map(number), "a decimal(18,17)"),
+        (["1e125", "1e-130"].map(number), "a double"),
+        (["1e125", "9007199254740993"].map(number), "a digits"),
+        ([number("1"), "1".into()], "a json"),
+        ([item("x", 1).into(), item("y", true).into()], "a struct<x long, y boolean>"),
+        ([item("x", 1).into(), item("X", 1).into()], "a json"),
+    ] {
+        let items = values.map(|value| item("a", value));
+        let schema = survey(&items).schema();
+        assert_eq!((&*schema.to_string(), round_trip(&schema, &items).1), (expected, 0));
+    }
+}
+
+#[test]
+fn rare_attributes_give_way_to_keys_and_frequent_ones() {
+    let key = KeyAttribute { name: "z".to_owned(), key_type: KeyType::N };
+    let mut survey = Survey::new([&key]);
+    for at in 0..10_000 {
+        survey.add(&item(&format!("{at:0250}"), 1));
+        survey.add(&item("y", item(&at.to_string(), 1)));
+    }
+    let (schema, text) = (survey.schema(), survey.schema().to_string());
+    assert!(text.starts_with("z long, ") && text.ends_with(", y json"));
+    assert_eq!((schema.fields.len(), schema.check_keys([&key])), (256, Ok(())));
+    assert!(survey.to_bytes().len() < 2 << 20);
+    for text in ["", "z string", "Z long"] {
+        text.parse::<Schema>().unwrap().check_keys([&key]).unwrap_err();
+    }
+}
+
+#[test]
+fn values_that_do_not_fit_their_column_go_to_the_rest() {
+    for (kind, fits, other) in [
+        ("decimal(4,2)", number("-99.99"), number("100")),
+        ("decimal(4,2)", number("0"), number("0.001")),
+        ("double", number("0.1"), number("9007199254740993")),
+        ("struct<x long>", Item::new().into(), item("x", AttributeValue::Null).into()),
+        ("date", "2024-02-29".into(), "20240229".into()),
+        ("timestamp", "2024-01-02T03:04:05.000Z".into(), "2024-01-02T03:04:05Z".into()),
+        ("timestamp(0)", "2024-01-02T03:04:05Z".into(), "2024-01-02T03:04:05+01:00".into()),
+    ] {
+        let schema = format!("a {kind}").parse().unwrap();
+        assert_eq!(round_trip(&schema, &[item("a", fits), item("a", other)]).1, 1, "{kind}");
+    }
+}
+
+#[test]
+fn invalid_schemas_are_refused_with_their_line() {
+    for (text, part) in [
+        ("a long\nb int", "line 2: unknown type \"int\""),
+        ("a long, A long", "\"A\" is repeated"),
+        ("_stator_rest string", "reserved"),
+        ("a decimal(39,0)", "from 1 to 38"),
+        ("a decimal(2,3)", "from 0 to 2"),
+        ("a struct<>", "expected a name"),
+        ("a struct<", "expected '>', found the end"),
+        ("a set<json>", "a set has"),
+        ("\"a long", "no closing quote"),
+        (&format!("a {}", "list<".repeat(10_000)), "nested more than 8"),
+    ] {
+        let why = text.parse::<Schema>().unwrap_err();
+        assert!(why.contains(part), "{why}");
+    }
+}

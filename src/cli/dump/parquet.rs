@@ -1,0 +1,110 @@
+//! Dumps as Parquet. The columns depend on all items, so without `--schema` the items are first
+//! written to a temporary file.
+
+use std::fs::File;
+use std::io::{self, BufReader, BufWriter, Read as _, Seek as _, Write as _};
+use std::path::Path;
+
+use futures::TryStreamExt as _;
+use stator_client::{Item, TableDescription};
+use stator_files::dump::Header;
+use stator_files::parquet::{SCHEMA_BYTES_MAX, Schema, Survey, Writer};
+use stator_model::EncodedItem;
+use stator_model::size::item_size;
+
+use super::progress::{DumpProgress, Tracker};
+use super::write::{Dump, Lines, temporary};
+use crate::cli::endpoints::Connection;
+use crate::cli::output::{Failure, counted};
+
+/// Reads the file of `--schema`.
+pub(super) fn read_schema(path: &Path, table: &TableDescription) -> Result<Schema, Failure> {
+    let invalid = |why: String| Failure::usage(format!("--schema {}: {why}", path.display()));
+    let (mut text, limit) = (String::new(), SCHEMA_BYTES_MAX as u64 + 1);
+    let read = File::open(path).and_then(|file| file.take(limit).read_to_string(&mut text));
+    read.map_err(|error| invalid(error.to_string()))?;
+    let schema = text.parse::<Schema>().map_err(invalid)?;
+    schema.check_keys(table.key_schema.own_keys()).map_err(invalid)?;
+    Ok(schema)
+}
+
+/// Writes the whole file. Returns notes for the user.
+pub(super) async fn write_table(
+    connection: &Connection,
+    dump: &Dump,
+    table: &TableDescription,
+    schema: Option<Schema>,
+    lines: &mut Lines,
+    tracker: &Tracker<DumpProgress>,
+) -> Result<Vec<String>, Failure> {
+    let Lines { to, name, items, .. } = &mut *lines;
+    let name = name.as_str();
+    let failed = |why: String| Failure::refused(format!("cannot write {name}: {why}"));
+    let mut writer = if let Some(schema) = schema {
+        let mut writer = Writer::new(to, &schema).map_err(failed)?;
+        let write = |item: &Item| writer.push(item).map(|()| item_size(item)).map_err(failed);
+        *items = scan(connection, dump, tracker, write).await?;
+        dump.check_table(connection, table).await?;
+        writer
+    } else {
+        let mut survey = Survey::new(table.key_schema.own_keys());
+        let mut file = BufWriter::new(dump.temporary_file()?);
+        let save = |item: &Item| {
+            survey.add(item);
+            save_item(&mut file, item).map_err(temporary)
+        };
+        *items = scan(connection, dump, tracker, save).await?;
+        dump.check_table(connection, table).await?;
+        let mut file = file.into_inner().map_err(|error| temporary(error.into_error()))?;
+        file.rewind().map_err(temporary)?;
+        let mut file = BufReader::new(file);
+        let mut writer = Writer::new(to, &survey.schema()).map_err(failed)?;
+        for _ in 0..*items {
+            writer.push(&restore_item(&mut file).map_err(temporary)?).map_err(failed)?;
+        }
+        writer
+    };
+    writer.set_table(serde_json::to_string(&Header::of(table)).map_err(Failure::refused)?);
+    let with_rest = writer.rows_with_rest();
+    writer.finish().map_err(failed)?;
+    lines.flush()?;
+    Ok(Vec::from_iter((with_rest > 0).then(|| format!(
+        "The column _stator_rest has attributes of {}: those with NULL, without a column, or of another type than their column. `stator load` restores them.",
+        counted(with_rest, "item")
+    ))))
+}
+
+/// Passes all items to `each`, which returns their sizes. Returns the number of items.
+async fn scan(
+    connection: &Connection,
+    dump: &Dump,
+    tracker: &Tracker<DumpProgress>,
+    mut each: impl FnMut(&Item) -> Result<usize, Failure>,
+) -> Result<u64, Failure> {
+    let scan = connection.client.scan().table_name(&dump.table).consistent_read(!dump.eventual);
+    let mut pages = scan.into_paginator().send();
+    let (mut bytes, mut items) = (0, 0);
+    while let Some(page) = pages.try_next().await.map_err(|error| connection.failure(error))? {
+        for item in &page.items {
+            bytes += each(item)? as u64;
+            items += 1;
+        }
+        tracker.show(bytes, items);
+    }
+    Ok(items)
+}
+
+fn save_item(to: &mut BufWriter<File>, item: &Item) -> io::Result<usize> {
+    let bytes = EncodedItem::encode(item).into_bytes();
+    to.write_all(&(bytes.len() as u32).to_le_bytes())?;
+    to.write_all(&bytes).map(|()| bytes.len())
+}
+
+fn restore_item(from: &mut BufReader<File>) -> io::Result<Item> {
+    let mut length = [0; 4];
+    from.read_exact(&mut length)?;
+    let mut bytes = vec![0; u32::from_le_bytes(length) as usize];
+    from.read_exact(&mut bytes)?;
+    let item = EncodedItem::from_bytes(bytes.into()).decode();
+    item.map_err(|error| io::Error::other(error.message().to_owned()))
+}
