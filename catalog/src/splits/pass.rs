@@ -191,8 +191,13 @@ impl<'a, C: Cluster, P: Parents> SplitPass<'a, C, P> {
     }
 
     async fn has_ended_triggers(&self, table: &TableRecord, parent: &Parent) -> bool {
+        // A question to a parent without a leader would delay all splits until it times out.
+        let group = parent.partition.group;
+        let has_leader = parent.partition.replicas().any(|member| {
+            self.report(member.node, group).is_some_and(|it| it.state == ReplicaState::Leads)
+        });
         for trigger in &table.settings.triggers {
-            if !self.parents.has_ended_trigger(table, parent, trigger.id).await {
+            if !has_leader || !self.parents.has_ended_trigger(table, parent, trigger.id).await {
                 return false;
             }
         }

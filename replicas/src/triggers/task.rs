@@ -192,7 +192,7 @@ impl TriggerTask {
         }
         if is_waiting || (is_stalled && len > 0) {
             self.queue.rewind();
-            return Some(if is_waiting { self.ask_parent().await } else { Next::Poll });
+            return Some(if is_waiting { self.ask_ancestors().await } else { Next::Poll });
         }
         let rest = || match READ_INTERVAL.checked_sub(runtime.since(began)) {
             Some(left) if !is_full => Next::After(left),
@@ -251,13 +251,15 @@ impl TriggerTask {
         Some(page.has_changes)
     }
 
-    /// Begins to deliver if the parent has ended (R87).
-    async fn ask_parent(&mut self) -> Next {
+    /// Begins to deliver if all ancestors have ended (R87). The parent's answer is not enough,
+    /// because a parent that has lost its replicas retires without waiting for its own parent.
+    async fn ask_ancestors(&mut self) -> Next {
         let (spec, splits) = (&self.replica.spec, self.replica.splits());
-        let origin = splits.iter().find(|it| it.order.children.contains(&spec.group));
-        if let Some(order) = origin.map(|it| it.order) {
+        let ancestors: Vec<_> =
+            splits.iter().rev().map(|it| it.order.parent).filter(|it| *it != spec.group).collect();
+        for ancestor in ancestors {
             let id = self.progress.of.id;
-            let ended = self.duty.cluster.join_trigger(&spec.table_name, order.parent, id).await;
+            let ended = self.duty.cluster.join_trigger(&spec.table_name, ancestor, id).await;
             let Some(inherited) = ended else { return Next::Poll };
             self.progress.merge(&Trigger { losses: inherited, ..self.progress });
         }

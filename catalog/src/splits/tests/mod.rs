@@ -134,6 +134,11 @@ fn a_parent_stays_for_its_streams_its_archive_and_its_children() {
             world.state.lock().has_ended_triggers = has_ended;
         };
         assert_eq!(stays(&trigger), [usize::from(!has_ended); 3]);
+        let leaderless = |world: &World, order: SplitOrder| {
+            trigger(world, order);
+            world.state.lock().groups.remove(&order.parent);
+        };
+        assert_eq!(stays(&leaderless), [1; 3], "the pass does not ask it");
     }
 }
 

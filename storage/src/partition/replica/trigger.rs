@@ -82,6 +82,8 @@ impl Trigger {
     /// The first state in a child whose log continues after `index`.
     pub(in crate::partition) fn inherited(self, index: u64) -> Self {
         let stage = match planted(Mutation::ChildDeliversEarly) {
+            // Its stream is disabled. If that is also dropped, the child's task would report a gap.
+            _ if self.has_ended() => TriggerStage::Ended,
             true => TriggerStage::Delivering,
             false => TriggerStage::Waiting,
         };

@@ -26,6 +26,8 @@ use crate::upkeep::UpkeepService as _;
 struct Outside {
     node: Arc<Resources>,
     settings: SettingsRecord,
+    /// A parent that was retired because it had lost its replicas.
+    lost: Option<GroupId>,
     received: Arc<Mutex<Vec<Record>>>,
 }
 
@@ -46,6 +48,9 @@ impl TriggerCluster for Outside {
         id: u64,
     ) -> BoxFuture<'a, Option<TriggerLosses>> {
         Box::pin(async move {
+            if self.lost == Some(parent) {
+                return Some(TriggerLosses::default());
+            }
             let parent = self.node.replicas.get(parent)?;
             let join = TriggerStep::Join(Box::new(self.settings.for_partitions()));
             Service.write(&parent, PartitionRequest::Trigger(join)).await;
@@ -101,11 +106,12 @@ async fn after_split(settings: &SettingsRecord) -> Cluster {
 async fn deliver(
     cluster: &Cluster,
     settings: SettingsRecord,
+    lost: Option<GroupId>,
     is_done: impl Fn(&Triggers, usize) -> bool,
 ) -> Vec<Record> {
     let (upkeep, _) = cluster.leader(PARENT).await;
     let outside =
-        Arc::new(Outside { node: upkeep.node.clone(), settings, received: Arc::default() });
+        Arc::new(Outside { node: upkeep.node.clone(), settings, lost, received: Arc::default() });
     let (triggers, mut tasks) = (Arc::new(Triggers::default()), JoinSet::new());
     let supervisor = Supervisor::new(upkeep.node.clone(), Arc::default());
     tasks
@@ -127,7 +133,7 @@ async fn a_later_trigger_begins_with_the_changes_of_ancestors() {
         configure(&cluster, leaf, &settings).await;
     }
     cluster.write(2 * ITEMS..3 * ITEMS).await;
-    let records = deliver(&cluster, settings, |_, count| count as u64 == 2 * ITEMS).await;
+    let records = deliver(&cluster, settings, None, |_, count| count as u64 == 2 * ITEMS).await;
     let parent = format!("{:016x}", PARENT.0);
     assert!(records[..ITEMS as usize].iter().all(|it| it.event_id.starts_with(&parent)));
 }
@@ -145,5 +151,20 @@ async fn a_paused_parent_ends_when_its_changes_expire_and_a_child_reports_that()
     let reports = |triggers: &Triggers, _: usize| {
         triggers.status(FIRST.children[0]).iter().any(|it| it.missed_ms.is_some())
     };
-    assert!(deliver(&cluster, settings, reports).await.is_empty());
+    assert!(deliver(&cluster, settings, None, reports).await.is_empty());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_child_of_a_lost_parent_waits_for_its_grandparent() {
+    let settings = SettingsRecord::default().with_stream(StreamView::NewImage, 5, 0);
+    let cluster = after_split(&settings).await;
+    cluster.split(SECOND).await;
+    let oldest = TriggerRecord { start: TriggerStart::TrimHorizon, ..trigger(Some(5)) };
+    let (settings, child) = (settings.with_trigger(oldest), SECOND.children[0]);
+    configure(&cluster, child, &settings).await;
+    let has_begun = |triggers: &Triggers, _: usize| {
+        triggers.status(child).iter().any(|it| !it.waits_for_parent)
+    };
+    let records = deliver(&cluster, settings, Some(SECOND.parent), has_begun).await;
+    assert_eq!(records.len() as u64, ITEMS);
 }

@@ -90,6 +90,14 @@ fn late_steps_undo_no_progress_of_a_trigger() {
     assert_eq!((later.trigger(2), later.triggers[0].stage), (None, TriggerStage::Ended));
 }
 
+#[test]
+fn a_split_does_not_restart_an_ended_trigger() {
+    let trigger =
+        Trigger::begin(TableTrigger { id: 2, stream: Some(1), starts_at_oldest: false }, 5);
+    assert_eq!(trigger.inherited(9).stage, TriggerStage::Waiting);
+    assert!(Trigger { stage: TriggerStage::Ended, ..trigger }.inherited(9).has_ended());
+}
+
 fn any_archive() -> impl Strategy<Value = Archive> {
     ("[a-z/]{1,9}", any::<[u64; 7]>(), any::<[bool; 2]>()).prop_map(|(folder, numbers, flags)| {
         let [index, time, closed_ms, base_bytes, bytes, merge_bytes, later] = numbers;
