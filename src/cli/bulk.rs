@@ -1,9 +1,11 @@
 //! `stator export` and `stator import`: start, list and describe the jobs in which the nodes move
 //! items between a table and a bucket.
 
+use std::path::PathBuf;
+
 use indicatif::ProgressBar;
 use serde_json::{Value, json};
-use stator_client::api::{self, BulkJobDescription, ImportCompression, ImportFormat};
+use stator_client::api::{self, BulkJobDescription, ExportFormat, ImportCompression, ImportFormat};
 use stator_client::{Client, GlobalIndex, VectorIndex};
 
 use super::backup::{POLL_EVERY, StoreWatch};
@@ -31,6 +33,12 @@ pub(crate) struct Export {
     /// Export only the changes since this moment, of at most 24 hours
     #[arg(long, value_name = "TIME", value_parser = moment::parse, conflicts_with_all = READS)]
     since: Option<u64>,
+    /// Write DynamoDB's JSON, or Parquet [default: json]
+    #[arg(long, value_parser = ["json", "parquet"], conflicts_with_all = READS)]
+    format: Option<String>,
+    /// Read the columns of Parquet from this file [default: infer them from all items]
+    #[arg(long, value_name = "FILE", requires = "format")]
+    schema: Option<PathBuf>,
     #[command(flatten)]
     job: JobArgs,
     #[command(flatten)]
@@ -108,6 +116,10 @@ impl Export {
         (request.table_name, request.bucket, request.prefix) =
             (table.clone(), bucket.to_owned(), prefix.to_owned());
         (request.moment_ms, request.changes_from_ms) = (self.at, self.since);
+        if self.format.as_deref() == Some("parquet") {
+            request.format = ExportFormat::Parquet;
+        }
+        request.parquet_schema = self.schema.as_deref().map(read_schema).transpose()?.map(|it| it.to_string());
         let started = connection.client.execute(request).await;
         self.job.follow(Kind::Export, &connection.about(table), started).await
     }
@@ -258,7 +270,6 @@ fn status(job: &BulkJobDescription) -> &'static str {
 }
 
 fn fields(job: &BulkJobDescription) -> Value {
-    // With its milliseconds, a moment can be the next export's `--since`.
     let exact = |ms: u64| {
         jiff::Timestamp::from_millisecond(ms.cast_signed()).unwrap_or_default().to_string()
     };
@@ -268,6 +279,8 @@ fn fields(job: &BulkJobDescription) -> Value {
         "items": job.item_count, "bytes": job.size_bytes, "invalid_items": job.error_count,
         "started": time(job.started_ms), "ended": job.ended_ms.map(time),
         "at": job.moment_ms.map(exact), "since": job.changes_from_ms.map(exact),
+        // An overlap of one millisecond would hide the deletion of an item created in it.
+        "next_since": job.moment_ms.map(|ms| exact(ms.saturating_add(1))),
     });
     if let Value::Object(all) = &mut fields {
         all.retain(|_, it| !it.is_null());

@@ -1,7 +1,7 @@
 //! Exports and imports. The nodes write and read the files in the background: describe a job until
 //! it has `ended_ms`, and then check its `failure`.
 
-use stator_model::api::{BulkJobDescription, ImportCompression, ImportFormat, ImportTable};
+use stator_model::api::{BulkJobDescription, ExportFormat, ImportCompression, ImportFormat, ImportTable};
 
 use super::table::CreateTableBuilder;
 use super::{builder, operations};
@@ -25,6 +25,10 @@ operations! {
         omits_old_items: bool,
         /// For eight hours, the same request with this token returns the same job.
         client_token: impl Into<String> => String,
+        /// The format of the files.
+        format: ExportFormat,
+        /// The columns of Parquet, as in `id string, total long`. By default they follow from the items.
+        parquet_schema: impl Into<String> => String,
     }
     /// Describes an export.
     fn describe_export() -> DescribeExportBuilder of DescribeExport {

@@ -33,6 +33,21 @@ pub struct ExportTableToPointInTime {
     pub omits_old_items: bool,
     /// For eight hours, the same request with this token returns the same job.
     pub client_token: Option<String>,
+    /// The format of the files.
+    pub format: ExportFormat,
+    /// The columns of Parquet, as in `id string, total long`. By default they follow from the items.
+    pub parquet_schema: Option<String>,
+}
+
+/// The format of the files of an export.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ExportFormat {
+    /// Lines of DynamoDB's JSON, compressed with gzip.
+    #[default]
+    Json,
+    /// Parquet, with one schema for all files. An export of changes has no old items.
+    Parquet,
 }
 
 /// Describes an export.

@@ -16,9 +16,6 @@ without_capacity! {
 }
 
 convert_growing! {
-    ExportTableToPointInTime <-> ExportTableToPointInTimeRequest {
-        table_name, bucket, prefix, moment_ms, changes_from_ms, omits_old_items, client_token
-    }
     DescribeExport <-> DescribeExportRequest { arn }
     DescribeImport <-> DescribeImportRequest { arn }
     ListExports <-> ListExportsRequest { table_name, limit, next_token }
@@ -28,6 +25,45 @@ convert_growing! {
         item_count, size_bytes, error_count, moment_ms, changes_from_ms, manifest
     }
     ListBulkJobsAnswer <-> ListBulkJobsResponse { next_token } [jobs]
+}
+
+impl From<api::ExportTableToPointInTime> for v1::ExportTableToPointInTimeRequest {
+    fn from(request: api::ExportTableToPointInTime) -> Self {
+        let format = match request.format {
+            api::ExportFormat::Parquet => v1::ExportFormat::Parquet,
+            _ => v1::ExportFormat::Json,
+        };
+        Self {
+            table_name: request.table_name,
+            bucket: request.bucket,
+            prefix: request.prefix,
+            moment_ms: request.moment_ms,
+            changes_from_ms: request.changes_from_ms,
+            omits_old_items: request.omits_old_items,
+            client_token: request.client_token,
+            format: format.into(),
+            parquet_schema: request.parquet_schema,
+        }
+    }
+}
+
+impl TryFrom<v1::ExportTableToPointInTimeRequest> for api::ExportTableToPointInTime {
+    type Error = Error;
+
+    fn try_from(message: v1::ExportTableToPointInTimeRequest) -> Result<Self> {
+        let mut typed = Self::default();
+        (typed.table_name, typed.client_token) = (message.table_name, message.client_token);
+        (typed.bucket, typed.prefix) = (message.bucket, message.prefix);
+        (typed.moment_ms, typed.changes_from_ms) = (message.moment_ms, message.changes_from_ms);
+        typed.omits_old_items = message.omits_old_items;
+        typed.format = match v1::ExportFormat::try_from(message.format) {
+            Ok(v1::ExportFormat::Json) => api::ExportFormat::Json,
+            Ok(v1::ExportFormat::Parquet) => api::ExportFormat::Parquet,
+            Err(_) => return Err(unknown_value(message.format, "format", "JSON, PARQUET")),
+        };
+        typed.parquet_schema = message.parquet_schema;
+        Ok(typed)
+    }
 }
 
 impl From<api::ImportTable> for v1::ImportTableRequest {

@@ -9,6 +9,7 @@ from . import (
     large_node,
     local,
     paired,
+    parquet,
     reset,
     sdks,
     secure,

@@ -18,6 +18,8 @@ pub const WITH_IAM_POLICIES: u32 = 7;
 pub const WITH_VECTOR_INDEXES: u32 = 7;
 /// The format from which tables may have triggers.
 pub const WITH_TRIGGERS: u32 = 7;
+/// The format from which exports may write Parquet.
+pub const WITH_PARQUET_EXPORTS: u32 = 7;
 /// The format from which partitions may split (R63).
 pub const WITH_SPLITS: u32 = 7;
 /// The format from which partitions may have locks, commit records and tokens (R47).

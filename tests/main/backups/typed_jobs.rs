@@ -12,7 +12,7 @@ use super::http::{Node, has_ended};
 use super::*;
 
 /// A node with the table `music`, which has recovery and one item.
-async fn start(dir: &Path) -> (Node, Database) {
+pub(super) async fn start(dir: &Path) -> (Node, Database) {
     let node = Node::start(dir).await;
     let database = Database::at(format!("http://{}", node.address));
     run(&database, "table create music --key id:N --partitions 1 --wait");
@@ -21,7 +21,7 @@ async fn start(dir: &Path) -> (Node, Database) {
     (node, database)
 }
 
-fn answer(database: &Database, command: &str) -> Value {
+pub(super) fn answer(database: &Database, command: &str) -> Value {
     serde_json::from_str(&run(database, &format!("{command} -o json"))).expect("JSON")
 }
 

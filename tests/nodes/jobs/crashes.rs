@@ -50,6 +50,7 @@ impl Crashes {
             Stage::Index | Stage::Share => (0, 200),
             Stage::EnablePitr => (1, 10),
             Stage::BackUp | Stage::Export => (self.rng.index(24) + 1, 10),
+            Stage::ExportParquet => (self.rng.index(20) + 16, 10),
             _ => (self.rng.index(6) + 1, 10),
         };
         let due = user.store.call_count() + calls;

@@ -3,10 +3,11 @@
 //!
 //! [`stages`]: the requests and the checks. [`model`]: the expected items. [`api`]: retries.
 //! [`store`]: the backup store and its faults. [`crashes`]: the faults of nodes.
-//! [`journal`]: the events that a failed run prints.
+//! [`journal`]: the events that a failed run prints. [`exported`]: the files of an export.
 
 mod api;
 mod crashes;
+mod exported;
 mod journal;
 mod model;
 mod stages;
@@ -34,6 +35,7 @@ use crate::splits::{FIRST_SCENARIO_SEED, Splitter};
 
 /// The seeds that `cargo test` runs.
 pub(crate) const SEEDS: Range<u64> = 0..1;
+const PARQUET: &[Stage] = &[Stage::EnablePitr, Stage::ExportParquet];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Faults {
@@ -70,10 +72,14 @@ pub(crate) fn run_seeds(seeds: Range<u64>) -> bool {
     let lasting = Plan { seed: seeds.start, faults: Faults::None, stages };
     let short = (seeds.start.max(FIRST_SCENARIO_SEED)..seeds.end).map(Plan::of_split_archive);
     let plans = seeds.flat_map(|seed| {
-        [(Faults::EachKind, Stage::WITH_STORE), (Faults::Crashes, Stage::ALL)]
+        [(Faults::EachKind, Stage::WITH_STORE), (Faults::Crashes, Stage::ALL), (parquet_faults(seed), PARQUET)]
             .map(|(faults, stages)| Plan { seed, faults, stages })
     });
     check_all(plans.chain(short).chain([lasting]))
+}
+
+const fn parquet_faults(seed: u64) -> Faults {
+    if seed.is_multiple_of(2) { Faults::EachKind } else { Faults::Crashes }
 }
 
 /// The short run with splits that `cargo test` includes. Returns whether it passed.
@@ -102,8 +108,10 @@ pub(crate) fn find_bugs() -> bool {
     let export = &[Stage::EnablePitr, Stage::Export];
     let restore = Plan { seed: 0, faults: Faults::None, stages: restore };
     let export = Plan { seed: 0, faults: Faults::SecondFile, stages: export };
+    let parquet = Plan { stages: PARQUET, ..export };
     restore.finds(PlantedJobBug::BackupOfEndedArchiveDeleted, "is missing in the backup store")
         & export.finds(PlantedJobBug::ResumedExportRepeatsItems, "the export repeats the item")
+        & parquet.finds(PlantedJobBug::ResumedExportRepeatsItems, "the export repeats the item")
 }
 
 fn check_all(plans: impl Iterator<Item = Plan> + Send) -> bool {

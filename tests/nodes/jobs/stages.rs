@@ -3,17 +3,18 @@
 
 use std::time::Duration;
 
-use flate2::read::MultiGzDecoder;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use serde_json::{Value, json};
 use stator::{Client, GlobalIndex, GrpcTransport, KeyType};
+use stator_model::api::ExportFormat;
 use stator_model::sync::Mutex;
 use stator_test_support::workload::callers::TABLE;
 use tokio::time::sleep;
 
 use super::Faults;
 use super::api::{Api, text_at};
+use super::exported::{self, BUCKET};
 use super::journal::Journal;
 use super::model::{INDEX_KEY, Model};
 use super::store::FailingStore;
@@ -22,7 +23,6 @@ use crate::round::{connect, replicate};
 use crate::splits::Splitter;
 
 const PARTITIONS: u32 = 2;
-const BUCKET: &str = "files";
 const INDEX: &str = "by_shelf";
 const BATCH_ITEMS: usize = 25;
 /// A little longer than the pause between two passes of the cleanup.
@@ -46,6 +46,8 @@ pub(super) enum Stage {
     /// Makes the cleanup fail until `stator status` shows it. That takes a minute, so this stage has
     /// a run of its own.
     BlockCleanup,
+    /// It has short runs of its own, too.
+    ExportParquet,
 }
 
 impl Stage {
@@ -110,6 +112,7 @@ impl User {
             Stage::Restore => self.restore().boxed(),
             Stage::EnablePitr => self.set_pitr(true).boxed(),
             Stage::Export => self.export().boxed(),
+            Stage::ExportParquet => self.export_parquet().boxed(),
             Stage::Import => self.import().boxed(),
             Stage::DeleteBackups => self.delete_backups().boxed(),
             Stage::Index => self.add_index().boxed(),
@@ -289,9 +292,22 @@ impl User {
     async fn export(&self) -> Result<(), String> {
         let request = json!({"TableArn": self.table_arn, "S3Bucket": BUCKET, "ClientToken": "one"});
         let started = self.api.call("ExportTableToPointInTime", &request).await?;
+        self.await_export(&text_at(&started, "/ExportDescription/ExportArn")).await
+    }
+
+    async fn export_parquet(&self) -> Result<(), String> {
+        let start = || async {
+            let export = self.client.export_table_to_point_in_time().table_name(TABLE);
+            let export = export.bucket(BUCKET).format(ExportFormat::Parquet).client_token("two");
+            export.send().await.map_err(|error| error.to_string())
+        };
+        self.await_export(&self.api.until("ExportTableToPointInTime", start).await?.arn).await
+    }
+
+    async fn await_export(&self, arn: &str) -> Result<(), String> {
         let expected = self.items();
         self.change_items().await?;
-        let request = json!({"ExportArn": started["ExportDescription"]["ExportArn"]});
+        let request = json!({"ExportArn": arn});
         let status = "/ExportDescription/ExportStatus";
         let ended = self.api.await_status("DescribeExport", &request, status, "COMPLETED").await?;
         let summary = text_at(&ended, "/ExportDescription/ExportManifest");
@@ -299,32 +315,10 @@ impl User {
         self.check_export().await
     }
 
-    /// Checks the files that the export's manifest names, and the count in its summary.
-    async fn check_export(&self) -> Result<(), String> {
-        let (folder, expected) = self.export.lock().clone();
-        let mut items = Vec::new();
-        for file in self.read_lines(&format!("{folder}/manifest-files.json")).await? {
-            let lines = self.read_lines(&text_at(&file, "/dataFileS3Key")).await?;
-            items.extend(lines.iter().map(|line| line["Item"].clone()));
-        }
-        expected.compare("the export", &items)?;
-        let summary = self.read_lines(&format!("{folder}/manifest-summary.json")).await?;
-        match &summary[..] {
-            [only] if only["itemCount"] == items.len() => Ok(()),
-            _ => Err(format!("the export has {} items, but the summary {summary:?}", items.len())),
-        }
-    }
-
-    async fn read_lines(&self, key: &str) -> Result<Vec<Value>, String> {
-        let bytes = self.store.read(&format!("{BUCKET}/{key}")).await?;
-        let text = match key.ends_with(".gz") {
-            true => std::io::read_to_string(MultiGzDecoder::new(&bytes[..])),
-            false => std::io::read_to_string(&bytes[..]),
-        };
-        let text = text.map_err(|error| format!("{key}: {error}"))?;
-        let lines: Result<Vec<Value>, _> = text.lines().map(serde_json::from_str).collect();
-        lines.map_err(|error| format!("{key}: {error}"))
-    }
+async fn check_export(&self) -> Result<(), String> {
+let (folder, expected) = self.export.lock().clone();
+exported::check(&self.store, &folder, &expected).await
+}
 
     async fn import(&self) -> Result<(), String> {
         let (folder, expected) = self.export.lock().clone();

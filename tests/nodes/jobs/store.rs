@@ -29,8 +29,8 @@ use super::stages::Stage;
 
 /// The time before and after the effect of a call, so that a crash can hit either side.
 const LATENCY: Duration = Duration::from_millis(2);
-/// An export that cannot write this file resumes inside its first partition.
-const SECOND_FILE: &str = "00000001.json.gz";
+/// An export that cannot write such a file resumes inside its first partition.
+const SECOND_FILES: [&str; 2] = ["00000001.json.gz", "00000002.parquet"];
 
 /// When a call fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,7 +53,7 @@ impl StoreCall {
     /// The verb and the name, without ids, times and numbers.
     fn kind(&self) -> String {
         let parts = self.name.split('/').map(|part| {
-            let is_fixed = part == SECOND_FILE || !part.contains(char::is_numeric);
+            let is_fixed = SECOND_FILES.contains(&part) || !part.contains(char::is_numeric);
             if is_fixed { part } else { "*" }
         });
         format!("{} {}", self.verb, parts.collect::<Vec<_>>().join("/"))
@@ -137,7 +137,7 @@ impl FailingStore {
                 Some(state.rng.pick(&[Timing::BeforeEffect, Timing::AfterEffect]))
             }
             Faults::Call(wanted, timing) if wanted == number => Some(timing),
-            Faults::SecondFile if is_new && call.name.ends_with(SECOND_FILE) => {
+            Faults::SecondFile if is_new && SECOND_FILES.iter().any(|it| call.name.ends_with(*it)) => {
                 Some(Timing::BeforeEffect)
             }
             _ => None,

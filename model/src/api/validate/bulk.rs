@@ -2,7 +2,7 @@
 
 use super::backups::{check_table, validate};
 use crate::api::{
-    DescribeExport, DescribeImport, ExportTableToPointInTime, ImportFormat, ImportTable,
+    DescribeExport, DescribeImport, ExportFormat, ExportTableToPointInTime, ImportFormat, ImportTable,
     ListExports, ListImports, split_job_arn,
 };
 use crate::error::{Error, Result, invalid_parameter, invalid_request};
@@ -13,9 +13,7 @@ const PREFIX_CHARS_MAX: usize = 1024;
 const COLUMNS_MAX: usize = 255;
 
 validate! {
-    ExportTableToPointInTime |it| {
-        check_table(&it.table_name).and(check_location(&it.bucket, &it.prefix))
-    };
+    ExportTableToPointInTime |it| check_export(it);
     ImportTable |it| check_import(it);
     DescribeExport |it| check_arn(&it.arn, "Export");
     DescribeImport |it| check_arn(&it.arn, "Import");
@@ -47,6 +45,14 @@ fn check_location(bucket: &str, prefix: &str) -> Result<()> {
         )));
     }
     check_bucket(bucket)
+}
+
+fn check_export(request: &ExportTableToPointInTime) -> Result<()> {
+    check_table(&request.table_name)?;
+    if request.parquet_schema.is_some() && request.format != ExportFormat::Parquet {
+        return Err(invalid_request("A schema needs the format Parquet"));
+    }
+    check_location(&request.bucket, &request.prefix)
 }
 
 fn check_import(request: &ImportTable) -> Result<()> {

@@ -9,6 +9,7 @@ use super::{BulkRecord, Progress, State};
 use crate::backups::record::Stored;
 
 /// How many jobs run at the same time. Each needs up to 50 MiB, besides the runs that it merges.
+/// An export to Parquet needs that for each of its ranges.
 pub(super) const AT_ONCE: usize = 2;
 /// How long a job is listed, as in DynamoDB.
 pub(super) const LIFE: Duration = Duration::from_secs(90 * 24 * 60 * 60);

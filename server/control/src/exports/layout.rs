@@ -26,14 +26,21 @@ impl Export {
 
     /// The start of the keys of its data files.
     pub(crate) fn data_prefix(&self, id: &str) -> String {
-        match self.after_ms {
-            None => self.key_of(id, "data/"),
-            Some(_) => format!("{}data/{id}-", self.to.output().prefix),
+        // Readers of Parquet expect one schema in a folder, so only changes in JSON share theirs.
+        match (self.after_ms, &self.parquet) {
+            (Some(_), None) => format!("{}data/{id}-", self.to.output().prefix),
+            _ => self.key_of(id, "data/"),
         }
     }
 
     pub(super) fn data_key(&self, id: &str, number: u64) -> String {
-        format!("{}{number:08}.json.gz", self.data_prefix(id))
+        let extension = if self.parquet.is_some() { "parquet" } else { "json.gz" };
+        format!("{}{number:08}.{extension}", self.data_prefix(id))
+    }
+
+    /// The format in descriptions and in the summary.
+    pub const fn format_name(&self) -> &'static str {
+        if self.parquet.is_some() { "PARQUET" } else { "DYNAMODB_JSON" }
     }
 
     /// Whether an item has a line. One that was created and deleted within the period has none.
@@ -92,7 +99,7 @@ impl Export {
             "manifestFilesS3Key": self.key_of(&record.id, "manifest-files.json"),
             "billedSizeBytes": record.progress.item_bytes,
             "itemCount": record.progress.items,
-            "outputFormat": "DYNAMODB_JSON",
+            "outputFormat": self.format_name(),
             "exportType": "FULL_EXPORT",
         });
         let Some(after_ms) = self.after_ms else {

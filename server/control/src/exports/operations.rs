@@ -2,10 +2,11 @@
 
 use serde_json::{Value, json};
 use stator_model::Result;
-use stator_model::api::{DescribeExport, ExportTableToPointInTime, ListExports};
+use stator_model::api::{DescribeExport, ExportFormat, ExportTableToPointInTime, ListExports};
 use stator_server_data::catalog::table::Table;
 use stator_server_data::context::CallContext;
 
+use super::parquet;
 use super::plan::{Window, invalid_time};
 use crate::backups::record::partition_count;
 use crate::backups::{Backups, pitr_not_enabled, show_time};
@@ -47,13 +48,18 @@ impl Backups {
         else {
             return Err(pitr_not_enabled(&table.name));
         };
+        let mut parquet = None;
+        if request.format == ExportFormat::Parquet {
+            parquet = Some(parquet::options(&table.key_schema, request.parquet_schema.as_deref())?);
+            self.service.await_parquet_format(cx).await?;
+        }
         let now_ms = self.service.fix_moment(&Table::new(table.clone()).into(), cx).await?;
         let window = match request.changes_from_ms {
             None => Window::Moment(request.moment_ms),
             Some(from_ms) => Window::Changes {
                 from_ms,
                 until_ms: request.moment_ms,
-                has_old_items: !request.omits_old_items,
+                has_old_items: !request.omits_old_items && parquet.is_none(),
             },
         };
         let (after_ms, moment_ms) = window.moments(restorable.earliest_ms, now_ms)?;
@@ -78,6 +84,7 @@ impl Backups {
             moment_ms,
             after_ms,
             has_old_items,
+            parquet,
         };
         self.store_bulk_job(self.new_bulk_job(origin, table.id, Work::Export(export)), cx).await
     }
@@ -89,6 +96,8 @@ fn parameters(request: &ExportTableToPointInTime) -> Value {
         "ClientToken": request.client_token,
         "S3Bucket": request.bucket,
         "S3Prefix": (!request.prefix.is_empty()).then_some(&request.prefix),
+        "ExportFormat": (request.format == ExportFormat::Parquet).then_some("PARQUET"),
+        (parquet::SCHEMA_PARAMETER): request.parquet_schema,
         // Only the comparison with a repeated request reads this.
         "Window": [request.changes_from_ms, request.moment_ms, request.omits_old_items],
     })

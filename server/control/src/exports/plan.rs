@@ -101,7 +101,7 @@ pub(super) fn recorded_lines(manifest: &[u8], progress: &Progress) -> Vec<u8> {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use super::*;
 
     #[test]
@@ -119,7 +119,7 @@ mod tests {
         }
     }
 
-    fn part((first, last): (u64, u64)) -> Part {
+    pub(in crate::exports) fn part((first, last): (u64, u64)) -> Part {
         let folder = stator_backup::names::partition("archive", first, last);
         Part { folder, base: String::new(), changes: Vec::new() }
     }

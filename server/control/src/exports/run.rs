@@ -6,7 +6,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use md5::{Digest as _, Md5};
-use serde_json::{Value, json};
+use serde_json::json;
 use stator_backup::{Cut, Part, Store as _, Version};
 use stator_model::Result;
 use stator_server_data::formats::WITH_CHECKED_BACKUPS;
@@ -17,10 +17,10 @@ use super::plan::{self, Step};
 use crate::backups::MomentObjects;
 use crate::bulk::{Attempt, Export, JobFiles, OBJECTS_MAX, POLL_INTERVAL, State, Stop};
 
-/// The size of the encoded items in a file.
+/// The size of the encoded items in a file of JSON.
 const FILE_BYTES: usize = 8 << 20;
 /// A simulation has small tables, and must also resume inside a partition.
-const SIMULATED_FILE_BYTES: usize = 4 << 10;
+pub(super) const SIMULATED_FILE_BYTES: usize = 4 << 10;
 /// If the uploads have not failed for this long, earlier failures do not count.
 const STORE_RECOVERED: Duration = Duration::from_secs(90);
 
@@ -56,7 +56,7 @@ impl Attempt<'_> {
     }
 
     async fn export(&mut self, export: &Export) -> Result<(), Stop> {
-        let (store, id) = (self.backups.store()?, self.record.id.clone());
+        let id = self.record.id.clone();
         let files = &self.open(&export.to.output(), "").await?;
         let manifest = export.key_of(&id, "manifest-files.json");
         let encryption = files.put(&export.key_of(&id, "_started"), Bytes::new()).await?;
@@ -69,33 +69,9 @@ impl Attempt<'_> {
             lines = plan::recorded_lines(&stored, &self.record.progress);
         }
         let parts = self.choose_objects(export).await?;
-        let file_bytes = stator_machine::simulated().map_or(FILE_BYTES, |_| SIMULATED_FILE_BYTES);
-        while let Step::Write { part, after } =
-            plan::next_step(&self.record.progress, export.partitions, &parts)
-        {
-            let mut cut = Cut::open(store, part, export.moments_ms(), after.into()).await?;
-            let mut is_complete = false;
-            while !is_complete {
-                let (mut versions, mut bytes) = (Vec::new(), 0);
-                while bytes < file_bytes && !is_complete {
-                    let next = cut.next().await?;
-                    is_complete = next.is_none();
-                    let Some(version) = next.filter(|it| export.contains(it)) else { continue };
-                    // A slice would keep all that was read with it in memory.
-                    let copy = |it: &Bytes| Bytes::copy_from_slice(it);
-                    let before = version.before.as_ref().filter(|_| version.time.is_some());
-                    let [before, item] = [before, version.item.as_ref()].map(|it| it.map(copy));
-                    bytes += size_of::<Version>()
-                        + before.iter().chain(&item).map(Bytes::len).sum::<usize>();
-                    versions.push(Version { key: copy(&version.key), before, item, ..version });
-                }
-                let key = export.data_key(&id, self.record.progress.files);
-                plan::add_file(&mut self.record.progress, &versions, is_complete.then_some(part));
-                let line = write_file(export, files, &key, versions).await?;
-                lines.extend(format!("{line}\n").bytes());
-                files.put(&manifest, lines.clone().into()).await?;
-                self.save().await?;
-            }
+        match export.parquet {
+            None => self.write_json(export, &parts, files, &mut lines).await?,
+            Some(_) => Box::pin(self.write_parquet(export, &parts, files, &mut lines)).await?,
         }
         self.check_files(export, files, &lines).await?;
         let summary =
@@ -106,6 +82,41 @@ impl Attempt<'_> {
         }
         files.put(&export.key_of(&id, "manifest-summary.json"), summary.into()).await.map(drop)
     }
+
+    /// Writes the remaining data files, and adds them to the `lines` of the manifest.
+    async fn write_json(&mut self, export: &Export, parts: &[Part], files: &JobFiles<'_>, lines: &mut Vec<u8>) -> Result<(), Stop> {
+        let (store, id) = (self.backups.store()?, self.record.id.clone());
+        let file_bytes = stator_machine::simulated().map_or(FILE_BYTES, |_| SIMULATED_FILE_BYTES);
+        while let Step::Write { part, after } =
+            plan::next_step(&self.record.progress, export.partitions, parts)
+        {
+            let mut cut = Cut::open(store, part, export.moments_ms(), after.into()).await?;
+            let mut is_complete = false;
+            while !is_complete {
+                let (mut versions, mut bytes) = (Vec::new(), 0);
+                while bytes < file_bytes && !is_complete {
+                    let next = cut.next().await?;
+                    is_complete = next.is_none();
+                    let Some(version) = next.filter(|it| export.contains(it)) else { continue };
+bytes += push_copy(&mut versions, &version);
+                }
+                let key = export.data_key(&id, self.record.progress.files);
+                plan::add_file(&mut self.record.progress, &versions, is_complete.then_some(part));
+let (owned, count) = (export.clone(), versions.len() as u64);
+let file = convert(move || owned.file(versions).map_err(|it| it.message().to_owned())).await?;
+lines.extend(put_file(files, key, file, count).await?.bytes());
+self.record_files(export, files, lines).await?;
+            }
+        }
+Ok(())
+}
+
+/// Stores the manifest, and then the progress that counts its lines.
+pub(super) async fn record_files(&mut self, export: &Export, files: &JobFiles<'_>, lines: &[u8]) -> Result<(), Stop> {
+let manifest = export.key_of(&self.record.id, "manifest-files.json");
+files.put(&manifest, Bytes::copy_from_slice(lines)).await?;
+self.save().await
+}
 
     /// Checks that all data files exist, and are in the manifest. An earlier leader may have written
     /// to a folder that this node does not see.
@@ -146,23 +157,34 @@ impl Attempt<'_> {
     }
 }
 
-/// Writes a data file, and returns its line for the manifest.
-async fn write_file(
-    export: &Export,
-    files: &JobFiles<'_>,
-    key: &str,
-    versions: Vec<Version>,
-) -> Result<Value, Stop> {
-    let (owned, count) = (export.clone(), versions.len());
-    let file = run_blocking(move || owned.file(versions)).await;
-    let file = file.map_err(|_| Stop::failed("InternalServerError", "cannot write a file"))?;
-    let file = file.map_err(|error| Stop::failed("InternalServerError", error.message()))?;
+/// Adds a version to a batch, and returns the memory that it takes there.
+pub(super) fn push_copy(batch: &mut Vec<Version>, version: &Version) -> usize {
+    // A slice would keep all that was read with it in memory.
+    let copy = |it: &Bytes| Bytes::copy_from_slice(it);
+    let before = version.before.as_ref().filter(|_| version.time.is_some());
+    let [before, item] = [before, version.item.as_ref()].map(|it| it.map(copy));
+    let bytes = before.iter().chain(&item).map(Bytes::len).sum::<usize>();
+    batch.push(Version { key: copy(&version.key), before, item, time: version.time });
+    size_of::<Version>() + bytes
+}
+
+/// Converts items on a thread that may block. An error ends the export.
+pub(super) async fn convert<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, String> + Send + 'static,
+) -> Result<T, Stop> {
+    let result = run_blocking(work).await.unwrap_or_else(|_| Err("cannot write a file".to_owned()));
+    result.map_err(|why| Stop::failed("InternalServerError", why))
+}
+
+/// Stores a data file with so many items, and returns its line for the manifest.
+pub(super) async fn put_file(files: &JobFiles<'_>, key: String, file: Bytes, count: u64) -> Result<String, Stop> {
     let sum = Md5::digest(&file);
-    files.put(key, file).await?;
-    Ok(json!({
+    files.put(&key, file).await?;
+    let line = json!({
         "itemCount": count,
         "md5Checksum": STANDARD.encode(sum),
         "etag": format!("{:032x}", u128::from_be_bytes(sum.into())),
         "dataFileS3Key": key,
-    }))
+    });
+    Ok(format!("{line}\n"))
 }

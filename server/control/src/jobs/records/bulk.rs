@@ -77,6 +77,15 @@ pub struct Export {
     /// For an incremental export: the moment after which its changes begin.
     pub after_ms: Option<u64>,
     pub has_old_items: bool,
+    /// `None` for JSON.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) parquet: Option<ParquetOptions>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ParquetOptions {
+    /// `S`, `N` or `B` for each of the export's keys.
+    pub(crate) key_types: Vec<String>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -128,4 +137,30 @@ pub struct Progress {
     /// How the bucket encrypts the files of an export, if it has reported that.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub encryption: Option<String>,
+    /// Replaces `partitions` and `position` in an export to Parquet.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) parquet: Option<Box<ParquetProgress>>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ParquetProgress {
+    pub(crate) pass: ParquetPass,
+    /// The ranges that the pass has not completed.
+    pub(crate) ranges: Vec<KeyRange>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum ParquetPass {
+    /// After the first round, the bucket has a survey with this CRC-32.
+    Survey { rounds: u64, checksum: u32 },
+    /// The bucket has a schema with this CRC-32.
+    Write { checksum: u32 },
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct KeyRange {
+    /// The key behind which the range begins, in base64.
+    pub(crate) after: String,
+    pub(crate) last_hash: u64,
 }

@@ -87,7 +87,7 @@ fn of_export(record: &BulkRecord, export: &Export) -> Value {
     json!({
         "TableArn": record.table_arn,
         "TableId": table_uuid(record.table_id),
-        "ExportFormat": "DYNAMODB_JSON",
+        "ExportFormat": export.format_name(),
         "S3SseAlgorithm": record.progress.encryption,
         "ExportType": if changes.is_some() { "INCREMENTAL_EXPORT" } else { "FULL_EXPORT" },
         "ExportTime": changes.is_none().then(|| seconds(export.moment_ms)),
