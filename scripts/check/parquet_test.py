@@ -76,7 +76,7 @@ def ordered(rows: list[Json]) -> list[Json]:
 
 
 def items(table: str) -> list[Json]:
-    lines = run(f"dump {table} --format=jsonl").splitlines()
+    lines = run(f"dump {table} --format=json").splitlines()
     return ordered([json.loads(it, parse_float=Decimal) for it in lines])
 
 
@@ -107,7 +107,7 @@ class Orders(unittest.TestCase):
 
     @classmethod
     def setUpClass(cls) -> None:
-        cluster().client().fill(COUNT, "shop-get", clients=8)
+        cluster().client().with_arguments("--partitions=5").fill(COUNT, "shop-get", clients=8)
         run(f"table update {ORDERS} --recovery=1")
         cls.before, job = items(ORDERS), export("full", ORDERS)
         first, second = cls.before[:2]

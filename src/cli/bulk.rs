@@ -119,7 +119,8 @@ impl Export {
         if self.format.as_deref() == Some("parquet") {
             request.format = ExportFormat::Parquet;
         }
-        request.parquet_schema = self.schema.as_deref().map(read_schema).transpose()?.map(|it| it.to_string());
+        request.parquet_schema =
+            self.schema.as_deref().map(read_schema).transpose()?.map(|it| it.to_string());
         let started = connection.client.execute(request).await;
         self.job.follow(Kind::Export, &connection.about(table), started).await
     }

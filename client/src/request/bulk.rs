@@ -1,7 +1,9 @@
 //! Exports and imports. The nodes write and read the files in the background: describe a job until
 //! it has `ended_ms`, and then check its `failure`.
 
-use stator_model::api::{BulkJobDescription, ExportFormat, ImportCompression, ImportFormat, ImportTable};
+use stator_model::api::{
+    BulkJobDescription, ExportFormat, ImportCompression, ImportFormat, ImportTable,
+};
 
 use super::table::CreateTableBuilder;
 use super::{builder, operations};

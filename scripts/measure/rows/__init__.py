@@ -31,6 +31,7 @@ _MODULES = (
     vectors,
     secure,
     backups,
+    parquet,
     console,
     local,
     reset,

@@ -72,8 +72,12 @@ pub(crate) fn run_seeds(seeds: Range<u64>) -> bool {
     let lasting = Plan { seed: seeds.start, faults: Faults::None, stages };
     let short = (seeds.start.max(FIRST_SCENARIO_SEED)..seeds.end).map(Plan::of_split_archive);
     let plans = seeds.flat_map(|seed| {
-        [(Faults::EachKind, Stage::WITH_STORE), (Faults::Crashes, Stage::ALL), (parquet_faults(seed), PARQUET)]
-            .map(|(faults, stages)| Plan { seed, faults, stages })
+        [
+            (Faults::EachKind, Stage::WITH_STORE),
+            (Faults::Crashes, Stage::ALL),
+            (parquet_faults(seed), PARQUET),
+        ]
+        .map(|(faults, stages)| Plan { seed, faults, stages })
     });
     check_all(plans.chain(short).chain([lasting]))
 }

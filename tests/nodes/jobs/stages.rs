@@ -315,10 +315,10 @@ impl User {
         self.check_export().await
     }
 
-async fn check_export(&self) -> Result<(), String> {
-let (folder, expected) = self.export.lock().clone();
-exported::check(&self.store, &folder, &expected).await
-}
+    async fn check_export(&self) -> Result<(), String> {
+        let (folder, expected) = self.export.lock().clone();
+        exported::check(&self.store, &folder, &expected).await
+    }
 
     async fn import(&self) -> Result<(), String> {
         let (folder, expected) = self.export.lock().clone();

@@ -137,7 +137,9 @@ impl FailingStore {
                 Some(state.rng.pick(&[Timing::BeforeEffect, Timing::AfterEffect]))
             }
             Faults::Call(wanted, timing) if wanted == number => Some(timing),
-            Faults::SecondFile if is_new && SECOND_FILES.iter().any(|it| call.name.ends_with(*it)) => {
+            Faults::SecondFile
+                if is_new && SECOND_FILES.iter().any(|it| call.name.ends_with(*it)) =>
+            {
                 Some(Timing::BeforeEffect)
             }
             _ => None,

@@ -2,8 +2,8 @@
 
 use super::backups::{check_table, validate};
 use crate::api::{
-    DescribeExport, DescribeImport, ExportFormat, ExportTableToPointInTime, ImportFormat, ImportTable,
-    ListExports, ListImports, split_job_arn,
+    DescribeExport, DescribeImport, ExportFormat, ExportTableToPointInTime, ImportFormat,
+    ImportTable, ListExports, ListImports, split_job_arn,
 };
 use crate::error::{Error, Result, invalid_parameter, invalid_request};
 use crate::shape::{Document, check};

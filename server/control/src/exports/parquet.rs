@@ -71,7 +71,13 @@ impl RowSink for Writer<Vec<u8>> {
 
 impl Attempt<'_> {
     /// Writes the remaining data files, and adds them to the `lines` of the manifest.
-    pub(super) async fn write_parquet(&mut self, export: &Export, parts: &[Part], files: &JobFiles<'_>, lines: &mut Vec<u8>) -> Result<(), Stop> {
+    pub(super) async fn write_parquet(
+        &mut self,
+        export: &Export,
+        parts: &[Part],
+        files: &JobFiles<'_>,
+        lines: &mut Vec<u8>,
+    ) -> Result<(), Stop> {
         let store = self.backups.store()?;
         let count = (self.backups.tables.config.memory.bytes() / MEMORY_PER_RANGE).clamp(2, 4);
         let all = divide(parts, count as usize);
@@ -89,7 +95,9 @@ impl Attempt<'_> {
             if planted_in_jobs(PlantedJobBug::ResumedExportRepeatsItems) {
                 progress.ranges.clone_from(&all);
             }
-            let readers = Vec::from_iter(progress.ranges.iter().map(|range| RangeReader::new(store, export, parts, range)));
+            let readers = Vec::from_iter(
+                progress.ranges.iter().map(|range| RangeReader::new(store, export, parts, range)),
+            );
             match progress.pass {
                 ParquetPass::Survey { rounds, checksum } => {
                     let schema = self.infer_schema(&folder, readers, rounds, checksum).await?;
@@ -108,7 +116,13 @@ impl Attempt<'_> {
     }
 
     /// Completes the survey, and returns the text of its schema.
-    async fn infer_schema(&mut self, folder: &Folder<'_>, mut readers: Vec<RangeReader<'_>>, mut rounds: u64, checksum: u32) -> Result<String, Stop> {
+    async fn infer_schema(
+        &mut self,
+        folder: &Folder<'_>,
+        mut readers: Vec<RangeReader<'_>>,
+        mut rounds: u64,
+        checksum: u32,
+    ) -> Result<String, Stop> {
         let mut survey = empty_survey(folder.export);
         if rounds > 0 {
             let stored = folder.get(survey_file(rounds), checksum).await?;
@@ -133,7 +147,13 @@ impl Attempt<'_> {
         }
     }
 
-    async fn write_ranges(&mut self, folder: &Folder<'_>, mut readers: Vec<RangeReader<'_>>, checksum: u32, lines: &mut Vec<u8>) -> Result<(), Stop> {
+    async fn write_ranges(
+        &mut self,
+        folder: &Folder<'_>,
+        mut readers: Vec<RangeReader<'_>>,
+        checksum: u32,
+        lines: &mut Vec<u8>,
+    ) -> Result<(), Stop> {
         let stored = folder.get(SCHEMA_FILE, checksum).await?;
         let schema = String::from_utf8_lossy(&stored).parse::<Schema>().map_err(Stop::changed)?;
         while !readers.is_empty() {
@@ -196,7 +216,12 @@ impl Folder<'_> {
     }
 
     /// Writes the next portion of a range. An empty file still gives readers the schema.
-    async fn write_file(&self, reader: &mut RangeReader<'_>, schema: Schema, number: u64) -> Result<WrittenFile, Stop> {
+    async fn write_file(
+        &self,
+        reader: &mut RangeReader<'_>,
+        schema: Schema,
+        number: u64,
+    ) -> Result<WrittenFile, Stop> {
         let after_ms = self.export.after_ms;
         let create = move || match after_ms {
             Some(_) => Writer::for_changes(Vec::<u8>::new(), &schema),

@@ -77,7 +77,12 @@ pub(super) struct RangeReader<'a> {
 }
 
 impl<'a> RangeReader<'a> {
-    pub(super) fn new(store: &'a dyn Store, export: &'a Export, parts: &'a [Part], range: &KeyRange) -> Self {
+    pub(super) fn new(
+        store: &'a dyn Store,
+        export: &'a Export,
+        parts: &'a [Part],
+        range: &KeyRange,
+    ) -> Self {
         let after = Some(STANDARD.decode(&range.after).unwrap_or_default().into());
         Self { store, export, parts, after, last_hash: range.last_hash, open: None }
     }
@@ -110,7 +115,8 @@ impl<'a> RangeReader<'a> {
                 let hash = hash_of_key(after);
                 let part = self.parts.iter().find(|part| hash <= part.hashes().1);
                 let part = part.ok_or_else(|| Stop::changed("a partition is missing"))?;
-                let cut = Cut::open(self.store, part, self.export.moments_ms(), after.clone()).await?;
+                let cut =
+                    Cut::open(self.store, part, self.export.moments_ms(), after.clone()).await?;
                 self.open = Some((cut, part.hashes().1));
                 continue;
             };
@@ -136,7 +142,8 @@ impl<S: RowSink> Portion<S> {
         for version in batch {
             self.items += 1;
             self.item_bytes += version.item.as_ref().map_or(0, |it| it.len() as u64);
-            self.sink.accept(&Row::decode(version, &keys).map_err(|it| it.message().to_owned())?)?;
+            self.sink
+                .accept(&Row::decode(version, &keys).map_err(|it| it.message().to_owned())?)?;
         }
         Ok(self)
     }

@@ -84,7 +84,13 @@ impl Attempt<'_> {
     }
 
     /// Writes the remaining data files, and adds them to the `lines` of the manifest.
-    async fn write_json(&mut self, export: &Export, parts: &[Part], files: &JobFiles<'_>, lines: &mut Vec<u8>) -> Result<(), Stop> {
+    async fn write_json(
+        &mut self,
+        export: &Export,
+        parts: &[Part],
+        files: &JobFiles<'_>,
+        lines: &mut Vec<u8>,
+    ) -> Result<(), Stop> {
         let (store, id) = (self.backups.store()?, self.record.id.clone());
         let file_bytes = stator_machine::simulated().map_or(FILE_BYTES, |_| SIMULATED_FILE_BYTES);
         while let Step::Write { part, after } =
@@ -98,25 +104,32 @@ impl Attempt<'_> {
                     let next = cut.next().await?;
                     is_complete = next.is_none();
                     let Some(version) = next.filter(|it| export.contains(it)) else { continue };
-bytes += push_copy(&mut versions, &version);
+                    bytes += push_copy(&mut versions, &version);
                 }
                 let key = export.data_key(&id, self.record.progress.files);
                 plan::add_file(&mut self.record.progress, &versions, is_complete.then_some(part));
-let (owned, count) = (export.clone(), versions.len() as u64);
-let file = convert(move || owned.file(versions).map_err(|it| it.message().to_owned())).await?;
-lines.extend(put_file(files, key, file, count).await?.bytes());
-self.record_files(export, files, lines).await?;
+                let (owned, count) = (export.clone(), versions.len() as u64);
+                let file =
+                    convert(move || owned.file(versions).map_err(|it| it.message().to_owned()))
+                        .await?;
+                lines.extend(put_file(files, key, file, count).await?.bytes());
+                self.record_files(export, files, lines).await?;
             }
         }
-Ok(())
-}
+        Ok(())
+    }
 
-/// Stores the manifest, and then the progress that counts its lines.
-pub(super) async fn record_files(&mut self, export: &Export, files: &JobFiles<'_>, lines: &[u8]) -> Result<(), Stop> {
-let manifest = export.key_of(&self.record.id, "manifest-files.json");
-files.put(&manifest, Bytes::copy_from_slice(lines)).await?;
-self.save().await
-}
+    /// Stores the manifest, and then the progress that counts its lines.
+    pub(super) async fn record_files(
+        &mut self,
+        export: &Export,
+        files: &JobFiles<'_>,
+        lines: &[u8],
+    ) -> Result<(), Stop> {
+        let manifest = export.key_of(&self.record.id, "manifest-files.json");
+        files.put(&manifest, Bytes::copy_from_slice(lines)).await?;
+        self.save().await
+    }
 
     /// Checks that all data files exist, and are in the manifest. An earlier leader may have written
     /// to a folder that this node does not see.
@@ -177,7 +190,12 @@ pub(super) async fn convert<T: Send + 'static>(
 }
 
 /// Stores a data file with so many items, and returns its line for the manifest.
-pub(super) async fn put_file(files: &JobFiles<'_>, key: String, file: Bytes, count: u64) -> Result<String, Stop> {
+pub(super) async fn put_file(
+    files: &JobFiles<'_>,
+    key: String,
+    file: Bytes,
+    count: u64,
+) -> Result<String, Stop> {
     let sum = Md5::digest(&file);
     files.put(&key, file).await?;
     let line = json!({

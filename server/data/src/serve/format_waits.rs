@@ -7,8 +7,8 @@ use stator_model::{Error, Result};
 
 use crate::context::CallContext;
 use crate::formats::{
-    WITH_CHECKED_BACKUPS, WITH_IAM_POLICIES, WITH_PARQUET_EXPORTS, WITH_SPLITS, WITH_STRONG_INDEX_READS,
-    WITH_TRANSACTIONS, WITH_TRIGGERS, WITH_VECTOR_INDEXES,
+    WITH_CHECKED_BACKUPS, WITH_IAM_POLICIES, WITH_PARQUET_EXPORTS, WITH_SPLITS,
+    WITH_STRONG_INDEX_READS, WITH_TRANSACTIONS, WITH_TRIGGERS, WITH_VECTOR_INDEXES,
 };
 use crate::serve::Service;
 
@@ -87,7 +87,8 @@ impl Service {
 
     /// Waits briefly until no node would continue an export to Parquet in JSON.
     pub async fn await_parquet_format(&self, cx: &CallContext) -> Result<()> {
-        self.require_format(WITH_PARQUET_EXPORTS, "Exports to Parquet", "0.1.3", SPLIT_TIMEOUT, cx).await
+        self.require_format(WITH_PARQUET_EXPORTS, "Exports to Parquet", "0.1.3", SPLIT_TIMEOUT, cx)
+            .await
     }
 
     /// Waits briefly until all nodes evaluate resource policies and IAM's whole grammar.
