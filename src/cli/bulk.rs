@@ -9,6 +9,7 @@ use stator_client::api::{self, BulkJobDescription, ExportFormat, ImportCompressi
 use stator_client::{Client, GlobalIndex, VectorIndex};
 
 use super::backup::{POLL_EVERY, StoreWatch};
+use super::dump::read_schema;
 use super::endpoints::{Connection, Endpoints};
 use super::output::{self, Failure, Format, Output, counted, print, print_fields, time};
 use super::restore::moment;
@@ -119,8 +120,9 @@ impl Export {
         if self.format.as_deref() == Some("parquet") {
             request.format = ExportFormat::Parquet;
         }
-        request.parquet_schema =
-            self.schema.as_deref().map(read_schema).transpose()?.map(|it| it.to_string());
+        if let Some(path) = &self.schema {
+            request.parquet_schema = Some(read_schema(path, None)?.to_string());
+        }
         let started = connection.client.execute(request).await;
         self.job.follow(Kind::Export, &connection.about(table), started).await
     }

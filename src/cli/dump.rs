@@ -45,4 +45,5 @@ mod without_quorum;
 mod write;
 
 pub(crate) use self::load::{LoadArgs, load};
+pub(crate) use self::parquet::read_schema;
 pub(crate) use self::write::{Dump, dump};

@@ -17,14 +17,19 @@ use super::write::{Dump, Lines, temporary};
 use crate::cli::endpoints::Connection;
 use crate::cli::output::{Failure, counted};
 
-/// Reads the file of `--schema`.
-pub(super) fn read_schema(path: &Path, table: &TableDescription) -> Result<Schema, Failure> {
+/// Reads the file of `--schema`. With a table, it also checks the keys.
+pub(crate) fn read_schema(
+    path: &Path,
+    table: Option<&TableDescription>,
+) -> Result<Schema, Failure> {
     let invalid = |why: String| Failure::usage(format!("--schema {}: {why}", path.display()));
     let (mut text, limit) = (String::new(), SCHEMA_BYTES_MAX as u64 + 1);
     let read = File::open(path).and_then(|file| file.take(limit).read_to_string(&mut text));
     read.map_err(|error| invalid(error.to_string()))?;
     let schema = text.parse::<Schema>().map_err(invalid)?;
-    schema.check_keys(table.key_schema.own_keys()).map_err(invalid)?;
+    schema
+        .check_keys(table.into_iter().flat_map(|it| it.key_schema.own_keys()))
+        .map_err(invalid)?;
     Ok(schema)
 }
 

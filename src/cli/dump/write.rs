@@ -156,7 +156,8 @@ pub(crate) async fn dump(dump: Dump) -> Result<(), Failure> {
         return Err(Failure::usage("Parquet is binary: give --out, or redirect the output"));
     }
     let table = super::without_quorum::describe(&connection, &dump.table, dump.eventual).await?;
-    let schema = dump.schema.as_deref().map(|it| parquet::read_schema(it, &table)).transpose()?;
+    let schema =
+        dump.schema.as_deref().map(|it| parquet::read_schema(it, Some(&table))).transpose()?;
     let file = dump.out.as_deref().map(ProgressFile::of_dump);
     let before: Option<DumpProgress> = match &file {
         Some(file) if dump.resume => {
