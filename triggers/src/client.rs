@@ -205,3 +205,57 @@ fn is_local(ip: IpAddr) -> bool {
     stator_machine::simulated().is_none()
         && !UdpSocket::bind((ip, 0)).is_err_and(|it| it.kind() == io::ErrorKind::AddrNotAvailable)
 }
+
+#[cfg(test)]
+mod tests {
+    use stator_machine::net::TcpListener;
+    use stator_tls::{Authority, NodeTls, Role};
+    use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
+
+    use super::*;
+
+    async fn serve(listener: TcpListener, tls: NodeTls) -> io::Result<()> {
+        loop {
+            let (stream, _) = listener.accept().await?;
+            let Ok(accepted) = tls.accept(stream).await else { continue };
+            let (mut socket, mut head) = (BufReader::new(accepted.socket), String::new());
+            while socket.read_line(&mut head).await? > 2 {}
+            socket.write_all(b"HTTP/1.1 204 No Content\r\n\r\n").await?;
+            socket.shutdown().await?;
+        }
+    }
+
+    #[tokio::test]
+    async fn https_needs_a_trusted_certificate_that_names_the_host() {
+        let expires_ms = stator_machine::wall_ms() + 86_400_000;
+        let (authority, root) = Authority::create(expires_ms).expect("created");
+        for (name, is_trusted, succeeds) in
+            [("127.0.0.1", true, true), ("127.0.0.1", false, false), ("other", true, false)]
+        {
+            let dir = tempfile::tempdir().expect("a folder");
+            let own =
+                authority.issue(Role::Node, name, &[name.to_owned()], expires_ms).expect("issued");
+            for (file, text) in [
+                ("ca.crt", &root.certificate),
+                ("node.crt", &own.certificate),
+                ("node.key", &own.key),
+            ] {
+                std::fs::write(dir.path().join(file), text).expect("written");
+            }
+            let listener = TcpListener::bind(([127, 0, 0, 1], 0).into()).await.expect("a port");
+            let url = format!("https://{}", listener.local_addr().expect("an address"));
+            tokio::spawn(serve(listener, NodeTls::load(dir.path()).expect("loaded")));
+
+            let mut client = Client::default();
+            client.hosts.add("loopback").expect("valid");
+            if is_trusted {
+                let tls = ClientTls::new(None, Some(dir.path()), false).expect("valid");
+                client.tls.set(tls.for_http_1()).expect("unset");
+            }
+            let (url, limit) = (Url::parse(&url).expect("valid"), Duration::from_secs(60));
+            let failure = client.post(&url, &HeaderMap::new(), &Bytes::new(), limit).await.err();
+            assert_eq!(failure.is_none(), succeeds, "{failure:?}");
+            assert!(failure.iter().all(|it| it.message.contains("certificate")), "{failure:?}");
+        }
+    }
+}

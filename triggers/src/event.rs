@@ -1,4 +1,4 @@
-//! Writes changes as Lambda's event and as Kinesis' record, straight from the stored items.
+//! Writes changes for GetRecords, Lambda and Kinesis, straight from the stored items.
 
 use serde::ser::{Serialize, SerializeMap as _, Serializer};
 use stator_model::api::Record;
@@ -20,6 +20,7 @@ pub struct Source {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Format {
+    GetRecords,
     Lambda,
     Kinesis { in_microseconds: bool },
 }
@@ -29,7 +30,10 @@ pub(crate) enum Format {
 pub(crate) struct Object<'a> {
     level: Level,
     format: Format,
-    source: &'a Source,
+    region: &'a str,
+    /// The stream's ARN for Lambda, and the table's name for Kinesis.
+    origin: &'a str,
+    view: Option<StreamView>,
     record: &'a Record,
 }
 
@@ -52,7 +56,9 @@ pub(crate) enum Member<'a> {
 
 impl<'a> Object<'a> {
     pub(crate) fn new(format: Format, source: &'a Source, record: &'a Record) -> Self {
-        Self { level: Level::Record, format, source, record }
+        let origin = if format == Format::Lambda { &source.stream_arn } else { &source.table_name };
+        let (region, view) = (&source.region, Some(source.view));
+        Self { level: Level::Record, format, region, origin, view, record }
     }
 
     /// Calls `visit` with each member, until it returns an error.
@@ -61,38 +67,34 @@ impl<'a> Object<'a> {
         mut visit: impl FnMut(&'static str, Member<'a>) -> Result<(), E>,
     ) -> Result<(), E> {
         use Member::{Item, Null, Number, Text};
-        let Self { level, format, source, record } = self;
+        let Self { level, format, region, origin, view, record } = self;
+        let is_kinesis = matches!(format, Format::Kinesis { .. });
         match level {
             Level::Record => {
                 visit("eventID", Text(&record.event_id))?;
                 visit("eventName", Text(record.event_name.name()))?;
-                visit("eventSource", Text("aws:dynamodb"))?;
-                visit("awsRegion", Text(&source.region))?;
-                if format == Format::Lambda {
-                    visit("eventVersion", Text("1.1"))?;
-                    visit("eventSourceARN", Text(&source.stream_arn))?;
-                } else {
+                if is_kinesis {
                     visit("recordFormat", Text("application/json"))?;
-                    visit("tableName", Text(&source.table_name))?;
+                    visit("tableName", Text(origin))?;
+                } else {
+                    visit("eventVersion", Text("1.1"))?;
                 }
+                visit("eventSource", Text("aws:dynamodb"))?;
+                visit("awsRegion", Text(region))?;
+                visit("dynamodb", Member::Object(Self { level: Level::Change, ..self }))?;
                 if record.by_expiry {
                     visit("userIdentity", Member::Object(Self { level: Level::Identity, ..self }))?;
-                } else if format != Format::Lambda {
+                } else if is_kinesis {
                     visit("userIdentity", Null)?;
                 }
-                visit("dynamodb", Member::Object(Self { level: Level::Change, ..self }))
+                if format == Format::Lambda {
+                    visit("eventSourceARN", Text(origin))?;
+                }
+                Ok(())
             }
             Level::Change => {
                 let time = match format {
-                    Format::Lambda => {
-                        let view = match source.view {
-                            StreamView::ImagesAndConflicts => StreamView::NewAndOldImages,
-                            view => view,
-                        };
-                        visit("SequenceNumber", Text(&record.sequence_number))?;
-                        visit("StreamViewType", Text(view.name()))?;
-                        record.created_ms / 1000
-                    }
+                    Format::GetRecords | Format::Lambda => record.created_ms / 1000,
                     Format::Kinesis { in_microseconds: false } => record.created_ms,
                     Format::Kinesis { in_microseconds: true } => {
                         visit("ApproximateCreationDateTimePrecision", Text("MICROSECOND"))?;
@@ -107,11 +109,22 @@ impl<'a> Object<'a> {
                 if let Some(image) = &record.old_image {
                     visit("OldImage", Item(Stored(image)))?;
                 }
-                visit("SizeBytes", Number(record.size_bytes))
+                if !is_kinesis {
+                    visit("SequenceNumber", Text(&record.sequence_number))?;
+                }
+                visit("SizeBytes", Number(record.size_bytes))?;
+                match view {
+                    Some(view) if !is_kinesis => visit("StreamViewType", Text(view_name(view))),
+                    _ => Ok(()),
+                }
             }
             Level::Identity => {
-                visit("type", Text("Service"))?;
-                visit("principalId", Text("dynamodb.amazonaws.com"))
+                let (principal, kind) = match format {
+                    Format::GetRecords => ("PrincipalId", "Type"),
+                    _ => ("principalId", "type"),
+                };
+                visit(principal, Text("dynamodb.amazonaws.com"))?;
+                visit(kind, Text("Service"))
             }
         }
     }
@@ -127,6 +140,25 @@ impl Serialize for Object<'_> {
         self.try_for_each(|name, member| object.serialize_entry(name, &member))?;
         object.end()
     }
+}
+
+/// Returns DynamoDB's `StreamViewType` for a view.
+#[must_use]
+pub const fn view_name(view: StreamView) -> &'static str {
+    match view {
+        StreamView::ImagesAndConflicts => StreamView::NewAndOldImages.name(),
+        view => view.name(),
+    }
+}
+
+/// A record in the answer of GetRecords. Only `write_answer` can write its items.
+#[must_use]
+pub fn stream_record<'a>(
+    record: &'a Record,
+    view: Option<StreamView>,
+    region: &'a str,
+) -> impl Serialize {
+    Object { level: Level::Record, format: Format::GetRecords, region, origin: "", view, record }
 }
 
 /// Writes Lambda's event with all records.
@@ -188,6 +220,15 @@ mod tests {
             },
         }]});
         assert_eq!(serde_json::from_slice::<Value>(&event).expect("JSON"), expected);
+    }
+
+    #[test]
+    fn get_records_has_no_arn_and_capitals_in_its_identity() {
+        let (record, mut out) = (Record { by_expiry: true, ..sample_record(7) }, Vec::new());
+        write_answer(&mut out, &stream_record(&record, None, "local")).expect("valid");
+        let end =
+            br#"40},"userIdentity":{"PrincipalId":"dynamodb.amazonaws.com","Type":"Service"}}"#;
+        assert!(out.ends_with(end), "{}", String::from_utf8_lossy(&out));
     }
 
     #[test]

@@ -47,7 +47,11 @@ pub fn parse_url(text: &str) -> Result<Url, String> {
 
 /// The hosts that the operator allows. The default allows nothing.
 #[derive(Clone, Debug, Default)]
-pub struct AllowedHosts(Vec<(Hosts, Option<u16>)>);
+pub struct AllowedHosts {
+    rules: Vec<(Hosts, Option<u16>)>,
+    /// Ports of the cluster that no node advertises.
+    listeners: Vec<SocketAddr>,
+}
 
 #[derive(Clone, Debug)]
 enum Hosts {
@@ -60,22 +64,30 @@ enum Hosts {
 
 impl AllowedHosts {
     /// Adds a name, `*.SUFFIX`, an IP address, a network or `loopback`, with an optional port.
+    /// `!IP:PORT` names a further port of the cluster, which is then refused.
     ///
     /// # Errors
     /// The entry is invalid. The error says what is expected.
     pub fn add(&mut self, entry: &str) -> Result<(), &'static str> {
         let entry = entry.trim();
+        if let Some(address) = entry.strip_prefix('!') {
+            self.listeners.push(address.parse().map_err(|_| "expected IP:PORT after !")?);
+            return Ok(());
+        }
         let with_port = || {
             let (hosts, port) = entry.rsplit_once(':')?;
             Some((Hosts::parse(hosts)?, Some(port.parse::<u16>().ok()?)))
         };
         let rule = Hosts::parse(entry).map(|hosts| (hosts, None)).or_else(with_port);
-        self.0.push(rule.ok_or("expected HOST, HOST:PORT, *.DOMAIN, NETWORK/BITS or loopback")?);
+        self.rules
+            .push(rule.ok_or("expected HOST, HOST:PORT, *.DOMAIN, NETWORK/BITS or loopback")?);
         Ok(())
     }
 
     fn lists(&self, host: &Host<&str>, port: u16) -> bool {
-        self.0.iter().any(|(hosts, only)| only.is_none_or(|it| it == port) && hosts.contains(host))
+        self.rules
+            .iter()
+            .any(|(hosts, only)| only.is_none_or(|it| it == port) && hosts.contains(host))
     }
 
     /// Checks the host of a URL, and returns it with the port.
@@ -104,10 +116,8 @@ impl AllowedHosts {
             let own = destination(node.ip());
             node.port() == port && (own == ip || (is_here(own) && is_here(ip)))
         };
-        let kind = reserved_kind(ip);
-        let kind =
-            kind.or_else(|| cluster.iter().any(is_listener).then_some("a port of this cluster"));
-        if let Some(kind) = kind {
+        let is_cluster = cluster.iter().chain(&self.listeners).any(is_listener);
+        if let Some(kind) = reserved_kind(ip).or(is_cluster.then_some("a port of this cluster")) {
             return Err(format!("{address} is {kind}, which a trigger may never call"));
         }
         let literal: Host<&str> = match ip {

@@ -4,9 +4,11 @@ use std::collections::BTreeSet;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
+use bytes::Bytes;
 use hyper::StatusCode;
-use serde_json::{Value, json};
+use serde_json::json;
 use stator_model::api::Record;
+use stator_model::{AttributeValue, EncodedItem};
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::answer::Answer;
@@ -26,26 +28,59 @@ pub(crate) fn put_records(
     source: &Source,
     records: &[Record],
 ) -> Result<(Vec<u8>, usize), String> {
-    let (mut entries, mut keys) = (Vec::<Value>::new(), BTreeSet::new());
-    let (mut data, mut bytes) = (Vec::new(), 0);
+    // Some emulators know streams only by name.
+    let (arn, name) = (json!(stream_arn), json!(stream_arn.rsplit('/').next()));
+    let mut request = format!(r#"{{"StreamARN":{arn},"StreamName":{name},"Records":["#);
+    let (mut keys, mut bytes) = (BTreeSet::new(), 0);
     for record in records.iter().take(RECORDS_MAX) {
         let key = xxh3_128(record.keys.as_bytes());
-        if !keys.insert(key) {
+        if keys.contains(&key) {
             break;
+        }
+        let data = record_data(in_microseconds, source, record)?;
+        bytes += data.len();
+        if bytes > DATA_BYTES_MAX && !keys.is_empty() {
+            break;
+        }
+        let comma = if keys.is_empty() { "" } else { "," };
+        request += &format!(r#"{comma}{{"PartitionKey":"{key:032X}","Data":""#);
+        BASE64.encode_string(data, &mut request);
+        request += r#""}"#;
+        keys.insert(key);
+    }
+    request += "]}";
+    Ok((request.into_bytes(), keys.len()))
+}
+
+/// Writes a record. As in DynamoDB, its binaries are encoded in base64 twice.
+fn record_data(in_microseconds: bool, source: &Source, record: &Record) -> Result<Vec<u8>, String> {
+    let (format, mut data) = (Format::Kinesis { in_microseconds }, Vec::with_capacity(1024));
+    Object::new(format, source, record).write(&mut data)?;
+    // Most items have no binaries, and need no decoding.
+    if std::str::from_utf8(&data)
+        .is_ok_and(|it| it.contains(r#"{"B":"#) || it.contains(r#"{"BS":"#))
+    {
+        let mut copy = record.clone();
+        for stored in copy.new_image.iter_mut().chain(&mut copy.old_image).chain([&mut copy.keys]) {
+            let mut item = stored.decode().map_err(|_| "a stored item is not well-formed")?;
+            item.values_mut().for_each(encode_binaries);
+            *stored = EncodedItem::encode(&item);
         }
         data.clear();
-        Object::new(Format::Kinesis { in_microseconds }, source, record).write(&mut data)?;
-        bytes += data.len();
-        if bytes > DATA_BYTES_MAX && !entries.is_empty() {
-            break;
-        }
-        entries.push(json!({"PartitionKey": format!("{key:032X}"), "Data": BASE64.encode(&data)}));
+        Object::new(format, source, &copy).write(&mut data)?;
     }
-    let count = entries.len();
-    // Some emulators know streams only by name.
-    let mut request = json!({"StreamARN": stream_arn, "StreamName": stream_arn.rsplit('/').next()});
-    request["Records"] = Value::Array(entries);
-    Ok((request.to_string().into_bytes(), count))
+    Ok(data)
+}
+
+fn encode_binaries(value: &mut AttributeValue) {
+    let encode = |bytes: &Bytes| Bytes::from(BASE64.encode(bytes));
+    match value {
+        AttributeValue::B(bytes) => *bytes = encode(bytes),
+        AttributeValue::Bs(set) => *set = set.iter().map(encode).collect(),
+        AttributeValue::L(list) => list.iter_mut().for_each(encode_binaries),
+        AttributeValue::M(map) => map.values_mut().for_each(encode_binaries),
+        _ => {}
+    }
 }
 
 /// Checks the answer to `count` records. Only a refusal of their content counts as an attempt.
@@ -75,8 +110,10 @@ pub(crate) fn check_answer(answer: &Answer, count: usize) -> Result<(), Failure>
 
 #[cfg(test)]
 mod tests {
+    use serde_json::Value;
+
     use super::*;
-    use crate::fuzz::{sample_record, sample_source};
+    use crate::fuzz::{encode_item, sample_record, sample_source};
 
     #[test]
     fn a_request_has_dynamodbs_records_and_no_key_twice() {
@@ -98,6 +135,20 @@ mod tests {
             serde_json::from_slice::<Value>(&data.expect("base64")).expect("JSON"),
             expected
         );
+    }
+
+    #[test]
+    fn binaries_are_encoded_twice() {
+        let flat = |text: &str| json!({"a": {"B": text}, "b": {"S": "AP8="}});
+        let nested = |text: &str| json!({"a": {"L": [{"M": {"b": {"BS": [text]}}}]}});
+        for (item, expected) in
+            [(flat("AP8="), flat("QVA4PQ==")), (nested("AP8="), nested("QVA4PQ=="))]
+        {
+            let record = Record { old_image: Some(encode_item(&item)), ..sample_record(1) };
+            let data = record_data(false, &sample_source(), &record).expect("valid");
+            let json: Value = serde_json::from_slice(&data).expect("JSON");
+            assert_eq!(json["dynamodb"]["OldImage"], expected);
+        }
     }
 
     #[test]

@@ -23,7 +23,7 @@ mod secrets;
 
 pub use self::aws::AwsSettings;
 pub use self::client::ClusterPorts;
-pub use self::event::{Source, lambda_event};
+pub use self::event::{Source, lambda_event, stream_record, view_name};
 pub use self::filter::Filter;
 pub use self::fuzz::fuzz_trigger;
 pub use self::hosts::{AllowedHosts, parse_url};

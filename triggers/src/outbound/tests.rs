@@ -125,3 +125,17 @@ async fn calls_of_lambda_and_kinesis_are_signed() {
         assert!(heads[at].contains(part), "{}", heads[at]);
     }
 }
+
+#[tokio::test]
+async fn a_timeout_counts_as_an_attempt_only_for_a_handler() {
+    let test = Fixture::start(Vec::new()).await;
+    let stream_arn = "arn:aws:kinesis:eu-west-1:1:stream/silent".to_owned();
+    let stream = Target::Kinesis { stream_arn, in_microseconds: false };
+    let (source, records, limit) = (sample_source(), [sample_record(1)], Duration::from_millis(1));
+    for (target, kind) in [(test.hook(), FailureKind::Rejected), (stream, FailureKind::Unavailable)]
+    {
+        let sent = test.outbound.send(&target, &source, &records, false, limit).await;
+        let message = format!("{} did not answer within 1ms", test.url);
+        assert_eq!(sent, Err(Failure { delivered: 0, kind, message }));
+    }
+}

@@ -7,9 +7,9 @@ use stator_model::schema::{
 };
 use stator_model::stream::table_arn;
 use stator_proto::json::definitions::{add_attributes, key_schema, projection};
+use stator_triggers::view_name;
 
 use super::Region;
-use super::streams::view_name;
 
 /// Writes a table's description without its options.
 pub(super) fn describe(table: &TableDescription) -> Value {

@@ -97,3 +97,26 @@ fn describe(table: &str, destination: Option<KinesisDestination>) -> Vec<u8> {
     }));
     json!({"TableName": table, "KinesisDataStreamDestinations": list}).to_string().into_bytes()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_new_destination_needs_the_rights_to_call_out_and_to_read_all_items() {
+        let on_stream = ListTriggers::new("songs").into();
+        let call =
+            KinesisCall { kind: Enable, on_stream, stream_arn: String::new(), precision: None };
+        let Scope::Needs(demands) = call.scope() else { panic!("expected several needs") };
+        assert!(demands.iter().all(|it| it.need.resource.table_name() == Some("songs")));
+        let found: Vec<_> =
+            demands.iter().map(|it| (it.need.action.to_string(), it.needs_allow)).collect();
+        let expected = [
+            ("dynamodb:EnableKinesisStreamingDestination", true),
+            ("stator:ManageTriggers", true),
+            ("dynamodb:Scan", true),
+            ("dynamodb:GetRecords", false),
+        ];
+        assert_eq!(found, expected.map(|(action, needs_allow)| (action.to_owned(), needs_allow)));
+    }
+}

@@ -3,9 +3,8 @@
 //! Stator's own view `IMAGES_AND_CONFLICTS` looks like `NEW_AND_OLD_IMAGES` here: records of
 //! conflicts are left out.
 
-use serde::Serialize;
+use serde::{Serialize, Serializer};
 use serde_json::{Value, json};
-use stator_model::EncodedItem;
 use stator_model::api::{
     DescribeStream, EventName, GetRecords, GetRecordsAnswer, GetShardIterator, ListStreams,
     ListStreamsAnswer, Record, Shard, ShardIteratorType, StreamDescription,
@@ -14,8 +13,10 @@ use stator_model::schema::StreamView;
 use stator_model::shape::{Document, Field};
 use stator_model::stream::{ChildShards, ShardId, StartTime, StreamArn};
 use stator_proto::json::definitions::key_schema;
+use stator_server_data::runtime::give_way;
+use stator_triggers::{stream_record, view_name};
 
-use super::answer::{Stored, to_json, without_nulls};
+use super::answer::{to_json, without_nulls};
 use super::fields::Fields;
 use super::schema::invalid;
 
@@ -111,14 +112,6 @@ pub(super) fn get_records(mut fields: Fields<'_>) -> GetRecords {
     }
 }
 
-/// Returns DynamoDB's `StreamViewType` for a view.
-pub(super) const fn view_name(view: StreamView) -> &'static str {
-    match view {
-        StreamView::ImagesAndConflicts => StreamView::NewAndOldImages.name(),
-        view => view.name(),
-    }
-}
-
 pub(super) fn write_list(answer: &ListStreamsAnswer) -> Value {
     let streams = answer.streams.iter().map(|stream| {
         json!({
@@ -170,7 +163,7 @@ pub(super) fn write_records(
 ) -> serde_json::Result<Vec<u8>> {
     let records = answer.records.iter().filter(|it| it.event_name != EventName::Conflict);
     to_json(&Records {
-        records: records.map(|record| Event::new(record, view, region)).collect(),
+        records: records.map(|record| Event { record, view, region }).collect(),
         next_shard_iterator: answer.next_shard_iterator.as_deref(),
     })
 }
@@ -183,64 +176,15 @@ struct Records<'a> {
     next_shard_iterator: Option<&'a str>,
 }
 
-#[derive(Serialize)]
-#[serde(rename_all = "camelCase")]
 struct Event<'a> {
-    #[serde(rename = "eventID")]
-    event_id: &'a str,
-    event_name: &'static str,
-    event_version: &'static str,
-    event_source: &'static str,
-    aws_region: &'a str,
-    dynamodb: Change<'a>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    user_identity: Option<Identity>,
+    record: &'a Record,
+    view: Option<StreamView>,
+    region: &'a str,
 }
 
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-struct Change<'a> {
-    /// The time of the change, in whole seconds since the Unix epoch.
-    approximate_creation_date_time: u64,
-    keys: Stored<'a>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    new_image: Option<Stored<'a>>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    old_image: Option<Stored<'a>>,
-    sequence_number: &'a str,
-    size_bytes: u64,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    stream_view_type: Option<&'static str>,
-}
-
-/// The `userIdentity` of a stream record, which marks a deletion by expiry.
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-struct Identity {
-    principal_id: &'static str,
-    r#type: &'static str,
-}
-
-impl<'a> Event<'a> {
-    fn new(record: &'a Record, view: Option<StreamView>, region: &'a str) -> Self {
-        let image = |image: &'a Option<EncodedItem>| image.as_ref().map(Stored);
-        let identity = Identity { principal_id: "dynamodb.amazonaws.com", r#type: "Service" };
-        Self {
-            event_id: &record.event_id,
-            event_name: record.event_name.name(),
-            event_version: "1.1",
-            event_source: "aws:dynamodb",
-            aws_region: region,
-            dynamodb: Change {
-                approximate_creation_date_time: record.created_ms / 1000,
-                keys: Stored(&record.keys),
-                new_image: image(&record.new_image),
-                old_image: image(&record.old_image),
-                sequence_number: &record.sequence_number,
-                size_bytes: record.size_bytes,
-                stream_view_type: view.map(view_name),
-            },
-            user_identity: record.by_expiry.then_some(identity),
-        }
+impl Serialize for Event<'_> {
+    fn serialize<S: Serializer>(&self, json: S) -> Result<S::Ok, S::Error> {
+        give_way();
+        stream_record(self.record, self.view, self.region).serialize(json)
     }
 }
