@@ -12,6 +12,7 @@ mod formats;
 mod imports;
 pub(crate) mod messages;
 mod node;
+mod parquet;
 mod protection;
 mod search;
 #[cfg(target_os = "linux")]

@@ -2,6 +2,7 @@
 
 use std::io::Cursor;
 
+use stator_files::parquet::{Schema, Survey, Writer, read_bytes};
 use stator_files::{Change, Columns, Options, Source};
 use stator_model::schema::{KeyAttribute, KeyType};
 use stator_model::value::AttributeType;
@@ -37,6 +38,28 @@ pub fn files(data: &[u8]) {
             let again = read(format!("{{\"Item\":{json}}}").into_bytes());
             assert_eq!(again.map(|(_, changes)| changes), Some(vec![change]));
         }
+    }
+}
+
+/// A schema or a Parquet file: the schema, or the last item, must survive a round trip.
+pub fn parquet(data: &[u8]) {
+    if let Ok(schema) = String::from_utf8_lossy(data).parse::<Schema>() {
+        Writer::new(Vec::new(), &schema).expect("a valid schema");
+        assert_eq!(schema.to_string().parse::<Schema>(), Ok(schema));
+    }
+    let Some(Change::Put(item)) = read_bytes(data.to_vec()).unwrap_or_default().pop() else {
+        return;
+    };
+    planted::bug(&[&|| item.contains_key("c"), &|| !item.contains_key("b")]);
+    // A row may have names, a depth or a size that items cannot have.
+    if stator_model::size::item_size(&item) <= stator_model::limits::ITEM_BYTES_MAX
+        && item_from_dynamodb_json(&item_to_dynamodb_json(&item)).is_ok()
+    {
+        let mut survey = Survey::new([]);
+        survey.add(&item);
+        let mut writer = Writer::new(Vec::new(), &survey.schema()).expect("a valid schema");
+        writer.push(&item).expect("written");
+        assert_eq!(writer.finish().and_then(read_bytes), Ok(vec![Change::Put(item)]));
     }
 }
 

@@ -23,7 +23,7 @@ mod storage;
 
 pub use clients::clients;
 pub use expressions::*;
-pub use files::files;
+pub use files::{files, parquet};
 pub use model::*;
 pub use peers::peers;
 pub use protocols::*;
@@ -40,7 +40,7 @@ pub use storage::*;
 pub type Target = fn(&[u8]);
 
 /// All targets, by the name of their binary and corpus folder.
-pub const ALL: [(&str, Target); 37] = [
+pub const ALL: [(&str, Target); 38] = [
     ("items", items),
     ("values", values),
     ("numbers", numbers),
@@ -66,6 +66,7 @@ pub const ALL: [(&str, Target); 37] = [
     ("lanes", lanes),
     ("json", json),
     ("files", files),
+    ("parquet", parquet),
     ("templates", templates),
     ("dynamodb", dynamodb),
     ("signatures", signatures),

@@ -35,7 +35,7 @@ pub(super) struct Reader {
     fields: Vec<(String, Node)>,
 }
 
-/// Receives a row, or the reason why it is no valid item.
+/// Receives a row, or the reason why it is not a valid item.
 type Each<'a> = &'a mut dyn FnMut(Result<Change, String>) -> Result<(), String>;
 
 impl Reader {
