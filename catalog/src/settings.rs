@@ -51,6 +51,8 @@ pub struct SettingsRecord {
     pub triggers: Vec<TriggerRecord>,
     /// The version that last changed a trigger.
     pub triggers_version: u64,
+    /// The ARN of the Kinesis destination that was disabled last. Needs format 7.
+    pub disabled_kinesis: Option<String>,
 }
 
 /// The record of a table's change stream, enabled or disabled.
@@ -216,6 +218,9 @@ impl SettingsRecord {
         if self.archive_version > 0 {
             map.insert("archive_version".to_owned(), number(self.archive_version));
         }
+        if let Some(arn) = &self.disabled_kinesis {
+            map.insert("disabled_kinesis".to_owned(), AttributeValue::from(arn.as_str()));
+        }
         if self.triggers_version > 0 {
             let triggers = self.triggers.iter().map(TriggerRecord::to_value).collect();
             map.insert("triggers".to_owned(), AttributeValue::L(triggers));
@@ -248,6 +253,9 @@ impl SettingsRecord {
         let triggers = fields.optional("triggers", Fields::list)?.unwrap_or_default();
         Ok(Self {
             triggers: triggers.iter().map(TriggerRecord::from_value).collect::<Result<_>>()?,
+            disabled_kinesis: fields
+                .optional("disabled_kinesis", Fields::text)?
+                .map(ToOwned::to_owned),
             triggers_version: fields.optional("triggers_version", Fields::number)?.unwrap_or(0),
             archive: archive.map(|map| ArchiveSetting::from_fields(&Fields(map))).transpose()?,
             archive_version: fields.optional("archive_version", Fields::number)?.unwrap_or(0),

@@ -189,6 +189,11 @@ impl SettingsRecord {
     /// Returns the next version of the settings, without the trigger of this name.
     pub fn without_trigger(&self, name: &str) -> Self {
         let mut new = self.next_for_triggers();
+        if let Some(TriggerTarget::Kinesis { stream_arn, .. }) =
+            self.trigger(name).map(|it| &it.target)
+        {
+            new.disabled_kinesis = Some(stream_arn.clone());
+        }
         new.triggers.retain(|it| it.name != name);
         new
     }

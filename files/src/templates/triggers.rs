@@ -77,7 +77,7 @@ fn set(request: &mut CreateTrigger, name: &str, value: &Value) -> Result<bool, S
         "FunctionResponseTypes" => match value.as_array().map(Vec::as_slice) {
             Some([]) => {}
             Some([it]) if it == "ReportBatchItemFailures" => {
-                options.reports_item_failures = Some(true)
+                options.reports_item_failures = Some(true);
             }
             _ => return Err(invalid("[ReportBatchItemFailures]")),
         },

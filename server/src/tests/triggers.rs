@@ -103,10 +103,12 @@ async fn a_kinesis_destination_is_enabled_changed_and_disabled() {
         send(&node, &format!("{verb}KinesisStreamingDestination"), &body).await
     };
     let active = |precision: &str| json!([{"StreamArn": arn("a"), "DestinationStatus": "ACTIVE", PRECISION: precision}]);
+    let disabled = json!([{"StreamArn": arn("a"), "DestinationStatus": "DISABLED"}]);
     for (verb, status, destinations, refused) in [
         ("Enable", "ENABLING", active("MILLISECOND"), "Enable"),
         ("Update", "UPDATING", active("MICROSECOND"), "Disable"),
-        ("Disable", "DISABLING", json!([]), "Update"),
+        ("Disable", "DISABLING", disabled, "Update"),
+        ("Enable", "ENABLING", active("MILLISECOND"), "Disable"),
     ] {
         assert_eq!(run(verb, "a").await.expect(verb)["DestinationStatus"], status);
         let error = run(refused, "b").await.expect_err(refused);

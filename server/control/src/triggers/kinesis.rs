@@ -48,13 +48,17 @@ fn wrong_state(needed: &str, action: &str) -> Error {
 }
 
 impl TriggerOperations {
+    /// Returns the active destination, and the ARN of another one that was disabled last.
     pub async fn describe_kinesis(
         &self,
         table_name: &str,
         cx: &CallContext,
-    ) -> Result<Option<KinesisDestination>> {
+    ) -> Result<(Option<KinesisDestination>, Option<String>)> {
         let table = self.tables.existing_table(table_name, cx).await?;
-        Ok(table.settings.trigger(KINESIS_TRIGGER).and_then(KinesisDestination::of))
+        let active = table.settings.trigger(KINESIS_TRIGGER).and_then(KinesisDestination::of);
+        let is_other = |arn: &String| active.as_ref().is_none_or(|it| it.stream_arn != *arn);
+        let disabled = table.settings.disabled_kinesis.filter(is_other);
+        Ok((active, disabled))
     }
 
     pub async fn enable_kinesis(

@@ -73,7 +73,7 @@ impl Service {
             return Ok(known);
         }
         match self.table_record(&spec.table_name, cx).await? {
-            Some(record) if record.id == spec.table_id => Ok(Arc::new(Table { record })),
+            Some(record) if record.id == spec.table_id => Ok(Arc::new(Table::new(record))),
             _ => Err(unavailable("the table is deleted")),
         }
     }

@@ -90,11 +90,16 @@ impl KinesisCall {
     }
 }
 
-fn describe(table: &str, destination: Option<KinesisDestination>) -> Vec<u8> {
-    let list = Vec::from_iter(destination.map(|it| {
+fn describe(
+    table: &str,
+    (active, disabled): (Option<KinesisDestination>, Option<String>),
+) -> Vec<u8> {
+    let mut list = Vec::from_iter(active.map(|it| {
         let precision = if it.has_microseconds { "MICROSECOND" } else { "MILLISECOND" };
         json!({"StreamArn": it.stream_arn, "DestinationStatus": "ACTIVE", PRECISION: precision})
     }));
+    // Terraform waits for this status when it destroys a destination.
+    list.extend(disabled.map(|arn| json!({"StreamArn": arn, "DestinationStatus": "DISABLED"})));
     json!({"TableName": table, "KinesisDataStreamDestinations": list}).to_string().into_bytes()
 }
 
