@@ -199,7 +199,9 @@ ROW = {
 }
 SPARSE = {"id": 2**63 - 1, "shop": "d"}
 SOURCE = pa.Table.from_pylist([ROW, SPARSE])
-CONVERTED = {"at": "2024-01-02T03:04:05.123456Z", "day": "1969-12-31", "ratio": Decimal("0.1")}
+# The length of a fraction follows from the column's unit.
+MICROS, NANOS = "2024-01-02T03:04:05.123456Z", "2024-01-02T03:04:05.123456000Z"
+CONVERTED = {"day": "1969-12-31", "ratio": Decimal("0.1")}
 
 
 class Loads(unittest.TestCase):
@@ -209,11 +211,11 @@ class Loads(unittest.TestCase):
     def setUpClass(cls) -> None:
         pq.write_table(SOURCE, "source.parquet")
 
-    def check(self, write: Any, more: Json | None = None, **options: Any) -> None:
+    def check(self, write: Any, more: Json | None = None, at: str = MICROS, **options: Any) -> None:
         with self.subTest(**options):
             path = f"{uuid.uuid4()}.parquet"
             write(path, **options)
-            expected = [it | (more or {}) for it in (ROW | CONVERTED, SPARSE)]
+            expected = [it | (more or {}) for it in (ROW | CONVERTED | {"at": at}, SPARSE)]
             self.assertEqual(items(load(path)), expected)
 
     def test_pyarrow(self) -> None:
@@ -224,9 +226,9 @@ class Loads(unittest.TestCase):
 
     def test_pandas(self) -> None:
         frame = SOURCE.to_pandas().astype({"shop": "category", "at": "datetime64[ns, UTC]"})
-        self.check(frame.to_parquet)
-        self.check(frame.set_index("id").to_parquet, index=True)
-        self.check(frame.to_parquet, partition_cols=["shop"])
+        self.check(frame.to_parquet, at=NANOS)
+        self.check(frame.set_index("id").to_parquet, at=NANOS, index=True)
+        self.check(frame.to_parquet, at=NANOS, partition_cols=["shop"])
 
     def test_polars(self) -> None:
         frame = polars.read_parquet("source.parquet")
@@ -248,7 +250,7 @@ class Loads(unittest.TestCase):
         frame = spark().read.parquet("source.parquet").selectExpr("*", "map('a', 1) AS counts")
         for is_legacy, folders in ((True, None), (False, "shop")):
             spark().conf.set("spark.sql.parquet.writeLegacyFormat", is_legacy)
-            self.check(frame.write.parquet, {"counts": {"a": 1}}, partitionBy=folders)
+            self.check(frame.write.parquet, {"counts": {"a": 1}}, at=NANOS, partitionBy=folders)
 
     def test_refusals(self) -> None:
         duck().execute("COPY (SELECT 1 AS id, INTERVAL 1 MONTH AS notice) TO 'a.parquet'")

@@ -1,7 +1,7 @@
 //! Items as the rows of Parquet files. This module is internal to Stator.
 //!
 //! - Writing: a [`Survey`] of all items, or the user, gives a [`Schema`]. The [`Writer`] splits each
-//!   item into the columns of `buffers`.
+//!   item into the columns of `buffers`, which `chunks` compresses.
 //! - Reading: `read` returns the rows of any program's file, and `source` passes them to a load.
 //!   `folders` finds the files, and the attributes in their paths.
 //! - `json`, `number` and `time` convert values in both directions.
@@ -12,6 +12,7 @@
 //!   priority in a load. So every item survives with every schema.
 
 mod buffers;
+mod chunks;
 pub(crate) mod folders;
 mod json;
 mod number;

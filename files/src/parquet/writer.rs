@@ -15,7 +15,7 @@ use stator_model::{AttributeValue, Item};
 use super::buffers::{Levels, RowGroupBuffer};
 use super::number::SHORT_PRECISION;
 use super::schema::{ColumnType, Field, Scalar, Schema};
-use super::{CREATOR, DELETED, FOOTER_BYTES_MAX, REST, SCHEMA_KEY, TABLE_KEY, TIME, json};
+use super::{CREATOR, DELETED, FOOTER_BYTES_MAX, REST, SCHEMA_KEY, TABLE_KEY, TIME, chunks, json};
 
 /// The size of the buffers at which a row group ends.
 const ROW_GROUP_BYTES: usize = 16 << 20;
@@ -35,6 +35,7 @@ pub struct Writer<W: Write + Send> {
     has_changes: bool,
     buffer: RowGroupBuffer,
     rows_with_rest: u64,
+    threads: usize,
 }
 
 impl<W: Write + Send> Writer<W> {
@@ -73,12 +74,25 @@ impl<W: Write + Send> Writer<W> {
         file.append_key_value_metadata(KeyValue::new(SCHEMA_KEY.to_owned(), schema.to_string()));
         let buffer = RowGroupBuffer::new(file.schema_descr().num_columns());
         let names = schema.fields.iter().map(|field| field.name.clone()).collect();
-        Ok(Self { file, schema: schema.clone(), names, has_changes, buffer, rows_with_rest: 0 })
+        Ok(Self {
+            file,
+            schema: schema.clone(),
+            names,
+            has_changes,
+            buffer,
+            rows_with_rest: 0,
+            threads: 1,
+        })
     }
 
     /// Stores the first line of a dump, from which `stator load` creates the table.
     pub fn set_table(&mut self, header: String) {
         self.file.append_key_value_metadata(KeyValue::new(TABLE_KEY.to_owned(), header));
+    }
+
+    /// Sets the number of threads that compress a row group. By default only the caller does.
+    pub fn set_threads(&mut self, threads: usize) {
+        self.threads = threads;
     }
 
     /// Adds an item.
@@ -155,11 +169,12 @@ impl<W: Write + Send> Writer<W> {
         if FOOTER_RESERVED_BYTES + groups * entry > FOOTER_BYTES_MAX {
             return Err("the items are too many for one Parquet file. Use `stator export`, which writes several".to_owned());
         }
+        let (columns, properties) = (self.file.schema_descr().columns(), self.file.properties());
+        let encoded =
+            chunks::encode_all(columns, &mut self.buffer.columns, properties, self.threads);
         let mut group = self.file.next_row_group().map_err(describe)?;
-        for buffer in &mut self.buffer.columns {
-            let mut column = group.next_column().map_err(describe)?.ok_or("a column is missing")?;
-            buffer.drain_into(column.untyped()).map_err(describe)?;
-            column.close().map_err(describe)?;
+        for (pages, metadata) in encoded.map_err(describe)? {
+            group.append_column(&pages, metadata).map_err(describe)?;
         }
         group.close().map(drop).map_err(describe)
     }

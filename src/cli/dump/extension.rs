@@ -42,5 +42,9 @@ pub(super) fn choose(out: Option<&Path>, format: Option<DumpFormat>) -> (DumpFor
         ));
     }
     // Parquet compresses its pages. No program could read a file that is compressed as a whole.
-    (chosen, if chosen == DumpFormat::Parquet { Compression::None } else { compression })
+    if chosen == DumpFormat::Parquet && !matches!(compression, Compression::None) {
+        note(format_args!("{} is written as Parquet, which needs no unpacking", path.display()));
+        return (chosen, Compression::None);
+    }
+    (chosen, compression)
 }

@@ -46,7 +46,7 @@ pub(super) struct DumpProgress {
 }
 
 impl Progress for DumpProgress {
-    const WITHOUT_FILE: &str = "The dump is incomplete. A dump to a file (--out) can be resumed, except in the formats csv and tsv.";
+    const WITHOUT_FILE: &str = "The dump is incomplete. A dump to a file (--out) can be resumed, except in the formats csv, tsv and parquet.";
 
     fn items(&self) -> u64 {
         self.items

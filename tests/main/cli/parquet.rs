@@ -40,6 +40,15 @@ fn a_table_survives_as_parquet() {
     fs::write(path("cut"), &fs::read(path("given")).expect("a dump")[..100]).expect("written");
     assert!(database.run(&["load", "given", "cut"]).refused(1).contains("damaged or cut short"));
 
+    // These items need several pages of a scan.
+    let text = "x".repeat(300_000);
+    let large = ["a", "b", "c", "d", "e"].map(|id| json!({ "id": id, "text": text }));
+    database.run_with(&["load", "large", "--key", "id:S"], &json!(large).to_string()).ok();
+    let dumped = database.run(&["dump", "large", "--out", "large.parquet.gz"]);
+    assert!(dumped.err.contains("needs no unpacking"), "{dumped:?}");
+    let file = fs::read(path("large.parquet.gz")).expect("a dump");
+    assert_eq!(stator_files::parquet::read_bytes(file).expect("Parquet").len(), large.len());
+
     let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("files/src/parquet/tests/fixtures");
     fs::create_dir_all(path("parts/year=2024")).expect("created");
     fs::copy(fixtures.join("pandas.parquet"), path("parts/year=2024/0.parquet")).expect("copied");

@@ -16,6 +16,8 @@ const COLUMNS_MAX: usize = 4096;
 const DEPTH_MAX: usize = 64;
 const NAME_BYTES_MAX: usize = 1024;
 const THRIFT_DEPTH_MAX: usize = 16;
+/// The library reserves about 100 bytes for an element that can have one byte in the file.
+const LIST_LENGTH_MAX: usize = 1 << 20;
 
 // Types of Thrift's compact protocol.
 const STOP: u8 = 0;
@@ -127,7 +129,7 @@ impl Thrift<'_> {
             DOUBLE => self.0.split_off(..8).map(drop),
             BINARY => self.binary().map(drop),
             LIST => {
-                let (length, kind) = self.list()?;
+                let (length, kind) = self.list().filter(|it| it.0 <= LIST_LENGTH_MAX)?;
                 (0..length).try_for_each(|_| self.skip(kind, depth + 1))
             }
             STRUCT => loop {

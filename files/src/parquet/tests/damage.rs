@@ -28,11 +28,23 @@ fn a_changed_value_in_a_dump_is_detected() {
     assert!(why.starts_with("column \"a\": the Parquet file is damaged"), "{why}");
 }
 
+fn refusal_of(footer: &[u8]) -> String {
+    let file = [&b"PAR1"[..], footer, &(footer.len() as u32).to_le_bytes(), b"PAR1"].concat();
+    read_bytes(file).unwrap_err()
+}
+
+#[test]
+fn a_huge_list_is_refused_before_the_library_reserves_memory() {
+    // A schema with only its root, no rows, and 2^21 empty row groups.
+    let mut footer = b"\x15\x02\x19\x1c\x48\x01a\0\x16\0\x19\xfc\x80\x80\x80\x01".to_vec();
+    footer.resize(footer.len() + (1 << 21) + 1, 0);
+    assert!(refusal_of(&footer).contains("its footer is invalid"));
+}
+
 #[test]
 fn a_deep_schema_is_refused_before_it_overflows_the_stack() {
     // 65,536 optional groups, each with one field.
     let groups = b"\x35\x02\x18\x01a\x15\x02\0".repeat(1 << 16);
     let footer = [&b"\x15\x02\x19\xfc\x80\x80\x04"[..], &groups, b"\0"].concat();
-    let file = [&b"PAR1"[..], &footer, &(footer.len() as u32).to_le_bytes(), b"PAR1"].concat();
-    assert!(read_bytes(file).unwrap_err().contains("schema is too large"));
+    assert!(refusal_of(&footer).contains("schema is too large"));
 }

@@ -81,7 +81,11 @@ fn any_items_survive() {
         let items = Vec::from_iter((0..12).map(|_| generator.map(seed, 0)));
         let schema = survey(&items).schema();
         assert_eq!(schema.to_string().parse().as_ref(), Ok(&schema));
-        let (_, with_rest) = round_trip(&schema, &items);
+        let (file, with_rest) = round_trip(&schema, &items);
+        let mut parallel = Writer::new(Vec::new(), &schema).unwrap();
+        parallel.set_threads(3);
+        items.iter().for_each(|item| parallel.push(item).unwrap());
+        assert!(parallel.finish().unwrap() == file, "seed {seed}");
         assert!(generator.is_irregular || with_rest == 0, "seed {seed}: {schema}");
 
         let mut part = survey(&items[..1]);
