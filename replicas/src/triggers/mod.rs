@@ -10,6 +10,7 @@
 //!   failure, or reported as missed (R86).
 //! - A child delivers nothing until its parent has logged its end (R87).
 //! - No write, split or trim waits for a trigger.
+//! - A task reads and holds a batch only with one of its trigger's permits.
 
 mod queue;
 mod retries;
@@ -36,7 +37,7 @@ use crate::supervisor::{Duty, LedPartitions, Supervisor, Tasks};
 use crate::upkeep::Upkeep;
 
 const TASK: &str = "trigger";
-/// The most calls that one trigger has in flight on a node.
+/// The most batches that one trigger has in memory or in flight on a node.
 const CALLS_MAX: usize = 64;
 
 /// What happens to the triggers of a node, for metrics.
@@ -98,7 +99,7 @@ impl Triggers {
         statuses.range((group, 0)..=(group, u64::MAX)).map(|(_, it)| it.clone()).collect()
     }
 
-    fn calls_of(&self, table_id: u32, id: u64) -> Arc<Semaphore> {
+    pub(crate) fn calls_of(&self, table_id: u32, id: u64) -> Arc<Semaphore> {
         let mut calls = self.calls.lock();
         calls.entry((table_id, id)).or_insert_with(|| Arc::new(Semaphore::new(CALLS_MAX))).clone()
     }

@@ -7,25 +7,28 @@ use stator_model::api::Record;
 use stator_model::backoff::Backoff;
 use stator_storage::mutation::{Mutation, planted};
 use stator_storage::partition::trigger::Trigger;
-use tokio::sync::Semaphore;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::retries::Retries;
 use super::task::TriggerTask;
 use super::{
-    AbandonReason, AbandonedBatch, SendOutcome, TriggerDuty, TriggerEvent, TriggerReceiver,
-    TriggerSource,
+    AbandonReason, AbandonedBatch, CALLS_MAX, SendOutcome, TriggerDuty, TriggerEvent,
+    TriggerReceiver, TriggerSource,
 };
 use crate::runtime::{Instant, Runtime};
 
 /// The shortest and the longest pause after a failure.
 const PAUSE_MIN: Duration = Duration::from_millis(50);
 const PAUSE_MAX: Duration = Duration::from_secs(10);
+/// How often a task that has freed its records during a window checks whether its batch is full.
+const WINDOW_POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The state of a task that belongs to one definition. So a changed trigger retries at once.
 pub(super) struct Sender {
     pub(super) source: TriggerSource,
     receiver: Result<Box<dyn TriggerReceiver>, String>,
     calls: Arc<Semaphore>,
+    pub(super) permit: Option<OwnedSemaphorePermit>,
     /// When the next batch got its first record.
     pub(super) window_start: Option<Instant>,
     pub(super) retries: Retries,
@@ -41,6 +44,7 @@ impl Sender {
         Self {
             receiver: duty.transport.open(&source),
             calls: duty.triggers.calls_of(source.table_id, source.trigger.id),
+            permit: None,
             source,
             window_start: None,
             retries: Retries::default(),
@@ -60,15 +64,41 @@ impl Sender {
         length.checked_sub(runtime.since(start)).filter(|left| !left.is_zero())
     }
 
+    /// Takes a permit if one is free. Returns whether the task has one.
+    pub(super) fn try_permit(&mut self) -> bool {
+        self.permit = self.permit.take().or_else(|| self.calls.clone().try_acquire_owned().ok());
+        self.permit.is_some()
+    }
+
+    pub(super) async fn await_permit(&mut self) {
+        self.permit = self.calls.clone().acquire_owned().await.ok();
+    }
+
+    /// Frees the records and the permit if fewer than `free_min` permits are free. Returns whether
+    /// it did.
+    pub(super) fn yield_permit(&mut self, task: &mut TriggerTask, free_min: usize) -> bool {
+        let is_scarce = self.calls.available_permits() < free_min;
+        if is_scarce {
+            task.queue.rewind();
+            self.permit = None;
+        }
+        is_scarce
+    }
+
+    /// Leaves half of the permits to batches that are due, while this one waits for its window.
+    pub(super) fn yield_during_window(&mut self, task: &mut TriggerTask, left: Duration) {
+        if self.yield_permit(task, CALLS_MAX / 2) {
+            self.pause = Some((task.runtime().now(), left.min(WINDOW_POLL_INTERVAL)));
+        }
+    }
+
     /// Sends or abandons the first `len` records of the queue, which are at least one.
     pub(super) async fn attempt(&mut self, task: &mut TriggerTask, len: usize) {
         if planted(Mutation::PositionBeforeDelivery) {
             let early = Trigger { next: task.queue.positions[len - 1].next(), ..task.progress };
             task.store(early).await;
         }
-        let calls = self.calls.clone();
-        let _permit = calls.acquire().await;
-        // The leadership or the definition may have changed during the wait.
+        // The leadership or the definition may have changed during the read.
         if !task.is_current() {
             return;
         }

@@ -70,13 +70,21 @@ impl TriggerTask {
     pub(super) async fn run(mut self) {
         let (runtime, replica) = (self.runtime().clone(), self.replica.clone());
         let mut polls = Backoff::new(READ_INTERVAL, POLL_INTERVAL);
-        let mut sender = None;
+        let mut sender: Option<Sender> = None;
         loop {
             let applied = replica.feeds.applied.notified();
             let next = self.step(&mut sender).await.unwrap_or(Next::Poll);
             self.publish();
-            if !matches!(next, Next::Poll) {
+            if matches!(next, Next::Poll) {
+                self.queue.rewind();
+            } else {
                 polls.reset();
+            }
+            if let Some(sender) = &mut sender
+                && self.queue.records.is_empty()
+                && !matches!(next, Next::Now)
+            {
+                sender.permit = None;
             }
             match next {
                 Next::Now => {}
@@ -179,8 +187,9 @@ impl TriggerTask {
         }
         // A stalled trigger reads one record, to find its lag and its gaps.
         let is_waiting = self.progress.stage == TriggerStage::Waiting;
-        let is_stalled = is_waiting || trigger.is_paused;
-        let records_max = if is_stalled { 1 } else { trigger.batch_size.max(1) as usize };
+        let (is_paused, batch_size) = (trigger.is_paused, trigger.batch_size.max(1) as usize);
+        let is_stalled = is_waiting || is_paused || !sender.try_permit();
+        let records_max = if is_stalled { 1 } else { batch_size };
         let has_unread = |queue: &Queue| queue.unread.index <= shard.through;
         let has_read = has_unread(&self.queue)
             && !self.queue.batch(records_max).1
@@ -192,7 +201,12 @@ impl TriggerTask {
         }
         if is_waiting || (is_stalled && len > 0) {
             self.queue.rewind();
-            return Some(if is_waiting { self.ask_ancestors().await } else { Next::Poll });
+            if is_waiting || is_paused {
+                return Some(if is_waiting { self.ask_ancestors().await } else { Next::Poll });
+            }
+            self.publish();
+            sender.await_permit().await;
+            return Some(Next::Now);
         }
         let rest = || match READ_INTERVAL.checked_sub(runtime.since(began)) {
             Some(left) if !is_full => Next::After(left),
@@ -210,10 +224,12 @@ impl TriggerTask {
         let left = window.saturating_sub(runtime.since(*sender.window_start.get_or_insert(began)));
         let is_due = is_full || shard.is_closed || part.is_some() || left.is_zero();
         if !is_due {
+            sender.yield_during_window(self, left);
             return Some(if has_read { rest() } else { Next::Entry(Some(left)) });
         }
         self.publish();
         sender.attempt(self, part.unwrap_or(len)).await;
+        sender.yield_permit(self, 1);
         Some(rest())
     }
 

@@ -28,6 +28,8 @@ struct Outside {
     settings: SettingsRecord,
     /// A parent that was retired because it had lost its replicas.
     lost: Option<GroupId>,
+    /// How many records were read into batches.
+    collected: Arc<Mutex<u64>>,
     received: Arc<Mutex<Vec<Record>>>,
 }
 
@@ -35,10 +37,10 @@ impl TriggerCluster for Outside {
     fn trigger_definition<'a>(
         &'a self,
         _: &'a PartitionSpec,
-        _: u64,
+        id: u64,
         _: u64,
     ) -> BoxFuture<'a, stator_model::Result<Option<TriggerRecord>>> {
-        Box::pin(ready(Ok(self.settings.triggers.first().cloned())))
+        Box::pin(ready(Ok(self.settings.triggers.iter().find(|it| it.id == id).cloned())))
     }
 
     fn join_trigger<'a>(
@@ -71,6 +73,7 @@ impl TriggerTransport for Outside {
 
 impl TriggerReceiver for Outside {
     fn accepts(&self, _: &Record) -> bool {
+        *self.collected.lock() += 1;
         true
     }
 
@@ -102,6 +105,21 @@ async fn after_split(settings: &SettingsRecord) -> Cluster {
     cluster
 }
 
+async fn start(
+    cluster: &Cluster,
+    settings: SettingsRecord,
+    lost: Option<GroupId>,
+    triggers: Arc<Triggers>,
+) -> (Arc<Outside>, JoinSet<()>) {
+    let (upkeep, _) = cluster.leader(PARENT).await;
+    let (node, collected, received) = (upkeep.node.clone(), Arc::default(), Arc::default());
+    let outside = Arc::new(Outside { node, settings, lost, collected, received });
+    let supervisor = Supervisor::new(upkeep.node.clone(), Arc::default());
+    let mut tasks = JoinSet::new();
+    tasks.spawn(triggers.add_to(supervisor, upkeep, outside.clone(), outside.clone()).run());
+    (outside, tasks)
+}
+
 /// Runs the triggers until `is_done`, and returns their records.
 async fn deliver(
     cluster: &Cluster,
@@ -109,13 +127,8 @@ async fn deliver(
     lost: Option<GroupId>,
     is_done: impl Fn(&Triggers, usize) -> bool,
 ) -> Vec<Record> {
-    let (upkeep, _) = cluster.leader(PARENT).await;
-    let outside =
-        Arc::new(Outside { node: upkeep.node.clone(), settings, lost, received: Arc::default() });
-    let (triggers, mut tasks) = (Arc::new(Triggers::default()), JoinSet::new());
-    let supervisor = Supervisor::new(upkeep.node.clone(), Arc::default());
-    tasks
-        .spawn(triggers.clone().add_to(supervisor, upkeep, outside.clone(), outside.clone()).run());
+    let triggers = Arc::new(Triggers::default());
+    let (outside, mut tasks) = start(cluster, settings, lost, triggers.clone()).await;
     wait_for("the trigger", || is_done(&triggers, outside.received.lock().len())).await;
     tasks.shutdown().await;
     outside.received.lock().clone()
@@ -167,4 +180,25 @@ async fn a_child_of_a_lost_parent_waits_for_its_grandparent() {
     };
     let records = deliver(&cluster, settings, Some(SECOND.parent), has_begun).await;
     assert_eq!(records.len() as u64, ITEMS);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_trigger_without_permits_reads_no_batch_shows_its_lag_and_stalls_no_other() {
+    let other = TriggerRecord { name: "u".to_owned(), ..trigger(None) };
+    let settings = SettingsRecord::default().with_trigger(trigger(None)).with_trigger(other);
+    let (cluster, id) = (after_split(&settings).await, settings.triggers[0].id);
+    let triggers = Arc::new(Triggers::default());
+    let calls = triggers.calls_of(cluster.leader(PARENT).await.1.spec.table_id, id);
+    calls.forget_permits(calls.available_permits());
+    let (outside, mut tasks) = start(&cluster, settings, None, triggers.clone()).await;
+    let received = || outside.received.lock().len() as u64;
+    let lags = || triggers.status(PARENT).iter().any(|it| it.id == id && it.oldest_ms.is_some());
+    wait_for("the other trigger", || lags() && received() == ITEMS).await;
+    assert_eq!(*outside.collected.lock(), ITEMS);
+
+    // One permit serves the parent and both children.
+    calls.add_permits(1);
+    cluster.write(2 * ITEMS..3 * ITEMS).await;
+    wait_for("both triggers", || received() == 4 * ITEMS && calls.available_permits() == 1).await;
+    tasks.shutdown().await;
 }
