@@ -49,8 +49,6 @@ pub fn parse_url(text: &str) -> Result<Url, String> {
 #[derive(Clone, Debug, Default)]
 pub struct AllowedHosts {
     rules: Vec<(Hosts, Option<u16>)>,
-    /// Ports of the cluster that no node advertises.
-    listeners: Vec<SocketAddr>,
 }
 
 #[derive(Clone, Debug)]
@@ -64,16 +62,11 @@ enum Hosts {
 
 impl AllowedHosts {
     /// Adds a name, `*.SUFFIX`, an IP address, a network or `loopback`, with an optional port.
-    /// `!IP:PORT` names a further port of the cluster, which is then refused.
     ///
     /// # Errors
     /// The entry is invalid. The error says what is expected.
     pub fn add(&mut self, entry: &str) -> Result<(), &'static str> {
         let entry = entry.trim();
-        if let Some(address) = entry.strip_prefix('!') {
-            self.listeners.push(address.parse().map_err(|_| "expected IP:PORT after !")?);
-            return Ok(());
-        }
         let with_port = || {
             let (hosts, port) = entry.rsplit_once(':')?;
             Some((Hosts::parse(hosts)?, Some(port.parse::<u16>().ok()?)))
@@ -116,7 +109,7 @@ impl AllowedHosts {
             let own = destination(node.ip());
             node.port() == port && (own == ip || (is_here(own) && is_here(ip)))
         };
-        let is_cluster = cluster.iter().chain(&self.listeners).any(is_listener);
+        let is_cluster = cluster.iter().any(is_listener);
         if let Some(kind) = reserved_kind(ip).or(is_cluster.then_some("a port of this cluster")) {
             return Err(format!("{address} is {kind}, which a trigger may never call"));
         }

@@ -1,5 +1,7 @@
 //! Applies the settings for the calls of triggers, and lists the ports that they must not reach.
 
+use std::net::SocketAddr;
+
 use stator_server_control::backups::trigger_credentials;
 use stator_server_data::config::{ConfigError, TriggerSettings};
 
@@ -24,35 +26,35 @@ impl Node {
     fn cluster_ports(&self) -> impl Fn() -> Vec<(String, u16)> + Send + Sync + use<> {
         // A separate database has no sockets, and its settings name the admin port that it shares.
         let admin = self.admin.or(self.inner.config.admin_listen);
-        let bound = [self.listening, admin, self.http].into_iter().flatten();
-        let bound: Vec<_> = bound.map(|it| (it.ip().to_string(), it.port())).collect();
-        let advertised = self.inner.membership.record.address.clone();
-        let (config, peers) = (self.inner.config.clone(), self.inner.peers.clone());
+        let bound: Vec<_> = [self.listening, admin, self.http].into_iter().flatten().collect();
+        let mut own = ports_of(&self.inner.membership.record.address, &bound);
+        own.extend(bound.iter().map(|it| (it.ip().to_string(), it.port())));
+        let peers = self.inner.peers.clone();
         move || {
-            let mut others: Vec<_> =
-                config.peer_address.iter().map(|it| it.address.clone()).collect();
-            if let Some(peers) = &peers {
-                others.extend(peers.nodes().into_iter().filter_map(|node| peers.address(node)));
+            let mut all = own.clone();
+            let Some(peers) = &peers else { return all };
+            for node in peers.nodes() {
+                let listeners = peers.listeners.read().get(&node).cloned().unwrap_or_default();
+                for address in peers.address(node).into_iter().chain(peers.connect_address(node)) {
+                    all.extend(ports_of(&address, &listeners));
+                }
             }
-            list_ports(&bound, &advertised, &others)
+            all.sort_unstable();
+            all.dedup();
+            all
         }
     }
 }
 
-/// Other nodes advertise only one port. Their further ports are taken to be the next one, which is
-/// the default admin port, and those of this node.
-fn list_ports(bound: &[(String, u16)], advertised: &str, others: &[String]) -> Vec<(String, u16)> {
-    let mut all = bound.to_vec();
-    for address in others.iter().map(String::as_str).chain([advertised]) {
-        let Some((host, port)) = address.rsplit_once(':') else { continue };
-        let Ok(port) = port.parse::<u16>() else { continue };
-        let next = port.checked_add(1).filter(|_| address != advertised);
-        let ports = bound.iter().map(|it| it.1).chain([port]).chain(next);
-        all.extend(ports.map(|port| (host.to_owned(), port)));
-    }
-    all.sort_unstable();
-    all.dedup();
-    all
+/// The hosts and ports of the node at `address`. Its loopback and wildcard listeners count only at
+/// that host, because they may be on another machine.
+fn ports_of(address: &str, listeners: &[SocketAddr]) -> Vec<(String, u16)> {
+    let Some((host, port)) = address.rsplit_once(':') else { return Vec::new() };
+    let ports = listeners.iter().map(SocketAddr::port).chain(port.parse::<u16>().ok());
+    let specific =
+        listeners.iter().filter(|it| !it.ip().is_loopback() && !it.ip().is_unspecified());
+    let specific = specific.map(|it| (it.ip().to_string(), it.port()));
+    ports.map(|port| (host.to_owned(), port)).chain(specific).collect()
 }
 
 #[cfg(test)]
@@ -60,9 +62,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_ports_of_all_nodes_are_listed() {
-        let all = list_ports(&[("::".to_owned(), 10)], "a:20", &["b:30".to_owned()]);
+    fn the_listeners_of_a_node_count_at_its_host() {
+        let listeners = ["[::]:10", "127.0.0.1:11", "10.0.0.2:12"];
+        let all = ports_of("b:30", &listeners.map(|it| it.parse::<SocketAddr>().expect(it)));
         let all: Vec<_> = all.iter().map(|(host, port)| format!("{host} {port}")).collect();
-        assert_eq!(all, [":: 10", "a 10", "a 20", "b 10", "b 30", "b 31"]);
+        assert_eq!(all, ["b 10", "b 11", "b 12", "b 30", "10.0.0.2 12"]);
     }
 }

@@ -106,6 +106,17 @@ impl Sockets {
         self.admin.as_ref()?.local_addr().ok()
     }
 
+    /// The bound addresses that other nodes cannot derive from the advertised one.
+    pub(super) fn besides(&self, advertised: &str) -> Vec<SocketAddr> {
+        let is_advertised = |it: &SocketAddr| {
+            it.to_string() == advertised
+                || (it.ip().is_unspecified() && advertised.ends_with(&format!(":{}", it.port())))
+        };
+        let main = self.address().ok().filter(|it| !is_advertised(it));
+        let http = self.http.as_ref().and_then(|it| it.local_addr().ok());
+        [main, self.admin_address(), http].into_iter().flatten().collect()
+    }
+
     /// The address for clients and other nodes.
     ///
     /// # Errors

@@ -91,9 +91,13 @@ impl Node {
                 open_storage(config, storage, dir, is_rebuilt, &identity).await?;
             let (replication, snapshot_orders) =
                 start_replication(&mut storage, &identity, has_peers, security)?;
+            let listeners = sockets.as_ref().map(|it| it.besides(&address)).unwrap_or_default();
             let is_engine_damaged = replication.is_engine_damaged;
             let recovery = std::mem::take(&mut storage.stores.recovery);
             let mut node = assemble_node(storage, replication, &identity, address, listens);
+            if let Some(peers) = &node.inner.peers {
+                peers.listeners.write().insert(peers.identity().node, listeners);
+            }
             stale::begin_run(&node.inner.membership, accepted_loss.is_some()).await;
             add_founders(&node.inner, &identity);
             if let Some(marker) = &accepted_loss {

@@ -89,14 +89,9 @@ impl Child {
         if let Some(memory) = plan.memory {
             command.arg(format!("--memory={memory}"));
         }
-        let variable =
-            |name: &str| variables().find(|it| it.0.eq_ignore_ascii_case(name)).map(|it| it.1);
-        let mut hosts = variable("STATOR_TRIGGER_HOSTS").unwrap_or_else(|| "loopback".to_owned());
-        // Only the first node knows this port as its own.
-        if let Some(address) = variable("STATOR_HTTP_LISTEN").filter(|it| !it.is_empty()) {
-            hosts = format!("{hosts},!{address}");
+        if !variables().any(|it| it.0.eq_ignore_ascii_case("STATOR_TRIGGER_HOSTS")) {
+            command.arg("--trigger-hosts=loopback");
         }
-        command.arg(format!("--trigger-hosts={hosts}"));
         command.envs(crate::cli::allocator::for_node(plan.memory));
         remove_variables(&mut command, &NOT_PASSED_ON);
         if !plan.is_first {

@@ -91,17 +91,3 @@ fn invalid_entries_and_urls_are_refused() {
         assert!(!parse_url(url).expect_err(url).contains("hush"));
     }
 }
-
-#[test]
-fn a_further_port_of_the_cluster_is_refused() {
-    let mut hosts = AllowedHosts::default();
-    assert_eq!(
-        ["loopback", "!0.0.0.0:8000", "!x"].map(|it| hosts.add(it).is_ok()),
-        [true, true, false]
-    );
-    let allows = |port: u16| {
-        let address = SocketAddr::from(([127, 0, 0, 1], port));
-        hosts.check_address(&Host::Domain("localhost"), address, &[], |_| false).is_ok()
-    };
-    assert_eq!([8000, 8001].map(allows), [false, true]);
-}

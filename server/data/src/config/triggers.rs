@@ -17,8 +17,7 @@ pub struct TriggerSettings {
     /// cluster`]
     ///
     /// An entry is a name, *.DOMAIN, an IP address, NETWORK/BITS or loopback, and may end with
-    /// :PORT. The cluster's own ports and link-local addresses are always refused. !IP:PORT names a
-    /// port of another node that this node cannot know, such as its --http-listen.
+    /// :PORT. The cluster's own ports and link-local addresses are always refused.
     #[cfg_attr(feature = "cli", arg(long, value_name = "HOST,...", value_delimiter = ','))]
     pub trigger_hosts: Option<Vec<String>>,
 

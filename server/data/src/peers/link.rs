@@ -191,6 +191,7 @@ impl BatchSink {
 /// The first frame of a stream, which identifies this node.
 pub(crate) fn hello(peers: &Peers) -> wire::PeerFrame {
     let own = peers.identity();
+    let listeners = peers.listeners.read().get(&own.node).cloned().unwrap_or_default();
     wire::PeerFrame {
         frame: Some(wire::peer_frame::Frame::Hello(wire::Hello {
             format_version: PEER_FORMAT,
@@ -199,6 +200,7 @@ pub(crate) fn hello(peers: &Peers) -> wire::PeerFrame {
             incarnation: own.incarnation,
             founders: own.founders_text().to_owned(),
             runs: peers.runs.own().into_iter().map(Into::into).collect(),
+            listeners: listeners.iter().map(ToString::to_string).collect(),
         })),
     }
 }

@@ -26,6 +26,7 @@ pub mod runs;
 pub mod tickets;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
@@ -72,6 +73,8 @@ pub struct Peers {
     nodes: RwLock<BTreeMap<NodeId, Arc<Peer>>>,
     /// Addresses from the configuration that replace those that the nodes advertise.
     address_overrides: BTreeMap<NodeId, String>,
+    /// The listeners of each node, including this one, besides the advertised one.
+    pub listeners: RwLock<BTreeMap<NodeId, Vec<SocketAddr>>>,
     /// Limits the bytes that wait in all queues together.
     queues: Arc<Pool>,
     /// The incarnations of the nodes' data directories, from the catalog or from `node.toml`.
@@ -148,6 +151,7 @@ impl Peers {
             unknown_callers: Notify::new(),
             nodes: RwLock::default(),
             address_overrides: context.address_overrides,
+            listeners: RwLock::default(),
             expected: RwLock::default(),
             founders_seen: Mutex::default(),
             founders_fixed: AtomicBool::new(false),
@@ -240,7 +244,7 @@ impl Peers {
     }
 
     /// The address at which this node connects to another one.
-    pub(crate) fn connect_address(&self, node: NodeId) -> Option<String> {
+    pub fn connect_address(&self, node: NodeId) -> Option<String> {
         let advertised = self.address(node)?;
         Some(self.address_overrides.get(&node).cloned().unwrap_or(advertised))
     }

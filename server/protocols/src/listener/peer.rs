@@ -49,6 +49,8 @@ const REPLICA_TIMEOUT: Duration = Duration::from_secs(10);
 const PARTITION_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long the first frame of a stream may take to arrive. It is sent with the call.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(10);
+/// The most listeners that are read from a hello.
+const LISTENERS_MAX: usize = 16;
 
 pub struct PeerService {
     node: Arc<NodeParts>,
@@ -99,6 +101,8 @@ impl Peer for PeerService {
         {
             security.record_serial(from.0, serial);
         }
+        let listeners = hello.listeners.iter().take(LISTENERS_MAX).filter_map(|it| it.parse().ok());
+        peers.listeners.write().insert(from, listeners.collect());
         let (incarnation, own) = (hello.incarnation, peers.identity());
         let (end, ended) = tokio::sync::mpsc::channel(1);
         let ticket = peers.tickets.give(from, incarnation);
