@@ -5,12 +5,16 @@ use std::fs;
 use std::sync::Arc;
 
 use serde_json::{Value, json};
+use stator_model::api::{CreateTrigger, TriggerOptions};
 use stator_model::sync::Mutex;
+use stator_server::config::TriggerSettings;
 use stator_test_support::process::{
     CommandResult, Database, Node, Running, directory, eventually, finish,
 };
 use stator_test_support::receiver::{Call, Reply, listen};
+use stator_test_support::wait::until;
 
+use crate::in_process::{self, Cluster};
 use crate::local::local;
 
 /// Records all calls. The path `/silent` never answers. `/picky` fails a batch with the key `bad`,
@@ -107,6 +111,7 @@ async fn a_trigger_is_created_paused_changed_and_deleted() {
     assert!(
         eventually(|| trigger("show orders stuck -o json").json()["lag_ms"].as_u64() > Some(0))
     );
+    assert!(trigger("show orders stuck").ok().lines().any(|it| it.starts_with("state ")));
     trigger("delete orders stuck --yes").ok();
     let list = trigger("list").ok();
     assert!(list.contains("/ship") && !list.contains("stuck"), "{list}");
@@ -179,4 +184,28 @@ async fn init_creates_triggers_that_survive_a_reset_and_a_restart() {
     write("hooks.json", &list("other", "no URL"));
     let error = finish(command(), "").refused(1);
     assert!(error.contains("hooks.json: the trigger other"), "{error}");
+    write("more.json", &list("other", &endpoint.url));
+    assert!(finish(command(), "").refused(1).contains("the trigger other is already defined"));
+}
+
+/// The table has no stream, so no trigger is created, and nothing connects.
+#[tokio::test(flavor = "multi_thread")]
+async fn all_ports_of_other_nodes_are_refused() {
+    let cluster = Cluster::start(3, |it| it.http_listen = Some(([127, 0, 0, 1], 0).into())).await;
+    cluster.create_table("orders").await;
+    let (node, peer, mut settings) = (cluster.node(0), cluster.node(1), TriggerSettings::default());
+    settings.trigger_hosts = Some(vec!["loopback".to_owned()]);
+    node.set_trigger_settings(&settings).expect("valid");
+    let refusal = async |url: &str| {
+        let mut options = TriggerOptions::default();
+        options.url = Some(url.to_owned());
+        let request = CreateTrigger::new("orders", "ship", options);
+        in_process::call(&node, request).await.expect_err("refused").to_string()
+    };
+    for address in [peer.listening(), peer.admin(), peer.http()] {
+        let url = format!("http://{}", address.expect("bound"));
+        until(&url, async || refusal(&url).await.contains("a port of this cluster")).await;
+    }
+    let url = Endpoint::start().await.url;
+    until(&url, async || refusal(&url).await.contains("needs a stream")).await;
 }

@@ -59,6 +59,17 @@ impl Plan {
         self.notes.extend(found.notes.iter().map(|note| located(file, note)));
         self.known_parameters.extend(found.known_parameters);
         for trigger in found.triggers {
+            let (table, name) = (&trigger.request.table_name, &trigger.request.trigger_name);
+            let is_same =
+                |it: &&Trigger| it.request.table_name == *table && it.request.trigger_name == *name;
+            if let Some(Trigger { source, .. }) = self.triggers.iter().find(is_same) {
+                let why = format!("the trigger {name} is already defined in {}", source.display());
+                if !trigger.is_optional {
+                    return Err(located(file, &why));
+                }
+                self.notes.push(located(file, &why));
+                continue;
+            }
             self.triggers.push(Trigger { source: file.to_owned(), ..trigger });
         }
         for table in found.tables {

@@ -5,7 +5,7 @@ use stator_client::api::{ListTriggers, TriggerDescription};
 
 use super::Selected;
 use crate::cli::endpoints::{Connection, Endpoints};
-use crate::cli::output::{Failure, Format, Output, note, print, time};
+use crate::cli::output::{Failure, Format, Output, note, print, print_fields, time};
 use crate::cli::table::names;
 
 /// List triggers and Kinesis destinations, with their lag
@@ -95,10 +95,13 @@ pub(super) async fn find(
 
 pub(super) fn print_one(trigger: &TriggerDescription, output: Output) -> Result<(), Failure> {
     let mut fields = fields(trigger);
-    if let Some(fields) = fields.as_object_mut().filter(|_| !output.json(Format::Text)) {
+    if output.json(Format::Text) {
+        return print(fields);
+    }
+    if let Some(fields) = fields.as_object_mut() {
         fields.retain(|_, value| !value.is_null());
     }
-    output.fields(&fields)
+    print_fields(&fields)
 }
 
 fn fields(trigger: &TriggerDescription) -> Value {

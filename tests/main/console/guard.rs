@@ -49,6 +49,7 @@ fn names_and_values_stay_text() {
         console.get("/tables/odd"),
         console.post("/tables/odd/expiry", &[("attribute", TEXT)]),
         console.post("/tables/odd/index", &[("name", TEXT), ("key", TEXT)]),
+        console.post("/tables/odd/triggers", &[("receiver", TEXT), ("filters", TEXT)]),
         console.post("/backups/delete", &[("backup", TEXT)]),
         console.post("/backups/restore-to-time", &[("time", TEXT)]),
     ];

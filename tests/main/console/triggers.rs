@@ -30,6 +30,8 @@ async fn a_trigger_is_created_repaired_and_deleted() {
     press("resend", "id", &id).shows(200, "No batch waits");
     endpoint.receives("/fixed", &["bad"]);
 
+    // A link cannot fill in the confirmation.
+    assert_eq!(console.get(&format!("{page}&confirmed=ship")).field("confirmed"), "");
     press("pause", "", "").shows(200, "ship paused");
     press("resume", "", "").shows(200, "Pause");
     press("delete", "confirmed", "shop").shows(400, "differs");

@@ -13,6 +13,7 @@ mod regions;
 mod resource_policies;
 mod restores;
 mod revocation;
+mod triggers;
 
 use std::path::{Path, PathBuf};
 

@@ -33,10 +33,11 @@ impl Panel {
     /// The card for an operation on a table. It is disabled if the visitor lacks the permission.
     pub(super) fn card_for(&self, visit: &Visit<'_>, kind: OperationKind, table: &str) -> Markup {
         let is_denied = !visit.may(kind, Some(table));
+        let action = kind.need(Some(table)).action.to_string();
         html! {
             section .card {
                 h2 { (self.title) }
-                @if is_denied { p .finding { "Your key lacks the permission " code { (kind.name()) } "." } }
+                @if is_denied { p .finding { "Your key lacks the permission " code { (action.trim_start_matches("dynamodb:")) } "." } }
                 fieldset disabled[is_denied] { (self.body) }
             }
         }

@@ -83,6 +83,7 @@ pub(in crate::console) async fn show(visit: &Visit<'_>, table: &str) -> Result<P
     let trigger = read(visit, table).await?.into_iter().find(|it| it.trigger_name == name);
     let trigger = trigger
         .ok_or_else(|| Error::new(ErrorKind::ResourceNotFound, "The table has no such trigger"))?;
+    let fields = fields_of(&trigger);
     let failures = failures(visit, table, name).await;
     let failures = failures.unwrap_or_else(|error| html! { p .finding { (error.message()) } });
     let body = html! {
@@ -92,8 +93,8 @@ pub(in crate::console) async fn show(visit: &Visit<'_>, table: &str) -> Result<P
             p .soft { "Change a Kinesis destination through DynamoDB's API." }
         } @else {
             div .columns {
-                (update_form(&fields_of(&trigger), table).card_for(visit, OperationKind::UpdateTrigger, table))
-                div { (deletion_form(&visit.form, table).card_for(visit, OperationKind::DeleteTrigger, table)) }
+                (update_form(&fields, table).card_for(visit, OperationKind::UpdateTrigger, table))
+                div { (deletion_form(&fields, table).card_for(visit, OperationKind::DeleteTrigger, table)) }
             }
         }
     };
@@ -104,6 +105,7 @@ async fn failures(visit: &Visit<'_>, table: &str, name: &str) -> Result<Markup> 
     let mut request = ListTriggerFailures::new(table, name);
     request.next_token = visit.form.given("after").map(str::to_owned);
     let page = visit.call(request).await?;
+    let is_denied = !visit.may(OperationKind::ResendTriggerFailure, Some(table));
     let rows = html! {
         @for failure in &page.failures {
             tr {
@@ -111,7 +113,7 @@ async fn failures(visit: &Visit<'_>, table: &str, name: &str) -> Result<Markup> 
                 td .number { (failure.records) } td .number { (failure.attempts) } td { (failure.reason) }
                 td { form .inline.tight method="post" action={ "/tables/" (table) "/trigger/resend" } {
                     input type="hidden" name="name" value=(name);
-                    button name="id" value=(failure.id) { "Send again" }
+                    button name="id" value=(failure.id) disabled[is_denied] { "Send again" }
                 } }
             }
         }
