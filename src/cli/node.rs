@@ -11,6 +11,7 @@ use stator_server::advice::node_troubles;
 
 use self::progress::follow_drain;
 pub(super) use self::progress::follow_replacement;
+use super::copies::require_complete;
 use super::endpoints::{Connection, Endpoints};
 use super::output::{Failure, Format, Output, note, print};
 
@@ -76,6 +77,10 @@ pub(super) struct Remove {
     /// Remove lost nodes without asking
     #[arg(long, requires = "lost")]
     yes: bool,
+
+    /// Succeed if the cluster has no such node, so that the command can be repeated
+    #[arg(long, conflicts_with = "lost")]
+    if_exists: bool,
 
     #[command(flatten)]
     endpoints: Endpoints,
@@ -222,6 +227,15 @@ impl Remove {
         }
         let connection = self.endpoints.connect_to_one_cluster().await?;
         let cluster = connection.describe_cluster().await?;
+        if let ([given], true) = (&self.nodes[..], self.if_exists) {
+            let id = resolve(&cluster, given).ok();
+            let mut listed = cluster.nodes.iter().chain(&cluster.removed_nodes);
+            if !listed.any(|node| Some(node.node_id) == id) {
+                // Without the catalog, the list can lack a member.
+                require_complete(cluster.copies.as_ref())?;
+                return print(format_args!("the cluster has no node {given}"));
+            }
+        }
         let nodes = self.nodes.iter().map(|given| resolve(&cluster, given));
         let nodes = nodes.collect::<Result<Vec<_>, _>>()?;
         let (&[node], false) = (&nodes[..], self.lost) else {
@@ -229,7 +243,7 @@ impl Remove {
         };
         if remove(&connection, &cluster, node, &format!("stator node remove {node}")).await? {
             return print(format_args!(
-                "node {node} is removed. Its process stops by itself, and its data directory can be deleted"
+                "node {node} is removed. It stops serving by itself, and its data directory can be deleted"
             ));
         }
         print(format_args!("node {node} is removed"))?;

@@ -109,6 +109,7 @@ pub(crate) async fn run(serve: Serve) -> Result<(), Failure> {
 
     let has_keys = !config.access_keys.is_empty();
     let certs_dir = config.certs_dir.clone();
+    let founds_or_joins = config.founds_or_joins();
     let sockets = Sockets::bind(&config).await.map_err(Failure::refused)?;
     let report_removal = |removed: bool| {
         if removed && serve.parent_pipe {
@@ -162,7 +163,22 @@ pub(crate) async fn run(serve: Serve) -> Result<(), Failure> {
     // A removal is no failure, so a service manager must not start the node again. But a node
     // that was removed before its start never joins, and fails.
     let was_removed = ended.is_err() && node.has_joined() && node.was_removed();
-    stop.no_later_than(STOP_TIMEOUT);
+    if was_removed && founds_or_joins {
+        node.mark_if_drained();
+        // Kubernetes restarts a process after any exit, and the node would then join again.
+        note(format_args!("node {} was removed, and waits to be stopped", line.node));
+        stop.requested().await;
+    }
+    let is_delayed = matches!(ended, Ok(StopSource::Terminate));
+    let delay = extra.stop_delay.filter(|_| is_delayed).unwrap_or_default();
+    stop.no_later_than(delay + STOP_TIMEOUT);
+    if !delay.is_zero() {
+        node.announce_stop();
+        let _ = tokio::time::timeout(delay, node.failed()).await;
+    }
+    if founds_or_joins {
+        node.mark_if_drained();
+    }
     if matches!(ended, Ok(StopSource::Supervisor)) {
         // The whole cluster is stopping, so do not transfer leaderships to other nodes.
         node.shutdown_with_cluster().await;

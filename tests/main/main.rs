@@ -56,6 +56,8 @@ mod manual;
 mod nodes;
 #[cfg(feature = "cli")]
 mod own_process;
+#[cfg(feature = "cli")]
+mod pods;
 mod recommend;
 #[cfg(feature = "cli")]
 mod reference;

@@ -36,7 +36,7 @@ impl NodeParts {
         if let Some(why) = self.state.failure() {
             reasons.push(format!("the node has failed: {why}"));
         }
-        if self.state.is_stopping() {
+        if self.state.stops_soon() {
             reasons.push(STOPPING.to_owned());
         }
         if !self.state.has_joined() {
@@ -79,7 +79,7 @@ impl NodeParts {
             |it: &Replica| it.is_voter() && it.has_other_voters() && it.view.leader().is_some();
         if self.state.has_failed() {
             Some("the node has failed")
-        } else if self.state.is_stopping() {
+        } else if self.state.stops_soon() {
             Some(STOPPING)
         } else if !self.state.has_joined() {
             Some("the node has not joined its cluster yet")

@@ -15,6 +15,7 @@ pub struct NodeState {
     /// Whether the node has connected to the catalog.
     has_joined: AtomicBool,
     is_replacing: AtomicBool,
+    is_stop_announced: AtomicBool,
     /// Whether the node hands over its leaderships before it stops.
     is_leaving: AtomicBool,
     stop: watch::Sender<bool>,
@@ -30,6 +31,7 @@ impl NodeState {
             has_failed: AtomicBool::new(false),
             has_joined: AtomicBool::new(false),
             is_replacing: AtomicBool::new(true),
+            is_stop_announced: AtomicBool::new(false),
             is_leaving: AtomicBool::new(false),
             stop: watch::channel(false).0,
             tasks: watch::channel(()).0,
@@ -85,6 +87,16 @@ impl NodeState {
 
     pub fn end_replacement(&self) {
         self.is_replacing.store(false, Ordering::Release);
+    }
+
+    /// Fails the readiness checks, and changes nothing else.
+    pub fn announce_stop(&self) {
+        self.is_stop_announced.store(true, Ordering::Release);
+    }
+
+    /// Whether the node is stopping, or has announced that it will.
+    pub fn stops_soon(&self) -> bool {
+        self.is_stop_announced.load(Ordering::Acquire) || self.is_stopping()
     }
 
     /// Marks the node as stopping, while its tasks and listeners continue.

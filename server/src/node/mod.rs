@@ -14,6 +14,8 @@
 mod assembly;
 mod checksums;
 #[cfg(feature = "server")]
+mod discovery;
+#[cfg(feature = "server")]
 pub(crate) mod fuzz;
 mod jobs;
 #[cfg(feature = "server")]

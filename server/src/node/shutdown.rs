@@ -15,6 +15,12 @@ const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(3);
 const TASK_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Node {
+    /// Fails the readiness checks while the node keeps serving, so that load balancers can move
+    /// their clients before [`Node::shutdown`].
+    pub fn announce_stop(&self) {
+        self.inner.state.announce_stop();
+    }
+
     /// Hands over the leaderships of the node, and then stops it.
     pub async fn shutdown(self) {
         self.leave().await;

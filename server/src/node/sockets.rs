@@ -9,7 +9,7 @@ use stator_server_data::config::NodeConfig;
 use stator_server_data::errors::{StartError, refused};
 #[cfg(feature = "server")]
 use stator_server_protocols::listener::Databases;
-use tokio::sync::watch;
+use tokio::sync::{oneshot, watch};
 
 /// Maximum retries to bind an address that is in use.
 const BIND_ATTEMPTS: usize = 10;
@@ -18,7 +18,7 @@ const BIND_PAUSE: Duration = Duration::from_millis(50);
 
 /// Listens on an address. If it is in use, this tries again for a moment, because the last process
 /// of this node may just be ending.
-async fn listen(address: SocketAddr) -> std::io::Result<TcpListener> {
+pub(super) async fn listen(address: SocketAddr) -> std::io::Result<TcpListener> {
     for _ in 0..BIND_ATTEMPTS {
         match TcpListener::bind(address).await {
             Err(error) if error.kind() == ErrorKind::AddrInUse => {
@@ -37,6 +37,8 @@ pub struct Sockets {
     pub(super) http: Option<TcpListener>,
     /// Connections wait until its sender is dropped.
     pub(super) hold: Option<watch::Receiver<()>>,
+    /// Dropping this ends the task that answers health checks during the start.
+    pub(super) _early_checks: Option<oneshot::Sender<()>>,
     #[cfg(feature = "server")]
     pub(super) databases: Option<std::sync::Arc<dyn Databases>>,
 }
@@ -78,6 +80,7 @@ impl Sockets {
             admin,
             http,
             hold: None,
+            _early_checks: None,
             #[cfg(feature = "server")]
             databases: None,
         })

@@ -63,6 +63,9 @@ impl Node {
             let dir =
                 DataDir::open(&config.data_dir, config.engine, Mode::Cluster).map_err(refused)?;
             let security = Security::open(&config, &dir.identity())?;
+            #[cfg(feature = "server")]
+            let (config, sockets) =
+                super::discovery::found_or_join(config, sockets, &dir, security.clone()).await?;
             let dialer = &Security::dialer(security.as_ref(), None);
             let accepted_loss = stale::check_marker(&config, &dir)?;
             join_check::refuse_other_cluster(&config, &dir, &address, dialer).await?;

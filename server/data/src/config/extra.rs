@@ -1,6 +1,8 @@
 //! More settings of a node. They are separate, because programs build [`NodeConfig`](super::NodeConfig)
 //! and [`PartialConfig`](super::PartialConfig) by literals, which a new field would break.
 
+use std::time::Duration;
+
 use super::value::Value;
 use super::{ByteSize, TriggerSettings};
 
@@ -18,6 +20,12 @@ pub struct ExtraSettings {
     /// Use up to this much memory for vector indexes, in addition to --memory [default: as --memory]
     #[cfg_attr(feature = "cli", arg(long, value_name = "SIZE", value_parser = parse_size))]
     pub vector_memory: Option<ByteSize>,
+
+    /// After SIGTERM, fail the readiness checks and keep serving for this time [default: 0s]
+    ///
+    /// Load balancers can move their clients meanwhile. The maximum is 10m.
+    #[cfg_attr(feature = "cli", arg(long, value_name = "TIME", value_parser = parse_delay))]
+    pub stop_delay: Option<Duration>,
 
     /// The settings for the calls of triggers.
     #[cfg_attr(feature = "cli", command(flatten))]
@@ -41,6 +49,20 @@ impl Value for ExtraSize {
 fn parse_size(text: &str) -> Result<ByteSize, String> {
     let size = <ByteSize as Value>::parse(text)?;
     if size < ByteSize::mib(1) { Err("expected at least 1MiB".into()) } else { Ok(size) }
+}
+
+/// The value of `stop_delay`.
+pub(super) struct StopDelay(pub(super) Duration);
+
+impl Value for StopDelay {
+    fn parse(text: &str) -> Result<Self, String> {
+        parse_delay(text).map(Self)
+    }
+}
+
+fn parse_delay(text: &str) -> Result<Duration, String> {
+    let delay = <Duration as Value>::parse(text)?;
+    if delay > Duration::from_secs(600) { Err("expected at most 10m".into()) } else { Ok(delay) }
 }
 
 #[cfg(test)]
@@ -81,5 +103,6 @@ mod tests {
         };
         assert_eq!([load(Some(1), "2MiB"), load(None, "2MiB"), load(None, "")], [1, 2, 3]);
         assert!(PartialConfig::from_toml("split_size = 0").is_err());
+        assert!(PartialConfig::from_toml("stop_delay = '11m'").is_err());
     }
 }

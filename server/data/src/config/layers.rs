@@ -4,7 +4,7 @@ use std::fs;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
-use super::extra::ExtraSize;
+use super::extra::{ExtraSize, StopDelay};
 use super::names;
 use super::value::Value;
 use super::{
@@ -57,7 +57,7 @@ settings! {
     max_in_flight_requests accept_data_loss require_signed_bodies certs_dir audit_log audit_items audit_budget
     transfer_buckets
     table_partitions query_threads backup_store backup_credentials backup_interval backup_rate insecure_console log_requests otlp_endpoint;
-    split_size: ExtraSize, vector_memory: ExtraSize,
+    split_size: ExtraSize, vector_memory: ExtraSize, stop_delay: StopDelay,
     trigger_hosts: Vec<String>, trigger_secrets: PathBuf, trigger_credentials: PathBuf, lambda_endpoint: String, kinesis_endpoint: String
 }
 
@@ -242,6 +242,8 @@ pub(super) fn load_with_extra(
     let size = |name: &str| sources.get::<ExtraSize>(name).map(|it| it.0);
     let split_size = extra.split_size.or_else(|| size("split_size"));
     let vector_memory = extra.vector_memory.or_else(|| size("vector_memory"));
+    let stop_delay =
+        extra.stop_delay.or_else(|| sources.get::<StopDelay>("stop_delay").map(|it| it.0));
     let own = extra.triggers;
     let triggers = TriggerSettings {
         trigger_hosts: own.trigger_hosts.or_else(|| sources.get("trigger_hosts")),
@@ -252,7 +254,7 @@ pub(super) fn load_with_extra(
     };
     #[cfg(feature = "server")]
     triggers.resolve()?;
-    Ok((config, ExtraSettings { split_size, vector_memory, triggers }))
+    Ok((config, ExtraSettings { split_size, vector_memory, stop_delay, triggers }))
 }
 
 /// The environment and the file, after [`PartialConfig`] has checked their values.

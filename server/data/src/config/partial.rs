@@ -104,7 +104,8 @@ pub struct PartialConfig {
     /// Join the existing cluster of this node; several can be given, of which one must answer
     ///
     /// The node joins at its first start. Later starts refuse a data directory that belongs to
-    /// another cluster.
+    /// another cluster. Together with --initial-nodes, list all nodes here: the founders then create
+    /// a cluster only if all nodes answer that they have none.
     #[cfg_attr(feature = "cli", arg(long, value_name = "HOST:PORT,...", value_delimiter = ','))]
     pub join: Option<Vec<String>>,
 

@@ -368,9 +368,9 @@ fn errors_name_the_invalid_value_and_the_allowed_ones() {
         ("join = ['a:1', 'a:1']", "join = a:1,a:1", "in the list twice"),
         ("initial_nodes = ['a:1']", "initial_nodes = a:1", "own address, 127.0.0.1:7400"),
         (
-            "initial_nodes = ['127.0.0.1:7400']\njoin = ['a:1']",
-            "join = a:1",
-            "give only one of them",
+            "initial_nodes = ['a:1', 'b:1', 'c:1', 'd:1']\njoin = ['a:1']",
+            "initial_nodes = a:1,b:1,c:1,d:1",
+            "at most three nodes",
         ),
         ("peer_address = ['2']", "peer_address = [\"2\"]", "a node's id and its address"),
         ("peer_address = '0=a:1'", "peer_address = 0=a:1", "from 1"),

@@ -38,6 +38,13 @@ impl NodeConfig {
         self.timing.validate().map_err(ConfigError::text)
     }
 
+    /// Whether the node chooses by itself between founding a cluster and joining it.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn founds_or_joins(&self) -> bool {
+        !self.initial_nodes.is_empty() && !self.join.is_empty()
+    }
+
     fn check_collector(&self) -> Checked {
         match &self.otlp_endpoint {
             Some(url) if !url.starts_with("http://") && !url.starts_with("https://") => {
@@ -140,12 +147,13 @@ impl NodeConfig {
                 why,
             ));
         }
-        if !self.join.is_empty() {
-            let why = "a node either creates a cluster (initial_nodes) or joins one (join); give only one of them";
-            return Err(ConfigError::new("join", self.join.join(","), why));
+        if self.founds_or_joins() && self.initial_nodes.len() > 3 {
+            let why =
+                "together with join, at most three nodes are allowed; list the others only in join";
+            return Err(ConfigError::new("initial_nodes", nodes, why));
         }
         let own = self.advertised(self.listen);
-        if !self.initial_nodes.contains(&own) {
+        if self.join.is_empty() && !self.initial_nodes.contains(&own) {
             let why =
                 format!("the list must contain this node's own address, {own}, spelled the same");
             return Err(ConfigError::new("initial_nodes", nodes, why));

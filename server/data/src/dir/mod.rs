@@ -11,6 +11,7 @@
 //! DIR/clock.toml the cluster's time, for a restart of the process: see `clock::steady`
 //! DIR/runs.toml   with `peer-runs.toml` and `stale.toml`, exposes an old copy of a directory: see `dir::runs`
 //! DIR/scrub.toml  how far the background comparisons have come: see `dir::scrub`
+//! DIR/joining     with `drained`, decides how the node enters its cluster: see `dir::rejoin`
 //! DIR/spare       reserves disk space, which is freed when the disk is full: see `stator_replicas::disk_space`
 //! ```
 //!
@@ -56,6 +57,7 @@ mod lock;
 pub mod members;
 mod node_file;
 mod rebuild;
+mod rejoin;
 #[doc(hidden)]
 pub mod runs;
 #[doc(hidden)]

@@ -27,6 +27,9 @@ pub(super) const OTHER_CLUSTER: &str = "other-cluster";
 /// data, or two nodes share an id.
 pub(super) const OTHER_DIRECTORY: &str = "other-directory";
 
+/// The receiver knows no member with the sender's id.
+pub const NOT_A_MEMBER: &str = "not-a-member";
+
 /// The sender was removed from the cluster.
 pub(super) const REMOVED: &str = "removed";
 
@@ -127,7 +130,7 @@ impl Rejection {
             Self::OtherFounders { .. } => "other-founders",
             Self::OtherDirectory(_) => OTHER_DIRECTORY,
             Self::Twin(_) => "twin",
-            Self::NotAMember(_) => "not-a-member",
+            Self::NotAMember(_) => NOT_A_MEMBER,
             Self::Removed(_) => REMOVED,
             Self::Stale { .. } => STALE,
             Self::Recovering => "recovering",

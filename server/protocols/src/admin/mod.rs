@@ -45,6 +45,8 @@ pub(crate) use self::hosts::KnownHosts;
 
 mod connections;
 mod hosts;
+#[doc(hidden)]
+pub mod starting;
 #[cfg(test)]
 mod tests;
 
