@@ -30,6 +30,12 @@ pub(super) enum Command {
         grant: Grant,
         #[command(flatten)]
         save: Save,
+        /// Succeed if a key with this name exists, and leave it and the file of --save unchanged
+        #[arg(long)]
+        if_not_exists: bool,
+        /// Print no secret, as for a key whose secret is in the nodes' --key-secrets
+        #[arg(long, conflicts_with = "save")]
+        no_secret: bool,
     },
     /// List the keys
     List(Common),
@@ -107,10 +113,12 @@ pub(super) async fn run(command: Command) -> Result<(), Failure> {
         warn_of_unconfirmed(&answer.unconfirmed_node_ids);
         Ok::<_, Failure>(answer)
     };
+    let find =
+        async |name: &str| Ok::<_, Failure>(list().await?.into_iter().find(|key| key.name == name));
     let (answer, done) = match command {
         Command::List(_) => return print_keys(&list().await?, is_json),
         Command::Show(Named { name, .. }) => {
-            let found = list().await?.into_iter().find(|key| key.name == name);
+            let found = find(&name).await?;
             let missing = || {
                 Failure::refused(format!(
                     "There is no key {name}: `stator key list` shows the keys"
@@ -118,11 +126,24 @@ pub(super) async fn run(command: Command) -> Result<(), Failure> {
             };
             return print_key(&found.ok_or_else(missing)?, is_json);
         }
-        Command::Create { key, grant, save } => {
+        Command::Create { key, grant, save, if_not_exists, no_secret } => {
             let policy = grant.policy()?.unwrap_or_default();
+            // Check first, because the file of an earlier run would be refused.
+            if if_not_exists && let Some(found) = find(&key.name).await? {
+                return show::print_kept(found, is_json);
+            }
             let file = save.save.map(SecretFile::create).transpose()?;
             let created = transport.create_key(&key.name, &policy, grant.rate.unwrap_or(0)).await;
-            return print_new(changed(created)?, file, is_json);
+            if if_not_exists
+                && created.as_ref().is_err_and(|it| it.kind() == ErrorKind::ResourceInUse)
+                && let Some(found) = find(&key.name).await?
+            {
+                return show::print_kept(found, is_json);
+            }
+            if !no_secret {
+                return print_new(changed(created)?, file, is_json);
+            }
+            (changed(created)?, "created")
         }
         Command::Rotate { key, grace, save } => {
             let file = save.save.map(SecretFile::create).transpose()?;

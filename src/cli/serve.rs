@@ -8,7 +8,7 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde::{Deserialize, Serialize};
 use stator_server::config::{ExtraSettings, ServeArgs};
 use stator_server::{Node, Sockets, telemetry};
-use tokio::signal::unix::{Signal, SignalKind, signal};
+use tokio::signal::unix::{SignalKind, signal};
 
 use super::aws;
 use super::cluster::check_data_dir;
@@ -95,13 +95,21 @@ pub(super) fn raise_open_files() {
 }
 
 /// Runs a node until it is asked to stop.
-pub(crate) async fn run(serve: Serve) -> Result<(), Failure> {
+pub(crate) async fn run(mut serve: Serve) -> Result<(), Failure> {
+    // The nodes of `stator cluster` share their container.
+    if !serve.parent_pipe {
+        serve.extra.memory_limit = super::memory_limit::read();
+    }
     let loaded = serve.settings.clone().load_with_extra(serve.extra.clone(), variables());
     let (config, extra) = loaded.map_err(Failure::usage)?;
+    extra.files.validate(&config).map_err(Failure::usage)?;
     let filter = telemetry::with_requests(&config.log_filter, config.log_requests);
     telemetry::install(config.log_format, &filter).map_err(Failure::usage)?;
     if !serve.parent_pipe {
         check_data_dir(&config.data_dir)?;
+    }
+    if let Some(limit) = extra.memory_limit {
+        tracing::info!(%limit, memory = %config.memory, "the process has a memory limit");
     }
     raise_open_files();
     let mut stop = Stop::listen(serve.parent_pipe).map_err(Failure::refused)?;
@@ -117,7 +125,7 @@ pub(crate) async fn run(serve: Serve) -> Result<(), Failure> {
         }
     };
     let started = tokio::select! {
-        started = Node::serve(config, sockets) => started,
+        started = Node::serve_with_secrets(config, extra.files.clone(), sockets) => started,
         _ = stop.requested() => return Ok(()),
     };
     let node = started
@@ -154,7 +162,7 @@ pub(crate) async fn run(serve: Serve) -> Result<(), Failure> {
         why = node.failed() => Err(Failure::refused(format_args!("the node has failed: {why}"))),
         source = stop.requested() => Ok(source),
         never = report_ready(&node, &line, serve.json) => match never {},
-        never = reload_on_hangup(&node, &serve.settings, hangups) => match never {},
+        never = super::reload::follow(&node, &serve.settings, &extra, hangups) => match never {},
     };
     match &ended {
         Ok(source) => tracing::info!("stopping: requested by {source}"),
@@ -193,28 +201,6 @@ pub(crate) async fn run(serve: Serve) -> Result<(), Failure> {
         return Ok(());
     }
     ended.map(drop)
-}
-
-/// Reads the certificates and the file of access keys again at each SIGHUP.
-async fn reload_on_hangup(node: &Node, settings: &ServeArgs, mut hangups: Signal) -> Infallible {
-    while hangups.recv().await.is_some() {
-        // The node logs what has changed or failed.
-        let has_tls = tokio::task::block_in_place(|| node.reload_certificates()).is_some();
-        let settings = settings.clone();
-        let read = tokio::task::spawn_blocking(move || settings.load(variables()));
-        let Ok(config) = read.await else { continue };
-        let is_only_tls = has_tls && config.as_ref().is_ok_and(|it| it.access_keys.is_empty());
-        match node.reload(config) {
-            Ok(()) if is_only_tls => {
-                tracing::info!("SIGHUP: checked the certificates; other settings need a restart");
-            }
-            Ok(()) => {
-                tracing::info!("SIGHUP: reloaded the access keys; other settings need a restart");
-            }
-            Err(error) => tracing::error!(%error, "SIGHUP: the access keys stay as they were"),
-        }
-    }
-    std::future::pending().await
 }
 
 /// Returns the environment variables, skipping any whose name or value is not UTF-8.

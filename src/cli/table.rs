@@ -6,7 +6,7 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use serde_json::Value;
 use stator_client::{GlobalIndex, KeyType, StreamView, TableDescription, TableStatus};
 use stator_model::limits::TABLE_PARTITIONS_MAX;
-use stator_model::schema::{ReplicaDescription, ReplicaStatus};
+use stator_model::schema::{KeyAttribute, ReplicaDescription, ReplicaStatus};
 use stator_model::vector::VectorIndex;
 
 use self::arguments::{LocalIndex, index, key, view};
@@ -125,6 +125,10 @@ pub(super) struct Create {
     #[arg(long, value_name = "VIEW", value_parser = view)]
     stream: Option<StreamView>,
 
+    /// Succeed if a table with this name and primary key exists, and leave it unchanged
+    #[arg(long)]
+    if_not_exists: bool,
+
     /// Wait until the table accepts requests
     #[arg(long)]
     wait: bool,
@@ -183,6 +187,7 @@ impl Create {
             }
             ((key, sort), other) => (key, sort.or(other)),
         };
+        let wanted = ((name.clone(), kind), sort.clone());
         let mut request = client
             .create_table()
             .table_name(&self.table)
@@ -222,7 +227,12 @@ impl Create {
             wait_until_deleted(&connection, &self.table).await?;
             created = request.send().await;
         }
-        let created = created.map_err(|error| connection.table_failure(error, &self.table))?.table;
+        let created = match created {
+            Err(error) if self.if_not_exists && error.is_resource_in_use() => {
+                describe_existing(&connection, &self.table, &wanted).await?
+            }
+            other => other.map_err(|error| connection.table_failure(error, &self.table))?.table,
+        };
         if !self.wait {
             // The answer has DynamoDB's status, although the table is usually ready by now.
             let table = describe(&connection, &self.table).await.unwrap_or(created);
@@ -232,6 +242,23 @@ impl Create {
         active.map_err(|error| connection.failure(error))?;
         show(&connection, &describe(&connection, &self.table).await?, self.output).await
     }
+}
+
+/// Describes the table that `--if-not-exists` keeps.
+async fn describe_existing(
+    connection: &Connection,
+    name: &str,
+    wanted: &PrimaryKey,
+) -> Result<TableDescription, Failure> {
+    let table = describe(connection, name).await?;
+    let pair = |it: &KeyAttribute| (it.name.clone(), it.key_type);
+    if (pair(&table.key_schema.partition), table.key_schema.sort.as_ref().map(pair)) != *wanted {
+        return Err(Failure::refused(format!(
+            "the table {name} exists with another primary key: see `stator table describe {name}`"
+        )));
+    }
+    note(format_args!("The table {name} exists already, and stays unchanged."));
+    Ok(table)
 }
 
 impl List {

@@ -80,6 +80,10 @@ pub(super) struct Create {
     #[arg(long)]
     paused: bool,
 
+    /// Succeed if the table has a trigger with this name, and leave it unchanged
+    #[arg(long)]
+    if_not_exists: bool,
+
     #[command(flatten)]
     shown: Shown,
 }
@@ -172,6 +176,13 @@ impl Create {
             }
             answer => answer,
         };
+        if self.if_not_exists
+            && answer.as_ref().is_err_and(|error| error.is_resource_in_use())
+            && let Ok(found) = show::find(&connection, trigger).await
+        {
+            note(format_args!("The trigger {} exists already, and stays unchanged.", trigger.name));
+            return show::print_one(&found, *output);
+        }
         show::print_one(&answer.map_err(|it| trigger.change_failure(&connection, it))?, *output)
     }
 }

@@ -176,6 +176,9 @@ async fn init_creates_triggers_that_survive_a_reset_and_a_restart() {
     server.terminate();
 
     let server = Running::start(command());
+    let again = format!("trigger create orders hook --url {}/other", endpoint.url);
+    assert!(run(&server.database(), &again).refused(1).contains("already has"));
+    run(&server.database(), &format!("{again} --if-not-exists")).ok();
     put(&server.database(), "a");
     endpoint.receives(INVOKE, &["seed", "a"]);
     endpoint.receives("/hook", &["a"]);

@@ -45,6 +45,13 @@ impl Pair {
     }
 }
 
+/// The node's files in a folder: [`NODE`], or else `tls.crt` and `tls.key` as in a Secret of
+/// Kubernetes.
+#[must_use]
+pub fn node_pair(dir: &Path) -> Pair {
+    [NODE, Pair("tls")].into_iter().find(|pair| pair.certificate(dir).exists()).unwrap_or(NODE)
+}
+
 /// Reads a file, without the byte order mark that some editors add.
 pub(crate) fn read(file: &Path) -> Result<Vec<u8>> {
     let mut bytes = Vec::new();

@@ -17,6 +17,9 @@ mod client;
 pub mod files;
 #[cfg(feature = "node")]
 mod node;
+#[cfg(feature = "reload")]
+#[doc(hidden)]
+pub mod reload;
 #[cfg(feature = "node")]
 mod secret;
 #[cfg(all(test, feature = "node"))]

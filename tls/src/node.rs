@@ -1,7 +1,6 @@
 //! A node's side of TLS: its own certificates, and the authorities that it trusts.
 
 use std::collections::BTreeMap;
-use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -20,7 +19,7 @@ use stator_machine::net::TcpStream;
 use stator_machine::socket::Socket;
 use tokio_rustls::TlsAcceptor;
 
-use crate::files::{self, AUTHORITY, NODE, PUBLIC, Pair, REGIONS, read_authorities, read_pair};
+use crate::files::{AUTHORITY, PUBLIC, Pair, REGIONS, node_pair, read_authorities, read_pair};
 use crate::verifiers::{AnyNode, KeyPossession, now};
 use crate::{Certificate, Error, H2, HTTP_1, PROVIDER, REGION_AUTHORITY, Result, Role, client};
 
@@ -85,11 +84,11 @@ impl NodeTls {
     /// A file is missing or invalid, or the files do not fit together.
     pub fn load(dir: &Path) -> Result<Self> {
         let read = |pair: Pair| read_pair(&pair.certificate(dir), &pair.key(dir));
-        let node = read(NODE)?;
+        let node = read(node_pair(dir))?;
         let public = PUBLIC.certificate(dir).exists().then(|| read(PUBLIC)).transpose()?;
         let own = Trusted::load(&AUTHORITY.certificate(dir), &node)?;
         let certificate = own.check_node(&node.cert).map_err(|why| {
-            Error::of_file(&NODE.certificate(dir), format_args!("the certificate {why}"))
+            Error::of_file(&node_pair(dir).certificate(dir), format_args!("the certificate {why}"))
         })?;
         let mut regions = BTreeMap::new();
         for (name, file) in region_files(dir) {
@@ -115,11 +114,8 @@ impl NodeTls {
     /// Returns a number that changes when a file changes that [`NodeTls::load`] reads.
     #[must_use]
     pub fn version_of(dir: &Path) -> u64 {
-        let mut hasher = DefaultHasher::new();
-        for file in certificate_files(dir).into_iter().chain([NODE.key(dir), PUBLIC.key(dir)]) {
-            (files::read(&file).ok(), file).hash(&mut hasher);
-        }
-        hasher.finish()
+        let keys = [node_pair(dir).key(dir), PUBLIC.key(dir)];
+        crate::reload::version_of(certificate_files(dir).into_iter().chain(keys))
     }
 
     /// The node's own certificate.
@@ -246,7 +242,7 @@ fn region_files(dir: &Path) -> BTreeMap<String, PathBuf> {
 }
 
 fn certificate_files(dir: &Path) -> Vec<PathBuf> {
-    let own = [NODE, PUBLIC, AUTHORITY].map(|pair| pair.certificate(dir));
+    let own = [node_pair(dir), PUBLIC, AUTHORITY].map(|pair| pair.certificate(dir));
     own.into_iter().filter(|file| file.exists()).chain(region_files(dir).into_values()).collect()
 }
 
@@ -255,7 +251,7 @@ fn first_expiry(dir: &Path) -> Result<(PathBuf, u64)> {
     for file in certificate_files(dir) {
         // A chain ends with its first certificate to expire. Of several authorities, the newest
         // one replaces the others.
-        let is_chain = [NODE, PUBLIC].iter().any(|pair| pair.certificate(dir) == file);
+        let is_chain = [node_pair(dir), PUBLIC].iter().any(|pair| pair.certificate(dir) == file);
         let ends = Certificate::read(&file)?.into_iter().map(|it| it.expires_ms);
         let end = if is_chain { ends.min() } else { ends.max() };
         if let Some(end) = end.filter(|end| *end < first.1) {

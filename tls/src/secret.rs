@@ -35,12 +35,19 @@ impl ClusterSecret {
     /// # Errors
     /// The file is missing, or too short.
     pub fn load(dir: &Path) -> Result<Self> {
+        Self::read(&dir.join(SECRET))
+    }
+
+    /// Reads the secret in a file with any name.
+    ///
+    /// # Errors
+    /// Those of [`ClusterSecret::load`].
+    pub fn read(file: &Path) -> Result<Self> {
         let advice = "give all nodes the same one, such as the output of `openssl rand -base64 32`";
-        let file = dir.join(SECRET);
-        let text = files::read(&file).map_err(|why| Error::new(format_args!("{why}; {advice}")))?;
+        let text = files::read(file).map_err(|why| Error::new(format_args!("{why}; {advice}")))?;
         if text.trim_ascii().len() < TEXT_BYTES_MIN {
             let why = format_args!("expected at least {TEXT_BYTES_MIN} characters; {advice}");
-            return Err(Error::of_file(&file, why));
+            return Err(Error::of_file(file, why));
         }
         Ok(Self(hmac::Key::new(hmac::HMAC_SHA256, text.trim_ascii())))
     }

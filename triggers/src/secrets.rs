@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
 use std::{fs, io};
 
 use aws_lc_rs::hmac::{Context, HMAC_SHA256, Key};
@@ -12,24 +11,23 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use hyper::HeaderMap;
 use hyper::header::HeaderValue;
 use stator_model::sync::Mutex;
-use tokio::time::Instant;
+use stator_tls::reload::{Watched, version_of};
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::is_word;
 
-const REREAD_AFTER: Duration = Duration::from_secs(1);
 const SECRET_BYTES_MIN: usize = 16;
 const FILE_BYTES_MAX: u64 = 4096;
 
 #[derive(Default)]
 pub(crate) struct Secrets {
     folder: Option<PathBuf>,
-    recent: Mutex<BTreeMap<String, (Instant, Arc<Key>)>>,
+    watched: Mutex<BTreeMap<String, Arc<Watched<Key>>>>,
 }
 
 impl Secrets {
     pub(crate) fn new(folder: Option<PathBuf>) -> Self {
-        Self { folder, recent: Mutex::default() }
+        Self { folder, watched: Mutex::default() }
     }
 
     pub(crate) async fn key(&self, name: &str) -> Result<Arc<Key>, String> {
@@ -43,22 +41,27 @@ impl Secrets {
                 "cannot read the secret {name}: set --trigger-secrets on every node"
             ));
         };
-        if let Some(key) = self.recent_key(name) {
-            return Ok(key);
+        let known = self.watched.lock().get(name).cloned();
+        if let Some(watched) = known {
+            let key = watched.fresh().await;
+            if watched.problem().is_none() {
+                return Ok(key);
+            }
+            // Deleting a file withdraws its secret.
+            self.watched.lock().remove(name);
         }
         let file = folder.join(name);
-        let read = tokio::task::spawn_blocking(move || read_key(&file)).await;
-        let key = read
-            .unwrap_or_else(|why| Err(why.into()))
+        let open = move || {
+            let load = |file: &Path| read_key(file).map_err(|why| why.to_string());
+            Watched::open("secrets of triggers", &file, |it| version_of([it]), load)
+        };
+        let watched = tokio::task::spawn_blocking(open)
+            .await
+            .unwrap_or_else(|why| Err(why.to_string()))
             .map_err(|why| format!("cannot read the secret {name} in --trigger-secrets: {why}"))?;
-        self.recent.lock().insert(name.to_owned(), (Instant::now(), key.clone()));
+        let key = watched.current();
+        self.watched.lock().insert(name.to_owned(), Arc::new(watched));
         Ok(key)
-    }
-
-    fn recent_key(&self, name: &str) -> Option<Arc<Key>> {
-        let mut recent = self.recent.lock();
-        recent.retain(|_, it| it.0.elapsed() < REREAD_AFTER);
-        recent.get(name).map(|it| it.1.clone())
     }
 
     /// Adds the headers of a signature. A repeated body has the same id.
@@ -84,7 +87,7 @@ impl Secrets {
     }
 }
 
-fn read_key(file: &Path) -> io::Result<Arc<Key>> {
+fn read_key(file: &Path) -> io::Result<Key> {
     let invalid = || {
         io::Error::other(format!("expected a file of {SECRET_BYTES_MIN} to {FILE_BYTES_MAX} bytes"))
     };
@@ -103,7 +106,7 @@ fn read_key(file: &Path) -> io::Result<Arc<Key>> {
     if secret.len() < SECRET_BYTES_MIN {
         return Err(invalid());
     }
-    Ok(Arc::new(Key::new(HMAC_SHA256, &secret)))
+    Ok(Key::new(HMAC_SHA256, &secret))
 }
 
 #[cfg(test)]

@@ -9,6 +9,7 @@ use stator_machine::net::TcpListener;
 use stator_server_control::parts::NodeParts;
 use stator_server_data::config::{ConfigError, NodeConfig};
 use stator_server_data::errors::{StartError, refused};
+use stator_server_data::identity::Problem;
 use stator_server_data::local_faults::Faults;
 use stator_server_protocols::listener::{DatabaseServices, HttpOptions, serve, serve_admin};
 
@@ -23,6 +24,10 @@ impl Node {
     /// keys, and counts the failure.
     pub fn reload(&self, config: Result<NodeConfig, ConfigError>) -> Result<(), ConfigError> {
         let reloaded = config.and_then(|it| self.inner.file_keys.replace_keys(it.access_keys));
+        if let Some(security) = &self.inner.access.security {
+            let describe = |why| format!("the old access keys stay in use: {why}");
+            security.set_problem(Problem::FileKeys, reloaded.clone().err().map(describe));
+        }
         reloaded.inspect_err(|_| self.inner.metrics.reload_failed())
     }
 

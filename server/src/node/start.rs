@@ -6,7 +6,7 @@ use futures::future::BoxFuture;
 use stator_server_control::membership::join_check;
 use stator_server_control::membership::own_id::{self, NodeIdentity};
 use stator_server_control::recovery::{data_loss, rebuild, stale};
-use stator_server_data::config::NodeConfig;
+use stator_server_data::config::{NodeConfig, SecretFiles};
 use stator_server_data::dir::runs::StaleMarker;
 use stator_server_data::dir::{DataDir, Mode};
 use stator_server_data::errors::{StartError, refused};
@@ -48,12 +48,26 @@ impl Node {
         config: NodeConfig,
         sockets: Sockets,
     ) -> Result<Self, StartError> {
-        Self::start_in_cluster(storage, config, sockets).await
+        Self::start_in_cluster(storage, config, SecretFiles::default(), sockets).await
+    }
+
+    /// Starts a node like [`Node::serve`], with further files of secrets.
+    ///
+    /// # Errors
+    /// Those of [`Node::serve`].
+    pub async fn serve_with_secrets(
+        config: NodeConfig,
+        files: SecretFiles,
+        sockets: Sockets,
+    ) -> Result<Self, StartError> {
+        files.validate(&config).map_err(refused)?;
+        Self::start_in_cluster(Arc::new(FileStorage), config, files, sockets).await
     }
 
     fn start_in_cluster(
         storage: Arc<dyn Storage>,
         config: NodeConfig,
+        files: SecretFiles,
         sockets: Sockets,
     ) -> BoxFuture<'static, Result<Self, StartError>> {
         Box::pin(async move {
@@ -62,7 +76,7 @@ impl Node {
             let address = config.advertised(listening);
             let dir =
                 DataDir::open(&config.data_dir, config.engine, Mode::Cluster).map_err(refused)?;
-            let security = Security::open(&config, &dir.identity())?;
+            let security = Security::open(&config, &files, &dir.identity())?;
             #[cfg(feature = "server")]
             let (config, sockets) =
                 super::discovery::found_or_join(config, sockets, &dir, security.clone()).await?;

@@ -122,6 +122,11 @@ pub(super) fn print_new(
     if is_json { print(json) } else { print(text) }
 }
 
+pub(super) fn print_kept(key: KeyDescription, is_json: bool) -> Result<(), Failure> {
+    note("The key exists already. Its permissions stay, and its secret is not shown or saved.");
+    print_change(KeyResponse { key: Some(key), ..KeyResponse::default() }, "kept", is_json)
+}
+
 pub(super) fn print_change(answer: KeyResponse, done: &str, is_json: bool) -> Result<(), Failure> {
     if is_json {
         return print(with_unconfirmed(&answer));

@@ -112,7 +112,7 @@ async fn jobs_use_the_listed_buckets_and_notice_objects_that_change() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_bucket_can_have_a_private_authority_and_a_new_key() {
+async fn a_bucket_can_have_a_private_authority_encryption_and_a_new_key() {
     let (dir, store, certs) = (directory(), Bucket::start().await, certificates());
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let url = format!("s3://files?endpoint=https://{}", listener.local_addr().expect("bound"));
@@ -129,7 +129,7 @@ async fn a_bucket_can_have_a_private_authority_and_a_new_key() {
     });
     assert_warns(&url, "invalid peer certificate");
 
-    let mut command = command(dir.path(), &url);
+    let mut command = command(dir.path(), &format!("{url}&kms-key=alias/backups"));
     command.env("AWS_CA_BUNDLE", certs.path().join("ca.crt"));
     write_key(dir.path(), "expired");
     let (_process, node, database) = start(command, store.root.path());
@@ -140,6 +140,9 @@ async fn a_bucket_can_have_a_private_authority_and_a_new_key() {
     assert_failed(&node.import("denied", "in", json!({})).await, "S3AccessDenied", "by the bucket");
     write_key(dir.path(), "dummy");
     assert!(eventually(|| backup().code == Some(0)));
+    let puts: Vec<_> = store.heads.try_iter().filter(|head| head.starts_with("PUT")).collect();
+    let names_key = |head: &String| head.contains("aws:kms") && head.contains("alias/backups");
+    assert!(!puts.is_empty() && puts.iter().all(names_key), "{puts:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

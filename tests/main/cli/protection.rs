@@ -20,7 +20,8 @@ const UNSIGNED: &str = "UNSIGNED-PAYLOAD";
 /// Writes the file `keys`, with one key whose secret is `secret-of-ID`.
 fn write_key(dir: &Path, id: &str) {
     let text = format!("aws_access_key_id = {id}\naws_secret_access_key = secret-of-{id}\n");
-    fs::write(dir.join("keys"), text).expect("written");
+    fs::write(dir.join("next"), text).expect("written");
+    fs::rename(dir.join("next"), dir.join("keys")).expect("renamed");
 }
 
 fn start_with_key(dir: &Path, id: &str, arguments: &[&str]) -> Running {
@@ -111,36 +112,40 @@ fn only_connections_with_a_key_use_up_the_limit() {
 }
 
 #[test]
-fn sighup_replaces_the_keys_on_open_connections_unless_the_file_is_invalid() {
+fn a_changed_file_replaces_the_keys_on_open_connections_unless_it_is_invalid() {
     let dir = directory();
     let node = start_with_key(dir.path(), "A", &[]);
     let mut caller = Caller::of(&node);
     assert!(caller.list_as("A").contains(OK) && caller.list_as("B").contains(UNKNOWN));
     write_key(dir.path(), "B");
-    signal(node.pid(), Signal::HUP);
     assert!(eventually(|| caller.list_as("B").contains(OK)));
     assert!(caller.list_as("A").contains(UNKNOWN));
 
     fs::write(dir.path().join("keys"), "").expect("written");
-    signal(node.pid(), Signal::HUP);
     assert!(eventually(|| has_metric(&node, "stator_failed_reloads_total 1")));
     assert!(caller.list_as("B").contains(OK) && caller.list_as("A").contains(UNKNOWN));
     let (code, log) = node.terminate();
     assert_eq!(code, Some(0));
-    assert!(
-        log.contains("the access keys stay as they were") && !log.contains("secret-of"),
-        "{log}"
-    );
+    assert!(log.contains("cannot reload the access keys") && !log.contains("secret-of"), "{log}");
 }
 
 #[test]
-fn sighup_does_not_open_a_node_whose_settings_lost_their_keys() {
+fn sighup_follows_another_file_but_does_not_open_a_node_whose_settings_lost_their_keys() {
     let dir = directory();
     write_key(dir.path(), "A");
     fs::write(dir.path().join("node.toml"), "access_keys = 'keys'").expect("written");
     let mut command = serve(dir.path(), "data");
     command.args(["--config", "node.toml", "--admin-listen", "127.0.0.1:0"]);
     let node = Running::start(command);
+    let other = dir.path().join("other");
+    fs::create_dir(&other).expect("created");
+    write_key(&other, "C");
+    fs::write(dir.path().join("node.toml"), "access_keys = 'other/keys'").expect("written");
+    signal(node.pid(), Signal::HUP);
+    assert!(eventually(|| Caller::of(&node).list_as("C").contains(OK)));
+    write_key(&other, "D");
+    assert!(eventually(|| Caller::of(&node).list_as("D").contains(OK)));
+
     fs::write(dir.path().join("node.toml"), "").expect("written");
     signal(node.pid(), Signal::HUP);
     assert!(eventually(|| has_metric(&node, "stator_failed_reloads_total 1")));

@@ -8,6 +8,7 @@ mod console_forms;
 mod decisions;
 mod keys;
 mod limits;
+mod mounted;
 mod permissions;
 mod regions;
 mod resource_policies;

@@ -21,7 +21,7 @@ pub(crate) use self::connector::{Encryption, refusal_status};
 pub use self::credentials::trigger_credentials;
 use self::credentials::with_credentials;
 
-/// A parsed `s3://BUCKET/PREFIX?endpoint=URL&region=NAME&checksum=off`.
+/// A parsed `s3://BUCKET/PREFIX?endpoint=URL&region=NAME&checksum=off&kms-key=KEY`.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct BucketUrl {
     pub(crate) bucket: String,
@@ -35,6 +35,8 @@ pub(crate) struct Parameters {
     endpoint: Option<String>,
     region: Option<String>,
     omits_checksums: bool,
+    /// The key with which the bucket encrypts new objects.
+    kms_key: Option<String>,
 }
 
 /// The conditions that a caller sets for the objects of its job.
@@ -83,9 +85,12 @@ impl BucketUrl {
                 "endpoint" => return Err(invalid("expected endpoint=https://HOST or http://HOST")),
                 "region" if is_name(&value) => parameters.region = Some(value),
                 "checksum" if value == "off" => parameters.omits_checksums = true,
+                "kms-key" if is_kms_key(&value) => parameters.kms_key = Some(value),
+                "kms-key" => return Err(invalid("expected kms-key=ID, an ARN or alias/NAME")),
                 _ => {
                     return Err(invalid(
-                        "expected only the parameters endpoint=URL, region=NAME and checksum=off",
+                        "expected only the parameters endpoint=URL, region=NAME, checksum=off and \
+                         kms-key=KEY",
                     ));
                 }
             }
@@ -103,7 +108,7 @@ impl BucketUrl {
         let invalid = |why: &dyn std::fmt::Display| {
             ConfigError::text(format!("cannot open the bucket {}: {why}", self.bucket))
         };
-        let Parameters { endpoint, region, omits_checksums } =
+        let Parameters { endpoint, region, omits_checksums, kms_key } =
             self.parameters.complete(variable)?;
         let mut headers = HeaderMap::new();
         if let Some(owner) = &conditions.owner {
@@ -135,7 +140,10 @@ impl BucketUrl {
             // Object Lock requires a checksum. The signature needs this one anyway.
             builder = builder.with_checksum_algorithm(Checksum::SHA256);
         }
-        if conditions.encrypts {
+        // A caller's request for AES256 does not override the operator's key.
+        if let Some(key) = kms_key {
+            builder = builder.with_sse_kms_encryption(key);
+        } else if conditions.encrypts {
             let key = "aws_server_side_encryption".parse().map_err(|it| invalid(&it))?;
             builder = builder.with_config(key, "AES256");
         }
@@ -170,6 +178,7 @@ impl Parameters {
                 "https://HOST or http://HOST",
             )?,
             region: choose(&self.region, regions, is_name, "a name such as us-east-1")?,
+            kms_key: self.kms_key.clone(),
             ..*self
         })
     }
@@ -177,6 +186,10 @@ impl Parameters {
 
 fn is_endpoint(text: &str) -> bool {
     text.parse::<hyper::Uri>().is_ok_and(|it| matches!(it.scheme_str(), Some("http" | "https")))
+}
+
+fn is_kms_key(text: &str) -> bool {
+    (1..=2048).contains(&text.len()) && text.bytes().all(|it| it.is_ascii_graphic())
 }
 
 fn authorities_in(file: &str) -> Result<Vec<Certificate>, ConfigError> {
@@ -216,9 +229,15 @@ mod tests {
 
     #[test]
     fn an_invalid_url_is_refused_without_its_secrets() {
-        for url in
-            ["s3://", "s3://id:hush@b", "s3://b/../x", "s3://b?secret=hush", "s3://b?endpoint=hush"]
-        {
+        for url in [
+            "s3://",
+            "s3://id:hush@b",
+            "s3://b/../x",
+            "s3://b?secret=hush",
+            "s3://b?endpoint=hush",
+            "s3://b?kms-key=",
+            "s3://b?kms-key=hush%0A",
+        ] {
             let refused = open(url, &NodeConfig::default()).expect_err("invalid").to_string();
             assert!(refused.contains("expected") && !refused.contains("hush"), "{refused}");
         }

@@ -54,7 +54,7 @@ impl FileKeys {
         if self.has_keys() == new.is_empty() {
             return Err(ConfigError::text("restart the node to turn access keys on or off"));
         }
-        if let Some(keys) = &self.keys {
+        if let Some(keys) = self.keys.as_ref().filter(|keys| **keys.read() != new) {
             new.warn_of_unusual_values();
             *keys.write() = Arc::new(new);
         }

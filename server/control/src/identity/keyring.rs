@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use stator_catalog::security::KeyRecord;
 use stator_model::policy::Rules;
-use stator_model::sync::RwLock;
+use stator_model::sync::{Mutex, RwLock};
 use stator_proto::policy::iam;
 use stator_server_data::clock::Clock;
 use stator_server_data::config::AccessKeys;
 use stator_server_data::context::{Identity, KeyName};
-use stator_tls::ClusterSecret;
+use stator_server_data::identity::{KeySecrets, Security};
 
 /// One id of an access key. A rotated key has two for a while.
 pub struct Key {
@@ -48,9 +48,17 @@ impl Key {
 pub(super) struct Keyring {
     /// `None` until the catalog was read.
     keys: RwLock<Option<HashMap<String, Arc<Key>>>>,
+    /// The sources of `keys`. Locked while those are built.
+    sources: Mutex<Sources>,
     /// The version of the keys. Locked while they are read, so that older keys never replace newer
     /// ones.
     pub(super) version: tokio::sync::Mutex<Option<u64>>,
+}
+
+#[derive(Default)]
+struct Sources {
+    records: Vec<KeyRecord>,
+    secrets: Option<Arc<KeySecrets>>,
 }
 
 impl Keyring {
@@ -62,7 +70,24 @@ impl Keyring {
         self.keys.read().as_ref()?.get(id).cloned()
     }
 
-    pub(super) fn replace(&self, records: &[KeyRecord], secret: &ClusterSecret) {
+    pub(super) fn replace(&self, records: Vec<KeyRecord>, security: &Security) {
+        let mut sources = self.sources.lock();
+        *sources = Sources { records, secrets: security.key_secrets() };
+        self.build(&sources, security);
+    }
+
+    /// Adopts a change of `--key-secrets`, without reading the catalog.
+    pub(super) fn adopt_secrets(&self, security: &Security) {
+        let mut sources = self.sources.lock();
+        if let (Some(old), Some(new)) = (&sources.secrets, security.key_secrets())
+            && !Arc::ptr_eq(old, &new)
+        {
+            sources.secrets = Some(new);
+            self.build(&sources, security);
+        }
+    }
+
+    fn build(&self, Sources { records, secrets }: &Sources, security: &Security) {
         let mut keys = HashMap::new();
         for record in records {
             // A newer version may have stored a policy that this one cannot evaluate.
@@ -72,7 +97,12 @@ impl Keyring {
             });
             let policy = Arc::new(policy);
             let previous = record.previous.iter().map(|(id, ends_ms)| (id, Some(*ends_ms)));
-            for (id, ends_ms) in previous.chain([(&record.access_key_id, None)]) {
+            let generated = previous
+                .chain([(&record.access_key_id, None)])
+                .map(|(id, ends_ms)| (id.as_str(), security.secret.secret_of(id), ends_ms));
+            let chosen = secrets.iter().filter_map(|all| all.get(&record.name)).flatten();
+            let chosen = chosen.map(|token| (token.id(), token.secret().to_owned(), None));
+            for (id, secret, ends_ms) in generated.chain(chosen) {
                 // A revision that this node has missed may have disabled the key.
                 let old = self
                     .get(id)
@@ -80,14 +110,14 @@ impl Keyring {
                 let key = Key {
                     enabled_since: old.map_or(record.revision, |old| old.enabled_since),
                     revision: record.revision,
-                    name: Arc::new(KeyName { name: record.name.clone(), id: id.clone() }),
+                    name: Arc::new(KeyName { name: record.name.clone(), id: id.to_owned() }),
                     policy: policy.clone(),
                     rate: record.rate,
-                    signing: AccessKeys::one(id.clone(), secret.secret_of(id)),
+                    signing: AccessKeys::one(id.to_owned(), secret),
                     is_enabled: record.is_enabled,
                     ends_ms,
                 };
-                keys.insert(id.clone(), Arc::new(key));
+                keys.insert(id.to_owned(), Arc::new(key));
             }
         }
         *self.keys.write() = Some(keys);

@@ -32,6 +32,7 @@ impl AccessControl {
     pub(super) async fn follow(self: Arc<Self>, security: Arc<Security>) {
         let (mut polled, mut read_all) = (Instant::now(), Instant::now());
         loop {
+            self.keyring.adopt_secrets(&security);
             let is_due = read_all.elapsed() >= READ_ALL_EVERY;
             match self.poll(&security, is_due).await {
                 Ok(()) => {
@@ -82,7 +83,7 @@ impl AccessControl {
             );
         }
         // Adopt before storing, so that a full disk cannot keep a key or a certificate valid.
-        self.keyring.replace(&keys, &security.secret);
+        self.keyring.replace(keys, security);
         let refused = security.revoke(&revoked);
         let mode = if requires_tls { TlsMode::Required } else { TlsMode::Optional };
         security.raise_mode(mode);

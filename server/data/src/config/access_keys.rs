@@ -115,6 +115,10 @@ impl AccessKeys {
         self.0.get(id)
     }
 
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (&String, &AccessKey)> {
+        self.0.iter()
+    }
+
     /// Warns of values with quotes or white space. A passphrase may have them, but a generated key
     /// does not.
     #[cfg(feature = "server")]

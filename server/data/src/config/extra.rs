@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use super::value::Value;
-use super::{ByteSize, TriggerSettings};
+use super::{ByteSize, SecretFiles, TriggerSettings};
 
 /// The settings that methods such as `Node::set_split_size` apply, from one source.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -26,6 +26,14 @@ pub struct ExtraSettings {
     /// Load balancers can move their clients meanwhile. The maximum is 10m.
     #[cfg_attr(feature = "cli", arg(long, value_name = "TIME", value_parser = parse_delay))]
     pub stop_delay: Option<Duration>,
+
+    /// The container's memory limit, which sets the defaults of `memory` and `vector_memory`.
+    #[cfg_attr(feature = "cli", arg(skip))]
+    pub memory_limit: Option<ByteSize>,
+
+    /// Further files with secrets.
+    #[cfg_attr(feature = "cli", command(flatten))]
+    pub files: SecretFiles,
 
     /// The settings for the calls of triggers.
     #[cfg_attr(feature = "cli", command(flatten))]
@@ -85,6 +93,21 @@ mod tests {
         };
         assert_eq!(load("a.test:81, loopback").expect("valid"), ["a.test:81", "loopback"]);
         assert!(load("").expect("valid").is_empty() && load("a.test/path").is_err());
+    }
+
+    #[test]
+    fn a_memory_limit_sets_only_defaults() {
+        let load = |limit: u64, name: &str| {
+            let extra =
+                ExtraSettings { memory_limit: Some(ByteSize::mib(limit)), ..Default::default() };
+            let variables = [(name.to_owned(), "300MiB".to_owned())];
+            let (config, extra) =
+                load_with_extra(None, variables, PartialConfig::default(), extra).expect("valid");
+            (config.memory.bytes() >> 20, extra.vector_memory.map(|it| it.bytes() >> 20))
+        };
+        assert_eq!([load(4096, ""), load(200, "")], [(2048, Some(1024)), (128, Some(50))]);
+        assert_eq!(load(4096, "STATOR_MEMORY"), (300, None));
+        assert_eq!(load(4096, "STATOR_VECTOR_MEMORY"), (2048, Some(300)));
     }
 
     #[test]

@@ -8,7 +8,8 @@ use super::extra::{ExtraSize, StopDelay};
 use super::names;
 use super::value::Value;
 use super::{
-    AccessKeys, AdminListen, ConfigError, ExtraSettings, NodeConfig, PartialConfig, TriggerSettings,
+    AccessKeys, AdminListen, ByteSize, ConfigError, ExtraSettings, MemoryPlan, NodeConfig,
+    PartialConfig, SecretFiles, TriggerSettings,
 };
 use crate::text;
 
@@ -57,7 +58,7 @@ settings! {
     max_in_flight_requests accept_data_loss require_signed_bodies certs_dir audit_log audit_items audit_budget
     transfer_buckets
     table_partitions query_threads backup_store backup_credentials backup_interval backup_rate insecure_console log_requests otlp_endpoint;
-    split_size: ExtraSize, vector_memory: ExtraSize, stop_delay: StopDelay,
+    split_size: ExtraSize, vector_memory: ExtraSize, stop_delay: StopDelay, cluster_secret: PathBuf, key_secrets: PathBuf,
     trigger_hosts: Vec<String>, trigger_secrets: PathBuf, trigger_credentials: PathBuf, lambda_endpoint: String, kinesis_endpoint: String
 }
 
@@ -237,13 +238,26 @@ pub(super) fn load_with_extra(
     let variables: Vec<_> = variables.into_iter().collect();
     let (file, table) = file.map(read_config).transpose()?.unwrap_or_default();
     let environment = PartialConfig::from_env(variables.iter().cloned())?;
-    let config = flags.over(environment).over(file).build_with(&variables)?;
+    let mut given = flags.over(environment).over(file);
+    // The last quarter of the limit is for the allocator and the page cache.
+    let memory_limit = extra.memory_limit;
+    let limit_mib = memory_limit.filter(|_| given.memory.is_none()).map(|it| it.bytes() >> 20);
+    let half = limit_mib.map(|mib| ByteSize::mib((mib / 2).max(MemoryPlan::TOTAL_MIN >> 20)));
+    let quarter = limit_mib.map(|mib| ByteSize::mib(mib.div_ceil(4)));
+    given.memory = given.memory.or(half);
+    let access_keys_file = given.access_keys.clone();
+    let config = given.build_with(&variables)?;
     let sources = CheckedSources { variables, table };
     let size = |name: &str| sources.get::<ExtraSize>(name).map(|it| it.0);
     let split_size = extra.split_size.or_else(|| size("split_size"));
-    let vector_memory = extra.vector_memory.or_else(|| size("vector_memory"));
+    let vector_memory = extra.vector_memory.or_else(|| size("vector_memory")).or(quarter);
     let stop_delay =
         extra.stop_delay.or_else(|| sources.get::<StopDelay>("stop_delay").map(|it| it.0));
+    let files = SecretFiles {
+        cluster_secret: extra.files.cluster_secret.or_else(|| sources.get("cluster_secret")),
+        key_secrets: extra.files.key_secrets.or_else(|| sources.get("key_secrets")),
+        access_keys_file,
+    };
     let own = extra.triggers;
     let triggers = TriggerSettings {
         trigger_hosts: own.trigger_hosts.or_else(|| sources.get("trigger_hosts")),
@@ -254,7 +268,10 @@ pub(super) fn load_with_extra(
     };
     #[cfg(feature = "server")]
     triggers.resolve()?;
-    Ok((config, ExtraSettings { split_size, vector_memory, stop_delay, triggers }))
+    Ok((
+        config,
+        ExtraSettings { split_size, vector_memory, stop_delay, memory_limit, files, triggers },
+    ))
 }
 
 /// The environment and the file, after [`PartialConfig`] has checked their values.

@@ -32,6 +32,7 @@ pub use self::layers::load;
 pub use self::memory::MemoryPlan;
 pub use self::names::{check_variables, ignored_variables};
 pub use self::partial::PartialConfig;
+pub use self::secret_files::SecretFiles;
 pub use self::triggers::TriggerSettings;
 #[doc(hidden)]
 pub use self::validate::{is_address, is_name};
@@ -49,6 +50,7 @@ mod layers;
 mod memory;
 mod names;
 mod partial;
+mod secret_files;
 #[cfg(test)]
 mod tests;
 mod triggers;

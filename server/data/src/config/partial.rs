@@ -56,7 +56,7 @@ pub struct PartialConfig {
     ///
     /// One key can also be given as STATOR_ACCESS_KEY_ID and STATOR_SECRET_ACCESS_KEY. These keys
     /// may do everything in that API. Only --certs-dir also keeps out gRPC clients such as `stator`
-    /// itself. SIGHUP makes the node read the file again.
+    /// itself. The node reloads the file when it changes.
     #[cfg_attr(feature = "cli", arg(long, value_name = "FILE", value_parser = parse::<PathBuf>))]
     pub access_keys: Option<PathBuf>,
 
@@ -71,6 +71,7 @@ pub struct PartialConfig {
     /// node.key and cluster.secret
     ///
     /// `stator cert create` writes such folders. The node reloads certificates that change.
+    /// Without node.crt, it uses tls.crt and tls.key.
     #[cfg_attr(feature = "cli", arg(long, value_name = "DIR", value_parser = parse::<PathBuf>))]
     pub certs_dir: Option<PathBuf>,
 
@@ -134,6 +135,9 @@ pub struct PartialConfig {
     pub engine: Option<EngineKind>,
 
     /// Limit the memory for caches, buffers and queues; at least 128MiB [default: 512MiB]
+    ///
+    /// In a container or a service with a memory limit, the default is half of that limit, and
+    /// that of --vector-memory is a quarter.
     #[cfg_attr(feature = "cli", arg(long, value_name = "SIZE", value_parser = parse::<ByteSize>))]
     pub memory: Option<ByteSize>,
 
@@ -188,7 +192,8 @@ pub struct PartialConfig {
     /// Keep backups in this folder, or in s3://BUCKET/PREFIX?endpoint=URL&region=NAME [default: on a
     /// single node, backups in --data-dir]
     ///
-    /// All nodes of a cluster need the same store.
+    /// All nodes of a cluster need the same store. With &kms-key=KEY, S3 encrypts new objects with
+    /// that key.
     #[cfg_attr(feature = "cli", arg(long, value_name = "URL"))]
     pub backup_store: Option<String>,
 

@@ -1,17 +1,16 @@
 //! Reloads the certificates when their files change, and warns before they expire.
 
 use std::os::unix::fs::PermissionsExt as _;
+use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
 
-use stator_tls::NodeTls;
-use stator_tls::files::{AUTHORITY, NODE, PUBLIC, SECRET};
+use stator_tls::files::{AUTHORITY, PUBLIC, node_pair};
+use stator_tls::reload::{CHECK_EVERY, Watched};
 
 use super::{Problem, Security};
 use crate::metrics::Metrics;
 use crate::runtime::run_blocking;
 
-const POLL_EVERY: Duration = Duration::from_secs(1);
 /// After this many polls, open connections check whether their certificates have expired, and a
 /// failed handshake is forgotten unless it happens again.
 const RECHECK_POLLS: u32 = 60;
@@ -25,20 +24,12 @@ impl Security {
     /// # Errors
     /// The new files are invalid. The node keeps the old certificates.
     pub fn reload(&self, metrics: &Metrics) -> Result<(), String> {
-        let mut known = self.files_version.lock();
-        let version = NodeTls::version_of(&self.dir);
-        if std::mem::replace(&mut *known, version) == version {
-            let problems = self.problems.lock();
-            return problems.get(&Problem::Reload).cloned().map_or(Ok(()), Err);
+        match self.tls.check() {
+            Some(Ok(_)) => self.check_connections(),
+            Some(Err(_)) => metrics.reload_failed(),
+            None => {}
         }
-        let loaded = NodeTls::load(&self.dir).map(|tls| {
-            tracing::info!(serial = tls.certificate().serial, "reloaded the certificates");
-            *self.tls.write() = Arc::new(tls);
-            self.check_connections();
-        });
-        let loaded = loaded.map_err(|why| format!("the old certificates stay in use: {why}"));
-        self.set_problem(Problem::Reload, loaded.clone().err());
-        loaded.inspect_err(|_| metrics.reload_failed())
+        self.tls.problem().map_or(Ok(()), Err)
     }
 
     /// Watches the files until the node stops.
@@ -54,27 +45,26 @@ impl Security {
                 let (file, at) = (report.first_expiring_file, at.unwrap_or_default());
                 tracing::warn!("the certificate {file} expires at {at}: replace it");
             }
-            tokio::time::sleep(POLL_EVERY).await;
+            tokio::time::sleep(CHECK_EVERY).await;
             let (this, metrics) = (self.clone(), metrics.clone());
             let _ = run_blocking(move || this.poll(&metrics, poll)).await;
         }
     }
 
     fn poll(&self, metrics: &Metrics, poll: u32) {
-        let has_failed = self.reload(metrics).is_err();
+        drop(self.reload(metrics));
+        if matches!(self.key_secrets.as_ref().and_then(Watched::check), Some(Err(_))) {
+            metrics.reload_failed();
+        }
         if poll % RECHECK_POLLS == RECHECK_POLLS - 1 {
             self.check_connections();
             self.set_problem(Problem::Handshake, None);
-            // The files may have been refused because a certificate was not valid yet.
-            if has_failed {
-                *self.files_version.lock() = 0;
-            }
         }
     }
 
-    pub(super) fn warn_of_readable_secrets(&self) {
+    pub(super) fn warn_of_readable_secrets(&self, cluster_secret: PathBuf) {
         let dir = &self.dir;
-        for file in [NODE.key(dir), PUBLIC.key(dir), dir.join(SECRET), AUTHORITY.key(dir)] {
+        for file in [node_pair(dir).key(dir), PUBLIC.key(dir), cluster_secret, AUTHORITY.key(dir)] {
             if file.metadata().is_ok_and(|found| found.permissions().mode() & 0o004 != 0) {
                 tracing::warn!("all users can read {0}: run `chmod 600 {0}`", file.display());
             }

@@ -3,6 +3,7 @@
 //!
 //! - `connections`: accepts and opens connections. `guard`: ends those that are no longer allowed.
 //! - `files`: reloads the certificates, and warns before they expire.
+//! - `key_secrets`: the secrets that the operator has chosen for access keys.
 //!
 //! A node without `--certs-dir` has no [`Security`].
 //!
@@ -15,18 +16,22 @@
 mod connections;
 mod files;
 mod guard;
+mod key_secrets;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use stator_model::sync::{Mutex, RwLock};
 use stator_proto::v1::NodeSecurity;
+use stator_tls::files::SECRET;
+use stator_tls::reload::Watched;
 use stator_tls::{ClusterSecret, NodeTls};
 
 pub use self::connections::{Origin, Transport};
-use crate::config::NodeConfig;
+pub use self::key_secrets::KeySecrets;
+use crate::config::{NodeConfig, SecretFiles};
 use crate::dir::{Identity, TlsMode};
 use crate::errors::{StartError, refused};
 use crate::metrics::Metrics;
@@ -38,9 +43,8 @@ const NODES_MAX: usize = 4096;
 pub struct Security {
     dir: PathBuf,
     pub secret: ClusterSecret,
-    tls: RwLock<Arc<NodeTls>>,
-    /// The version of the files at the last attempt to load them. Locked during an attempt.
-    files_version: Mutex<u64>,
+    tls: Watched<NodeTls>,
+    key_secrets: Option<Watched<KeySecrets>>,
     dials_tls: AtomicBool,
     is_required: AtomicBool,
     revoked: RwLock<BTreeSet<String>>,
@@ -57,7 +61,7 @@ pub struct Security {
 /// The topic of a problem.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Problem {
-    Reload,
+    FileKeys,
     Keys,
     Handshake,
 }
@@ -67,7 +71,11 @@ impl Security {
     ///
     /// # Errors
     /// The certificates are invalid, or the data directory requires TLS and `certs_dir` is not set.
-    pub fn open(config: &NodeConfig, stored: &Identity) -> Result<Option<Arc<Self>>, StartError> {
+    pub fn open(
+        config: &NodeConfig,
+        files: &SecretFiles,
+        stored: &Identity,
+    ) -> Result<Option<Arc<Self>>, StartError> {
         let Some(dir) = config.certs_dir.clone() else {
             if stored.tls == TlsMode::Optional {
                 return Ok(None);
@@ -77,13 +85,19 @@ impl Security {
                 config.data_dir.display()
             )));
         };
-        let invalid = |why| refused(format!("invalid certs_dir: {why}"));
-        let files_version = Mutex::new(NodeTls::version_of(&dir));
+        let load = |dir: &Path| NodeTls::load(dir).map_err(|why| why.to_string());
+        let tls = Watched::open("certificates", &dir, NodeTls::version_of, load);
+        let (setting, secret_file) = match &files.cluster_secret {
+            Some(file) => ("cluster_secret", file.clone()),
+            None => ("certs_dir", dir.join(SECRET)),
+        };
+        let secret = ClusterSecret::read(&secret_file);
+        let key_secrets = files.key_secrets.as_deref().map(key_secrets::watch);
         let security = Self {
-            tls: RwLock::new(Arc::new(NodeTls::load(&dir).map_err(invalid)?)),
-            secret: ClusterSecret::load(&dir).map_err(invalid)?,
+            tls: tls.map_err(|why| refused(format!("invalid certs_dir: {why}")))?,
+            secret: secret.map_err(|why| refused(format!("invalid {setting}: {why}")))?,
+            key_secrets: key_secrets.transpose().map_err(refused)?,
             dir,
-            files_version,
             dials_tls: AtomicBool::new(false),
             is_required: AtomicBool::new(false),
             revoked: RwLock::default(),
@@ -94,12 +108,16 @@ impl Security {
         };
         security.raise_mode(if config.insecure { stored.tls } else { TlsMode::Required });
         security.revoke(&stored.revoked_certificates);
-        security.warn_of_readable_secrets();
+        security.warn_of_readable_secrets(secret_file);
         Ok(Some(Arc::new(security)))
     }
 
     pub fn tls(&self) -> Arc<NodeTls> {
-        self.tls.read().clone()
+        self.tls.current()
+    }
+
+    pub fn key_secrets(&self) -> Option<Arc<KeySecrets>> {
+        self.key_secrets.as_ref().map(Watched::current)
     }
 
     /// Whether the node refuses connections without TLS, and anonymous callers.
@@ -167,6 +185,8 @@ impl Security {
         let (file, first_expiry_ms) = tls.first_expiry();
         let revoked = self.is_revoked(&tls.certificate().serial);
         let revoked = revoked.then(|| "its certificate is revoked: replace it".to_owned());
+        let others =
+            [self.tls.problem(), self.key_secrets.as_ref().and_then(Watched::problem), revoked];
         let problems = self.problems.lock();
         NodeSecurity {
             requires_tls: self.is_required(),
@@ -175,7 +195,7 @@ impl Security {
             first_expiry_ms,
             plain_connections: Arc::strong_count(&self.plain) as u64 - 1,
             insecure_requests: metrics.access.insecure.get(),
-            problems: problems.values().cloned().chain(revoked).collect(),
+            problems: problems.values().cloned().chain(others.into_iter().flatten()).collect(),
             trusted_regions: tls.regions().map(str::to_owned).collect(),
             secret_fingerprint: self.secret.fingerprint(),
         }

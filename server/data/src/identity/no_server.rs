@@ -6,7 +6,7 @@ use stator_machine::socket::Dialer;
 use stator_model::api::{RestoreStoredSettings, RestoreStoredSettingsAnswer};
 use stator_proto::v1::NodeSecurity;
 
-use crate::config::NodeConfig;
+use crate::config::{NodeConfig, SecretFiles};
 use crate::context::CallContext;
 use crate::dir::Identity;
 use crate::errors::StartError;
@@ -15,7 +15,11 @@ use crate::metrics::Metrics;
 pub enum Security {}
 
 impl Security {
-    pub fn open(_: &NodeConfig, _: &Identity) -> Result<Option<Arc<Self>>, StartError> {
+    pub fn open(
+        _: &NodeConfig,
+        _: &SecretFiles,
+        _: &Identity,
+    ) -> Result<Option<Arc<Self>>, StartError> {
         Ok(None)
     }
 

@@ -1,19 +1,14 @@
 //! The key that signs the requests to a bucket, or those of triggers to AWS.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
 
 use object_store::aws::{
     AmazonS3Builder, AmazonS3ConfigKey as Key, AwsCredential, AwsCredentialProvider,
 };
 use object_store::{CredentialProvider, StaticCredentialProvider};
 use stator_server_data::config::{ConfigError, keys_in};
-use stator_server_data::runtime::run_blocking;
-use tokio::sync::Mutex;
-use tokio::time::Instant;
-
-const REREAD_AFTER: Duration = Duration::from_secs(1);
+use stator_tls::reload::{Watched, version_of};
 
 /// The variables by which containers and pods find their role.
 const OF_ROLES: [(&str, Key); 5] = [
@@ -76,9 +71,9 @@ pub fn trigger_credentials(
 }
 
 fn follow_file(setting: &'static str, file: &Path) -> Result<AwsCredentialProvider, ConfigError> {
-    let last =
-        LastRead { key: key_in(setting, file)?.into(), at: Instant::now(), has_failed: false };
-    Ok(Arc::new(KeyFile { setting, path: file.into(), last: last.into() }))
+    let load = move |file: &Path| key_in(setting, file).map_err(|error| error.to_string());
+    let watched = Watched::open("credentials", file, |it| version_of([it]), load);
+    Ok(Arc::new(KeyFile(Arc::new(watched.map_err(ConfigError::text)?))))
 }
 
 fn key_in(setting: &'static str, file: &Path) -> Result<AwsCredential, ConfigError> {
@@ -102,40 +97,14 @@ fn checked(
 
 /// Follows the key in a file. While the file is invalid, the last valid key stays.
 #[derive(Debug)]
-struct KeyFile {
-    setting: &'static str,
-    path: PathBuf,
-    last: Mutex<LastRead>,
-}
-
-#[derive(Debug)]
-struct LastRead {
-    key: Arc<AwsCredential>,
-    at: Instant,
-    has_failed: bool,
-}
+struct KeyFile(Arc<Watched<AwsCredential>>);
 
 #[async_trait::async_trait]
 impl CredentialProvider for KeyFile {
     type Credential = AwsCredential;
 
     async fn get_credential(&self) -> object_store::Result<Arc<AwsCredential>> {
-        let (mut last, setting, path) = (self.last.lock().await, self.setting, self.path.clone());
-        if last.at.elapsed() >= REREAD_AFTER
-            && let Ok(read) = run_blocking(move || key_in(setting, &path)).await
-        {
-            last.at = Instant::now();
-            let had_failed = std::mem::replace(&mut last.has_failed, read.is_err());
-            match read {
-                Ok(key) if key != *last.key => {
-                    tracing::info!(file = %self.path.display(), "reloaded an access key");
-                    last.key = key.into();
-                }
-                Err(error) if !had_failed => tracing::warn!(%error, "the old access key stays"),
-                _ => {}
-            }
-        }
-        Ok(last.key.clone())
+        Ok(self.0.fresh().await)
     }
 }
 

@@ -1,0 +1,63 @@
+//! The settings that name further files with secrets.
+
+use std::path::PathBuf;
+
+use super::{ConfigError, NodeConfig};
+
+/// The files that a node with certificates reads besides `certs_dir`.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[cfg_attr(feature = "cli", derive(clap::Args))]
+#[non_exhaustive]
+pub struct SecretFiles {
+    /// Read the cluster's secret from this file, once at the start [default: cluster.secret in
+    /// --certs-dir]
+    #[cfg_attr(feature = "cli", arg(long, value_name = "FILE"))]
+    pub cluster_secret: Option<PathBuf>,
+
+    /// Also accept the ids and secrets in this folder for the keys of `stator key create`
+    ///
+    /// Each file has the name of its key, and the format of ~/.aws/credentials. The node reloads
+    /// files that change.
+    #[cfg_attr(feature = "cli", arg(long, value_name = "DIR"))]
+    pub key_secrets: Option<PathBuf>,
+
+    /// The file of `access_keys`. `NodeConfig` has only its contents.
+    #[cfg_attr(feature = "cli", arg(skip))]
+    pub(super) access_keys_file: Option<PathBuf>,
+}
+
+impl SecretFiles {
+    #[doc(hidden)]
+    pub fn validate(&self, config: &NodeConfig) -> Result<(), ConfigError> {
+        let all = [("cluster_secret", &self.cluster_secret), ("key_secrets", &self.key_secrets)];
+        for (name, path) in all {
+            let why = match path {
+                Some(_) if config.certs_dir.is_none() => "it needs certs_dir (--certs-dir)",
+                Some(path) if !path.exists() => "expected a path that exists",
+                _ => continue,
+            };
+            // The value is left out, because it may be the secret itself.
+            return Err(ConfigError::text(format!("invalid {name}: {why}")));
+        }
+        Ok(())
+    }
+
+    /// Follows the file of `access_keys`, unless it is a pipe. The key in `variables` stays.
+    #[cfg(feature = "server")]
+    #[doc(hidden)]
+    pub fn watch_access_keys(
+        &self,
+        variables: Vec<(String, String)>,
+    ) -> Option<stator_tls::reload::Watched<super::AccessKeys>> {
+        use stator_tls::reload::{Watched, version_of};
+
+        let file = self.access_keys_file.as_ref().filter(|it| it.is_file() || !it.exists())?;
+        let load = move |file: &std::path::Path| {
+            let keys = super::keys_in("access_keys", file);
+            let keys = keys.and_then(|mut keys| keys.add_variables(&variables).map(|()| keys));
+            keys.map_err(|error| error.to_string())
+        };
+        let unread = super::AccessKeys::default();
+        Some(Watched::starting_with(unread, "access keys", file, |it| version_of([it]), load))
+    }
+}

@@ -1,0 +1,103 @@
+//! The folder `--key-secrets`: ids and secrets that the operator has chosen for the catalog's keys.
+//! A file allows nothing while the catalog has no key with its name.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use stator_proto::access::Token;
+use stator_tls::reload::{Watched, version_of};
+
+use crate::config::{is_name, keys_in};
+
+const FILES_MAX: usize = 1000;
+const IDS_OF_A_KEY_MAX: usize = 8;
+const SECRET_BYTES_MIN: usize = 16;
+
+/// The ids and secrets, by the name of their key. No id appears twice.
+pub type KeySecrets = BTreeMap<String, Vec<Token>>;
+
+pub(super) fn watch(dir: &Path) -> Result<Watched<KeySecrets>, String> {
+    let version = |dir: &Path| list(dir).map_or(0, |files| version_of(files.values()));
+    Watched::open("key secrets", dir, version, load)
+}
+
+fn invalid(path: &Path, why: &str) -> String {
+    format!("invalid key_secrets = {}: {why}", path.display())
+}
+
+fn list(dir: &Path) -> Result<BTreeMap<String, PathBuf>, String> {
+    let mut files = BTreeMap::new();
+    for entry in fs::read_dir(dir).map_err(|why| invalid(dir, &why.to_string()))? {
+        let entry = entry.map_err(|why| invalid(dir, &why.to_string()))?;
+        let name = entry.file_name().to_string_lossy().into_owned();
+        // Editors and Kubernetes keep their own files beside the real ones.
+        if is_name(&name) && !name.starts_with('.') && entry.path().is_file() {
+            files.insert(name, entry.path());
+        }
+        if files.len() > FILES_MAX {
+            return Err(invalid(dir, &format!("expected at most {FILES_MAX} files")));
+        }
+    }
+    Ok(files)
+}
+
+fn load(dir: &Path) -> Result<KeySecrets, String> {
+    let (mut all, mut ids) = (KeySecrets::new(), BTreeSet::new());
+    for (name, file) in list(dir)? {
+        let keys = keys_in("key_secrets", &file).map_err(|error| error.to_string())?;
+        let tokens = all.entry(name).or_default();
+        for (id, key) in keys.iter() {
+            let is_valid = key.secret.len() >= SECRET_BYTES_MIN && key.session_token.is_none();
+            let why = match Token::new(id, &key.secret).filter(|_| is_valid) {
+                None => format!(
+                    "expected an id without ':', a secret of at least {SECRET_BYTES_MIN} visible \
+                     ASCII characters, under {} characters in both, and no session token",
+                    Token::BYTES_MAX
+                ),
+                // A copy of a generated id would outlast `stator key rotate`.
+                _ if id.starts_with("STAK") => "only generated ids start with STAK".to_owned(),
+                _ if !ids.insert(id.clone()) => format!("another file has the id {id}"),
+                _ if tokens.len() == IDS_OF_A_KEY_MAX => {
+                    format!("expected at most {IDS_OF_A_KEY_MAX} ids")
+                }
+                Some(token) => {
+                    tokens.push(token);
+                    continue;
+                }
+            };
+            return Err(invalid(&file, &why));
+        }
+    }
+    Ok(all)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn weak_and_ambiguous_secrets_are_refused_and_not_shown() {
+        const SECRET: &str = "hush-hush-hush-hush";
+        let dir = tempfile::tempdir().expect("a folder");
+        let write = |name: &str, id: &str, secret: &str| {
+            let text = format!("aws_access_key_id = {id}\naws_secret_access_key = {secret}");
+            fs::write(dir.path().join(name), text).expect("written");
+        };
+        for name in ["app", "app~", ".app.swp"] {
+            write(name, "A", SECRET);
+        }
+        assert_eq!(load(dir.path()).map(|all| all.len()), Ok(1));
+        for (id, secret, why) in [
+            ("B", "hush", "at least 16"),
+            ("A", SECRET, "another file"),
+            ("STAKB", SECRET, "generated"),
+        ] {
+            write("other", id, secret);
+            assert!(
+                load(dir.path()).is_err_and(|it| it.contains(why) && !it.contains("hush")),
+                "{why}"
+            );
+        }
+    }
+}
