@@ -44,7 +44,7 @@ pub(super) enum Command {
 /// administrator's certificate. Later runs keep the authority, and add certificates.
 #[derive(Debug, clap::Args)]
 pub(super) struct Create {
-    /// Name or IP address of a node; separate several of one node with commas
+    /// Name, *.DOMAIN or IP address of a node; separate several of one node with commas
     #[arg(value_name = "HOST", value_parser = host)]
     hosts: Vec<Host>,
 
@@ -95,9 +95,9 @@ fn host(text: &str) -> Result<Host, String> {
         let address = [text, without_port].map(|it| it.trim_matches(['[', ']']).parse::<IpAddr>());
         match address.into_iter().flatten().next() {
             Some(address) => Ok(address.to_string()),
-            None => {
-                name(without_port).map_err(|_| "expected a host name or an IP address".to_owned())
-            }
+            None => name(without_port.strip_prefix("*.").unwrap_or(without_port))
+                .map(|_| without_port.to_owned())
+                .map_err(|_| "expected a host name or an IP address".to_owned()),
         }
     };
     text.split(',').map(str::trim).map(one).collect::<Result<_, _>>().map(Host)

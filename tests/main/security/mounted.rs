@@ -85,3 +85,12 @@ fn a_node_follows_mounted_secrets_and_its_set_up_can_be_repeated() {
     let (_, log) = node.terminate();
     assert!(!log.contains("hush") && !log.contains("all users can read tls"), "{log}");
 }
+
+#[test]
+fn one_certificate_can_name_all_pods() {
+    let dir = directory();
+    run(dir.path(), "cert create db,*.nodes.test").ok();
+    let tls = stator_tls::NodeTls::load(&dir.path().join("certs/db")).expect("valid");
+    assert!(tls.certificate().hosts.iter().any(|host| host == "*.nodes.test"));
+    run(dir.path(), "cert create db*.test").refused(2);
+}
