@@ -12,12 +12,16 @@ use stator_model::schema::{IndexStatus, TableStatus};
 use stator_proto::operation::Effect;
 use tokio::time::{Instant, sleep};
 
+pub use self::builder::ClientBuilder;
+use self::layer::Layer;
 use crate::entropy::Entropy;
 use crate::error::Result;
 use crate::retry::{Decision, RetryPolicy};
 use crate::transport::Transport;
 
 mod attempts;
+mod builder;
+pub(crate) mod layer;
 #[cfg(test)]
 pub(crate) mod tests;
 
@@ -70,7 +74,9 @@ pub struct Client {
 }
 
 struct Shared {
-    transport: Box<dyn Transport>,
+    transport: Arc<dyn Transport>,
+    /// Receives all calls in the place of the transport.
+    layer: Option<Arc<dyn Layer>>,
     retry: RetryPolicy,
     timeout: Duration,
     entropy: Entropy,
@@ -81,6 +87,7 @@ struct Shared {
 pub(crate) struct CallSettings {
     pub(crate) timeout: Option<Duration>,
     pub(crate) resend_uncertain: Option<bool>,
+    pub(crate) is_single_attempt: bool,
     pub(crate) capacity: ReturnConsumedCapacity,
 }
 
@@ -94,7 +101,7 @@ impl Client {
     /// Starts to build a client that sends requests through this transport.
     pub fn builder(transport: impl Transport) -> ClientBuilder {
         ClientBuilder {
-            transport: Box::new(transport),
+            transport: Arc::new(transport),
             retry: RetryPolicy::default(),
             timeout: TIMEOUT_DEFAULT,
         }
@@ -353,35 +360,6 @@ impl Client {
     }
 }
 
-/// Builds a [`Client`].
-#[must_use]
-pub struct ClientBuilder {
-    transport: Box<dyn Transport>,
-    retry: RetryPolicy,
-    timeout: Duration,
-}
-
-impl ClientBuilder {
-    /// Sets when requests are retried.
-    pub fn retry(mut self, policy: RetryPolicy) -> Self {
-        self.retry = policy;
-        self
-    }
-
-    /// Sets the timeout of each call, which includes all attempts. The default is 5 s.
-    pub fn timeout(mut self, timeout: Duration) -> Self {
-        self.timeout = timeout;
-        self
-    }
-
-    /// Builds the client.
-    #[must_use]
-    pub fn build(self) -> Client {
-        let Self { transport, retry, timeout } = self;
-        Client { shared: Arc::new(Shared { transport, retry, timeout, entropy: Entropy::new() }) }
-    }
-}
-
 impl std::fmt::Debug for Client {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let Shared { retry, timeout, .. } = &*self.shared;
@@ -389,11 +367,5 @@ impl std::fmt::Debug for Client {
             .field("retry", retry)
             .field("timeout", timeout)
             .finish_non_exhaustive()
-    }
-}
-
-impl std::fmt::Debug for ClientBuilder {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("ClientBuilder").finish_non_exhaustive()
     }
 }

@@ -51,6 +51,7 @@
 //! - [`transport`] and [`grpc`]: how requests are sent. [`retry`]: when they are sent again.
 //! - [`follow`]: the changes of a table. [`watch`]: the items of a table, then their changes.
 //!   [`consumer`]: workers that share the changes.
+//! - [`cache`]: gets from memory. [`failover`]: a client of several regions.
 //! - [`serde_item`]: items from and to your own types. [`item_to_json`]: items and keys as text,
 //!   such as a page token.
 //!
@@ -61,16 +62,19 @@
 
 #[cfg(feature = "grpc")]
 mod access_key;
+pub mod cache;
 pub mod client;
 pub mod consumer;
 #[cfg(feature = "grpc")]
 mod endpoints;
 mod entropy;
 pub mod error;
+pub mod failover;
 pub mod follow;
 #[cfg(feature = "grpc")]
 pub mod grpc;
 mod json;
+mod planted;
 pub mod request;
 pub mod retry;
 pub mod serde_item;
@@ -79,12 +83,14 @@ pub mod watch;
 
 #[cfg(feature = "grpc")]
 pub use access_key::AccessKey;
+pub use cache::ItemCache;
 #[doc(inline)]
 pub use client::{Client, ClientBuilder};
 #[cfg(feature = "grpc")]
 pub use endpoints::IntoEndpoints;
 #[doc(inline)]
 pub use error::{Error, Result};
+pub use failover::Failover;
 pub use follow::{Changes, Since};
 #[doc(inline)]
 #[cfg(feature = "grpc")]

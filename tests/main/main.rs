@@ -8,6 +8,8 @@ mod api;
 mod backups;
 #[cfg(feature = "cli")]
 mod bench;
+#[cfg(feature = "cli")]
+mod cache_and_failover;
 mod catalog;
 mod checkout;
 #[cfg(feature = "cli")]

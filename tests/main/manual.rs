@@ -319,6 +319,28 @@ mod programs {
         Ok(())
     }
 
+    #[rustfmt::skip]
+    #[expect(dead_code, reason = "it is compiled only")]
+    pub(super) async fn cache(client: stator::Client) -> stator::Result<bool> {
+        use stator::ItemCache;
+
+        let cache = ItemCache::builder("users", client).bytes_max(256 << 20).start().await?;
+        let client = cache.client();
+        let user = client.get_item().table_name("users").key("id", 2).consistent_read(false).send().await?;
+        Ok(user.item.is_some())
+    }
+
+    #[rustfmt::skip]
+    #[expect(dead_code, reason = "it is compiled only")]
+    pub(super) async fn fail_over(eu: stator::Client, us: stator::Client) -> stator::Result<()> {
+        use stator::Failover;
+
+        let failover = Failover::builder("eu", eu).region("us", us).build();
+        let client = failover.client();
+        client.put_item().table_name("albums").item("artist", "Acme").item("title", "Hits").send().await?;
+        Ok(())
+    }
+
     /// This is only compiled, because it would open a directory where the tests run.
     #[rustfmt::skip]
     #[expect(dead_code, reason = "it is compiled only")]
@@ -366,5 +388,5 @@ fn the_rust_examples_match_their_compiled_copies() {
             count += 1;
         }
     }
-    assert_eq!(count, 6);
+    assert_eq!(count, 8);
 }

@@ -13,25 +13,18 @@ use crate::transport::CallOptions;
 
 impl Client {
     /// Sends a request until it succeeds, or the retry policy or the deadline ends the call.
-    pub(super) async fn attempts(
+    pub(crate) async fn attempts(
         &self,
         mut request: Request,
         wanted: RequestOptions,
         settings: CallSettings,
     ) -> Result<(Answer, AnswerDetails)> {
         let shared = &*self.shared;
-        let effect = Effect::of(&request);
-        let mut policy = shared.retry.clone();
-        if let Some(resend) = settings.resend_uncertain {
-            policy.resend_uncertain_writes = resend;
+        if let Some(layer) = &shared.layer {
+            return layer.call(request, wanted, settings).await;
         }
-        let timeout = settings.timeout.unwrap_or(shared.timeout);
-        let mut attempts = if let Request::TransactWriteItems(transaction) = &mut request {
-            transaction.client_request_token.get_or_insert_with(|| shared.entropy.token());
-            Attempts::with_token(policy, timeout)
-        } else {
-            Attempts::new(policy, effect, timeout)
-        };
+        let effect = Effect::of(&request);
+        let mut attempts = self.begin_attempts(&mut request, settings);
         let request_id = shared.entropy.request_id();
         let is_quick = effect == Effect::Read && !reads_backup_store(&request);
         loop {
@@ -43,10 +36,34 @@ impl Client {
                 Ok(answered) => return Ok(answered),
                 Err(error) => error,
             };
-            if let Err(error) = attempts.retry(error, shared.entropy.fraction()).await {
+            if let Err(error) = attempts.retry(error, self.jitter()).await {
                 return Err(Error::of_request(error, request_id));
             }
         }
+    }
+
+    /// Begins a call, and gives a transaction its token.
+    pub(crate) fn begin_attempts(&self, request: &mut Request, settings: CallSettings) -> Attempts {
+        let shared = &*self.shared;
+        let mut policy = shared.retry.clone();
+        if let Some(resend) = settings.resend_uncertain {
+            policy.resend_uncertain_writes = resend;
+        }
+        if settings.is_single_attempt {
+            policy.attempts_max = 1;
+        }
+        let timeout = settings.timeout.unwrap_or(shared.timeout);
+        if let Request::TransactWriteItems(transaction) = request {
+            transaction.client_request_token.get_or_insert_with(|| shared.entropy.token());
+            Attempts::with_token(policy, timeout)
+        } else {
+            Attempts::new(policy, Effect::of(request), timeout)
+        }
+    }
+
+    /// A random number from 0 to 1.
+    pub(crate) fn jitter(&self) -> f64 {
+        self.shared.entropy.fraction()
     }
 }
 

@@ -65,7 +65,7 @@ impl Transport for Script {
     }
 }
 
-fn fail(kind: ErrorKind) -> Step {
+pub(crate) fn fail(kind: ErrorKind) -> Step {
     Step::Fail(ModelError::new(kind, "scripted"))
 }
 
