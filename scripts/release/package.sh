@@ -117,7 +117,7 @@ make_archive() {
   local name=stator-$version-$machine-linux
   cp -r --link "$files" "$work/$name"
   # The README and the manual link to these.
-  cp -r --parents ARCHITECTURE.md CONTRIBUTING.md docs examples packaging/{compose,monitoring} "$work/$name/share/doc/stator"
+  cp -r --parents ARCHITECTURE.md CONTRIBUTING.md docs examples packaging/{compose,helm,monitoring} "$work/$name/share/doc/stator"
   tar --create --gzip --file "$packages/$name.tar.gz" --sort name --owner 0 --group 0 --numeric-owner --directory "$work" "$name"
 }
 

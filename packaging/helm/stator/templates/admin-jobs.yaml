@@ -1,0 +1,42 @@
+{{- $jobs := list (dict "name" "scale-down" "events" "pre-upgrade,pre-rollback" "script" (.Files.Get "scripts/scale-down.sh")) }}
+{{- with .Values.setup }}
+{{- $wait := "until stator table list >/dev/null; do ((SECONDS < 600)); sleep 2; done\n" }}
+{{- $jobs = append $jobs (dict "name" "setup" "events" "post-install,post-upgrade" "script" (print $wait .)) }}
+{{- end }}
+{{- range $jobs }}
+---
+apiVersion: batch/v1
+kind: Job
+metadata:
+  {{- include "stator.metadata" (list $ (print "-" .name)) | nindent 2 }}
+  {{- include "stator.hook" (list .events 0) | nindent 2 }}
+spec:
+  backoffLimit: 2
+  template:
+    metadata:
+      labels: {{- include "stator.labels" $ | nindent 8 }}
+    spec:
+      {{- include "stator.pod" $ | nindent 6 }}
+      restartPolicy: Never
+      containers:
+        - name: {{ .name }}
+          {{- include "stator.script" (list $ .script) | nindent 10 }}
+          envFrom:
+            - configMapRef: {name: {{ include "stator.name" $ }}-nodes, optional: true}
+          env:
+            - {name: REPLICAS, value: {{ $.Values.replicas | quote }}}
+            {{- include "stator.adminEnv" $ | nindent 12 }}
+          volumeMounts:
+            - {name: certs, mountPath: /etc/stator/certs, readOnly: true}
+            - {name: tmp, mountPath: /tmp}
+      volumes:
+        - {name: tmp, emptyDir: {}}
+        - name: certs
+          projected:
+            defaultMode: 0440
+            # Optional, because a hook can run before cert-manager has issued the certificates.
+            sources:
+              {{- range include "stator.adminSources" $ | fromYamlArray }}
+              - secret: {{ set .secret "optional" true | toJson }}
+              {{- end }}
+{{- end }}

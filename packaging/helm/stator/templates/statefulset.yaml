@@ -1,0 +1,176 @@
+{{- $name := include "stator.name" . -}}
+{{- $backup := .Values.backup -}}
+{{- if and $backup.store $backup.claim }}{{ fail "set only one of backup.store and backup.claim" }}{{ end -}}
+# These lists are outside the pod template, so scaling restarts no pod.
+apiVersion: v1
+kind: ConfigMap
+metadata: {{- include "stator.metadata" (list . "-nodes") | nindent 2 }}
+data:
+  STATOR_INITIAL_NODES: {{ include "stator.addresses" (list . 3 "") }}
+  STATOR_JOIN: {{ include "stator.addresses" (list . .Values.replicas "") }}
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata: {{- include "stator.metadata" (list . "") | nindent 2 }}
+spec:
+  replicas: {{ .Values.replicas }}
+  serviceName: {{ $name }}-nodes
+  # No pod is ready before it has reached the others.
+  podManagementPolicy: Parallel
+  selector:
+    matchLabels: {{- include "stator.selector" . | nindent 6 }}
+  template:
+    metadata:
+      labels: {{- include "stator.selector" . | nindent 8 }}
+      annotations: {{ merge (dict "kubectl.kubernetes.io/default-container" "stator") .Values.podAnnotations | toJson }}
+    spec:
+      {{- include "stator.pod" . | nindent 6 }}
+      serviceAccountName: {{ $name }}
+      priorityClassName: {{ .Values.priorityClassName | quote }}
+      terminationGracePeriodSeconds: {{ add .Values.stopDelaySeconds 30 }}
+      affinity: {{ toJson .Values.affinity }}
+      topologySpreadConstraints:
+        {{- range list "kubernetes.io/hostname" (.Values.zones.enabled | ternary .Values.zones.label "") | compact | uniq }}
+        - topologyKey: {{ quote . }}
+          maxSkew: 1
+          whenUnsatisfiable: {{ $.Values.zones.whenUnsatisfiable }}
+          nodeTaintsPolicy: Honor
+          labelSelector:
+            matchLabels: {{- include "stator.selector" $ | nindent 14 }}
+        {{- end }}
+      {{- if .Values.zones.enabled }}
+      initContainers:
+        - name: zone
+          {{- include "stator.script" (list . (print (.Files.Get "scripts/api.sh") (.Files.Get "scripts/zone.sh"))) | nindent 10 }}
+          env:
+            - {name: MACHINE_NAME, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
+            - {name: ZONE_LABEL, value: {{ .Values.zones.label | quote }}}
+          volumeMounts:
+            - {name: api, mountPath: /run/api, readOnly: true}
+            - {name: tmp, mountPath: /tmp}
+      {{- end }}
+      containers:
+        - name: stator
+          {{- include "stator.container" . | nindent 10 }}
+          args:
+            - serve
+            # The root of a volume belongs to root, and may contain lost+found.
+            - --data-dir=/var/lib/stator/data
+            - --listen=0.0.0.0:7400
+            - --advertise=$(POD_NAME).{{ include "stator.podDomain" . }}:7400
+            - --stop-delay={{ .Values.stopDelaySeconds }}s
+            {{- if .Values.zones.enabled }}
+            - --config=/tmp/stator.toml
+            {{- end }}
+            {{- if or $backup.store $backup.claim }}
+            - {{ print "--backup-store=" ($backup.store | default "/var/backups/stator/store") | quote }}
+            {{- end }}
+            {{- if $backup.credentialsSecret }}
+            - --backup-credentials=/etc/stator/backup/credentials
+            {{- end }}
+            {{- if .Values.keySecrets }}
+            - --key-secrets=/etc/stator/keys
+            {{- end }}
+            {{- range $flag, $value := .Values.settings }}
+            - {{ print "--" $flag "=" (kindIs "string" $value | ternary $value (toJson $value)) | quote }}
+            {{- end }}
+          envFrom:
+            - configMapRef: {name: {{ $name }}-nodes}
+          env:
+            - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
+            {{- include "stator.adminEnv" . | nindent 12 }}
+            {{- range .Values.extraEnv }}
+            - {{ toJson . }}
+            {{- end }}
+          ports:
+            - {name: client, containerPort: 7400}
+            - {name: admin, containerPort: 7401}
+          # A restart does not help a node that waits for the others or copies data, so this probe waits for weeks.
+          startupProbe:
+            httpGet: {port: admin, path: {{ .Values.waitForCatchUp | ternary "/readyz" "/livez" }}}
+            periodSeconds: 2
+            timeoutSeconds: 2
+            failureThreshold: 999999
+          # With /readyz, one partition without a leader would take all its nodes out of the Service.
+          readinessProbe:
+            httpGet: {port: client, path: /}
+            periodSeconds: 2
+            timeoutSeconds: 2
+            failureThreshold: 2
+          livenessProbe:
+            httpGet: {port: admin, path: /livez}
+            timeoutSeconds: 5
+            failureThreshold: 6
+          resources: {{ toJson .Values.resources }}
+          volumeMounts:
+            - {name: data, mountPath: /var/lib/stator}
+            - {name: tmp, mountPath: /tmp}
+            - {name: certs, mountPath: /etc/stator/certs, readOnly: true}
+            {{- if $backup.claim }}
+            - {name: backups, mountPath: /var/backups/stator}
+            {{- end }}
+            {{- if $backup.credentialsSecret }}
+            - {name: backup-credentials, mountPath: /etc/stator/backup, readOnly: true}
+            {{- end }}
+            {{- if .Values.keySecrets }}
+            - {name: keys, mountPath: /etc/stator/keys, readOnly: true}
+            {{- end }}
+            {{- range .Values.extraVolumeMounts }}
+            - {{ toJson . }}
+            {{- end }}
+      volumes:
+        - {name: tmp, emptyDir: {}}
+        - name: certs
+          projected:
+            defaultMode: 0440
+            sources:
+              {{- include "stator.adminSources" . | nindent 14 }}
+              {{- include "stator.certificate" (list . "node") | nindent 14 }}
+              - secret:
+                  name: {{ include "stator.clusterSecret" . | quote }}
+                  items: [{key: cluster.secret, path: cluster.secret}]
+              {{- range .Values.extraCertificates }}
+              - {{ toJson . }}
+              {{- end }}
+        {{- if .Values.zones.enabled }}
+        {{- include "stator.apiVolume" . | nindent 8 }}
+        {{- end }}
+        {{- with $backup.claim }}
+        - name: backups
+          persistentVolumeClaim: {claimName: {{ quote . }}}
+        {{- end }}
+        {{- with $backup.credentialsSecret }}
+        - name: backup-credentials
+          secret: {secretName: {{ quote . }}, defaultMode: 0440}
+        {{- end }}
+        {{- with .Values.keySecrets }}
+        - name: keys
+          projected:
+            defaultMode: 0440
+            sources:
+              {{- range $key, $secret := . }}
+              - secret:
+                  name: {{ quote $secret }}
+                  items: [{key: credentials, path: {{ quote $key }}}]
+              {{- end }}
+        {{- end }}
+        {{- range .Values.extraVolumes }}
+        - {{ toJson . }}
+        {{- end }}
+  volumeClaimTemplates:
+    - metadata: {name: data}
+      spec:
+        accessModes: [ReadWriteOnce]
+        {{- with .Values.storage.className }}
+        storageClassName: {{ quote . }}
+        {{- end }}
+        resources:
+          requests: {storage: {{ .Values.storage.size }}}
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata: {{- include "stator.metadata" (list . "") | nindent 2 }}
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: {{- include "stator.selector" . | nindent 6 }}
