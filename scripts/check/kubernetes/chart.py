@@ -1,0 +1,50 @@
+"""Checks the values that the scenarios do not install."""
+
+import os
+
+from .control_plane import run
+
+CHART = "packaging/helm/stator"
+VALID = {
+    "replicas=64,zones.enabled=false": "db-stator-63.",
+    "tls.source=secret,tls.secret=mine,tls.clusterSecret=mine": 'name: "mine"',
+    "backup.store=s3://b/p,backup.credentialsSecret=s3": "--backup-store=s3://b/p",
+}
+INVALID = {
+    "replicas=2": "replicas",
+    "storage.class=fast": "class",
+    "settings.join=a:1": "join",
+    "tls.source=secret": "needs tls.secret",
+    "tls.secret=mine": "needs tls.source",
+    "monitoring.enabled=true": "needs monitoring.keySecret",
+    "backup.store=s3://b,backup.claim=c": "only one",
+}
+
+
+def render(values: str, *flags: str) -> str:
+    return run("helm", "template", "db", CHART, "--set", values, *flags)
+
+
+def check_values() -> None:
+    version = run(os.environ["STATOR"], "--version").split()[1]
+    assert f'stator:{version}"' in render("replicas=3"), f"the chart's appVersion is not {version}"
+    run("helm", "lint", "--strict", CHART)
+    for values, expected in VALID.items():
+        manifests = render(values)
+        assert expected in manifests, f"{values} does not give {expected}"
+        run("kubectl", "create", "--dry-run=server", "--warnings-as-errors", "-f-", stdin=manifests)
+    for values, expected in INVALID.items():
+        try:
+            render(values)
+        except RuntimeError as error:
+            # The first line repeats the command.
+            assert expected in str(error).partition("\n")[2], error
+        else:
+            raise AssertionError(f"the chart accepts {values}")
+    # The API server does not know these kinds, so they are only rendered.
+    manifests = render(
+        "tls.source=cert-manager,monitoring.enabled=true,monitoring.keySecret=k,monitoring.labels.a=b",
+        "--set-file=monitoring.rules=packaging/monitoring/alerts.yml",
+    )
+    for kind in ("Issuer", "Certificate", "PodMonitor", "PrometheusRule"):
+        assert f"kind: {kind}\n" in manifests, f"the chart has no {kind}"
