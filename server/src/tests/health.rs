@@ -6,6 +6,7 @@ use stator_server_control::membership::description::describe_cluster;
 use stator_server_data::advice::{Level, findings};
 use stator_server_data::config::NodeConfig;
 
+use super::dynamodb_reads::{empty_node, send_from};
 use crate::node::Node;
 
 #[tokio::test]
@@ -19,4 +20,23 @@ async fn a_single_node_with_a_damaged_engine_is_ready_and_raises_an_alarm() {
     let all = findings(&describe_cluster(&node.inner.membership, &cx).await, 0);
     let mut alarms = all.iter().filter(|it| it.level == Level::Alarm);
     assert!(alarms.any(|it| it.text.contains("its data is damaged")), "{all:?}");
+}
+
+#[tokio::test]
+async fn a_table_that_asks_for_encryption_gets_a_note() {
+    let node = empty_node().await;
+    for (name, is_enabled) in [("plain", false), ("secret", true)] {
+        let table = serde_json::json!({
+            "TableName": name,
+            "BillingMode": "PAY_PER_REQUEST",
+            "AttributeDefinitions": [{"AttributeName": "id", "AttributeType": "S"}],
+            "KeySchema": [{"AttributeName": "id", "KeyType": "HASH"}],
+            "SSESpecification": {"Enabled": is_enabled},
+        });
+        send_from(None, &node, "CreateTable", &table).await.expect("a table");
+    }
+    let cx = node.inner.service.background_context(Duration::from_secs(60));
+    let all = findings(&describe_cluster(&node.inner.membership, &cx).await, 0);
+    let mut notes = all.iter().filter(|it| it.level == Level::Note);
+    assert!(notes.any(|it| it.text.contains("on the table secret, but")), "{all:?}");
 }

@@ -118,6 +118,34 @@ async fn a_key_is_created_rotated_and_deleted_and_its_secret_is_stored_nowhere()
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_replaced_secret_ends_its_lane() {
+    let folder = stator_test_support::process::directory();
+    let write = |secret: &str| {
+        let text = format!("aws_access_key_id = APP\naws_secret_access_key = {secret}\n");
+        fs::write(folder.path().join("app"), text).expect("written");
+        AccessKey::new("APP", secret).expect("valid")
+    };
+    let old = write("hush-hush-hush-one");
+    let cluster =
+        Secure::start(1, &[("STATOR_KEY_SECRETS", folder.path().to_str().expect("UTF-8"))]);
+    cluster.table("music", "");
+    cluster.key("app --role read");
+    let access = Access::new(dialer(&cluster.certs, false), Token::new(old.id(), old.secret()));
+    let lane = Lane::open_with(&cluster.addresses[0], &access).await.expect("a lane");
+    assert!(is_served(&lane).await);
+    let client = cluster.client(&write("hush-hush-hush-two"));
+    until("reloaded", async || client.scan().table_name("music").send().await.is_ok()).await;
+    assert!(!is_served(&lane).await);
+}
+
+async fn is_served(lane: &Lane) -> bool {
+    let key = Item::from([("id".to_owned(), "a".into())]);
+    let get = GetItem { table_name: "music".into(), key, ..GetItem::default() };
+    let reply = lane.call(get.into(), PATIENCE, "test").await;
+    reply.is_ok_and(|reply| reply.is_some_and(|reply| reply.kind == Kind::Answer))
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn disabling_a_key_ends_its_lane_and_its_watch_on_all_nodes() {
     let cluster = Secure::start(3, &[]);
     cluster.table("music", "--stream NEW_IMAGE");
@@ -125,13 +153,7 @@ async fn disabling_a_key_ends_its_lane_and_its_watch_on_all_nodes() {
     let key = cluster.key("app --role read,stream");
     let access = Access::new(dialer(&cluster.certs, false), Token::new(key.id(), key.secret()));
     let lane = Lane::open_with(&cluster.addresses[1], &access).await.expect("a lane");
-    let is_served = async || {
-        let key = Item::from([("id".to_owned(), "a".into())]);
-        let get = GetItem { table_name: "music".into(), key, ..GetItem::default() };
-        let reply = lane.call(get.into(), PATIENCE, "test").await;
-        reply.is_ok_and(|reply| reply.is_some_and(|reply| reply.kind == Kind::Answer))
-    };
-    assert!(is_served().await);
+    assert!(is_served(&lane).await);
     let endpoint = format!("http://{}", cluster.addresses[1]).parse().expect("an endpoint");
     let channel = stator_proto::channel::Channel::connect_lazy_with(endpoint, &access);
     let watch = v1::WatchRequest { table_name: "music".into(), ..Default::default() };
@@ -140,12 +162,12 @@ async fn disabling_a_key_ends_its_lane_and_its_watch_on_all_nodes() {
     while pages.message().await.expect("served").expect("a page").items.is_empty() {}
 
     cluster.run("key disable app").ok();
-    assert!(!is_served().await);
+    assert!(!is_served(&lane).await);
     let ended = tokio::time::timeout(PATIENCE, pages.try_collect::<Vec<_>>()).await;
     let status = ended.expect("it ends").expect_err("refused");
     assert!(status.message().contains("security token"), "{status}");
     cluster.run("key enable app").ok();
-    assert!(is_served().await);
+    assert!(is_served(&lane).await);
 
     // A node that misses the change is named, and catches up by itself.
     signal(cluster.pid(2), Signal::STOP);

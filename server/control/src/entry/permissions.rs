@@ -40,7 +40,7 @@ pub(super) fn authorize(
     match identity {
         Identity::Key(name) => {
             // The key may have been disabled since its lane or its stream began (S9).
-            let key = node.access.valid_key(&name.id).ok_or_else(invalid_key)?;
+            let key = node.access.valid_key(name).ok_or_else(invalid_key)?;
             if key.rate > 0 && !(cx.is_from_console && is_status) {
                 node.limits.admit_request(&name.name, key.rate)?;
             }
@@ -85,7 +85,7 @@ pub(super) fn allows(
     table: Option<&TableRecord>,
 ) -> bool {
     match identity {
-        Identity::Key(name) => node.access.valid_key(&name.id).is_some_and(|key| {
+        Identity::Key(name) => node.access.valid_key(name).is_some_and(|key| {
             let (call, demand) = (node.access.key_call(&key, address), Demand::from(*need));
             let cached = demand.governing_table().and_then(|it| node.catalog.tables.last_known(it));
             let table = table.or_else(|| Some(&cached.as_ref()?.record));

@@ -14,6 +14,7 @@ use stator_server_data::identity::{KeySecrets, Security};
 
 /// One id of an access key. A rotated key has two for a while.
 pub struct Key {
+    /// The same allocation for as long as the id keeps its key and its secret.
     pub name: Arc<KeyName>,
     pub(crate) policy: Arc<Rules>,
     /// The most requests per second, or 0.
@@ -103,14 +104,19 @@ impl Keyring {
             let chosen = secrets.iter().filter_map(|all| all.get(&record.name)).flatten();
             let chosen = chosen.map(|token| (token.id(), token.secret().to_owned(), None));
             for (id, secret, ends_ms) in generated.chain(chosen) {
+                let old =
+                    self.get(id).filter(|it| it.name.name == record.name && it.has_secret(&secret));
+                let name = match &old {
+                    Some(old) => old.name.clone(),
+                    None => Arc::new(KeyName { name: record.name.clone(), id: id.to_owned() }),
+                };
                 // A revision that this node has missed may have disabled the key.
-                let old = self
-                    .get(id)
-                    .filter(|old| old.is_enabled && record.revision.abs_diff(old.revision) <= 1);
+                let old =
+                    old.filter(|old| old.is_enabled && record.revision.abs_diff(old.revision) <= 1);
                 let key = Key {
                     enabled_since: old.map_or(record.revision, |old| old.enabled_since),
                     revision: record.revision,
-                    name: Arc::new(KeyName { name: record.name.clone(), id: id.to_owned() }),
+                    name,
                     policy: policy.clone(),
                     rate: record.rate,
                     signing: AccessKeys::one(id.to_owned(), secret),

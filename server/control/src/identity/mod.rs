@@ -27,7 +27,7 @@ use stator_model::policy::{Action, CallFacts, Need, Resource, Verdict};
 use stator_model::{Error, ErrorKind, Result};
 use stator_proto::access::Token;
 use stator_server_data::audit::{AuditLog, Event, Line};
-use stator_server_data::context::Identity;
+use stator_server_data::context::{Identity, KeyName};
 use stator_server_data::dir::DataDir;
 use stator_server_data::errors::unavailable;
 use stator_server_data::identity::{Origin, Security, Transport};
@@ -195,9 +195,10 @@ impl AccessControl {
         }
     }
 
-    /// The key with this id, if it is valid now.
-    pub fn valid_key(&self, id: &str) -> Option<Arc<Key>> {
-        self.keyring.get(id).filter(|key| key.is_valid(self.service.clock.as_ref()))
+    /// The key of a recognized caller, if it is valid now and still has that caller's secret.
+    pub fn valid_key(&self, name: &Arc<KeyName>) -> Option<Arc<Key>> {
+        let key = self.keyring.get(&name.id).filter(|key| Arc::ptr_eq(&key.name, name));
+        key.filter(|key| key.is_valid(self.service.clock.as_ref()))
     }
 
     /// A key's policy, with the facts that do not depend on the request.
@@ -222,7 +223,7 @@ impl AccessControl {
         let need = Need::new(Action::READ_METRICS, Resource::Cluster);
         let decided = match &identity {
             Identity::Key(name) => {
-                let key = self.valid_key(&name.id).ok_or_else(invalid_key)?;
+                let key = self.valid_key(name).ok_or_else(invalid_key)?;
                 let call = self.key_call(&key, origin.address);
                 self.permissions.check(&call, &need.into(), None, None)
             }

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use stator_catalog::archives::{Document, SETTINGS_UPLOAD};
 use stator_catalog::nodes::NodeState;
+use stator_catalog::options::TableOptions;
 use stator_catalog::records::{CATALOG_GROUP, NodeRecord};
 use stator_catalog::splits::SplitTiming;
 use stator_consensus::NodeId;
@@ -16,7 +17,7 @@ use stator_server_data::liveness::UNREACHABLE_AFTER;
 
 use super::Membership;
 use crate::status::copies::count_copies;
-use crate::status::damage::read_risks;
+use crate::status::damage::{RISKS_MAX, read_risks};
 use crate::status::moves::evacuations;
 use crate::status::partitions::describe_partitions;
 use crate::status::splits::describe_splits;
@@ -142,6 +143,8 @@ pub async fn describe_state(
         settings_problem = settings_backup_problem(membership, cx).await;
         let now_ms = membership.resources.runtime.clock.wall_ms();
         backup_risks = read_risks(&membership.service, &mut failures, now_ms, cx).await;
+        backup_risks.extend(encryption_note(cluster));
+        backup_risks.truncate(RISKS_MAX);
     }
     let is_upgrading = (FIRST..NEWEST).contains(&written);
     v1::DescribeClusterResponse {
@@ -168,6 +171,23 @@ pub async fn describe_state(
         settings_backup_problem: settings_problem,
         upgrade: is_upgrading.then(|| pending_upgrade(cluster, written + 1)),
     }
+}
+
+/// Notes the tables whose owners expect encrypted items and backups.
+fn encryption_note(cluster: &ClusterState) -> Option<v1::BackupRisk> {
+    let mut tables = cluster
+        .tables()
+        .filter(|table| TableOptions::of(table).is_ok_and(|it| it.encryption_key.is_some()));
+    let first = &tables.next()?.name;
+    let others = match tables.count() {
+        0 => String::new(),
+        count => format!(" and {count} more"),
+    };
+    let text = format!(
+        "SSESpecification is set on the table {first}{others}, but Stator itself encrypts no stored \
+         data: encrypt the disks and the backup store"
+    );
+    Some(v1::BackupRisk { text, is_urgent: false })
 }
 
 /// Reads the result of the last upload, as `backups::settings` has recorded it.

@@ -4,6 +4,7 @@
 //! host. Sessions live in one node's memory. Each visit checks that its key has stayed valid.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 
 use axum::body::{Body, to_bytes};
 use axum::http::request::Parts;
@@ -14,7 +15,7 @@ use stator_model::sync::Mutex;
 use stator_model::{Error, Result};
 use stator_proto::access::Token;
 use stator_server_control::identity::{SIGN_IN, invalid_key};
-use stator_server_data::context::Identity;
+use stator_server_data::context::{Identity, KeyName};
 use stator_server_data::identity::{Origin, Transport};
 use stator_tls::{ClusterSecret, are_equal};
 
@@ -33,7 +34,7 @@ const ATTRIBUTES: &str = "Path=/; Secure; HttpOnly; SameSite=Strict";
 
 struct Session {
     token: String,
-    key_id: String,
+    key: Arc<KeyName>,
     /// The value that the key had when the session began.
     enabled_since: u64,
     begun_ns: u64,
@@ -47,7 +48,7 @@ impl Sessions {
     fn add(&self, session: Session) {
         let mut sessions = self.0.lock();
         let own: Vec<_> =
-            (0..sessions.len()).filter(|at| sessions[*at].key_id == session.key_id).collect();
+            (0..sessions.len()).filter(|at| sessions[*at].key.id == session.key.id).collect();
         if own.len() >= SESSIONS_PER_KEY {
             sessions.remove(own[0]);
         } else if sessions.len() >= SESSIONS_MAX {
@@ -80,7 +81,7 @@ pub(super) fn identify(
         let sessions = console.sessions.0.lock();
         let session = sessions.iter().find(|session| are_equal(&session.token, token))?;
         access
-            .valid_key(&session.key_id)
+            .valid_key(&session.key)
             .filter(|key| key.enabled_since == session.enabled_since)
             .filter(|_| now_ns.saturating_sub(session.begun_ns) < LIFE_NS)
     });
@@ -116,16 +117,13 @@ fn begin(console: &Console, Remote(address, transport): &Remote, given: &Form) -
     let key =
         Token::new(given.get("id").trim(), given.get("secret").trim()).ok_or_else(invalid_key)?;
     let access = console.entry.access();
-    access.recognize(Origin::new(*address, transport).calling(SIGN_IN), Some(&key))?;
-    let enabled_since = access.valid_key(key.id()).ok_or_else(invalid_key)?.enabled_since;
+    let identity =
+        access.recognize(Origin::new(*address, transport).calling(SIGN_IN), Some(&key))?;
+    let Identity::Key(key) = identity else { return Err(invalid_key()) };
+    let enabled_since = access.valid_key(&key).ok_or_else(invalid_key)?.enabled_since;
     let token = ClusterSecret::generate().map_err(|error| Error::internal(error.to_string()))?;
     let (token, begun_ns) = (token.trim().to_owned(), console.entry.clock().monotonic_ns());
-    console.sessions.add(Session {
-        token: token.clone(),
-        key_id: key.id().to_owned(),
-        enabled_since,
-        begun_ns,
-    });
+    console.sessions.add(Session { token: token.clone(), key, enabled_since, begun_ns });
     Ok(token)
 }
 

@@ -111,7 +111,7 @@ impl LastSigner {
     ) -> Result<Verified, Refusal> {
         let access = entry.access();
         if let Some((key, session)) = self.0.as_deref_mut()
-            && access.valid_key(&key.name.id).is_some_and(|current| Arc::ptr_eq(&current, key))
+            && access.valid_key(&key.name).is_some_and(|current| Arc::ptr_eq(&current, key))
             && session.accepts(head, body, entry.clock().wall_ms())
         {
             let origin = conn.origin();
