@@ -17,7 +17,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, FutureExt as _};
 use stator_model::api::{RequestOptions, ReturnValues};
 use stator_model::sync::Mutex;
 use stator_model::{ErrorKind, Request};
@@ -202,12 +202,18 @@ impl Regions {
     ) -> Result<Answered> {
         let begun = Instant::now();
         let report_silence = || self.health.lock().report_silence(region, begun, Instant::now());
-        let mut pending = pin!(self.clients[region].1.attempts(request, wanted, settings));
-        let result = loop {
-            match timeout(REPORT_INTERVAL, pending.as_mut()).await {
-                Ok(result) => break result,
-                Err(_) => report_silence(),
-            }
+        let client = &self.clients[region].1;
+        let mut pending = pin!(client.attempts(request, wanted, settings));
+        let result = match pending.as_mut().now_or_never() {
+            // A cache answers without waiting, and that says nothing about its region.
+            Some(Ok(answered)) if client.has_layer() => return Ok(answered),
+            Some(result) => result,
+            None => loop {
+                match timeout(REPORT_INTERVAL, pending.as_mut()).await {
+                    Ok(result) => break result,
+                    Err(_) => report_silence(),
+                }
+            },
         };
         if result.as_ref().is_err_and(|it| it.is_unavailable() || it.kind() == ErrorKind::Uncertain)
         {

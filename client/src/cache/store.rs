@@ -28,6 +28,8 @@ use crate::planted::{Bug, is_planted};
 const STRIPES: usize = 4096;
 /// An estimate for an entry's slot, index and allocations.
 const ENTRY_OVERHEAD_BYTES: usize = 192;
+/// An older entry is read again, because the stream does not report writes that a repair has lost.
+const ENTRY_LIFETIME: Duration = Duration::from_secs(300);
 
 /// A time by both clocks, because the monotonic one stops while the machine is suspended.
 #[derive(Clone, Copy)]
@@ -39,7 +41,11 @@ impl Timestamp {
     }
 
     pub(super) fn age(self) -> Duration {
-        self.0.elapsed().max(Duration::from_millis(wall_ms().saturating_sub(self.1)))
+        Self::now().since(self)
+    }
+
+    fn since(self, earlier: Self) -> Duration {
+        (self.0 - earlier.0).max(Duration::from_millis(self.1.saturating_sub(earlier.1)))
     }
 }
 
@@ -58,6 +64,7 @@ struct Entry {
     item: Option<EncodedItem>,
     /// From when reads hide the item, in seconds since the Unix epoch.
     hidden_at: Option<u64>,
+    filled: Instant,
 }
 
 struct EntryBytes;
@@ -125,19 +132,21 @@ impl Store {
         self.confirmed.age()
     }
 
-    fn is_fresh(&self) -> bool {
-        self.schema.is_some() && self.age() < self.age_max
+    fn is_fresh(&self, now: Timestamp) -> bool {
+        self.schema.is_some() && now.since(self.confirmed) < self.age_max
     }
 
     /// Returns `None` if the cache is not fresh or the key is invalid.
     pub(super) fn look_up(&self, key: &Item) -> Option<Lookup> {
-        if !self.is_fresh() {
+        let now = Timestamp::now();
+        if !self.is_fresh(now) {
             self.bypasses.fetch_add(1, Ordering::Relaxed);
             return None;
         }
         let key = self.parse_key(key)?;
         if let Some(entry) = self.entries.get(key.bytes())
-            && entry.hidden_at.is_none_or(|at| !has_expired(at, wall_ms() / 1000))
+            && entry.hidden_at.is_none_or(|at| !has_expired(at, now.1 / 1000))
+            && now.0 - entry.filled < ENTRY_LIFETIME
         {
             self.hits.fetch_add(1, Ordering::Relaxed);
             return Some(Lookup::Hit(entry.item.clone()));
@@ -155,7 +164,8 @@ impl Store {
         let hidden_at = expiring.and_then(|(item, name)| expires_at(item, name).ok().flatten());
         // Without a copy, a small item could keep a large network buffer alive.
         let item = item.map(|it| EncodedItem::from_bytes(Bytes::copy_from_slice(it.as_bytes())));
-        self.entries.insert(Bytes::copy_from_slice(ticket.key.bytes()), Entry { item, hidden_at });
+        let entry = Entry { item, hidden_at, filled: Instant::now() };
+        self.entries.insert(Bytes::copy_from_slice(ticket.key.bytes()), entry);
     }
 
     pub(super) fn clear(&mut self) {
@@ -223,7 +233,7 @@ impl Store {
             misses: self.misses.load(Ordering::Relaxed),
             bypasses: self.bypasses.load(Ordering::Relaxed),
             bytes: self.entries.weight(),
-            is_fresh: self.is_fresh(),
+            is_fresh: self.is_fresh(Timestamp::now()),
             watch_error: self.watch_error.clone(),
         }
     }

@@ -6,12 +6,15 @@ use stator_model::api::WatchAnswer;
 use stator_model::schema::{KeyAttribute, KeySchema};
 use stator_model::sync::Mutex;
 use tokio::sync::Notify;
+use tokio::time::sleep;
 
 use super::watcher::NextStep;
 use super::*;
-use crate::client::tests::item;
+use crate::client::tests::{Script, Step, fail, item};
 use crate::planted::PLANTED;
-use crate::{CallOptions, EncodedItem, Failover, KeyType, StreamView, Transport};
+use crate::{
+    CallOptions, EncodedItem, ErrorKind, Failover, KeyType, RetryPolicy, StreamView, Transport,
+};
 
 const TABLE: &str = "cached";
 const AGE_MAX: Duration = Duration::from_secs(3600);
@@ -237,11 +240,48 @@ async fn a_silent_watch_stops_the_cache() {
     }
 }
 
+fn schema() -> KeySchema {
+    KeySchema::new(KeyAttribute { name: "id".into(), key_type: KeyType::N }, None)
+}
+
+/// A fresh cache of a scripted database, which first answers with the value 1.
+fn scripted(later: impl IntoIterator<Item = Step>) -> ItemCache {
+    let found = GetItemAnswer { item: Some(EncodedItem::encode(&item(&[("v", 1)]))) };
+    let script = Script::new([Step::Answer(Answer::GetItem(found))].into_iter().chain(later));
+    let client = Client::builder(script).retry(RetryPolicy::never()).build();
+    let table = ItemCache::builder(TABLE, client).age_max(AGE_MAX).into_table().unwrap();
+    table.store.write().open(schema(), None);
+    ItemCache::new(table, JoinSet::new())
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_item_that_is_lost_without_a_change_leaves_the_cache() {
+    let cache = scripted([Step::Answer(Answer::GetItem(GetItemAnswer::default()))]);
+    for expected in [Some(1), Some(1), None, None] {
+        assert_eq!(get(&cache).await, expected);
+        sleep(Duration::from_secs(200)).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn hits_do_not_delay_a_failover() {
+    let cache = scripted((0..4).map(|_| fail(ErrorKind::Unavailable)));
+    let us = Client::new(Script::default());
+    let failover = Failover::builder("eu", cache.client()).region("us", us).build();
+    let client = failover.client();
+    for _ in 0..4 {
+        let get = client.get_item().table_name(TABLE).key("id", 1).consistent_read(false);
+        get.send().await.unwrap();
+        client.put_item().table_name(TABLE).item("id", 2).send().await.unwrap_err();
+        sleep(Duration::from_secs(2)).await;
+    }
+    assert_eq!((cache.stats().hits, failover.current_region()), (3, "us"));
+}
+
 /// Fills a store with items that expire so many seconds from now, and counts the hits for them.
 fn hits(bytes_max: u64, count: i32, seconds: u64) -> u64 {
     let mut store = Store::new(bytes_max, AGE_MAX);
-    let id = KeyAttribute { name: "id".into(), key_type: KeyType::N };
-    store.open(KeySchema::new(id, None), Some("ends".into()));
+    store.open(schema(), Some("ends".into()));
     let ends = crate::Number::from(wall_ms() / 1000 + seconds);
     let stored = EncodedItem::encode(&[("ends".to_owned(), crate::AttributeValue::N(ends))].into());
     for id in (0..count).chain(0..count) {

@@ -39,6 +39,10 @@ impl Client {
         Self { shared: Arc::new(shared) }
     }
 
+    pub(crate) fn has_layer(&self) -> bool {
+        self.shared.layer.is_some()
+    }
+
     pub(crate) fn changes_regions(&self) -> bool {
         self.shared.layer.as_ref().is_some_and(|layer| layer.changes_regions())
     }
