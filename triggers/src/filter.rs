@@ -103,6 +103,10 @@ impl Pattern {
 
     fn matches(&self, field: &Field<'_>) -> bool {
         match (self, field) {
+            (Self::Any(parts), _) => parts.iter().any(|it| it.matches(field)),
+            (Self::Member(name, inner), _) => inner.matches(&field.find(name)),
+            // Several members must match within one element. A single one sees all elements.
+            (Self::All(parts), _) if parts.len() == 1 => parts[0].matches(field),
             (_, Field::Array(elements)) if !elements.is_empty() => {
                 // A leaf is absent only if no element has it.
                 if self.needs_only_absence() {
@@ -112,8 +116,6 @@ impl Pattern {
                 }
             }
             (Self::All(parts), _) => parts.iter().all(|it| it.matches(field)),
-            (Self::Any(parts), _) => parts.iter().any(|it| it.matches(field)),
-            (Self::Member(name, inner), _) => inner.matches(&field.find(name)),
             (Self::Leaf(condition), _) => condition.matches(field),
         }
     }
