@@ -25,7 +25,7 @@ const OTHERS: [(&str, &str, &str); 16] = [
     ("Origins in `--cors`", "server/data/src/config", "ORIGINS_MAX"),
     ("Size of a file of settings or access keys", "server/data/src/config", "FILE_BYTES_MAX"),
     ("Tags of a table", "model/src/api", "TAGS_MAX"),
-    ("Triggers of a table", "catalog/src", "TRIGGERS_MAX"),
+    ("Triggers of a table", "storage/src/partition", "TRIGGERS_MAX"),
     ("Records in a trigger's batch", "model/src/api", "TRIGGER_BATCH_MAX"),
     ("Window of a trigger", "model/src/api", "TRIGGER_WINDOW_MS"),
     ("Timeout of a trigger", "model/src/api", "TRIGGER_TIMEOUT_MS"),
