@@ -194,11 +194,9 @@ async fn init_creates_triggers_that_survive_a_reset_and_a_restart() {
 /// The table has no stream, so no trigger is created, and nothing connects.
 #[tokio::test(flavor = "multi_thread")]
 async fn all_ports_of_other_nodes_are_refused() {
-    let cluster = Cluster::start(3, |it| {
-        it.http_listen = Some(([127, 0, 0, 1], 0).into());
-        it.admin_listen = it.http_listen;
-    })
-    .await;
+    let (mut common, directory) = (in_process::small_node(), tempfile::tempdir().expect("created"));
+    (common.admin_listen, common.http_listen) = (Some(common.listen), Some(common.listen));
+    let cluster = Cluster::start_in(directory, &common, 3, |_, _| {}).await;
     cluster.create_table("orders").await;
     let (node, peer, mut settings) = (cluster.node(0), cluster.node(1), TriggerSettings::default());
     settings.trigger_hosts = Some(vec!["loopback".to_owned()]);
