@@ -46,7 +46,7 @@ const RESTRICTED: [(&[&str], &[&str]); 8] = [
     (&["tonic", "tonic-prost", "prost", "h2"], &["proto", "client", "server", "root"]),
     (
         &["tokio", "tokio-stream"],
-        &["machine", "proto", "replicas", "triggers", "sim", "client", "server", "root"],
+        &["machine", "tls", "proto", "replicas", "triggers", "sim", "client", "server", "root"],
     ),
     (&["parquet"], &["files"]),
     (&["object_store"], &["triggers", "server"]),
