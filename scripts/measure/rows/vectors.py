@@ -169,7 +169,7 @@ EXPERIMENTS = [
             _target(AT_EFFORT.format("*"), STATOR, USEARCH),
         ],
         # Each of PostgreSQL's new processes must first map the pages of the index.
-        {"repeats": 2, "warmup": 3},
+        {"rounds": 5, "repeats": 5, "warmup": 3},
         {ROW: plot},
     )
 ]
