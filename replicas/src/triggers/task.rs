@@ -17,9 +17,13 @@ use crate::runtime::{Instant, Runtime};
 
 /// How long progress stays in memory only. The next leader repeats that much.
 const STORE_INTERVAL: Duration = Duration::from_secs(1);
-/// The least time between two reads that reach the end of the change log, so that a busy partition
-/// sends few, large batches. The first change after a quiet time does not wait.
+/// The least time between two reads that reach the end of the change log. The first change after a
+/// quiet time does not wait.
 const READ_INTERVAL: Duration = Duration::from_millis(10);
+/// The interval grows with the last batch, because a call costs far more than a record. So a
+/// partition with over 200 changes a second sends few, large batches.
+const READ_INTERVAL_PER_RECORD: Duration = Duration::from_millis(5);
+const READ_INTERVAL_MAX: Duration = Duration::from_millis(75);
 /// The longest pause of a stalled task, after which it checks its definition and its parent.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The least number of changes to read at once if filters may drop most of them.
@@ -208,7 +212,9 @@ impl TriggerTask {
             sender.await_permit().await;
             return Some(Next::Now);
         }
-        let rest = || match READ_INTERVAL.checked_sub(runtime.since(began)) {
+        let interval =
+            (READ_INTERVAL_PER_RECORD * len as u32).clamp(READ_INTERVAL, READ_INTERVAL_MAX);
+        let rest = || match interval.checked_sub(runtime.since(began)) {
             Some(left) if !is_full => Next::After(left),
             _ => Next::Now,
         };
