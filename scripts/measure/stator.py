@@ -10,7 +10,7 @@ from pathlib import Path
 from .bench import Bench, remote
 from .processes import Command, Process, run, running
 
-# The smallest memory of a node, and its engine's cache: see server/data/src/config/memory.rs.
+# The smallest memory of a node, and its engine's cache: see server/base/src/config/memory.rs.
 SMALL_MEMORY = "128MiB"
 SMALL_CACHE_BYTES = 12 << 20
 

@@ -2,9 +2,9 @@
 //! requests, its own or those that arrive at its listeners.
 //!
 //! # Layers
-//! This crate starts and stops a node. The rest is in three internal crates, and each uses only
-//! those after it: `stator-server-protocols`, `stator-server-control` and `stator-server-data`.
-//! Each has a table of its layers, which `tests/layers.rs` checks.
+//! This crate starts and stops a node. The rest is in four internal crates, and each uses only
+//! those after it: `stator-server-protocols`, `stator-server-control`, `stator-server-data` and
+//! `stator-server-base`. Each has a table of its layers, which `tests/layers.rs` checks.
 //!
 //! | layer | modules |
 //! |---|---|

@@ -1,4 +1,4 @@
-//! Checks the imports of modules against the table of layers in each of the four `lib.rs`.
+//! Checks the imports of modules against the table of layers in each crate's `lib.rs`.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -29,7 +29,7 @@ fn imports(text: &str) -> BTreeSet<&str> {
 
 #[test]
 fn modules_use_only_lower_ones() {
-    for folder in ["src", "protocols/src", "control/src", "data/src"] {
+    for folder in ["src", "protocols/src", "control/src", "data/src", "base/src"] {
         check_layers(&Path::new(env!("CARGO_MANIFEST_DIR")).join(folder));
     }
 }

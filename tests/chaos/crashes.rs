@@ -1,5 +1,5 @@
 //! Crashes the coordinator of a transaction at one of its steps, by the triggers of
-//! `server/data/src/faults/crashes.rs`.
+//! `server/base/src/faults/crashes.rs`.
 
 use std::fs::{self, OpenOptions};
 use std::io::Write as _;

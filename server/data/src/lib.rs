@@ -1,4 +1,4 @@
-//! A part of a Stator node: items, routing, peers, settings and metrics.
+//! A part of a Stator node: items, routing and peers.
 //!
 //! This crate is internal to `stator-server`, whose invariants it follows. Its API can change in
 //! any release.
@@ -11,32 +11,19 @@
 //! |---|---|
 //! | items | `permissions`, `serve`, `routing`, `throttling`, `local_faults` |
 //! | knowledge of the cluster | `snapshots`, `peers`, `catalog`, `liveness`, `events`, `disk_pace`, `identity`, `audit`, `context`, `wire` |
-//! | the process | `runtime`, `state`, `traces`, `telemetry`, `metrics`, `faults`, `clock`, `dir`, `config` |
-//! | definitions | `advice`, `errors`, `formats`, `planted`, `text` |
+//! | re-exported from stator-server-base | `advice`, `clock`, `config`, `dir`, `errors`, `faults`, `formats`, `metrics`, `planted`, `runtime`, `state`, `telemetry`, `text`, `traces` |
 #![allow(missing_docs, rustdoc::private_intra_doc_links, reason = "the crate is internal")]
 #![cfg_attr(
     not(feature = "server"),
     allow(dead_code, unreachable_pub, reason = "only listeners and other nodes use it")
 )]
 
-#[doc(hidden)]
-pub mod advice;
 #[cfg(feature = "server")]
 pub mod audit;
 pub mod catalog;
-pub mod clock;
-pub mod config;
 pub mod context;
-pub mod dir;
 pub mod disk_pace;
-pub mod errors;
 pub mod events;
-#[cfg(feature = "faults")]
-pub mod faults;
-#[cfg(not(feature = "faults"))]
-#[path = "faults/no_faults.rs"]
-pub mod faults;
-pub mod formats;
 #[cfg(feature = "server")]
 pub mod identity;
 #[cfg(not(feature = "server"))]
@@ -45,22 +32,18 @@ pub mod identity;
 pub mod liveness;
 #[cfg(feature = "server")]
 pub mod local_faults;
-pub mod metrics;
 pub mod peers;
 #[cfg(feature = "server")]
 pub mod permissions;
-pub mod planted;
 pub mod routing;
-pub mod runtime;
 pub mod serve;
 pub mod snapshots;
-pub mod state;
-pub mod telemetry;
-pub mod text;
 pub mod throttling;
-#[cfg(feature = "otlp")]
-pub mod traces;
-#[cfg(not(feature = "otlp"))]
-#[path = "traces/no_otlp.rs"]
-pub mod traces;
 pub mod wire;
+
+#[doc(hidden)]
+pub use stator_server_base::advice;
+pub use stator_server_base::{
+    clock, config, dir, errors, faults, formats, metrics, planted, runtime, state, telemetry, text,
+    traces,
+};

@@ -17,7 +17,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use stator_consensus::NodeId;
 use stator_model::sync::Mutex;
-use stator_proto::peer::v1 as wire;
 use stator_storage::log::SyncedPosition;
 use tokio::sync::Notify;
 
@@ -274,18 +273,6 @@ impl Runs {
             }
             changed.await;
         }
-    }
-}
-
-impl From<wire::Run> for Run {
-    fn from(wire::Run { number, id, synced }: wire::Run) -> Self {
-        Self { number, id, synced }
-    }
-}
-
-impl From<Run> for wire::Run {
-    fn from(Run { number, id, synced }: Run) -> Self {
-        Self { number, id, synced }
     }
 }
 

@@ -251,7 +251,7 @@ fn the_number_of_series_is_fixed_and_small() {
     }
 }
 
-/// `cargo test -p stator-server-data --release -- --ignored --nocapture counting_costs`
+/// `cargo test -p stator-server-base --release -- --ignored --nocapture counting_costs`
 #[test]
 #[ignore = "a measurement"]
 #[expect(clippy::print_stdout, reason = "the benchmark prints its result")]

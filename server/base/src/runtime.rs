@@ -68,13 +68,13 @@ pub fn allow_blocking<T>(wait: impl FnOnce() -> T) -> T {
 }
 
 /// Whether this thread is inside [`allow_blocking`].
-pub(crate) fn may_block() -> bool {
+pub fn may_block() -> bool {
     MAY_BLOCK.get()
 }
 
 /// Whether an engine in memory has so little data that any work on it is quicker than waking a
 /// thread.
-pub(crate) fn is_small(memory: &dyn Engine) -> bool {
+pub fn is_small(memory: &dyn Engine) -> bool {
     memory.size().buffer_bytes <= SMALL_BYTES_MAX
 }
 

@@ -32,7 +32,8 @@ impl VectorMetrics {
         }
     }
 
-    pub(crate) fn count_search(&self, method: SearchMethod) {
+    #[doc(hidden)]
+    pub fn count_search(&self, method: SearchMethod) {
         self.searches[method as usize].inc();
     }
 

@@ -2,7 +2,7 @@
 //!
 //! Released versions log under these names, so users' filters have them.
 
-const CRATES: [&str; 3] = ["data", "control", "protocols"];
+const CRATES: [&str; 4] = ["base", "data", "control", "protocols"];
 
 /// The released names of modules whose lines have another path, and that path with its crate.
 const ALIASES: &[(&str, &str)] = &[
@@ -57,6 +57,7 @@ mod tests {
     fn a_released_name_selects_its_module_and_no_other() {
         for (module, target) in [
             ("node", "stator_server::node::start"),
+            ("clock", "stator_server_base::clock::jumps"),
             ("routing", "stator_server_data::routing::forward"),
             ("membership::rounds", "stator_server_control::membership::rounds"),
             ("listener", "stator_server_protocols::listener::lane"),

@@ -319,7 +319,8 @@ impl NodeConfig {
     /// Returns the byte limit for the requests in one entry. An entry must fit into every node's
     /// log, so it may take a quarter of the smallest allowed segment. `WRITE_BYTES_MAX` is
     /// subtracted, because the last request can exceed its estimate by that much.
-    pub(crate) fn entry_bytes_max(&self) -> usize {
+    #[doc(hidden)]
+    pub fn entry_bytes_max(&self) -> usize {
         let quarter = usize::try_from(LOG_SEGMENT_MIN.bytes() / 4).unwrap_or(usize::MAX);
         self.timing.entry_bytes_max.min(quarter.saturating_sub(WRITE_BYTES_MAX))
     }

@@ -38,15 +38,15 @@ impl Faults {
 
     pub const fn before_sync(&self) {}
 
-    pub(crate) const fn before_commit(&self) {}
+    pub const fn before_commit(&self) {}
 
-    pub(crate) const fn after_commit(&self) {}
+    pub const fn after_commit(&self) {}
 
-    pub(crate) const fn finish_delay(&self, _: u64) -> Option<Duration> {
+    pub const fn finish_delay(&self, _: u64) -> Option<Duration> {
         None
     }
 
-    pub(crate) const fn after_finish(&self) {}
+    pub const fn after_finish(&self) {}
 
     pub const fn is_disk_full(&self) -> bool {
         false

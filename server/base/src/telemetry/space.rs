@@ -23,7 +23,8 @@ impl LogSpace {
         }
     }
 
-    pub(crate) fn is_full(&self) -> bool {
+    #[doc(hidden)]
+    pub fn is_full(&self) -> bool {
         self.0.get().is_some_and(|stops_logs| stops_logs.load(Relaxed))
     }
 }

@@ -12,6 +12,7 @@ use std::fs;
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
+use stator_proto::peer::v1 as wire;
 
 use super::node_file::{from_hex, to_hex};
 use super::{DirError, read_toml, sync_directory, write_toml};
@@ -48,6 +49,18 @@ impl Run {
     }
 }
 
+impl From<wire::Run> for Run {
+    fn from(wire::Run { number, id, synced }: wire::Run) -> Self {
+        Self { number, id, synced }
+    }
+}
+
+impl From<Run> for wire::Run {
+    fn from(Run { number, id, synced }: Run) -> Self {
+        Self { number, id, synced }
+    }
+}
+
 /// The content of `runs.toml`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -59,7 +72,7 @@ pub struct History {
     pub missing_groups: Vec<u64>,
     /// The number of the last run that reached a quorum of the catalog, or 0 if no run has.
     #[serde(serialize_with = "to_hex", deserialize_with = "from_hex")]
-    pub(crate) last_served: u64,
+    pub last_served: u64,
     /// Oldest first.
     pub runs: Vec<Run>,
 }
@@ -82,7 +95,7 @@ impl History {
     }
 
     /// Adds a run whose number is above `after` and above all earlier ones.
-    pub(crate) fn begin_run(&mut self, id: u64, after: u64) -> Run {
+    pub fn begin_run(&mut self, id: u64, after: u64) -> Run {
         let last = self.runs.last().map_or(0, |last| last.number);
         let run = Run { number: last.max(after).saturating_add(1), id, synced: 0 };
         self.runs.drain(..self.runs.len().saturating_sub(RUNS_MAX - 1));

@@ -145,7 +145,7 @@ impl Trace {
     }
 
     /// The header `traceparent` for the children of this span.
-    pub(crate) fn as_parent(&self) -> String {
+    pub fn as_parent(&self) -> String {
         let span = self.context.span();
         format!("00-{}-{}-01", span.span_context().trace_id(), span.span_context().span_id())
     }

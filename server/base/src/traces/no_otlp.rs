@@ -47,7 +47,7 @@ impl Trace {
         match *self {}
     }
 
-    pub(crate) fn as_parent(&self) -> String {
+    pub fn as_parent(&self) -> String {
         match *self {}
     }
 }

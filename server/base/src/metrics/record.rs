@@ -47,7 +47,8 @@ impl Metrics {
     }
 
     /// Counts a forwarded request that could not use a lane.
-    pub(crate) fn forwarded_by_grpc(&self) {
+    #[doc(hidden)]
+    pub fn forwarded_by_grpc(&self) {
         self.forwarded_by_grpc.inc();
     }
 
@@ -70,17 +71,20 @@ impl Metrics {
         self.failed_reloads.inc();
     }
 
-    pub(crate) fn large_page(&self) {
+    #[doc(hidden)]
+    pub fn large_page(&self) {
         self.large_pages.inc();
     }
 
     /// Counts a read of an item that starts on a thread for the disk.
-    pub(crate) fn disk_read_started(&self) {
+    #[doc(hidden)]
+    pub fn disk_read_started(&self) {
         self.disk_reads.inc();
         self.disk_reads_in_flight.inc();
     }
 
-    pub(crate) fn disk_read_ended(&self) {
+    #[doc(hidden)]
+    pub fn disk_read_ended(&self) {
         self.disk_reads_in_flight.dec();
     }
 
@@ -160,7 +164,8 @@ impl Metrics {
     }
 
     /// Counts a read of all table records.
-    pub(crate) fn catalog_listed(&self) {
+    #[doc(hidden)]
+    pub fn catalog_listed(&self) {
         self.catalog_listings.inc();
     }
 
@@ -171,23 +176,27 @@ impl Metrics {
     }
 
     /// Counts an eventually consistent read that has given up on the leader.
-    pub(crate) fn read_without_leader(&self) {
+    #[doc(hidden)]
+    pub fn read_without_leader(&self) {
         self.reads_without_leader.inc();
     }
 
     /// Counts a strong read of a global index.
-    pub(crate) fn strong_index_read(&self, is_confirmed: bool) {
+    #[doc(hidden)]
+    pub fn strong_index_read(&self, is_confirmed: bool) {
         self.strong_index_reads.inc();
         self.failed_strong_index_reads.inc_by((!is_confirmed).into());
     }
 
     /// Counts a round of calls that strong reads of a global index share.
-    pub(crate) fn strong_index_round(&self) {
+    #[doc(hidden)]
+    pub fn strong_index_round(&self) {
         self.strong_index_rounds.inc();
     }
 
     /// Counts a read that has waited for a global index.
-    pub(crate) fn index_awaited(&self, is_current: bool) {
+    #[doc(hidden)]
+    pub fn index_awaited(&self, is_current: bool) {
         self.index_waits.inc();
         self.failed_index_waits.inc_by((!is_current).into());
     }

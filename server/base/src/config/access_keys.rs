@@ -115,7 +115,8 @@ impl AccessKeys {
         self.0.get(id)
     }
 
-    pub(crate) fn iter(&self) -> impl Iterator<Item = (&String, &AccessKey)> {
+    #[doc(hidden)]
+    pub fn iter(&self) -> impl Iterator<Item = (&String, &AccessKey)> {
         self.0.iter()
     }
 

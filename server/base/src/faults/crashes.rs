@@ -21,24 +21,24 @@ const AMID_FINISHES: &str = "crash-amid-finishes";
 
 impl Faults {
     /// Call this before the commit of an attempt that has locked items in other partitions.
-    pub(crate) fn before_commit(&self) {
+    pub fn before_commit(&self) {
         self.crash_on("crash-after-prepares");
     }
 
     /// Call this after such a commit has succeeded.
-    pub(crate) fn after_commit(&self) {
+    pub fn after_commit(&self) {
         self.crash_on("crash-after-commit");
     }
 
     /// How long to hold back the finish for a hash. All finishes are sent at once, so a crash can
     /// only come between them if some are late.
-    pub(crate) fn finish_delay(&self, hash: u64) -> Option<Duration> {
+    pub fn finish_delay(&self, hash: u64) -> Option<Duration> {
         let is_late = hash.is_multiple_of(2) && self.trigger(AMID_FINISHES)?.exists();
         is_late.then_some(Duration::from_millis(500))
     }
 
     /// Call this after a partition has finished a committed attempt.
-    pub(crate) fn after_finish(&self) {
+    pub fn after_finish(&self) {
         self.crash_on(AMID_FINISHES);
     }
 

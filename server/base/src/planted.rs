@@ -45,14 +45,16 @@ pub fn plant(bug: Option<PlantedBug>) {
 
 /// Whether this bug is planted in this thread.
 #[cfg(feature = "faults")]
-pub(crate) fn planted(bug: PlantedBug) -> bool {
+#[doc(hidden)]
+pub fn planted(bug: PlantedBug) -> bool {
     PLANTED.get() == Some(bug)
 }
 
 /// Whether this bug is planted in this thread: never, in this build.
 #[cfg(not(feature = "faults"))]
 #[inline(always)]
-pub(crate) const fn planted(_: PlantedBug) -> bool {
+#[doc(hidden)]
+pub const fn planted(_: PlantedBug) -> bool {
     false
 }
 

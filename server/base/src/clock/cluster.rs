@@ -25,7 +25,8 @@ use super::jumps::Jump;
 use super::steady::Steady;
 
 /// How far clocks may be apart and still agree, in milliseconds.
-pub(crate) const APART_MAX_MS: u64 = 60_000;
+#[doc(hidden)]
+pub const APART_MAX_MS: u64 = 60_000;
 /// A node uses its own wall clock while that is within this many milliseconds of the cluster's
 /// time.
 const CLOSE_MS: u64 = 1000;
@@ -122,7 +123,8 @@ impl ClusterClock {
 
     /// The machine's wall clock, which is sent to other nodes, in milliseconds since the Unix
     /// epoch.
-    pub(crate) fn machine_ms(&self) -> u64 {
+    #[doc(hidden)]
+    pub fn machine_ms(&self) -> u64 {
         self.machine.wall_ms()
     }
 
