@@ -173,10 +173,10 @@ impl Pass<'_> {
             else {
                 continue;
             };
+            // Entries that are applied during the round trip must not count as lag (R81).
+            let applied = replica.view.applied();
             let reports = self.statuses(vec![at], replica.spec.group.0).await;
-            let may = |own: &GroupStatus| {
-                can_lead_again(own, replica.spec.replica, replica.view.applied())
-            };
+            let may = |own: &GroupStatus| can_lead_again(own, replica.spec.replica, applied);
             if reports.iter().any(|own| own.group == replica.spec.group.0 && may(own)) {
                 hand_over(&replica, target).await;
             }
