@@ -37,8 +37,11 @@ def write(report: Report, lab: Lab, settings: str) -> None:
         parts.append(f"![{name}](benchmarks/{name}.svg)")
     sections[report.row] = "\n\n".join(filter(None, parts)) + "\n"
 
-    text = head.partition(INDEX)[0] + INDEX
+    intro, _, index = head.partition(INDEX)
+    # A row that has not run has a line in the index, but no section.
+    lines = {it[1]: it[0] for it in re.finditer(r"^\| \[?([\w-]+).*\n", index, re.MULTILINE)}
     for row, section in sections.items():
-        text += f"| [{row}](#{row}) | {'reached' if '**PASS' in section else 'missed'} |\n"
+        lines[row] = f"| [{row}](#{row}) | {'reached' if '**PASS' in section else 'missed'} |\n"
+    text = intro + INDEX + "".join(lines.values())
     page.write_text(text + "".join(f"\n## {row}\n{it}" for row, it in sections.items()))
     print(f"wrote the section {report.row} of {page}")
