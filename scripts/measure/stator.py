@@ -55,13 +55,14 @@ def _nodes(
     with running(command, log, env=os.environ | variables) as process:
         process.wait_until(ready_lines)
         ready = json.loads(ready_lines()[0])
+        ready = ready.get("regions", [ready])[0]
         endpoints = ready.get("endpoints") or [ready["endpoint"]]
         pids = ready.get("pids", [process.child.pid])
         yield Nodes(program, endpoints, pids, process, ready.get("admin") or "")
 
 
 def cluster(program: Path, data: Path, *flags: str) -> contextlib.AbstractContextManager[Nodes]:
-    """Runs three nodes."""
+    """Runs three nodes. With `--regions`, it returns those of the first region."""
     return _nodes(program, ["cluster", "--dir", data, "--base-port", "0", *flags], data, {})
 
 

@@ -17,6 +17,7 @@ from . import (
     split,
     triggers,
     vectors,
+    zones,
 )
 
 _MODULES = (
@@ -29,6 +30,7 @@ _MODULES = (
     split,
     triggers,
     vectors,
+    zones,
     secure,
     backups,
     parquet,
