@@ -151,6 +151,16 @@ impl TcpStream {
         }
     }
 
+    /// The socket of the operating system. `None` on a simulated machine.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn into_real(self) -> Option<RealStream> {
+        match self.0 {
+            Stream::Real(stream) => Some(stream),
+            Stream::Simulated(_) => None,
+        }
+    }
+
     /// Splits the connection into its two directions.
     #[must_use]
     pub fn into_split(self) -> (OwnedReadHalf, OwnedWriteHalf) {

@@ -5,7 +5,7 @@
 use std::fmt;
 use std::io::{self, IoSlice};
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
 
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, ReadBuf};
@@ -153,10 +153,32 @@ pub trait Handshake: Send + Sync + 'static {
 #[derive(Clone, Default)]
 pub struct Dialer(Option<Arc<dyn Handshake>>);
 
+type Wrapper = Box<dyn Fn(Dialer) -> Dialer + Send + Sync>;
+
+/// Set only in the nodes of `stator cluster --delay`.
+static BETWEEN_NODES: OnceLock<Wrapper> = OnceLock::new();
+
 impl Dialer {
     /// Creates a dialer that performs `handshake` on each connection.
     pub fn new(handshake: impl Handshake) -> Self {
         Self(Some(Arc::new(handshake)))
+    }
+
+    /// Sets the function that [`Dialer::between_nodes`] applies in this process. Only the first
+    /// call has an effect.
+    #[doc(hidden)]
+    pub fn wrap_between_nodes(wrap: impl Fn(Self) -> Self + Send + Sync + 'static) {
+        let _ = BETWEEN_NODES.set(Box::new(wrap));
+    }
+
+    /// Returns this dialer as a node uses it for other nodes: by default, unchanged.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn between_nodes(self) -> Self {
+        match BETWEEN_NODES.get() {
+            Some(wrap) => wrap(self),
+            None => self,
+        }
     }
 
     /// Whether connections are bare TCP.

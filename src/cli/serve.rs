@@ -52,6 +52,10 @@ pub(crate) struct Serve {
     /// The directory of a temporary cluster, which its last node deletes if the supervisor is dead.
     #[arg(long = "cluster-dir", hide = true, value_name = "DIR", requires = "parent_pipe")]
     temporary: Option<PathBuf>,
+
+    /// The directory of a local cluster with a delay between its zones.
+    #[arg(long, hide = true, value_name = "DIR", requires = "parent_pipe")]
+    delayed_cluster: Option<PathBuf>,
 }
 
 /// The line that `--json` prints when the node is ready.
@@ -110,6 +114,9 @@ pub(crate) async fn run(mut serve: Serve) -> Result<(), Failure> {
     }
     if let Some(limit) = extra.memory_limit {
         tracing::info!(%limit, memory = %config.memory, "the process has a memory limit");
+    }
+    if let Some(dir) = serve.delayed_cluster.take() {
+        super::cluster::delay_connections(dir, config.zone.clone());
     }
     raise_open_files();
     let mut stop = Stop::listen(serve.parent_pipe).map_err(Failure::refused)?;

@@ -17,6 +17,11 @@ fn a_cluster_refuses_invalid_settings() {
         (["--engine", "rocks"], ["--engine", "expected fjall or sled"]),
         (["--memory", "1MiB"], ["memory = 1MiB", "128MiB"]),
         (["--nodes", "0"], ["--nodes", "0"]),
+        (["--zones", "a,b,a"], ["--zones a,b,a", "each name once"]),
+        (["--zones", "a,b c"], ["--zones", "expected names"]),
+        (["--zones=a,b,c", "--nodes=2"], ["--zones a,b,c", "each zone needs a node"]),
+        (["--zones=a,b,c", "--delay=1s"], ["--delay", "0ms to 500ms"]),
+        (["--base-port=0", "--delay=80ms"], ["--delay 80ms", "--zones"]),
         (["--base-port", "65530"], ["--base-port 65530", "65535"]),
     ] {
         let output = refused(&arguments, 2);

@@ -19,6 +19,8 @@ mod cluster;
 #[cfg(feature = "cli")]
 mod cluster_settings;
 #[cfg(feature = "cli")]
+mod cluster_zones;
+#[cfg(feature = "cli")]
 mod console;
 mod consumer;
 mod embedded;

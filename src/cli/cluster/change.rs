@@ -24,7 +24,14 @@ pub(super) enum Change {
     ///
     /// The node takes its share of the replicas in the background. Later runs of the cluster start
     /// it too.
-    AddNode(Directory),
+    AddNode {
+        /// Put the node into this one of the cluster's zones [default: the one with the fewest
+        /// nodes]
+        #[arg(long, value_name = "NAME")]
+        zone: Option<String>,
+        #[command(flatten)]
+        directory: Directory,
+    },
     /// Drain a node of the running cluster, remove it and stop it
     ///
     /// A node that does not answer is removed at once, as by `stator node remove`.
@@ -47,14 +54,15 @@ pub(super) struct Directory {
 impl Change {
     pub(super) async fn run(self) -> Result<(), Failure> {
         match self {
-            Self::AddNode(directory) => add(&directory.dir).await,
+            Self::AddNode { zone, directory } => add(&directory.dir, zone).await,
             Self::RemoveNode { number, directory } => remove(&directory.dir, number).await,
         }
     }
 }
 
-async fn add(dir: &Path) -> Result<(), Failure> {
-    let added = tokio::time::timeout(READY_TIMEOUT, control::send(dir, Request::Add)).await;
+async fn add(dir: &Path, zone: Option<String>) -> Result<(), Failure> {
+    let request = zone.map_or(Request::Add, Request::AddToZone);
+    let added = tokio::time::timeout(READY_TIMEOUT, control::send(dir, request)).await;
     let number = added.map_err(|_| {
         Failure::unavailable(format!(
             "the new node is not ready yet, and the cluster keeps trying. For the reason, see its log: {}",

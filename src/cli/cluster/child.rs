@@ -5,6 +5,7 @@ use std::io;
 use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
+use rustix::process::{Pid, Signal, kill_process};
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::process::{ChildStdin, ChildStdout, Command};
 
@@ -70,6 +71,7 @@ impl Child {
             .arg(format!("--listen=127.0.0.1:{}", plan.port))
             .arg(format!("--admin-listen=127.0.0.1:{}", plan.port + 1))
             .args(&plan.cluster_flag)
+            .args(plan.zone.iter().map(|zone| format!("--zone={zone}")))
             .arg("--backup-store")
             .arg(&plan.backup_store)
             .arg(format!("--engine={}", plan.engine))
@@ -79,6 +81,9 @@ impl Child {
             .process_group(0);
         if let Some(dir) = &plan.temporary {
             command.arg("--cluster-dir").arg(dir);
+        }
+        if let Some(dir) = &plan.delayed {
+            command.arg("--delayed-cluster").arg(dir);
         }
         if let Some(dir) = &plan.certs_dir {
             command.arg("--certs-dir").arg(dir).arg("--insecure=false");
@@ -147,6 +152,10 @@ impl Child {
     /// skips leadership transfer, which is useless when all nodes stop.
     pub(super) async fn stop(mut self) -> io::Result<ExitStatus> {
         drop(self.pipe.take());
+        // The user may have paused the node, to lose its zone.
+        if let Some(pid) = self.process.id().and_then(|id| Pid::from_raw(id.cast_signed())) {
+            let _ = kill_process(pid, Signal::CONT);
+        }
         match tokio::time::timeout(STOP_TIMEOUT, self.process.wait()).await {
             Ok(ended) => ended,
             Err(_) => {

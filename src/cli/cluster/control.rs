@@ -24,10 +24,12 @@ const LINE_BYTES_MAX: u64 = 64 << 10;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A request to the supervisor.
-#[derive(Clone, Copy, Debug, Deserialize, Serialize)]
+#[derive(Debug, Deserialize, Serialize)]
 pub(super) enum Request {
     /// Starts a new node. It is answered when the node is ready, or has ended.
     Add,
+    /// Like `Add`, in this zone.
+    AddToZone(String),
     /// Stops the node with this number, and deletes it from `cluster.json`.
     Forget(usize),
 }

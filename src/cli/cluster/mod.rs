@@ -22,14 +22,15 @@
 //!   never used again.
 //! - A temporary directory is removed at the end: by the supervisor or, if that was killed, by the
 //!   last of its nodes.
-//! - The engine and the ports of a directory never change, and its nodes only by command; options
-//!   that differ are refused.
+//! - The engine, ports and zones of a directory never change, and its nodes only by command;
+//!   options that differ are refused.
 //! - Nodes are in process groups of their own, so that Ctrl-C in a terminal reaches only the
 //!   supervisor.
 
 mod change;
 mod child;
 mod control;
+mod delay;
 mod local;
 mod node_log;
 mod plan;
@@ -42,6 +43,7 @@ mod scheduling;
 mod secure;
 mod start;
 mod supervise;
+mod zones;
 
 use std::path::PathBuf;
 
@@ -53,6 +55,7 @@ use self::plan::Plan;
 pub(super) use self::plan::remove_temporary;
 use self::rebuild::RebuildTarget;
 pub(crate) use self::record::Record;
+pub(super) use self::zones::delay_connections;
 use super::number;
 use super::output::{Failure, print_status};
 use super::stop::Stop;
@@ -70,7 +73,7 @@ pub(crate) struct Cluster {
     #[command(subcommand)]
     change: Option<Change>,
 
-    /// Run this many nodes [default: 3]
+    /// Run this many nodes [default: 3, or one for each of more zones]
     #[arg(long, value_name = "COUNT", value_parser = number::from(1..=plan::NODES_MAX))]
     nodes: Option<u16>,
 
@@ -134,6 +137,20 @@ pub(crate) struct Cluster {
     )]
     regions: Vec<String>,
 
+    /// Spread the nodes over these zones
+    ///
+    /// A new cluster with three or more zones gets strict zones, so that it survives the loss of
+    /// any one. An existing cluster keeps its zones.
+    #[arg(long, value_name = "NAME,...", value_delimiter = ',', num_args = 1, value_parser = zones::name)]
+    zones: Vec<String>,
+
+    /// Add this round trip between the nodes of different zones or regions, as in 80ms
+    ///
+    /// Clients are not delayed. Zones are supported up to 250ms. Later runs keep the delay, and 0ms
+    /// removes it.
+    #[arg(long = "delay", value_name = "TIME", value_parser = zones::delay_ms)]
+    delay_ms: Option<u16>,
+
     /// Print one line of JSON when the cluster is ready, instead of text
     #[arg(long)]
     json: bool,
@@ -158,6 +175,7 @@ pub(crate) async fn run(cluster: Cluster) -> Result<(), Failure> {
     // Validate the environment variables once before creating anything, instead of letting each
     // node fail on them.
     PartialConfig::from_env(super::serve::variables()).map_err(Failure::usage)?;
+    zones::validate(&cluster)?;
     let stop = Stop::listen(cluster.parent_pipe).map_err(Failure::refused)?;
     let scratch = cluster.temp.then(|| tempfile::TempDir::with_prefix("stator-cluster-"));
     let failed = |why| Failure::refused(format!("cannot create a temporary directory: {why}"));

@@ -46,6 +46,9 @@ pub(super) struct NodePlan {
     pub(super) data_dir: PathBuf,
     pub(super) log_file: PathBuf,
     pub(super) port: u16,
+    pub(super) zone: Option<String>,
+    /// The cluster's directory if it has a `--delay`, otherwise `None`.
+    pub(super) delayed: Option<PathBuf>,
     /// The flag by which the node finds its cluster: `--initial-nodes` or `--join`. The only node
     /// needs none.
     pub(super) cluster_flag: Option<String>,
@@ -79,6 +82,15 @@ impl Plan {
             Some(record) => existing_record(options, &dir, record)?,
             None => new_record(options)?,
         };
+        if let Some(ms) = options.delay_ms {
+            // Only the supervisor of a region has a parent.
+            if ms > 0 && record.zone_names.len() < 2 && !options.parent_pipe {
+                return Err(Failure::usage(format!(
+                    "invalid --delay {ms}ms: it applies between zones or regions. Create a cluster with --zones a,b,c or --regions eu,us"
+                )));
+            }
+            record.delay_ms = ms;
+        }
         if let Some(target) = &options.rebuild_engine {
             target.check(&dir, &record.numbers, is_new)?;
         }
@@ -122,6 +134,8 @@ impl Plan {
                 data_dir: dir.join("data"),
                 log_file: dir.join("node.log"),
                 port,
+                zone: record.position(number).and_then(|at| record.zones.get(at)).cloned(),
+                delayed: (record.delay_ms > 0).then(|| self.dir.clone()),
                 cluster_flag: match number <= founders.len() && !is_lost {
                     true => flag("initial-nodes", &founders),
                     false => flag("join", &others),
@@ -150,7 +164,8 @@ fn has_data(dir: &Path, number: usize) -> bool {
 
 /// Creates the record of a new cluster.
 fn new_record(options: &Cluster) -> Result<Record, Failure> {
-    let nodes = options.nodes.unwrap_or(NODES_DEFAULT);
+    let zones = u16::try_from(options.zones.len()).unwrap_or(NODES_MAX);
+    let nodes = options.nodes.unwrap_or(NODES_DEFAULT.max(zones));
     let engine = options.engine.unwrap_or(EngineKind::Fjall);
     let base = match options.base_port.unwrap_or(BASE_PORT_DEFAULT) {
         0 => ports::free_base(nodes).map_err(Failure::refused)?,
@@ -166,7 +181,7 @@ fn new_record(options: &Cluster) -> Result<Record, Failure> {
              already, `stator status` shows it."
         )));
     }
-    Ok(Record::new(engine, base, &ports))
+    Ok(Record::new(engine, base, &ports, options.zones.clone()))
 }
 
 /// Returns the record of the existing cluster, if the options do not differ from it.
@@ -192,6 +207,11 @@ fn existing_record(options: &Cluster, dir: &Path, record: Record) -> Result<Reco
         && requested != record.engine
     {
         return Err(disagrees("--engine", &requested, &record.engine));
+    }
+    if !options.zones.is_empty() && options.zones != record.zone_names {
+        let names = record.zone_names.join(",");
+        let existing = if names.is_empty() { "no zones" } else { names.as_str() };
+        return Err(disagrees("--zones", &options.zones.join(","), &existing));
     }
     match options.base_port {
         // `--base-port 0` means any ports, so the existing ones are acceptable.

@@ -15,8 +15,8 @@ const FORMAT: u32 = 1;
 /// The maximum size of `cluster.json`, far above that of any valid file.
 const BYTES_MAX: u64 = 1 << 20;
 
-/// The contents of `cluster.json`. Each list but `founders` has one element per node, in node
-/// order.
+/// The contents of `cluster.json`. Each list but `founders` and `zone_names` has one element per
+/// node, in node order.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
 pub(crate) struct Record {
     /// The format of this file.
@@ -45,11 +45,28 @@ pub(crate) struct Record {
     pub(crate) pids: Vec<Option<u32>>,
     /// The process id of the supervisor; null if the cluster is not running.
     pub(crate) supervisor: Option<u32>,
+    /// The value of `--zones`.
+    #[serde(default)]
+    pub(crate) zone_names: Vec<String>,
+    /// The zones of the nodes; empty in a cluster without zones.
+    #[serde(default)]
+    pub(crate) zones: Vec<String>,
+    /// Whether strict zones remain to be enabled. That happens once, so a user can disable them.
+    #[serde(default)]
+    pub(crate) strict_pending: bool,
+    /// The round trip to the nodes of other zones and regions.
+    #[serde(default)]
+    pub(crate) delay_ms: u16,
 }
 
 impl Record {
     /// Creates the record of a cluster that is not running yet.
-    pub(super) fn new(engine: EngineKind, base_port: u16, ports: &[u16]) -> Self {
+    pub(super) fn new(
+        engine: EngineKind,
+        base_port: u16,
+        ports: &[u16],
+        zone_names: Vec<String>,
+    ) -> Self {
         let mut record = Self {
             format: FORMAT,
             engine,
@@ -61,13 +78,20 @@ impl Record {
             admin: Vec::new(),
             pids: Vec::new(),
             supervisor: None,
+            strict_pending: zone_names.len() >= super::zones::STRICT_ZONES_MIN,
+            zone_names,
+            zones: Vec::new(),
+            delay_ms: 0,
         };
-        ports.iter().for_each(|port| record.add(*port));
+        ports.iter().for_each(|port| record.add(*port, None));
         Self { founders: record.endpoints.clone(), ..record }
     }
 
-    /// Adds a node with the next number.
-    pub(super) fn add(&mut self, port: u16) {
+    /// Adds a node with the next number, by default to the zone with the fewest nodes.
+    pub(super) fn add(&mut self, port: u16, zone: Option<String>) {
+        let nodes_in = |name: &&String| self.zones.iter().filter(|it| it == name).count();
+        let zone = zone.or_else(|| self.zone_names.iter().min_by_key(nodes_in).cloned());
+        self.zones.extend(zone);
         let scheme = if self.is_secure() { "https" } else { "http" };
         let url = |port: u16| format!("{scheme}://127.0.0.1:{port}");
         self.last_number = self.last_number.saturating_add(1);
@@ -100,6 +124,9 @@ impl Record {
             self.endpoints.remove(at);
             self.admin.remove(at);
             self.pids.remove(at);
+            if at < self.zones.len() {
+                self.zones.remove(at);
+            }
         }
     }
 
@@ -144,7 +171,10 @@ impl Record {
             (record.numbers, record.last_number) = ((1..=count).collect(), count);
             record.founders = record.endpoints.clone();
         }
-        if count == 0 || [record.admin.len(), record.pids.len(), record.numbers.len()] != [count; 3]
+        let zoned = if record.zone_names.is_empty() { 0 } else { count };
+        if count == 0
+            || record.zones.len() != zoned
+            || [record.admin.len(), record.pids.len(), record.numbers.len()] != [count; 3]
         {
             return Err(misread("its lists have different lengths".to_owned()));
         }

@@ -21,7 +21,7 @@ use tokio::process::{Child, ChildStdin, Command};
 use super::child::{SINGLE_NODE_VARIABLES, remove_variables};
 use super::plan::BASE_PORT_DEFAULT;
 use super::record::{Record, replace};
-use super::{Cluster, local, secure};
+use super::{Cluster, local, secure, zones};
 use crate::cli::output::{Failure, print_error, print_status};
 use crate::cli::stop::Stop;
 
@@ -80,6 +80,8 @@ impl Running {
             options.engine.map(|engine| format!("--engine={engine}")),
             options.memory.map(|memory| format!("--memory={memory}")),
             options.backup_store.as_ref().map(|url| format!("--backup-store={url}")),
+            (!options.zones.is_empty()).then(|| format!("--zones={}", options.zones.join(","))),
+            options.delay_ms.map(|ms| format!("--delay={ms}ms")),
             options.secure.then(|| "--secure".to_owned()),
             options.no_restart.then(|| "--no-restart".to_owned()),
             rebuild.map(|target| format!("--rebuild-engine={}", target.node)),
@@ -238,6 +240,10 @@ fn announce(dir: &Path, regions: &[Running], is_json: bool) {
         let certs = region.certs_dir().map(|dir| format!(" --certs-dir {}", local::quoted(dir)));
         let (endpoints, certs) = (region.endpoints().join(","), certs.unwrap_or_default());
         print_status(format_args!("{}: --endpoints {endpoints}{certs}", region.name));
+        let record = Record::read(&dir.join(&region.name)).ok().flatten();
+        for line in record.iter().flat_map(zones::describe) {
+            print_status(format_args!("  {line}"));
+        }
     }
     print_status(format_args!(
         "Stop the regions with Ctrl-C, or with `kill {}`",

@@ -130,9 +130,12 @@ pub(super) fn advice(shared: &Shared, node: usize, why: &ExitReason) -> String {
         );
     }
     let data = node_dir(&shared.plan.dir, node).join("data");
+    let record = shared.record();
+    let zone = record.position(node).and_then(|at| record.zones.get(at));
+    let zone = zone.map(|zone| format!(" --zone {zone}")).unwrap_or_default();
     format!(
         "The other nodes serve without node {node}. Its log is {}. Fix the cause, then stop the cluster and start it again. If the data \
-         in {} is lost, replace the node: run `stator cluster add-node`, and then `stator cluster remove-node {node}`.",
+         in {} is lost, replace the node: run `stator cluster add-node{zone}`, and then `stator cluster remove-node {node}`.",
         log(shared, node),
         data.display()
     )

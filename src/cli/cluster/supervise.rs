@@ -15,7 +15,7 @@ use super::plan::{NODES_MAX, NodePlan, Plan};
 use super::record::Record;
 use super::restart::{Event, keep_running};
 use super::start::{Start, advice};
-use super::{Cluster, local, ports, secure};
+use super::{Cluster, local, ports, secure, zones};
 use crate::cli::endpoints::CLUSTER_DIR;
 use crate::cli::output::{Failure, note, print_status};
 use crate::cli::stop::Stop;
@@ -31,6 +31,8 @@ struct ReadyLine<'a> {
     endpoints: &'a [String],
     admin: &'a [String],
     pids: &'a [Option<u32>],
+    #[serde(skip_serializing_if = "<[String]>::is_empty")]
+    zones: &'a [String],
     dir: &'a Path,
     #[serde(skip_serializing_if = "Option::is_none")]
     certs_dir: Option<PathBuf>,
@@ -83,8 +85,16 @@ pub(super) async fn run(plan: Plan, options: &Cluster, mut stop: Stop) -> Result
     let mut supervisor = Supervisor { shared: shared.clone(), tasks, running, waiting };
     nodes.into_iter().for_each(|node| supervisor.start(node));
 
+    let start = async {
+        let running = Start::new(&shared.plan).wait(&shared, &mut reported).await?;
+        if shared.plan.record.strict_pending {
+            zones::make_strict(&shared.plan.dir, &shared.plan.record).await?;
+            shared.update(|record| record.strict_pending = false)?;
+        }
+        Ok::<_, Failure>(running)
+    };
     let mut result = tokio::select! {
-        started = Start::new(&shared.plan).wait(&shared, &mut reported) => started.map(Some),
+        started = start => started.map(Some),
         _ = stop.requested() => Ok(None),
     };
     if let Ok(Some(running)) = &result {
@@ -151,35 +161,43 @@ impl Supervisor {
     }
 
     async fn handle_request(&mut self, request: Request, caller: Caller) {
-        match request {
-            Request::Add => match self.add_node() {
-                Ok(number) => drop(self.waiting.insert(number, caller)),
-                Err(failure) => caller.answer(Err(failure.to_string())).await,
-            },
+        let zone = match request {
+            Request::Add => None,
+            Request::AddToZone(zone) => Some(zone),
             Request::Forget(number) => {
                 if let Some(task) = self.tasks.remove(&number) {
                     task.stop().await;
                 }
                 self.shared.forget(number);
                 self.handle_event(Event::Removed(number)).await;
-                caller.answer(Ok(number)).await;
+                return caller.answer(Ok(number)).await;
             }
+        };
+        match self.add_node(zone) {
+            Ok(number) => drop(self.waiting.insert(number, caller)),
+            Err(failure) => caller.answer(Err(failure.to_string())).await,
         }
     }
 
     /// Records a new node and starts it. The record comes first, so that the next run starts a node
     /// that has joined.
-    fn add_node(&mut self) -> Result<usize, Failure> {
+    fn add_node(&mut self, zone: Option<String>) -> Result<usize, Failure> {
         let (plan, record) = (&self.shared.plan, self.shared.record());
         if record.numbers.len() >= NODES_MAX.into() {
             return Err(Failure::refused(format!("a local cluster has at most {NODES_MAX} nodes")));
+        }
+        if let Some(zone) = zone.as_ref().filter(|zone| !record.zone_names.contains(zone)) {
+            return Err(Failure::refused(format!(
+                "invalid --zone {zone:?}: the cluster has the zones {:?}",
+                record.zone_names
+            )));
         }
         let used: Vec<u16> = plan.nodes(&record)?.iter().map(|node| node.port).collect();
         let number = record.last_number.saturating_add(1);
         let port = ports::for_added(record.base_port, number, &used).ok_or_else(|| {
             Failure::refused(format!("no ports are free for a node after {}", record.base_port))
         })?;
-        self.shared.update(|record| record.add(port))?;
+        self.shared.update(|record| record.add(port, zone))?;
         let node = plan.nodes(&self.shared.record())?.pop();
         node.into_iter().for_each(|node| self.start(node));
         Ok(number)
@@ -187,7 +205,7 @@ impl Supervisor {
 }
 
 impl Shared {
-    fn record(&self) -> Record {
+    pub(super) fn record(&self) -> Record {
         self.record.lock().clone()
     }
 
@@ -211,6 +229,7 @@ impl Shared {
                 endpoints: &record.endpoints,
                 admin: &record.admin,
                 pids: &record.pids,
+                zones: &record.zones,
                 dir: &dir,
                 certs_dir,
             };
@@ -221,9 +240,13 @@ impl Shared {
         for (n, (endpoint, pid)) in
             record.numbers.iter().zip(record.endpoints.iter().zip(&record.pids))
         {
+            let zone = record.position(*n).and_then(|at| record.zones.get(at));
+            let zone = zone.map(|zone| format!(" in zone {zone}")).unwrap_or_default();
             match pid {
-                Some(pid) => print_status(format_args!("node {n}: {endpoint} (process {pid})")),
-                None => print_status(format_args!("node {n}: not running")),
+                Some(pid) => {
+                    print_status(format_args!("node {n}{zone}: {endpoint} (process {pid})"))
+                }
+                None => print_status(format_args!("node {n}{zone}: not running")),
             }
         }
         let mut running = record.admin.iter().zip(&record.pids).filter(|(_, pid)| pid.is_some());
@@ -238,6 +261,7 @@ impl Shared {
                 print_status(format_args!("export STATOR_CERTS_DIR={}", local::quoted(certs)));
             }
         }
+        zones::describe(&record).into_iter().for_each(print_status);
         print_status(format_args!(
             "Stop the cluster with Ctrl-C, or with `kill {}`",
             std::process::id()

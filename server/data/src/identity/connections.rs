@@ -120,13 +120,15 @@ impl Security {
 
     /// The dialer for the other nodes of this cluster, or for those of another `region`.
     pub fn dialer(this: Option<&Arc<Self>>, region: Option<&str>) -> Dialer {
-        let Some(security) = this.cloned() else { return Dialer::default() };
+        let Some(security) = this.cloned() else { return Dialer::default().between_nodes() };
         Dialer::new(ToNodes { security, region: region.map(str::to_owned), is_forced: false })
+            .between_nodes()
     }
 
     /// A dialer for the other nodes that uses TLS before the switch, to try it.
     pub fn tls_dialer(self: &Arc<Self>) -> Dialer {
         Dialer::new(ToNodes { security: self.clone(), region: None, is_forced: true })
+            .between_nodes()
     }
 
     /// Regions switch one after another. So TLS to a region begins once its authority is known.
