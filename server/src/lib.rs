@@ -2,9 +2,9 @@
 //! requests, its own or those that arrive at its listeners.
 //!
 //! # Layers
-//! This crate starts and stops a node. The rest is in four internal crates, and each uses only
-//! those after it: `stator-server-protocols`, `stator-server-control`, `stator-server-data` and
-//! `stator-server-base`. Each has a table of its layers, which `tests/layers.rs` checks.
+//! This crate starts and stops a node. The rest is in five internal crates, and each uses only
+//! those after it: `stator-server-protocols`, `stator-server-recovery`, `stator-server-control`,
+//! `stator-server-data` and `stator-server-base`. `tests/layers.rs` checks their tables of layers.
 //!
 //! | layer | modules |
 //! |---|---|

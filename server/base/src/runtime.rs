@@ -16,6 +16,9 @@ use tokio::time::Instant;
 
 use crate::state::NodeState;
 
+/// A background task of a node, with its name.
+pub type Task = (&'static str, BoxFuture<'static, ()>);
+
 /// The most data in memory that a thread of the runtime reads in one step.
 const SMALL_BYTES_MAX: u64 = 64 << 10;
 

@@ -10,10 +10,9 @@
 //! | layer | modules |
 //! |---|---|
 //! | the entry of requests | `entry`, `health`, `parts` |
-//! | background tasks | `recovery`, `controller`, `upkeep`, `feeds` |
+//! | background tasks | `controller`, `upkeep`, `feeds` |
 //! | triggers | `triggers` |
-//! | PartiQL | `statements` |
-//! | who may call, and how much | `identity`, `throttling` |
+//! | who may call | `identity` |
 //! | tables and the cluster | `activity`, `cleanup`, `imports`, `exports`, `bulk`, `restores`, `backups`, `indexes`, `insights`, `tags`, `outbound`, `tables`, `regions`, `membership`, `verify`, `jobs`, `status` |
 #![allow(missing_docs, rustdoc::private_intra_doc_links, reason = "the crate is internal")]
 #![cfg_attr(
@@ -48,20 +47,15 @@ pub mod membership;
 #[cfg(feature = "server")]
 pub mod outbound;
 pub mod parts;
-pub mod recovery;
 #[cfg(feature = "server")]
 pub mod regions;
 #[cfg(not(feature = "server"))]
 #[path = "regions/no_grpc.rs"]
 pub mod regions;
 pub mod restores;
-#[cfg(feature = "server")]
-pub mod statements;
 pub mod status;
 pub mod tables;
 pub mod tags;
-#[cfg(feature = "server")]
-pub mod throttling;
 #[cfg(feature = "server")]
 pub mod triggers;
 #[cfg(not(feature = "server"))]

@@ -40,7 +40,7 @@ pub struct NodeParts {
     #[cfg(not(feature = "server"))]
     pub access: stator_server_data::identity::NoAccessControl,
     #[cfg(feature = "server")]
-    pub limits: Arc<crate::throttling::Limits>,
+    pub limits: Arc<stator_server_data::rate_limits::Limits>,
     #[cfg(feature = "server")]
     pub activity: Arc<crate::activity::Activity>,
     pub clock: Arc<dyn Clock>,

@@ -9,7 +9,8 @@
 //!
 //! | layer | modules |
 //! |---|---|
-//! | items | `permissions`, `serve`, `routing`, `throttling`, `local_faults` |
+//! | PartiQL | `statements` |
+//! | items | `rate_limits`, `permissions`, `serve`, `routing`, `throttling`, `local_faults` |
 //! | knowledge of the cluster | `snapshots`, `peers`, `catalog`, `liveness`, `events`, `disk_pace`, `identity`, `audit`, `context`, `wire` |
 //! | re-exported from stator-server-base | `advice`, `clock`, `config`, `dir`, `errors`, `faults`, `formats`, `metrics`, `planted`, `runtime`, `state`, `telemetry`, `text`, `traces` |
 #![allow(missing_docs, rustdoc::private_intra_doc_links, reason = "the crate is internal")]
@@ -35,9 +36,13 @@ pub mod local_faults;
 pub mod peers;
 #[cfg(feature = "server")]
 pub mod permissions;
+#[cfg(feature = "server")]
+pub mod rate_limits;
 pub mod routing;
 pub mod serve;
 pub mod snapshots;
+#[cfg(feature = "server")]
+pub mod statements;
 pub mod throttling;
 pub mod wire;
 

@@ -32,7 +32,6 @@ use stator_server_control::verify::Verify;
 #[cfg(feature = "server")]
 use stator_server_control::{
     activity, identity::AccessControl, identity::FileKeys, regions::links::Links,
-    throttling::Limits,
 };
 use stator_server_data::catalog::state::Catalog;
 use stator_server_data::clock::Clock;
@@ -43,6 +42,8 @@ use stator_server_data::identity::Security;
 use stator_server_data::liveness::NodeLiveness;
 use stator_server_data::peers::introduction::OwnIdentity;
 use stator_server_data::peers::{PeerContext, Peers};
+#[cfg(feature = "server")]
+use stator_server_data::rate_limits::Limits;
 use stator_server_data::routing::{Router, RoutingState};
 use stator_server_data::runtime::TokioExecutor;
 use stator_server_data::serve::{Service, ServiceContext};

@@ -54,7 +54,7 @@ impl Node {
                     task.abort();
                 }
             }
-            stator_server_control::recovery::stale::store_runs(&self.inner.membership).await;
+            stator_server_recovery::stale::store_runs(&self.inner.membership).await;
             let resources = self.inner.resources.clone();
             loops::join(self.close_mailboxes(), resources.clone()).await;
             if tokio::time::timeout(TASK_TIMEOUT, self.inner.state.tasks_ended()).await.is_err() {

@@ -6,11 +6,11 @@ use std::sync::Arc;
 
 use stator_consensus::NodeId;
 use stator_server_control::membership::own_id::NodeIdentity;
-use stator_server_control::recovery::rebuild;
 use stator_server_data::config::{ByteSize, EngineKind, LOG_SEGMENT_MIN, NodeConfig};
 use stator_server_data::dir::{COMPRESSION_FORMAT, CatalogMember, DataDir, DirError, Mode};
 use stator_server_data::errors::{StartError, refused};
 use stator_server_data::formats::WITH_CHECKED_BACKUPS;
+use stator_server_recovery::rebuild;
 use stator_storage::disk::{Disk, RealDisk, SparseDisk};
 use stator_storage::engine::{EngineOptions, Opened};
 

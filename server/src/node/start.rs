@@ -5,12 +5,12 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use stator_server_control::membership::join_check;
 use stator_server_control::membership::own_id::{self, NodeIdentity};
-use stator_server_control::recovery::{data_loss, rebuild, stale};
 use stator_server_data::config::{NodeConfig, SecretFiles};
 use stator_server_data::dir::runs::StaleMarker;
 use stator_server_data::dir::{DataDir, Mode};
 use stator_server_data::errors::{StartError, refused};
 use stator_server_data::identity::Security;
+use stator_server_recovery::{data_loss, rebuild, stale};
 
 use super::Node;
 use super::assembly::{assemble_node, start_replication};

@@ -12,7 +12,7 @@ use stator_server_control::feeds::FeedRoutes;
 use stator_server_control::jobs::Task;
 use stator_server_control::membership::Membership;
 use stator_server_control::parts::NodeParts;
-use stator_server_control::{recovery, upkeep};
+use stator_server_control::upkeep;
 use stator_server_data::runtime::fatal_on_panic;
 use stator_server_data::snapshots::send::SnapshotSender;
 use tokio::sync::mpsc::UnboundedReceiver;
@@ -38,7 +38,12 @@ impl Node {
         tasks.push(("the building of graphs", graphs.boxed()));
         tasks.extend(membership.tasks());
         let (old_engine, inspector) = (self.old_engine.clone(), loops.damage.clone());
-        tasks.extend(recovery::tasks(membership, old_engine, damage_found.clone(), inspector));
+        tasks.extend(stator_server_recovery::tasks(
+            membership,
+            old_engine,
+            damage_found.clone(),
+            inspector,
+        ));
         tasks.push(upkeep::reclaim::task(membership.clone(), damage_found.clone()));
         tasks.push(node.verify.clone().task());
         tasks.extend(super::jobs::tasks(node));

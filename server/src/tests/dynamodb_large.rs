@@ -4,7 +4,7 @@ use serde_json::json;
 use stator_model::EncodedItem;
 use stator_proto::json::item_from_dynamodb_json;
 use stator_proto::v1::ExecuteStatementRequest;
-use stator_server_control::statements::ExecuteStatement;
+use stator_server_data::statements::ExecuteStatement;
 use stator_server_protocols::dynamodb::large::translate;
 
 use super::dynamodb_reads::{LONG, empty_node, send, wait_active};

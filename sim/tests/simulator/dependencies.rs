@@ -86,7 +86,7 @@ fn read_dependencies(folder: &str) -> BTreeSet<String> {
 fn dependencies(folder: &str) -> BTreeSet<String> {
     let mut names = read_dependencies(folder);
     if folder == "server" {
-        for part in ["protocols", "control", "data", "base"] {
+        for part in ["protocols", "recovery", "control", "data", "base"] {
             names.remove(&format!("stator-server-{part}"));
             names.extend(read_dependencies(&format!("server/{part}")));
         }

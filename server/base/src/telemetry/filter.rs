@@ -12,7 +12,8 @@ const ALIASES: &[(&str, &str)] = &[
     ("controller::backups", "control::backups::run"),
     ("controller::backups", "control::restores::run"),
     ("controller::regions", "control::regions::run"),
-    ("limits", "control::throttling"),
+    ("limits", "data::rate_limits"),
+    ("recovery", "recovery"),
     ("security", "data::identity"),
     ("transfers", "control::bulk"),
     ("verify::write_rate", "control::verify::fast_writes"),
@@ -58,13 +59,14 @@ mod tests {
         for (module, target) in [
             ("node", "stator_server::node::start"),
             ("clock", "stator_server_base::clock::jumps"),
+            ("recovery::stale", "stator_server_recovery::stale"),
             ("routing", "stator_server_data::routing::forward"),
             ("membership::rounds", "stator_server_control::membership::rounds"),
             ("listener", "stator_server_protocols::listener::lane"),
             ("security::files", "stator_server_data::identity::files"),
             ("access", "stator_server_control::identity::keyring"),
             ("admission", "stator_server_data::throttling"),
-            ("limits", "stator_server_control::throttling"),
+            ("limits", "stator_server_data::rate_limits"),
             ("controller", "stator_server_control::regions::run"),
         ] {
             for level in ["=debug", ""] {

@@ -3,9 +3,8 @@
 use stator_model::Request;
 use stator_model::api::{Access, Memory, OperationKind};
 use stator_model::policy::{Demand, Need};
-
 #[cfg(feature = "server")]
-use crate::statements::Statements;
+use stator_server_data::statements::Statements;
 
 /// What a request is about to do.
 pub struct Action<'a> {

@@ -25,12 +25,14 @@ impl NodeParts {
                 Request::GetItem(get) => self.service.get_item(get, cx).await.map(Answer::GetItem),
                 #[cfg(feature = "server")]
                 Request::BatchGetItem(batch) if cx.is_charged() => {
-                    let answer = crate::throttling::get_allowed(&self.service, batch, cx);
+                    let answer =
+                        stator_server_data::rate_limits::get_allowed(&self.service, batch, cx);
                     answer.await.map(Answer::BatchGetItem)
                 }
                 #[cfg(feature = "server")]
                 Request::BatchWriteItem(batch) if cx.is_charged() => {
-                    let answer = crate::throttling::write_allowed(&self.service, batch, cx);
+                    let answer =
+                        stator_server_data::rate_limits::write_allowed(&self.service, batch, cx);
                     answer.await.map(Answer::BatchWriteItem)
                 }
                 _ => boxed(self, request, cx).await,

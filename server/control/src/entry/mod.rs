@@ -160,7 +160,7 @@ impl Entry {
 
     /// Enters with statements of PartiQL, and runs them.
     #[cfg(feature = "server")]
-    pub fn execute<'a, S: crate::statements::Statements>(
+    pub fn execute<'a, S: stator_server_data::statements::Statements>(
         &'a self,
         request: &'a S,
         bytes: usize,

@@ -8,12 +8,12 @@ use stator_server_data::audit::detail::{self, shortened};
 use stator_server_data::audit::{Event, Line};
 use stator_server_data::context::{CallContext, Caller, Identity};
 use stator_server_data::metrics::Outcome;
+use stator_server_data::rate_limits::{delay_refusal, is_over_limit};
 use stator_server_data::throttling::Permit;
 
 use super::action::{Action, Scope};
 use super::permissions::{Pending, authorize};
 use crate::parts::NodeParts;
-use crate::throttling::{delay_refusal, is_over_limit};
 
 /// A line names at most so many tables, and so many bytes of each text. Valid requests have less.
 const TABLES_MAX: usize = 100;

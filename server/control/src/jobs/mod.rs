@@ -19,9 +19,9 @@ mod steps;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::BoxFuture;
 use stator_catalog::records::TableRecord;
 use stator_model::Result;
+pub use stator_server_data::runtime::Task;
 use stator_server_data::serve::Service;
 
 pub use self::runner::Runner;
@@ -29,9 +29,6 @@ pub(crate) use self::runner::report;
 
 /// The timeout of a read or write of the catalog.
 pub(crate) const CATALOG_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// A background task of a node, with its name.
-pub type Task = (&'static str, BoxFuture<'static, ()>);
 
 /// Work of the node that leads the catalog.
 pub trait Job: Send + Sync + 'static {

@@ -20,7 +20,7 @@ pub mod joining;
 mod leaders;
 pub mod operations;
 pub mod own_id;
-pub(crate) mod roster;
+pub mod roster;
 pub(crate) mod rounds;
 
 use std::sync::Arc;
@@ -44,7 +44,7 @@ use crate::status::StatusReader;
 
 /// The advice for a node that cannot continue with its data directory, and whose data other nodes
 /// have.
-pub(crate) const JOIN_AGAIN: &str =
+pub const JOIN_AGAIN: &str =
     "start the node with an empty --data-dir and with --join ADDRESS instead of --initial-nodes";
 
 /// This node's membership in its cluster. `recovery` and `upkeep` also work on its parts.

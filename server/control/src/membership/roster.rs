@@ -99,7 +99,7 @@ impl Membership {
     }
 
     /// The error message for a node that has been removed from its cluster.
-    pub(crate) fn was_removed(&self) -> String {
+    pub fn was_removed(&self) -> String {
         format!(
             "node {} was removed from its cluster. To add this host again, {JOIN_AGAIN}",
             self.record.id
@@ -107,7 +107,7 @@ impl Membership {
     }
 
     /// The roster, with the newest configuration of the catalog that this node knows.
-    pub(crate) fn roster(&self) -> StoredMembers {
+    pub fn roster(&self) -> StoredMembers {
         let catalog = self.service.catalog_configuration();
         StoredMembers {
             catalog: (catalog.index > 0).then(|| (*catalog).clone()),
@@ -116,7 +116,7 @@ impl Membership {
     }
 
     /// Writes `members.toml` if the roster has changed.
-    pub(crate) async fn store_roster(&self) {
+    pub async fn store_roster(&self) {
         let Some(dir) = self.dir.clone().filter(|_| self.peers.is_some()) else { return };
         let mut stored = self.roster.stored.clone().lock_owned().await;
         let members = self.roster();
@@ -151,7 +151,7 @@ pub(crate) fn to_wire(members: StoredMembers) -> wire::ClusterMembers {
 }
 
 /// Decodes the roster of another node, without its invalid parts.
-pub(crate) fn from_wire(members: wire::ClusterMembers) -> StoredMembers {
+pub fn from_wire(members: wire::ClusterMembers) -> StoredMembers {
     let is_valid =
         |node: &wire::KnownNode| (1..1 << 20).contains(&node.node_id) && is_address(&node.address);
     let nodes = members.nodes.into_iter().filter(is_valid).take(KNOWN_NODES_MAX);

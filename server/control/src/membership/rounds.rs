@@ -87,7 +87,7 @@ impl Membership {
 
     /// Stores that this run has reached the catalog, for a later refusal of the data directory
     /// (R34).
-    pub(crate) async fn store_serving(&self) {
+    pub async fn store_serving(&self) {
         let Some((peers, dir)) = self.peers.clone().zip(self.dir.clone()) else { return };
         if peers.runs.is_serving_stored() {
             return;

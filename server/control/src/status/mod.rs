@@ -59,7 +59,7 @@ pub(crate) type Statuses = BTreeMap<NodeId, Vec<wire::GroupStatus>>;
 pub type HealthSource = Box<dyn Fn() -> Option<NodeHealth> + Send + Sync>;
 
 /// Whether a replica's partition has split. Its state then says nothing about its hashes (R66).
-pub(crate) fn has_split(status: &wire::GroupStatus) -> bool {
+pub fn has_split(status: &wire::GroupStatus) -> bool {
     let splits = stator_server_data::wire::reported_splits(status);
     splits.last().is_some_and(|split| split.order.parent.0 == status.group)
 }
@@ -287,7 +287,7 @@ impl StatusReader {
     }
 
     /// Returns the report of any node.
-    pub(crate) async fn report_of(
+    pub async fn report_of(
         &self,
         at: NodeId,
         groups: &[u64],
@@ -307,7 +307,7 @@ impl StatusReader {
     }
 
     /// Returns the reports of several nodes, without the nodes that do not answer.
-    pub(crate) async fn reports_on(
+    pub async fn reports_on(
         &self,
         nodes: impl Iterator<Item = NodeId>,
         groups: &[u64],
@@ -348,10 +348,7 @@ impl StatusReader {
     }
 
     /// Returns the nodes that answer now.
-    pub(crate) async fn answering_nodes(
-        &self,
-        nodes: impl Iterator<Item = NodeId>,
-    ) -> BTreeSet<NodeId> {
+    pub async fn answering_nodes(&self, nodes: impl Iterator<Item = NodeId>) -> BTreeSet<NodeId> {
         self.statuses_on(nodes, &[CATALOG_GROUP.0]).await.into_keys().collect()
     }
 

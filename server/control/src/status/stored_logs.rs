@@ -10,13 +10,13 @@ use stator_storage::log::Recovery;
 use stator_storage::partition::PartitionSpec;
 
 #[derive(Default)]
-pub struct StoredLogs(pub(crate) BTreeMap<GroupId, StoredLog>);
+pub struct StoredLogs(pub BTreeMap<GroupId, StoredLog>);
 
-pub(crate) struct StoredLog {
-    pub(crate) term: u64,
-    pub(crate) commit: u64,
+pub struct StoredLog {
+    pub term: u64,
+    pub commit: u64,
     /// `None` if the engine lacks the replica.
-    pub(crate) spec: Option<Arc<PartitionSpec>>,
+    pub spec: Option<Arc<PartitionSpec>>,
 }
 
 impl StoredLogs {
@@ -36,7 +36,7 @@ impl StoredLogs {
         Self(logs)
     }
 
-    pub(crate) fn get(&self, group: GroupId) -> Option<&StoredLog> {
+    pub fn get(&self, group: GroupId) -> Option<&StoredLog> {
         self.0.get(&group)
     }
 }

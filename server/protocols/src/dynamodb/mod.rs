@@ -70,12 +70,12 @@ use stator_model::{Error, Result};
 use stator_proto::operation::Effect;
 use stator_server_control::entry::{Action, Entry, Scope};
 use stator_server_control::parts::NodeParts;
-use stator_server_control::statements::{
-    self, BatchExecuteStatement, ExecuteStatement, ExecuteTransaction, Statements,
-};
 use stator_server_control::tags::name_missing_arn;
 use stator_server_data::audit::detail;
 use stator_server_data::context::CallContext;
+use stator_server_data::statements::{
+    self, BatchExecuteStatement, ExecuteStatement, ExecuteTransaction, Statements,
+};
 
 use self::arns::TableArns;
 use self::backups::BackupCall;

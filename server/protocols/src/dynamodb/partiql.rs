@@ -10,10 +10,10 @@ use stator_model::Result;
 use stator_model::api::ConsumedCapacity;
 use stator_model::error::CancellationReason;
 use stator_proto::json::TypedItem;
-use stator_server_control::statements::{
+use stator_server_data::serve::pages::bytes_of;
+use stator_server_data::statements::{
     StatementInput, StatementOutcome, StatementPage, TransactionAnswer,
 };
-use stator_server_data::serve::pages::bytes_of;
 
 use super::answer::{Consumed, Items, ItemsBody, Stored, to_json};
 use super::fields::Fields;

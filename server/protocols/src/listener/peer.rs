@@ -21,7 +21,6 @@ use stator_proto::peer::v1::peer_server::Peer;
 use stator_replicas::lifecycle::{Inheritance, NewReplica, ReplicaName};
 use stator_server_control::entry::Entry;
 use stator_server_control::parts::NodeParts;
-use stator_server_control::recovery::data_loss;
 use stator_server_control::verify::{Comparison, VERIFY_TIME_MAX, sum_to_wire};
 use stator_server_data::audit::{Event, Line};
 use stator_server_data::context::Identity;
@@ -34,6 +33,8 @@ use stator_server_data::wire::{
     from_member_change, from_replica_spec, from_splits, from_suspects, from_table_settings,
     to_configurations,
 };
+use stator_server_recovery::data_loss;
+use stator_server_recovery::lost_quorum::{raise_format, restore_here};
 use tokio_stream::Stream;
 use tonic::metadata::AsciiMetadataValue;
 use tonic::{Response, Status, Streaming};
@@ -316,11 +317,9 @@ impl Peer for PeerService {
                 .ok_or_else(|| Status::invalid_argument("invalid split"))?,
             heirs: self.new_replicas(heirs)?.into_iter().map(|heir| heir.spec).collect(),
         };
-        let restored = self
-            .node
-            .membership
-            .restore_here(self.new_replicas(specs)?, settings, inheritance)
-            .await;
+        let restored =
+            restore_here(&self.node.membership, self.new_replicas(specs)?, settings, inheritance)
+                .await;
         Ok(Response::new(to_configurations(&restored.map_err(Status::failed_precondition)?)))
     }
 
@@ -349,7 +348,7 @@ impl Peer for PeerService {
         request: tonic::Request<wire::SkipLostWritesRequest>,
     ) -> Result<Response<wire::SkipLostWritesResponse>, Status> {
         let wire::SkipLostWritesRequest { group, index } = request.into_inner();
-        self.node.membership.raise_format().map_err(Status::failed_precondition)?;
+        raise_format(&self.node.membership).map_err(Status::failed_precondition)?;
         // With the index 0, the caller only prepares this node for the skips of other nodes.
         if index > 0 {
             let skipped = self.node.lifecycle.skip_lost_writes(GroupId(group), index).await;

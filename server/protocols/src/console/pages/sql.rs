@@ -6,7 +6,7 @@ use stator_model::Result;
 use stator_model::api::OperationKind;
 use stator_model::partiql::{Diagnosis, Statement};
 use stator_proto::v1::ExecuteStatementRequest;
-use stator_server_control::statements::ExecuteStatement;
+use stator_server_data::statements::ExecuteStatement;
 use tokio::time::Instant;
 
 use super::item_grid;

@@ -14,10 +14,10 @@ use stator_model::vector::VectorIndex;
 use stator_model::write::prepare_batch;
 use stator_model::{Answer, Error, Request, Result};
 use stator_server_control::parts::NodeParts;
-use stator_server_control::statements::ItemServer;
 use stator_server_data::catalog::table::Table;
 use stator_server_data::context::CallContext;
 use stator_server_data::local_faults::{FaultKind, Faults, OldVersion, Subject};
+use stator_server_data::statements::ItemServer;
 
 use super::batches::{self, Unprocessed};
 use super::stale;

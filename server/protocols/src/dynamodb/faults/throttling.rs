@@ -5,7 +5,7 @@ use stator_catalog::options::TableOptions;
 use stator_model::api::OperationKind;
 use stator_model::shape::STREAMS_OPERATIONS;
 use stator_model::{Error, ErrorKind};
-use stator_server_control::throttling::throughput_exceeded;
+use stator_server_data::rate_limits::throughput_exceeded;
 
 use super::items::Target;
 use crate::dynamodb::Region;

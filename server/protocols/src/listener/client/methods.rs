@@ -6,7 +6,8 @@ use stator_proto::v1;
 use stator_proto::v1::stator_server::Stator;
 use stator_server_control::membership::description::{describe_cluster, describe_routes};
 use stator_server_control::membership::operations::set_node_state;
-use stator_server_control::statements::{ExecuteStatement, ExecuteTransaction};
+use stator_server_data::statements::{ExecuteStatement, ExecuteTransaction};
+use stator_server_recovery::lost_quorum::remove_lost_nodes;
 use tonic::{Response, Status};
 
 use super::ClientService;
@@ -113,7 +114,7 @@ macro_rules! all_methods {
         set_node_state: SetNodeStateRequest -> SetNodeStateResponse,
             |node, message, cx| set_node_state(&node.membership, message, cx);
         remove_lost_nodes: RemoveLostNodesRequest -> RemoveLostNodesResponse,
-            |node, message, _| node.membership.remove_lost_nodes(message);
+            |node, message, _| remove_lost_nodes(&node.membership, message);
         describe_routes: DescribeRoutesRequest -> DescribeRoutesResponse,
             |node, it, cx| async move { describe_routes(&node.membership, &it.table_name, cx).await };
         add_region: AddRegionRequest -> AddRegionResponse,

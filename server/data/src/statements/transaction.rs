@@ -7,12 +7,12 @@ use stator_model::error::{CancellationCode, CancellationReason};
 use stator_model::partiql::{TransactPlan, TransactStatement};
 use stator_model::policy::{Demand, Parameters};
 use stator_model::{EncodedItem, Error, ErrorKind, Result};
-use stator_server_data::catalog::table::Table;
-use stator_server_data::context::CallContext;
-use stator_server_data::serve::Service;
-use stator_server_data::throttling::Admission;
 
 use super::{ItemServer, StatementInput, Statements};
+use crate::catalog::table::Table;
+use crate::context::CallContext;
+use crate::serve::Service;
+use crate::throttling::Admission;
 
 /// The statements of a transaction.
 #[derive(Debug)]

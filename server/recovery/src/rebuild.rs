@@ -16,6 +16,7 @@ use stator_proto::v1;
 use stator_replicas::lifecycle::rebuild::sources::{
     MissingSource, Voter, VoterState, check_sources,
 };
+use stator_server_control::membership::Membership;
 use stator_server_data::config::NodeConfig;
 use stator_server_data::dir::members::StoredMembers;
 use stator_server_data::dir::{DataDir, Identity};
@@ -23,8 +24,6 @@ use stator_server_data::errors::{StartError, refused};
 use stator_server_data::peers::grpc;
 use stator_storage::engine::noted_damage;
 use tokio::time::Instant;
-
-use crate::membership::Membership;
 
 /// The error message when a single node is ordered to rebuild its engine.
 pub const NO_OTHER_NODE: &str =

@@ -16,11 +16,12 @@ use stator_catalog::splits::retire;
 use stator_consensus::{GroupId, NodeId};
 use stator_proto::peer::v1::ReplicaRole;
 use stator_replicas::lifecycle::{Inheritance, NewReplica, ReplicaName};
+use stator_server_control::membership::Membership;
+use stator_server_control::status::has_split;
 
 use super::data_loss::logs::ask_all;
 use super::lost_quorum::plan::{is_complete, restarted_on};
-use crate::membership::Membership;
-use crate::status::has_split;
+use super::lost_quorum::restore_here;
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
@@ -112,7 +113,7 @@ async fn divide(
     if !heirs.is_empty() {
         let old = NewReplica { spec: (*replica.spec).clone(), has_founders: false, is_split: true };
         let inheritance = Inheritance { splits: table.related_splits(&parent.partition), heirs };
-        node.restore_here(vec![old], table.settings.for_partitions(), inheritance).await?;
+        restore_here(node, vec![old], table.settings.for_partitions(), inheritance).await?;
     }
     lifecycle.remove_replicas(vec![name]).await
 }

@@ -23,6 +23,7 @@ use stator_model::{Error, Result};
 use stator_proto::peer::v1 as wire;
 use stator_proto::v1::{self, LostPartition};
 use stator_replicas::lifecycle::{Inheritance, NewReplica, ReplicaName};
+use stator_server_control::membership::Membership;
 use stator_server_data::dir::MEMBER_CHANGES_FORMAT;
 use stator_server_data::dir::members::KnownNode;
 use stator_server_data::errors::unavailable;
@@ -34,7 +35,6 @@ use stator_storage::partition::split::Split;
 use tokio::time::Instant;
 
 use self::plan::{CatalogQuorum, Remains, Restoration, plan, unrecorded_splits};
-use crate::membership::Membership;
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a node may take to apply the rest of a replica's log.
@@ -63,81 +63,75 @@ fn check_stored(is_stored: bool) -> Result<()> {
     is_stored.then_some(()).ok_or_else(|| unavailable("the table is being changed"))
 }
 
-impl Membership {
-    /// Returns the partitions that have no quorum without the named nodes. If the request confirms
-    /// the losses, removes these nodes and restores the partitions.
-    ///
-    /// # Errors
-    /// One of the nodes is unknown or answers, another node does not answer, no replica of the
-    /// catalog is left, or more would be lost than is accepted.
-    pub async fn remove_lost_nodes(
-        &self,
-        request: v1::RemoveLostNodesRequest,
-    ) -> Result<v1::RemoveLostNodesResponse> {
-        let nodes: BTreeSet<NodeId> = request.node_ids.into_iter().map(NodeId).collect();
-        if nodes.is_empty() {
-            return Err(Error::validation("no node is given: name the nodes that are lost"));
-        }
-        let known = self.roster().nodes;
-        let is_known = |node: &NodeId| known.iter().any(|it| it.node_id == node.0);
-        if let Some(unknown) = nodes.iter().find(|node| !is_known(node)) {
+/// Returns the partitions that have no quorum without the named nodes. If the request confirms
+/// the losses, removes these nodes and restores the partitions.
+///
+/// # Errors
+/// One of the nodes is unknown or answers, another node does not answer, no replica of the
+/// catalog is left, or more would be lost than is accepted.
+pub async fn remove_lost_nodes(
+    here: &Membership,
+    request: v1::RemoveLostNodesRequest,
+) -> Result<v1::RemoveLostNodesResponse> {
+    let nodes: BTreeSet<NodeId> = request.node_ids.into_iter().map(NodeId).collect();
+    if nodes.is_empty() {
+        return Err(Error::validation("no node is given: name the nodes that are lost"));
+    }
+    let known = here.roster().nodes;
+    let is_known = |node: &NodeId| known.iter().any(|it| it.node_id == node.0);
+    if let Some(unknown) = nodes.iter().find(|node| !is_known(node)) {
+        return Err(Error::validation(format!("node {unknown} is not a member of this cluster")));
+    }
+    let (lost, others): (Vec<_>, Vec<_>) =
+        known.into_iter().partition(|node| node.removed || nodes.contains(&NodeId(node.node_id)));
+    if let Some(running) = here.status.answering_nodes(nodes.iter().copied()).await.first() {
+        return Err(Error::validation(format!(
+            "node {running} answers, so it is not lost: remove it without --lost"
+        )));
+    }
+    let ids = |nodes: &[KnownNode]| {
+        nodes.iter().map(|node| NodeId(node.node_id)).collect::<BTreeSet<_>>()
+    };
+    let removal = LostNodes { node: here, others: ids(&others), lost: ids(&lost), named: nodes };
+    let affected = removal.affected_partitions().await?;
+    if request.is_confirmed {
+        let accepted: AcceptedLosses =
+            request.accepted_losses.iter().map(|it| (it.group, it.survivor_node_id)).collect();
+        if let Some(more) = affected.iter().find(|it| !is_accepted(it, &accepted)) {
             return Err(Error::validation(format!(
-                "node {unknown} is not a member of this cluster"
+                "table {} would lose more than was confirmed, so nothing was changed",
+                more.table_name
             )));
         }
-        let (lost, others): (Vec<_>, Vec<_>) = known
-            .into_iter()
-            .partition(|node| node.removed || nodes.contains(&NodeId(node.node_id)));
-        if let Some(running) = self.status.answering_nodes(nodes.iter().copied()).await.first() {
-            return Err(Error::validation(format!(
-                "node {running} answers, so it is not lost: remove it without --lost"
-            )));
-        }
-        let ids = |nodes: &[KnownNode]| {
-            nodes.iter().map(|node| NodeId(node.node_id)).collect::<BTreeSet<_>>()
-        };
-        let removal =
-            LostNodes { node: self, others: ids(&others), lost: ids(&lost), named: nodes };
-        let affected = removal.affected_partitions().await?;
-        if request.is_confirmed {
-            let accepted: AcceptedLosses =
-                request.accepted_losses.iter().map(|it| (it.group, it.survivor_node_id)).collect();
-            if let Some(more) = affected.iter().find(|it| !is_accepted(it, &accepted)) {
-                return Err(Error::validation(format!(
-                    "table {} would lose more than was confirmed, so nothing was changed",
-                    more.table_name
-                )));
+        lost.into_iter().for_each(|node| here.record_node(KnownNode { removed: true, ..node }));
+        here.store_roster().await;
+        let deadline = Instant::now() + PATIENCE;
+        while let Err(error) = removal.restore_all(&affected).await {
+            if Instant::now() >= deadline {
+                return Err(error);
             }
-            lost.into_iter().for_each(|node| self.record_node(KnownNode { removed: true, ..node }));
-            self.store_roster().await;
-            let deadline = Instant::now() + PATIENCE;
-            while let Err(error) = removal.restore_all(&affected).await {
-                if Instant::now() >= deadline {
-                    return Err(error);
-                }
-                tokio::time::sleep(RETRY_PAUSE).await;
-            }
+            tokio::time::sleep(RETRY_PAUSE).await;
         }
-        Ok(v1::RemoveLostNodesResponse { partitions: affected })
     }
+    Ok(v1::RemoveLostNodesResponse { partitions: affected })
+}
 
-    /// Makes replicas on this node the only members of their groups.
-    pub async fn restore_here(
-        &self,
-        replicas: Vec<NewReplica>,
-        settings: TableSettings,
-        inheritance: Inheritance,
-    ) -> Result<Vec<(GroupId, Arc<Configuration>)>, String> {
-        self.raise_format()?;
-        self.lifecycle.restore_quorums_with(replicas, settings, inheritance).await
-    }
+/// Makes replicas on this node the only members of their groups.
+pub async fn restore_here(
+    here: &Membership,
+    replicas: Vec<NewReplica>,
+    settings: TableSettings,
+    inheritance: Inheritance,
+) -> Result<Vec<(GroupId, Arc<Configuration>)>, String> {
+    raise_format(here)?;
+    here.lifecycle.restore_quorums_with(replicas, settings, inheritance).await
+}
 
-    /// Raises the format of the data directory before a replica skips indexes. A cluster without a
-    /// quorum may not have raised it (R36).
-    pub fn raise_format(&self) -> Result<(), String> {
-        let Some(dir) = &self.dir else { return Ok(()) };
-        dir.require_format(MEMBER_CHANGES_FORMAT).map_err(|error| error.to_string())
-    }
+/// Raises the format of the data directory before a replica skips indexes. A cluster without a
+/// quorum may not have raised it (R36).
+pub fn raise_format(here: &Membership) -> Result<(), String> {
+    let Some(dir) = &here.dir else { return Ok(()) };
+    dir.require_format(MEMBER_CHANGES_FORMAT).map_err(|error| error.to_string())
 }
 
 /// The removal of lost nodes.
@@ -337,13 +331,13 @@ impl LostNodes<'_> {
             None => {
                 lifecycle.remove_replicas(earlier.into_iter().collect()).await?;
                 let heirs = heirs.iter().filter_map(|it| table.replica_on(it, *node)).collect();
-                self.node
-                    .restore_here(
-                        vec![lifecycle.new_replica(table, partition)?],
-                        settings,
-                        Inheritance { splits, heirs },
-                    )
-                    .await?
+                restore_here(
+                    self.node,
+                    vec![lifecycle.new_replica(table, partition)?],
+                    settings,
+                    Inheritance { splits, heirs },
+                )
+                .await?
             }
             Some(peers) => {
                 let text = |failure: CallFailure| failure.to_string();

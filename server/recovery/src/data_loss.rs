@@ -29,6 +29,7 @@ use stator_proto::peer::v1 as wire;
 use stator_replicas::Resources;
 use stator_replicas::inventory::Inventory;
 use stator_replicas::lifecycle::lost_writes::skip_stored;
+use stator_server_control::membership::{JOIN_AGAIN, Membership};
 use stator_server_data::dir::runs::StaleMarker;
 use stator_server_data::peers::Peers;
 use stator_server_data::runtime::run_on_storage;
@@ -38,7 +39,7 @@ use tokio::time::Instant;
 
 use self::logs::ClusterLogs;
 use self::skips::Skip;
-use crate::membership::{JOIN_AGAIN, Membership};
+use super::lost_quorum::raise_format;
 
 /// How long another node may take to apply the rest of a replica's log.
 const SKIP_TIMEOUT: Duration = Duration::from_secs(20);
@@ -71,7 +72,7 @@ pub async fn accept(
     // The repairs and the snapshots that follow may need the newer format, and the copy may be
     // older than that format (R36).
     if skips::old_version(&answers).is_none() {
-        node.raise_format()?;
+        raise_format(node)?;
     }
     answers.remove(&node.record.id);
     let last_run = answers.values().map(|answer| answer.caller_run_number).max().unwrap_or(0);
@@ -202,7 +203,7 @@ async fn carry_out(
         } else if at == node.record.id {
             let spec = on_storage(node, move |it| read_spec(it.engine.as_ref(), group)).await?;
             let spec = Arc::new(spec.ok_or("the replica is damaged")?);
-            node.raise_format()?;
+            raise_format(node)?;
             on_storage(node, move |it| skip_stored(it, &spec, index).map(drop)).await
         } else if skips::is_serving(at, answers) {
             let request = wire::SkipLostWritesRequest { group: group.0, index };

@@ -20,15 +20,15 @@ use std::time::Duration;
 use stator_model::error::{ErrorCode, Retry};
 use stator_model::sync::Mutex;
 use stator_model::{Error, ErrorKind, Result};
-use stator_server_data::routing::Router;
-use stator_server_data::serve::Service;
 use tokio::sync::Notify;
 
-pub(crate) use self::batches::{get_allowed, write_allowed};
+pub use self::batches::{get_allowed, write_allowed};
 use self::buckets::{Pools, Shares, Size};
 use self::throughput::ProvisionedCache;
 pub use self::throughput::throughput_exceeded;
-use crate::jobs::Task;
+use crate::routing::Router;
+use crate::runtime::Task;
+use crate::serve::Service;
 
 /// The rate limits of a node.
 pub struct Limits {
@@ -53,7 +53,7 @@ impl Limits {
     }
 
     /// Whether tables are limited to their provisioned throughput.
-    pub(crate) fn enforces_throughput(&self) -> bool {
+    pub fn enforces_throughput(&self) -> bool {
         self.service.config.enforces_throughput || self.service.catalog.enforces_throughput()
     }
 
@@ -61,7 +61,7 @@ impl Limits {
     ///
     /// # Errors
     /// `ThrottlingException` if the key is over its rate.
-    pub(crate) fn admit_request(&self, key_name: &str, rate: u32) -> Result<()> {
+    pub fn admit_request(&self, key_name: &str, rate: u32) -> Result<()> {
         let size = Size { rate: rate.into(), capacity: rate.into() };
         let now_ns = self.service.clock.monotonic_ns();
         let mut shares = self.shares.lock();

@@ -6,10 +6,11 @@ use stator_model::Result;
 use stator_model::api::{
     BatchGetItem, BatchGetItemAnswer, BatchWriteItem, BatchWriteItemAnswer, KeysAndAttributes,
 };
-use stator_server_data::context::CallContext;
-use stator_server_data::serve::Service;
 
-pub(crate) fn write_allowed<'a>(
+use crate::context::CallContext;
+use crate::serve::Service;
+
+pub fn write_allowed<'a>(
     service: &'a Service,
     request: &'a BatchWriteItem,
     cx: &'a CallContext,
@@ -28,7 +29,7 @@ pub(crate) fn write_allowed<'a>(
     })
 }
 
-pub(crate) fn get_allowed<'a>(
+pub fn get_allowed<'a>(
     service: &'a Service,
     request: &'a BatchGetItem,
     cx: &'a CallContext,

@@ -15,14 +15,14 @@ mod transaction;
 use stator_model::api::OperationKind;
 use stator_model::policy::Demand;
 use stator_model::{AttributeValue, Result};
-use stator_server_data::context::CallContext;
-use stator_server_data::serve::Service;
-use stator_server_data::throttling::Admission;
 
 pub use self::batch::{BatchExecuteStatement, StatementOutcome};
 pub use self::items::ItemServer;
 pub use self::operations::{ExecuteStatement, StatementPage};
 pub use self::transaction::{ExecuteTransaction, TransactionAnswer};
+use crate::context::CallContext;
+use crate::serve::Service;
+use crate::throttling::Admission;
 
 /// A statement before it is parsed.
 #[derive(Default)]

@@ -10,11 +10,11 @@ use std::collections::BTreeMap;
 use stator_consensus::{GroupId, ReplicaId};
 use stator_replicas::Resources;
 use stator_replicas::inventory::Inventory;
+use stator_server_control::membership::{JOIN_AGAIN, Membership};
 use stator_storage::log::{GroupRecovery, Record, Recovery};
 use stator_storage::partition::discard;
 
 use super::{LogsByGroup, RECORDS_AT_ONCE, append, newest_log, on_storage};
-use crate::membership::{JOIN_AGAIN, Membership};
 
 /// Removes the replaced replicas from the log, from `recovery` and from the engine.
 pub(super) async fn delete(

@@ -8,13 +8,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use stator_replicas::damage::{DamagedFile, Inspector, with_remedy};
+use stator_server_control::membership::Membership;
 use stator_server_data::dir::DataDir;
 use stator_server_data::errors::{StartError, refused};
 use stator_server_data::runtime::run_on_storage;
 use tokio::sync::Notify;
 
 use super::rebuild::{self, AGREE_TIMEOUT};
-use crate::membership::Membership;
 
 /// How often to ask the other nodes whether they have the data for a rebuild.
 const ASK_INTERVAL: Duration = Duration::from_secs(10);

@@ -7,12 +7,12 @@ use stator_model::limits::PAGE_BYTES_MAX;
 use stator_model::partiql::{Plan, ReadOptions, Statement};
 use stator_model::policy::{Demand, Parameters, Resource};
 use stator_model::{EncodedItem, Item, Result};
-use stator_server_data::catalog::table::Table;
-use stator_server_data::context::CallContext;
-use stator_server_data::serve::Service;
-use stator_server_data::throttling::Admission;
 
 use super::{ItemServer, StatementInput, Statements, token};
+use crate::catalog::table::Table;
+use crate::context::CallContext;
+use crate::serve::Service;
+use crate::throttling::Admission;
 
 /// The maximum number of keys or ranges that a page reads, as in DynamoDB.
 const PARTS_PER_PAGE: usize = 10;

@@ -11,12 +11,12 @@ use stator_model::partiql::Plan;
 use stator_model::policy::Demand;
 use stator_model::schema::KeySchema;
 use stator_model::{EncodedItem, Error, ErrorKind, Result};
-use stator_server_data::context::CallContext;
-use stator_server_data::serve::Service;
-use stator_server_data::throttling::{Admission, AnswerSpace, overloaded};
 
 use super::{ExecuteStatement, ItemServer, StatementInput, Statements, items};
-use crate::throttling::throughput_exceeded;
+use crate::context::CallContext;
+use crate::rate_limits::throughput_exceeded;
+use crate::serve::Service;
+use crate::throttling::{Admission, AnswerSpace, overloaded};
 
 /// The statements of a batch. An invalid one does not keep the others from running.
 #[derive(Debug)]

@@ -9,10 +9,10 @@ use stator_model::error::Retry;
 use stator_model::policy::Resource;
 use stator_model::sync::Mutex;
 use stator_model::{Error, ErrorKind, Result};
-use stator_server_data::context::CallContext;
 
 use super::buckets::{Share, Size};
 use super::{Limits, RETRY_AFTER};
+use crate::context::CallContext;
 
 /// As in DynamoDB, a bucket saves the unused capacity of this many seconds.
 const BURST_SECONDS: f64 = 300.0;
@@ -59,7 +59,7 @@ impl Limits {
     ///
     /// # Errors
     /// `ProvisionedThroughputExceededException`.
-    pub(crate) async fn admit_items(
+    pub async fn admit_items(
         &self,
         resources: &[Resource<'_>],
         (writes, is_batch): (bool, bool),
@@ -108,7 +108,7 @@ impl Limits {
     }
 
     /// Takes the capacity that a request has consumed out of the buckets.
-    pub(crate) fn charge(&self, writes: bool, cx: &CallContext) {
+    pub fn charge(&self, writes: bool, cx: &CallContext) {
         for (name, usage) in cx.usage() {
             let Some(table) = self.service.catalog.tables.last_known(&name) else { continue };
             let units = self.provisioned.of(&table.record);

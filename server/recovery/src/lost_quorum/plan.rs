@@ -10,11 +10,10 @@ use stator_proto::peer::v1 as wire;
 use stator_proto::peer::v1::ReplicaRole;
 use stator_proto::v1::LostPartition;
 use stator_replicas::lifecycle::lost_quorum::index_after_loss;
+use stator_server_control::status::has_split;
 use stator_server_data::errors::unavailable;
 use stator_server_data::wire::reported_splits;
 use stator_storage::partition::split::Split;
-
-use crate::status::has_split;
 
 /// Where a partition without a quorum continues.
 #[derive(Debug)]
@@ -169,10 +168,7 @@ fn best_replica(
 }
 
 /// The record of a partition that starts again after a loss, with a new replica on `node`.
-pub(in crate::recovery) fn restarted_on(
-    partition: &PartitionRecord,
-    node: NodeId,
-) -> Option<PartitionRecord> {
+pub(crate) fn restarted_on(partition: &PartitionRecord, node: NodeId) -> Option<PartitionRecord> {
     let version = index_after_loss(partition.version);
     let members = vec![Member { replica: ReplicaId::added(version, node)?, node }];
     Some(PartitionRecord {
@@ -233,7 +229,7 @@ fn plan_partition<'a>(
     Some(Ok(Restoration { table, partition: restarted_on(&partition, node)?, node, remains }))
 }
 
-pub(in crate::recovery) fn is_complete(status: &wire::GroupStatus) -> bool {
+pub(crate) fn is_complete(status: &wire::GroupStatus) -> bool {
     matches!(status.role(), ReplicaRole::Leader | ReplicaRole::Follower | ReplicaRole::Learner)
 }
 
@@ -259,4 +255,4 @@ fn can_elect_leader(
 }
 
 #[cfg(test)]
-pub(in crate::recovery) mod tests;
+pub(crate) mod tests;

@@ -4,7 +4,7 @@ use stator_storage::partition::split::SplitOrder;
 
 use super::*;
 
-pub(in crate::recovery) const GROUP: u64 = 7 << 32;
+pub(crate) const GROUP: u64 = 7 << 32;
 
 /// A table whose only partition has a replica on each of the nodes 1 to `copies`.
 fn table(copies: u64) -> TableRecord {
@@ -143,7 +143,7 @@ fn only_a_table_starts_without_items() {
 }
 
 /// A table whose partition 0 has split into 1 and 2, and 1 into 3 and 4.
-pub(in crate::recovery) fn split_twice(copies: u64) -> (TableRecord, [Split; 2]) {
+pub(crate) fn split_twice(copies: u64) -> (TableRecord, [Split; 2]) {
     let mut table = table(copies);
     let splits = [0, 1].map(|number: u64| Split {
         order: SplitOrder {

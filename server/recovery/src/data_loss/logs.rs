@@ -9,27 +9,24 @@ use stator_catalog::records::CATALOG_GROUP;
 use stator_consensus::{Configuration, GroupId, NodeId};
 use stator_proto::peer::v1 as wire;
 use stator_replicas::Resources;
+use stator_server_control::membership::{Membership, roster};
 use stator_server_data::peers::Peers;
 use stator_server_data::peers::runs::Phase;
 use stator_storage::partition::lineage::Lineage;
 use stator_storage::partition::{AppliedRecord, ReplicaState};
 
 use super::on_storage;
-use crate::membership::{Membership, roster};
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The logs of all nodes, including this one.
-pub(in crate::recovery) type ClusterLogs = BTreeMap<NodeId, wire::DescribeLogsResponse>;
+pub(crate) type ClusterLogs = BTreeMap<NodeId, wire::DescribeLogsResponse>;
 
 /// Reads the logs of all nodes, including those that joined after the copy was made.
 ///
 /// It also spreads the catalog's newest configuration, from which every node learns that table ids
 /// were lost (`serve::records::table_ids`).
-pub(in crate::recovery) async fn ask_all(
-    node: &Membership,
-    peers: &Peers,
-) -> Result<ClusterLogs, String> {
+pub(crate) async fn ask_all(node: &Membership, peers: &Peers) -> Result<ClusterLogs, String> {
     let ask = async |other| {
         let members = peers.describe_members(other, Default::default(), CALL_TIMEOUT).await?;
         node.merge_roster(roster::from_wire(members));

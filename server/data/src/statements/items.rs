@@ -6,8 +6,9 @@
 use futures::future::BoxFuture;
 use futures::{FutureExt as _, TryFutureExt as _};
 use stator_model::{Answer, Error, Request, Result};
-use stator_server_data::context::CallContext;
-use stator_server_data::serve::Service;
+
+use crate::context::CallContext;
+use crate::serve::Service;
 
 /// Serves requests for items. `stator local` has an implementation that injects faults.
 pub trait ItemServer: Sync {
