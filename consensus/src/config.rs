@@ -56,7 +56,8 @@ pub struct Config {
     /// Maximum bytes that a host reads from the on-disk log for lagging followers in one turn. The
     /// last read may exceed the limit.
     pub read_back_bytes_max: u64,
-    /// Maximum number of messages with entries in flight to one follower.
+    /// Maximum number of messages with entries in flight to one follower. A distant follower that
+    /// keeps up gets more.
     pub messages_in_flight_max: usize,
     /// Maximum bytes of committed entries in one apply job.
     pub apply_bytes_max: u64,

@@ -18,11 +18,16 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
+use std::time::Duration;
 
 use stator_model::sync::RwLock;
 use stator_storage::mutation::{Mutation, planted};
 
 use crate::types::{Configuration, NodeId};
+
+/// The longest round trip between nodes that the timeouts allow for (R81).
+#[doc(hidden)]
+pub const ROUND_TRIP_MAX: Duration = Duration::from_millis(250);
 
 /// The state of a replica that readers check.
 #[derive(Debug, Default)]
@@ -44,6 +49,10 @@ pub struct ReplicaView {
     leader: AtomicU64,
     /// Whether this replica leads and evaluates requests.
     serves: AtomicBool,
+    /// Whether a follower was distant when this replica last led.
+    is_distant: AtomicBool,
+    /// Whether a read has used the lease since the host last checked.
+    was_read: AtomicBool,
     /// The configuration in effect. `None` until the replica has started.
     configuration: RwLock<Option<Arc<Configuration>>>,
 }
@@ -68,6 +77,10 @@ impl ReplicaView {
     /// result may be returned.
     #[must_use]
     pub fn holds(&self, ticket: ReadTicket, now_ns: u64) -> bool {
+        // Loading first keeps the cache line shared between readers.
+        if !self.was_read.load(SeqCst) {
+            self.was_read.store(true, SeqCst);
+        }
         now_ns < self.until_ns.load(SeqCst)
             && self.term.load(SeqCst) == ticket.term
             && self.is_generation(ticket)
@@ -127,6 +140,21 @@ impl ReplicaView {
     /// Sets the configuration in effect.
     pub fn set_configuration(&self, configuration: Arc<Configuration>) {
         *self.configuration.write() = Some(configuration);
+    }
+
+    /// The time that a leader's timeouts add for each round trip. Zero if all followers are near.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn round_trip_allowance(&self) -> Duration {
+        if self.is_distant.load(SeqCst) { ROUND_TRIP_MAX } else { Duration::ZERO }
+    }
+
+    pub(crate) fn set_distant(&self, is_distant: bool) {
+        self.is_distant.store(is_distant, SeqCst);
+    }
+
+    pub(crate) fn take_was_read(&self) -> bool {
+        self.was_read.swap(false, SeqCst)
     }
 
     pub(crate) fn set_serves(&self, serves: bool) {

@@ -57,7 +57,7 @@ pub use group::{GroupStatus, Recovered};
 pub use host::{
     AcceptedEntries, Answer, ApplyJob, Effects, Event, Host, InstallJob, LeaderChange, StartGroup,
 };
-pub use lease::{ReadTicket, ReplicaView};
+pub use lease::{ROUND_TRIP_MAX, ReadTicket, ReplicaView};
 pub use read_back::LogReader;
 pub use types::{
     Change, Class, Configuration, GroupId, GroupSpec, Member, NodeId, PeerMessage, Refusal,

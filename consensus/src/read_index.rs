@@ -1,13 +1,19 @@
 //! Read index: asks a quorum whether this replica still leads, for all readers that wait (R5).
 //!
-//! At most one request is in flight per group. Readers that arrive later wait for the next one,
-//! because a confirmation is valid only for readers that arrived before the request. raft-rs drops
-//! requests silently, so an unanswered one is repeated after a few ticks. It gets a new context,
-//! because a duplicated old answer could confirm a reused one.
+//! Readers that arrive while a request is in flight wait for the next one, because a confirmation
+//! is valid only for readers that arrived before the request. raft-rs drops requests silently, so
+//! an unanswered one is repeated after a few ticks. The repeat gets a new context, because a
+//! duplicated old answer could confirm a reused one.
+//!
+//! An answer confirms the readers of its request and of all earlier ones. So it still counts if the
+//! round trip is longer than the wait for a repeat (R81).
 
 use std::collections::BTreeMap;
 
 use stator_storage::mutation::{Mutation, planted};
+
+/// How many unanswered requests are remembered.
+const IN_FLIGHT_MAX: usize = 8;
 
 /// A read index request to the quorum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,7 +38,8 @@ impl ReadIndexRequest {
 #[derive(Debug)]
 pub(crate) struct ReadIndexQueue<W> {
     counter: u64,
-    in_flight: Option<(ReadIndexRequest, Vec<W>)>,
+    /// Unanswered requests, oldest first, each with the readers that no earlier one covers.
+    in_flight: Vec<(ReadIndexRequest, Vec<W>)>,
     next: Vec<W>,
     /// Confirmed readers, by the index that must be applied before they can go on.
     confirmed: BTreeMap<u64, Vec<W>>,
@@ -48,7 +55,7 @@ impl<W> ReadIndexQueue<W> {
     pub(crate) const fn new(retry_ticks: u64, bytes_of: fn(&W) -> usize) -> Self {
         Self {
             counter: 0,
-            in_flight: None,
+            in_flight: Vec::new(),
             next: Vec::new(),
             confirmed: BTreeMap::new(),
             len: 0,
@@ -89,7 +96,14 @@ impl<W> ReadIndexQueue<W> {
     }
 
     pub(crate) const fn is_in_flight(&self) -> bool {
-        self.in_flight.is_some()
+        !self.in_flight.is_empty()
+    }
+
+    /// Whether it is time to repeat the last request.
+    pub(crate) fn is_overdue(&self, tick: u64) -> bool {
+        self.in_flight
+            .last()
+            .is_some_and(|(last, _)| tick >= last.requested_tick + self.retry_ticks)
     }
 
     /// Whether a reader waits for a request that has not been sent yet.
@@ -97,19 +111,16 @@ impl<W> ReadIndexQueue<W> {
         !self.next.is_empty()
     }
 
-    /// Creates the next request, unless one is in flight and not overdue. When a request is
-    /// repeated, its readers wait for the new one, whose confirmation is valid for them, too.
+    /// Creates the next request, unless one is in flight and not overdue.
     pub(crate) fn next_request(
         &mut self,
         term: u64,
         now_ns: u64,
         tick: u64,
     ) -> Option<ReadIndexRequest> {
-        let mut readers = match &self.in_flight {
-            Some((request, _)) if tick < request.requested_tick + self.retry_ticks => return None,
-            _ => self.in_flight.take().map(|(_, readers)| readers).unwrap_or_default(),
-        };
-        readers.append(&mut self.next);
+        if self.is_in_flight() && !self.is_overdue(tick) {
+            return None;
+        }
         self.counter += 1;
         let request = ReadIndexRequest {
             term,
@@ -117,11 +128,16 @@ impl<W> ReadIndexQueue<W> {
             requested_ns: now_ns,
             requested_tick: tick,
         };
-        self.in_flight = Some((request, readers));
+        self.in_flight.push((request, std::mem::take(&mut self.next)));
+        if self.in_flight.len() > IN_FLIGHT_MAX {
+            let (_, mut readers) = self.in_flight.remove(0);
+            readers.append(&mut self.in_flight[0].1);
+            self.in_flight[0].1 = readers;
+        }
         Some(request)
     }
 
-    /// Marks the readers of the request in flight as confirmed, if `context` matches that request.
+    /// Confirms the readers that arrived before the request that `context` identifies.
     /// Each then waits until both `index` and the index that `on_confirmed` returns for it are
     /// applied.
     pub(crate) fn confirm(
@@ -130,14 +146,16 @@ impl<W> ReadIndexQueue<W> {
         index: u64,
         on_confirmed: impl Fn(&mut W, &ReadIndexRequest) -> u64,
     ) {
-        let Some((request, readers)) =
-            self.in_flight.take_if(|(request, _)| request.context() == context)
-        else {
-            return;
-        };
-        for mut reader in readers {
+        let answered = self.in_flight.iter().rposition(|(it, _)| it.context() == context);
+        let Some(answered) = answered else { return };
+        let request = self.in_flight[answered].0;
+        for mut reader in self.in_flight.drain(..=answered).flat_map(|(_, readers)| readers) {
             let rests_on = on_confirmed(&mut reader, &request);
             self.confirmed.entry(index.max(rests_on)).or_default().push(reader);
+        }
+        // Repeats that nobody waits for must not delay the next request.
+        if self.in_flight.iter().all(|(_, readers)| readers.is_empty()) {
+            self.in_flight.clear();
         }
     }
 
@@ -169,7 +187,7 @@ impl<W> ReadIndexQueue<W> {
     pub(crate) fn abandon(&mut self) -> Vec<W> {
         (self.len, self.bytes) = (0, 0);
         let mut all: Vec<W> = std::mem::take(&mut self.confirmed).into_values().flatten().collect();
-        all.extend(self.in_flight.take().map(|(_, readers)| readers).unwrap_or_default());
+        all.extend(self.in_flight.drain(..).flat_map(|(_, readers)| readers));
         all.append(&mut self.next);
         all
     }

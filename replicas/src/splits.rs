@@ -179,7 +179,9 @@ impl SplitTask {
         let (runtime, replica) = (&self.upkeep.node.runtime, &self.replica);
         // While a request waits, finishes do not linger.
         let (begun, _waiting) = (runtime.now(), replica.locks.wait());
-        while runtime.since(begun) < DRAIN_TIMEOUT {
+        // A transaction holds its locks for four round trips.
+        let limit = DRAIN_TIMEOUT + 4 * replica.view.round_trip_allowance();
+        while runtime.since(begun) < limit {
             let applied = replica.feeds.applied.notified();
             match self.step(SplitStep::Freeze(run)).await {
                 Some(SplitOutcome::Again) => _ = runtime.timeout(DRAIN_POLL, applied).await,

@@ -64,7 +64,7 @@ impl<E: Evaluator, T> Group<E, T> {
     /// valid lease.
     pub(crate) fn read(&mut self, cx: &mut Context<'_, E, T>, token: T, deadline_ns: u64) {
         self.sleep.wake();
-        self.record_unleased_read(cx);
+        self.keep_renewing(cx);
         if self.reads.len() >= cx.config.waiting_max {
             cx.effects.refuse(token, Refusal::Throttled);
         } else {
@@ -86,7 +86,7 @@ impl<E: Evaluator, T> Group<E, T> {
         if self.lease.holds(cx.now_ns) || planted(Mutation::OutcomeWithoutLease) {
             self.reads.admit(rests_on, waiter);
         } else {
-            self.record_unleased_read(cx);
+            self.keep_renewing(cx);
             self.reads.wait(waiter);
         }
     }
@@ -106,9 +106,11 @@ impl<E: Evaluator, T> Group<E, T> {
         if !self.node.raft.commit_to_current_term() {
             return;
         }
+        // With slow answers and steady reads, some request is always in flight.
+        let joins_repeat = self.renewals == 0 && self.reads.is_overdue(cx.tick);
         let renew = !self.is_alone()
             && !self.sleep.asleep()
-            && !self.reads.is_in_flight()
+            && (!self.reads.is_in_flight() || joins_repeat)
             && self.renews_lease(cx);
         if renew {
             self.renewals += 1;
@@ -120,6 +122,7 @@ impl<E: Evaluator, T> Group<E, T> {
         if let Some(request) = self.reads.next_request(leading.term, cx.now_ns, cx.tick) {
             cx.effects.read_indexes += 1;
             self.node.read_index(request.context());
+            self.time_request(request);
             self.record_broadcast(cx);
         }
     }

@@ -1,7 +1,7 @@
 //! When a replica may campaign.
 
-use raft::StateRole;
 use raft::eraftpb::Message;
+use raft::{INVALID_ID, StateRole};
 use stator_storage::machine::Evaluator;
 use stator_storage::mutation::{Mutation, planted};
 
@@ -42,6 +42,24 @@ impl<E: Evaluator, T> Group<E, T> {
             _ => 0,
         };
         config.election_ticks + 2 * rank.unwrap_or(0) + jitter as usize
+    }
+
+    /// Ends this replica's pre-vote if it is about to grant that of a rival with a lower id.
+    ///
+    /// If a message takes longer than the time between two ranks, both would win their pre-votes
+    /// and then split the vote (R81). Ids decide, because replicas can disagree about ranks.
+    pub(super) fn yield_to_rival(&mut self, request: &Message) {
+        let raft = &mut self.node.raft;
+        if raft.state == StateRole::PreCandidate
+            && request.from < raft.id
+            && request.term > raft.term
+            && raft.raft_log.is_up_to_date(request.index, request.log_term)
+        {
+            // The timer keeps running, because the rival may be unable to win.
+            let (term, elapsed) = (raft.term, raft.election_elapsed);
+            raft.become_follower(term, INVALID_ID);
+            raft.election_elapsed = elapsed;
+        }
     }
 
     /// Whether this replica may campaign now: it must have its data (R12, R18), and its promise not

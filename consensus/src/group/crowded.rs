@@ -9,7 +9,7 @@ use raft::eraftpb::MessageType;
 use raft::{Progress, ProgressState};
 use stator_storage::machine::Evaluator;
 
-use super::{Context, Group};
+use super::{Context, Group, nanos};
 
 /// For how many ticks after a read that needed a quorum the lease is renewed.
 const RENEWAL_TICKS: u64 = 200;
@@ -27,15 +27,17 @@ impl<E: Evaluator, T> Group<E, T> {
         self.activity.skips_heartbeats_until = cx.tick + cx.config.heartbeat_ticks as u64;
     }
 
-    /// Records that a client has needed a quorum, because there was no lease.
-    pub(super) const fn record_unleased_read(&mut self, cx: &Context<'_, E, T>) {
+    /// Renews the lease for some seconds, even on a crowded host.
+    pub(super) const fn keep_renewing(&mut self, cx: &Context<'_, E, T>) {
         self.activity.renews_lease_until = cx.tick + RENEWAL_TICKS;
     }
 
     /// Whether to renew the lease now.
     pub(super) fn renews_lease(&self, cx: &Context<'_, E, T>) -> bool {
+        // Half a lease barely covers the longest round trip and the wait for a tick (R81).
+        let lead_ns = if self.distances.has_distant() { 2 * nanos(cx.config.tick) } else { 0 };
         (!cx.is_crowded || cx.tick < self.activity.renews_lease_until)
-            && self.lease.needs_renewal(cx.now_ns)
+            && self.lease.needs_renewal(cx.now_ns.saturating_add(lead_ns))
     }
 
     /// Drops the heartbeats that a tick has caused, if all followers have acknowledged the whole

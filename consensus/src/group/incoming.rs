@@ -53,6 +53,8 @@ impl<E: Evaluator, T> Group<E, T> {
             }
             MessageType::MsgTimeoutNow if !self.may_accept_transfer(cx, &message) => return Ok(()),
             MessageType::MsgAppendResponse if self.is_stale_rejection(&message) => return Ok(()),
+            MessageType::MsgHeartbeatResponse => self.time_answer(cx, &message),
+            MessageType::MsgRequestPreVote => self.yield_to_rival(&message),
             _ => {}
         }
         if !self.defer_snapshot_request(&mut message) {

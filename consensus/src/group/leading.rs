@@ -264,6 +264,7 @@ impl<E: Evaluator, T> Group<E, T> {
             self.evaluator.applied(index);
         }
         let bytes = data.len();
+        self.open_windows(cx);
         let raft = &self.node.raft;
         let may_propose =
             raft.state == StateRole::Leader && raft.term == term && raft.lead_transferee.is_none();

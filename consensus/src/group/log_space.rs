@@ -257,17 +257,18 @@ impl<E: Evaluator, T> Group<E, T> {
     /// be reached, or lack many entries.
     pub(super) fn lagging_followers(&self) -> usize {
         let raft = &self.node.raft;
-        let is_behind = |progress: &raft::Progress| {
+        let is_behind = |id: u64| {
+            let Some(progress) = raft.prs().get(id) else { return false };
             // Only a follower in the `Replicate` state may trail the commit index. The probe state
             // alone does not mean lag: an up-to-date follower stays in it until there is something
             // to send.
             let slack =
                 if progress.state == raft::ProgressState::Replicate { MANY_ENTRIES } else { 0 };
-            progress.matched + slack < raft.raft_log.committed
+            progress.matched + slack < self.distances.expected_index(id, raft.raft_log.committed)
         };
         let others = self.configuration().voters().filter(|voter| voter.replica.0 != raft.id);
         let led = others.filter(|_| self.leading.is_some());
-        led.filter(|voter| raft.prs().get(voter.replica.0).is_some_and(is_behind)).count()
+        led.filter(|voter| is_behind(voter.replica.0)).count()
     }
 
     /// Returns the last index that this replica can truncate, normally the last one that the engine

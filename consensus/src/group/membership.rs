@@ -111,12 +111,13 @@ impl<E: Evaluator, T> Group<E, T> {
     fn is_ready_for(&self, next: &Configuration) -> bool {
         let raft = &self.node.raft;
         let has_caught_up = |member: Member| {
+            let expected = self.distances.expected_index(member.replica.0, raft.raft_log.committed);
             raft.prs().get(member.replica.0).is_some_and(|progress| {
                 progress.recent_active
                     && progress.state != ProgressState::Snapshot
                     && progress.pending_request_snapshot == INVALID_INDEX
                     && progress.matched >= member.replica.added_at()
-                    && progress.matched + MANY_ENTRIES >= raft.raft_log.committed
+                    && progress.matched + MANY_ENTRIES >= expected
             })
         };
         !next.is_joint()

@@ -13,7 +13,7 @@
 //! - `campaign`: when a replica may campaign. `transfer`: leadership transfers. `sleeping`: sleep
 //!   of idle groups.
 //! - `membership`: changes of the group's members. `status`: the reported state of a replica.
-//!   `crowded`: fewer messages among many groups.
+//!   `crowded`: fewer messages among many groups. `distance`: followers that are far away.
 //! - `stall`: urgent appends, for followers that are short of disk space.
 //!
 //! # Invariants
@@ -26,6 +26,7 @@
 mod answers;
 mod campaign;
 mod crowded;
+mod distance;
 mod incoming;
 mod leading;
 mod log_space;
@@ -46,6 +47,7 @@ use stator_storage::mutation::{Mutation, planted};
 
 use self::answers::Waiter;
 use self::crowded::Activity;
+use self::distance::Distances;
 use self::leading::Leading;
 use self::log_space::OutgoingSnapshot;
 use self::ready::ReadyOutput;
@@ -146,6 +148,7 @@ pub(crate) struct Group<E: Evaluator, T> {
     sleep: Sleep,
     stall: Stall,
     activity: Activity,
+    distances: Distances,
 }
 
 /// The reason why a replica stops.
@@ -213,6 +216,7 @@ impl<E: Evaluator, T> Group<E, T> {
             sleep: Sleep::default(),
             stall: Stall::default(),
             activity: Activity::default(),
+            distances: Distances::default(),
             spec,
         };
         group.switch_to_committed(cx)?;
@@ -250,6 +254,7 @@ impl<E: Evaluator, T> Group<E, T> {
         self.tick_transfer(cx);
         self.tick_snapshot(cx);
         self.tick_stall();
+        self.tick_distances(cx);
         let is_ready = self.node.tick() | self.campaign_if_due(cx);
         if is_ready {
             self.skip_heartbeats(cx);

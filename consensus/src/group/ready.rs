@@ -62,7 +62,8 @@ impl<E: Evaluator, T> Group<E, T> {
         self.node.mut_store().set_listing(true);
         let mut ready = self.node.ready();
         self.node.mut_store().set_listing(false);
-        for state in ready.take_read_states() {
+        // The newest request confirms the earlier ones too, and grants the longest lease.
+        for state in ready.take_read_states().into_iter().rev() {
             self.confirm(&state.request_ctx, state.index);
         }
         if let Some(last) = ready.committed_entries().last() {

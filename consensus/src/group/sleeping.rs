@@ -107,13 +107,16 @@ impl<E: Evaluator, T> Group<E, T> {
     /// such messages woke replicas, a group might never sleep.
     fn predates_sleep(&self, message: &Message) -> bool {
         let raft = &self.node.raft;
-        if message.term != raft.term || !message.context.is_empty() {
+        if message.term != raft.term {
             return false;
         }
         match message.get_msg_type() {
             MessageType::MsgHeartbeat => {
-                message.from == raft.leader_id && message.commit <= raft.raft_log.committed
+                message.context.is_empty()
+                    && message.from == raft.leader_id
+                    && message.commit <= raft.raft_log.committed
             }
+            // This includes the answer to a renewal, which is always in flight in a distant group.
             MessageType::MsgHeartbeatResponse => self.leading.is_some(),
             MessageType::MsgAppendResponse => {
                 self.leading.is_some()

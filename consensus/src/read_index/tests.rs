@@ -22,16 +22,32 @@ fn a_reader_that_arrives_late_waits_for_the_next_request() {
 }
 
 #[test]
-fn an_old_answer_confirms_nothing() {
+fn a_late_answer_confirms_only_the_readers_before_its_request() {
+    let mut reads = ReadIndexQueue::new(4, |_| 1);
+    reads.wait("early");
+    let first = reads.next_request(3, 100, 0).expect("a request");
+    reads.wait("late");
+    let again = reads.next_request(3, 300, 4).expect("a repeated request");
+    for _duplicate in 0..2 {
+        reads.confirm(&first.context(), 20, |_, request| {
+            assert_eq!(request.requested_ns, 100, "a lease counts from the answered request");
+            0
+        });
+    }
+    assert_eq!(reads.ready(21), ["early"]);
+    reads.confirm(&again.context(), 21, no_index);
+    assert_eq!(reads.ready(21), ["late"]);
+}
+
+#[test]
+fn the_answer_to_a_repeat_confirms_the_readers_of_lost_requests() {
     let mut reads = ReadIndexQueue::new(4, |_| 1);
     reads.wait("reader");
-    let lost = reads.next_request(3, 100, 0).expect("a request");
-    let again = reads.next_request(3, 300, 4).expect("a repeated request");
-    assert_ne!(lost.context(), again.context());
-    reads.confirm(&lost.context(), 20, no_index);
-    assert!(reads.ready(20).is_empty());
-    reads.confirm(&again.context(), 21, no_index);
-    assert_eq!(reads.ready(21), ["reader"]);
+    let requests: Vec<_> = (0..20).filter_map(|at| reads.next_request(3, at, 4 * at)).collect();
+    assert_eq!(reads.in_flight.len(), IN_FLIGHT_MAX);
+    reads.confirm(&requests[18].context(), 20, no_index);
+    assert_eq!(reads.ready(20), ["reader"]);
+    assert!(!reads.is_in_flight(), "nobody waits for the last repeat");
 }
 
 #[test]

@@ -7,12 +7,13 @@
 //! - `helpers`: steps that the tests share.
 //! - `requests`, `failures`, `replica_faults`, `transfers`, `limits`, `snapshots`, `log_space`,
 //!   `sleeping`, `busy`, `crowded`, `hostile`, `configurations`, `member_changes`, `random`,
-//!   `splits`, `golden`: the tests.
+//!   `splits`, `distance`, `golden`: the tests.
 
 mod busy;
 mod configurations;
 mod crowded;
 mod disk;
+mod distance;
 mod failures;
 mod full_log;
 mod golden;

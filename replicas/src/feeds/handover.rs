@@ -19,6 +19,9 @@ use crate::upkeep::Upkeep;
 const PREPARE_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long they get for the remaining changes, while writes wait.
 const FINISH_TIMEOUT: Duration = Duration::from_millis(200);
+/// Both timeouts add the round trips of the batch in flight, the last batch and the position. Each
+/// travels to the receiver's leader, and is replicated there.
+const ROUND_TRIPS: u32 = 6;
 
 /// The feeds of a partition that this node is about to split.
 pub(crate) struct Handover<'a> {
@@ -83,6 +86,7 @@ impl<'a> Handover<'a> {
                 advanced.await;
             }
         };
+        let limit = limit + ROUND_TRIPS * replica.view.round_trip_allowance();
         node.runtime.timeout(limit, caught_up).await;
         // An initial sync repairs a region, but would leave old keys in an index.
         if lagging.iter().any(FeedSpec::is_index) {

@@ -83,7 +83,8 @@ impl Transactions {
         if freshness == Freshness::Strong {
             return wait.await;
         }
-        let limit_ns = self.well_before(deadline_ns, EVENTUAL_PATIENCE);
+        let patience = EVENTUAL_PATIENCE + 2 * replica.view.round_trip_allowance();
+        let limit_ns = self.well_before(deadline_ns, patience);
         let limit = Duration::from_nanos(limit_ns.saturating_sub(self.now_ns()));
         drop(self.runtime.timeout(limit, wait).await);
         Ok(())
@@ -148,8 +149,9 @@ impl Transactions {
     ) -> Result<PartitionOutcome, Failure> {
         let (mut claims, mut patience_ns) = (Vec::new(), None);
         while let PartitionOutcome::Locked { request, key, owner } = outcome {
+            let patience = PATIENCE + 4 * replica.view.round_trip_allowance();
             let patience_ns =
-                *patience_ns.get_or_insert_with(|| self.well_before(deadline_ns, PATIENCE));
+                *patience_ns.get_or_insert_with(|| self.well_before(deadline_ns, patience));
             let gives_way = waiter.gives_way && waiter.begun_ms >= owner.begun_ms;
             let until_ns = if gives_way { self.after(COURTESY) } else { u64::MAX }.min(patience_ns);
             claims.push(replica.locks.claim(key.clone(), waiter.begun_ms));

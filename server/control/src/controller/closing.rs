@@ -69,7 +69,7 @@ impl Closing {
         let mut progress = tables().remove(&table.id).unwrap_or_else(new);
 
         let routes = &Arc::new(Table::new(table.clone()));
-        let cx = &service.background_context(CALL_TIMEOUT);
+        let cx = &service.background_context(CALL_TIMEOUT + service.router.read_allowance());
         let mut answers = futures::stream::iter(progress.open(table))
             .map(|at| async move { (at, service.close_partition(routes, at, cx).await) })
             .buffer_unordered(PARTITIONS_AT_ONCE);

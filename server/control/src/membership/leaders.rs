@@ -50,10 +50,12 @@ impl Membership {
                 wanted.entry(voter.node).or_default().push(partition.group.0);
             }
         }
+        let allowance = self.peers.as_ref().map(|peers| peers.round_trip_allowance());
+        let timeout = ANSWER_TIMEOUT + allowance.unwrap_or_default();
         let mut calls = Vec::new();
         for (node, groups) in &wanted {
             if !self.status.is_silent(*node) {
-                calls.push(self.status.replica_statuses(*node, groups, ANSWER_TIMEOUT));
+                calls.push(self.status.replica_statuses(*node, groups, timeout));
             }
         }
         let mut statuses: BTreeMap<u64, Vec<GroupStatus>> = BTreeMap::new();

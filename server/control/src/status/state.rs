@@ -127,7 +127,7 @@ async fn read_catalog(
     cx: &CallContext,
 ) -> Result<(Vec<NodeRecord>, CatalogRecords)> {
     let now_ns = status.now_ns();
-    let timeout = catalog_timeout(cx.left(now_ns));
+    let timeout = catalog_timeout(cx.left(now_ns)) + service.router.read_allowance();
     let client = service.records(&cx.for_at_most(timeout, now_ns));
     let read =
         try_join4(client.all_nodes(), client.tables(), client.copies(), client.nodes_before_loss());

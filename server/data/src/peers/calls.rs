@@ -152,8 +152,12 @@ impl Peers {
             Err(_) => return Err(CallFailure::NotSent("no connection in time".into())),
         };
         let client = self.client_on(node, channel);
+        let sent = Instant::now();
         match tokio::time::timeout_at(deadline, send(client)).await {
-            Ok(Ok(answer)) => Ok(answer),
+            Ok(Ok(answer)) => {
+                self.record_call_time(node, sent.elapsed());
+                Ok(answer)
+            }
             Ok(Err(failed)) if failed.refusal.is_some() => {
                 // The request was rejected without being processed. Reconnect for the next call,
                 // because the address may have moved to another node.

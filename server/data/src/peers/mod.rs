@@ -22,13 +22,14 @@ mod methods;
 mod peer;
 pub mod probe;
 mod queue;
+mod round_trips;
 pub mod runs;
 pub mod tickets;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::Duration;
 
 use stator_consensus::{NodeId, PeerMessage};
@@ -77,6 +78,8 @@ pub struct Peers {
     pub listeners: RwLock<BTreeMap<NodeId, Vec<SocketAddr>>>,
     /// Limits the bytes that wait in all queues together.
     queues: Arc<Pool>,
+    /// The result of [`Peers::round_trip_allowance`].
+    round_trip_ms: AtomicU64,
     /// The incarnations of the nodes' data directories, from the catalog or from `node.toml`.
     expected: RwLock<BTreeMap<NodeId, u64>>,
     /// The incarnation that each founding node has presented, used until `expected` has one. A new
@@ -144,6 +147,7 @@ impl Peers {
             own,
             dialer: context.dialer,
             cluster_id: RwLock::new(cluster_id),
+            round_trip_ms: AtomicU64::new(0),
             connected: Mutex::default(),
             identity_errors: Mutex::default(),
             id_taken: AtomicBool::new(false),

@@ -8,6 +8,7 @@ use stator_proto::peer::v1 as wire;
 use super::calls::Connection;
 use super::lane::Lane;
 use super::queue::Queue;
+use super::round_trips::CallTimes;
 use super::{ForwardLane, Peers, link};
 
 pub struct Peer {
@@ -17,13 +18,15 @@ pub struct Peer {
     lane: RwLock<Option<Arc<Lane>>>,
     pub(super) forwards: ForwardLane,
     pub(super) connection: Mutex<Connection>,
+    pub(super) call_times: Mutex<CallTimes>,
 }
 
 impl Peer {
     /// Creates the state for a peer at `address`, without connecting.
     pub(super) fn new(address: &str, queue: Queue) -> Self {
-        let (lane, forwards, connection) = Default::default();
-        Self { address: Mutex::new(address.to_owned()), queue, lane, forwards, connection }
+        let (lane, forwards, connection, call_times) = Default::default();
+        let address = Mutex::new(address.to_owned());
+        Self { address, queue, lane, forwards, connection, call_times }
     }
 
     pub(super) fn set_lane(&self, lane: Option<Arc<Lane>>) {

@@ -149,7 +149,8 @@ impl Router {
         if effect == Effect::Read {
             // Use only part of the remaining time, so that the read can be retried on a new leader
             // if this target is paused.
-            left = (left / READ_PARTS).min(leader_time.unwrap_or(Duration::MAX));
+            let part = (left / READ_PARTS).min(leader_time.unwrap_or(Duration::MAX));
+            left = part.max(self.read_allowance()).min(left);
         }
         let table_name = request.metered_table().filter(|_| cx.is_metered()).map(str::to_owned);
         let (operation, bytes) = match request.encode() {

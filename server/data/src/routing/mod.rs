@@ -25,6 +25,7 @@ mod redirects;
 use std::num::NonZeroU64;
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
+use std::time::Duration;
 
 use stator_catalog::records::PartitionRecord;
 use stator_consensus::{GroupId, NodeId};
@@ -362,6 +363,12 @@ impl Router {
             Some(replica) => replica.view.leader(),
             None => self.state.leaders.get(group),
         }
+    }
+
+    /// The time that a timeout adds for a strong read on another node: one round trip to the
+    /// leader, and up to two for a leader without a lease. Zero if all nodes are near (R81).
+    pub fn read_allowance(&self) -> Duration {
+        self.peers.as_ref().map_or(Duration::ZERO, |peers| 3 * peers.round_trip_allowance())
     }
 
     /// Whether a node has been silent for so long that it cannot be reached.

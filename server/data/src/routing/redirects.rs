@@ -93,7 +93,8 @@ impl Router {
         if has_split || self.catalog.written_format() < WITH_SPLITS {
             return has_split;
         }
-        let timeout = ASK_TIMEOUT.min(cx.left(self.clock.monotonic_ns()) / 4);
+        let timeout = ASK_TIMEOUT + peers.round_trip_allowance();
+        let timeout = timeout.min(cx.left(self.clock.monotonic_ns()) / 4);
         let mut calls = Vec::new();
         for (node, groups) in asked {
             if node != self.own && !self.is_unreachable(node) {

@@ -110,7 +110,8 @@ impl Service {
         let Some(peers) = &self.router.peers else { return Vec::new() };
         let timeout_ms = u32::try_from(limit.as_millis()).unwrap_or(u32::MAX);
         let request = wire::AwaitIndexRequest { groups, index_name: index.to_owned(), timeout_ms };
-        peers.await_index(node, request, limit).await.unwrap_or_default().groups
+        let timeout = limit + peers.round_trip_allowance();
+        peers.await_index(node, request, timeout).await.unwrap_or_default().groups
     }
 
     /// Waits until an index has the applied writes of those `groups` that this node leads. Returns

@@ -154,7 +154,8 @@ impl Shards for StreamReader<'_> {
         let clock = &self.service.clock;
         let from = ShardIterator { stream: stream.clone(), shard, next, given_ms: clock.wall_ms() };
         let request = GetRecords { shard_iterator: from.to_string(), limit: None };
-        let attempt = self.cx.for_an_attempt(SHARD_TIMEOUT, clock.monotonic_ns());
+        let timeout = SHARD_TIMEOUT + self.service.router.read_allowance();
+        let attempt = self.cx.for_an_attempt(timeout, clock.monotonic_ns());
         self.service.get_records(&request, &attempt.with_answered(answered_bytes)).await
     }
 

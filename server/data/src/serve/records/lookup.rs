@@ -154,7 +154,9 @@ impl Service {
         let left = cx.left(now_ns);
         let (timeout, cached) = match self.catalog.tables.get(name, now_ns) {
             CachedTable::Fresh(table) => return Ok(self.router.corrected(table, now_ns)),
-            CachedTable::Stale(table) => (REFRESH_TIMEOUT.min(left / 4), Some(table)),
+            CachedTable::Stale(table) => {
+                ((REFRESH_TIMEOUT + self.router.read_allowance()).min(left / 4), Some(table))
+            }
             CachedTable::Missing => (left / 2, None),
         };
         self.fetch_table(name, cached.as_ref(), timeout, cx).await
