@@ -150,7 +150,7 @@ pub struct TriggerDescription {
     pub created_ms: u64,
     /// Whether its stream was disabled, so that it gets no new changes.
     pub has_ended: bool,
-    /// The age of its oldest undelivered change. Absent if no leader has reported it.
+    /// The age of its oldest undelivered change. Absent unless every partition reports it.
     pub lag_ms: Option<u64>,
     /// Why a batch is failing.
     pub last_error: Option<String>,

@@ -116,4 +116,12 @@ async fn a_kinesis_destination_is_enabled_changed_and_disabled() {
         let described = run("Describe", "a").await.expect("described");
         assert_eq!(described["KinesisDataStreamDestinations"], destinations);
     }
+    let put = json!({"TableName": "songs", "Item": {"id": {"S": "a"}}});
+    send(&node, "PutItem", &put).await.expect("put");
+    until("the error of the delivery", async || {
+        let described = run("Describe", "a").await.expect("described");
+        let why = &described["KinesisDataStreamDestinations"][0]["DestinationStatusDescription"];
+        why.to_string().contains("Kinesis answered")
+    })
+    .await;
 }

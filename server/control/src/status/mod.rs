@@ -177,10 +177,11 @@ impl StatusReader {
         replica: &Replica,
         (counters, settings): (Counters, Settings),
     ) -> wire::GroupStatus {
-        let restored = settings.restore.and_then(|restore| restore.end);
         let spec = &replica.spec;
         let leader = replica.view.leader();
         let leads = leader == Some(self.resources.own);
+        let triggers = if leads { self.triggers_here(spec.group, &settings) } else { Vec::new() };
+        let restored = settings.restore.and_then(|restore| restore.end);
         let configuration = replica.configuration();
         let of_node = |node: NodeId| configuration.on(node).map(|(member, _)| member.replica.0);
         let state = self.resources.replicas.state(spec.group);
@@ -230,7 +231,7 @@ impl StatusReader {
             is_seeded: leads && self.is_seeded(spec),
             is_told: leads && self.feeds.replication_state(spec.group).is_replicated,
             region_lags: if leads { self.region_lags(spec.group) } else { Vec::new() },
-            triggers: if leads { self.triggers_here(spec.group) } else { Vec::new() },
+            triggers,
             compared_at: compared.index,
             differs: compared.differs,
             suspects: compared.founders_mask(&configuration),

@@ -7,6 +7,7 @@ use stator_model::{Error, Result};
 use stator_server_data::context::CallContext;
 
 use super::TriggerOperations;
+use crate::status::triggers::{combined, leaders};
 
 /// The most records that one call of PutRecords takes.
 const BATCH_SIZE: u32 = 500;
@@ -17,6 +18,16 @@ pub struct KinesisDestination {
     pub stream_arn: String,
     /// Whether the times in its records are in microseconds, instead of milliseconds.
     pub has_microseconds: bool,
+}
+
+/// The state of a table's destinations.
+#[derive(Debug)]
+pub struct KinesisDescription {
+    pub active: Option<KinesisDestination>,
+    /// Why the active destination gets no records.
+    pub problem: Option<String>,
+    /// The ARN of another one that was disabled last.
+    pub disabled: Option<String>,
 }
 
 impl KinesisDestination {
@@ -48,17 +59,25 @@ fn wrong_state(needed: &str, action: &str) -> Error {
 }
 
 impl TriggerOperations {
-    /// Returns the active destination, and the ARN of another one that was disabled last.
     pub async fn describe_kinesis(
         &self,
         table_name: &str,
         cx: &CallContext,
-    ) -> Result<(Option<KinesisDestination>, Option<String>)> {
+    ) -> Result<KinesisDescription> {
         let table = self.tables.existing_table(table_name, cx).await?;
-        let active = table.settings.trigger(KINESIS_TRIGGER).and_then(KinesisDestination::of);
+        let trigger = table.settings.trigger(KINESIS_TRIGGER);
+        let problem = match trigger {
+            Some(it) if it.is_paused => Some("it is paused".to_owned()),
+            Some(it) => {
+                let statuses = Box::pin(self.tables.status.trigger_statuses(&table)).await;
+                combined(&table, it.id, &leaders(&statuses)).problem
+            }
+            None => None,
+        };
+        let active = trigger.and_then(KinesisDestination::of);
         let is_other = |arn: &String| active.as_ref().is_none_or(|it| it.stream_arn != *arn);
         let disabled = table.settings.disabled_kinesis.filter(is_other);
-        Ok((active, disabled))
+        Ok(KinesisDescription { active, problem, disabled })
     }
 
     pub async fn enable_kinesis(

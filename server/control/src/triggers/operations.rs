@@ -17,7 +17,7 @@ use stator_server_data::context::CallContext;
 use super::failures::StoredFailures;
 use super::{TriggerOperations, plan};
 use crate::outbound::{source_of, target_of};
-use crate::status::triggers::combined;
+use crate::status::triggers::{combined, leaders};
 use crate::tables::check_updatable;
 
 /// A list of triggers is useful even if the table of failures is unavailable.
@@ -103,8 +103,10 @@ impl TriggerOperations {
         let counts: Vec<_> = stored.iter().map(|it| it.count()).collect();
         let statuses = self.tables.status.trigger_statuses(table);
         let (statuses, counts) = join(statuses, join_all(counts)).await;
+        let leaders = leaders(&statuses);
         for (trigger, count) in triggers.iter().zip(counts) {
-            let (mut it, state) = (plan::describe(table, trigger), combined(trigger, &statuses));
+            let (mut it, state) =
+                (plan::describe(table, trigger), combined(table, trigger.id, &leaders));
             (it.lag_ms, it.missed_ms) = (state.lag_ms, state.missed_ms);
             let uncounted = count.as_ref().err().map(|why| format!("cannot count failures: {why}"));
             it.last_error = state.problem.or(uncounted);

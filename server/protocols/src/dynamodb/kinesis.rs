@@ -11,7 +11,7 @@ use stator_model::policy::{Demand, Parameters};
 use stator_model::{Error, Result};
 use stator_server_control::entry::Scope;
 use stator_server_control::triggers::TriggerOperations;
-use stator_server_control::triggers::kinesis::KinesisDestination;
+use stator_server_control::triggers::kinesis::{KinesisDescription, KinesisDestination};
 use stator_server_data::context::CallContext;
 
 use super::answer::without_nulls;
@@ -92,11 +92,17 @@ impl KinesisCall {
 
 fn describe(
     table: &str,
-    (active, disabled): (Option<KinesisDestination>, Option<String>),
+    KinesisDescription { active, problem, disabled }: KinesisDescription,
 ) -> Vec<u8> {
     let mut list = Vec::from_iter(active.map(|it| {
         let precision = if it.has_microseconds { "MICROSECOND" } else { "MILLISECOND" };
-        json!({"StreamArn": it.stream_arn, "DestinationStatus": "ACTIVE", PRECISION: precision})
+        let description = problem.map(|why| format!("The destination gets no records: {why}"));
+        without_nulls(json!({
+            "StreamArn": it.stream_arn,
+            "DestinationStatus": "ACTIVE",
+            "DestinationStatusDescription": description,
+            PRECISION: precision,
+        }))
     }));
     // Terraform waits for this status when it destroys a destination.
     list.extend(disabled.map(|arn| json!({"StreamArn": arn, "DestinationStatus": "DISABLED"})));

@@ -88,7 +88,9 @@ impl Trigger {
             false => TriggerStage::Waiting,
         };
         let next = ChangePosition::of(index.saturating_add(1));
-        Self { of: self.of, stage, next, losses: TriggerLosses::default() }
+        // Only a waiting child asks its parent for the losses.
+        let losses = if self.has_ended() { self.losses } else { TriggerLosses::default() };
+        Self { of: self.of, stage, next, losses }
     }
 
     /// Whether the partition delivers nothing more.

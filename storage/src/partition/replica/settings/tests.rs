@@ -95,7 +95,9 @@ fn a_split_does_not_restart_an_ended_trigger() {
     let trigger =
         Trigger::begin(TableTrigger { id: 2, stream: Some(1), starts_at_oldest: false }, 5);
     assert_eq!(trigger.inherited(9).stage, TriggerStage::Waiting);
-    assert!(Trigger { stage: TriggerStage::Ended, ..trigger }.inherited(9).has_ended());
+    let losses = TriggerLosses { missed_ms: 3 };
+    let child = Trigger { stage: TriggerStage::Ended, losses, ..trigger }.inherited(9);
+    assert!(child.has_ended() && child.losses == losses);
 }
 
 fn any_archive() -> impl Strategy<Value = Archive> {
