@@ -1,13 +1,15 @@
 //! Reads the metadata at the end of a file.
 //!
 //! The library builds the schema by recursion, and copies each column's path. So a pass over the
-//! footer's Thrift first bounds the schema's depth and size.
+//! footer's Thrift first bounds the schema's depth and size. The library ignores the declared type
+//! of a field that it knows, so the pass refuses a wrong one: both must read the same values.
 
 use parquet::file::metadata::{ParquetMetaData, ParquetMetaDataReader};
 use parquet::file::reader::{ChunkReader as _, Length as _};
 
 use super::encodings::varint;
 use super::guard::guarded;
+use super::shapes::{FILE, LOGICAL_TYPE, Shape};
 use super::{Storage, damaged};
 use crate::parquet::FOOTER_BYTES_MAX;
 
@@ -65,7 +67,7 @@ impl Thrift<'_> {
     /// Reads a `FileMetaData`, which starts with the version and the schema.
     fn has_small_schema(&mut self) -> Option<bool> {
         self.field(0).filter(|it| *it == (1, I32))?;
-        self.skip(I32, 0)?;
+        self.skip(I32, Shape::Integer, 0)?;
         self.field(1).filter(|it| *it == (2, LIST))?;
         // The number of fields that each open group still expects.
         let (mut groups, mut columns) = (vec![1], 0);
@@ -80,7 +82,7 @@ impl Thrift<'_> {
             groups.push(children);
         }
         // This proves that the other lists are as long as they claim.
-        self.skip(STRUCT, 0).map(|()| true)
+        self.skip_fields(FILE, 2, 0).map(|()| true)
     }
 
     /// Returns the length of the name and the number of children.
@@ -91,8 +93,9 @@ impl Thrift<'_> {
             match field {
                 (_, STOP) => return Some((name_bytes, children)),
                 (4, BINARY) => name_bytes = self.binary()?,
-                (5, I32) => children = varint(&mut self.0)? / 2,
-                (1..=3 | 6..=9, I32) | (10, STRUCT) | (11.., _) => self.skip(field.1, 0)?,
+                (5, I32) => children = self.non_negative()?,
+                (10, kind) => self.skip(kind, LOGICAL_TYPE, 0)?,
+                (1..=3 | 6..=9, I32) | (11.., _) => self.skip(field.1, Shape::Any, 0)?,
                 _ => return None,
             }
         }
@@ -102,7 +105,7 @@ impl Thrift<'_> {
     fn field(&mut self, previous: u8) -> Option<(u8, u8)> {
         let header = *self.0.split_off_first()?;
         match (header >> 4, header & 15) {
-            (0, kind @ 1..) => Some(((varint(&mut self.0)? / 2).try_into().ok()?, kind)),
+            (0, kind @ 1..) => Some((self.non_negative()?.try_into().ok()?, kind)),
             (delta, kind) => Some((previous.checked_add(delta)?, kind)),
         }
     }
@@ -120,25 +123,39 @@ impl Thrift<'_> {
         self.0.split_off(..length).map(<[u8]>::len)
     }
 
-    fn skip(&mut self, kind: u8, depth: usize) -> Option<()> {
-        match kind {
+    /// Reads a signed integer, whose lowest bit is its sign.
+    fn non_negative(&mut self) -> Option<usize> {
+        varint(&mut self.0).filter(|it| it.is_multiple_of(2)).map(|it| it / 2)
+    }
+
+    fn skip(&mut self, kind: u8, shape: Shape, depth: usize) -> Option<()> {
+        match (kind, shape) {
             _ if depth > THRIFT_DEPTH_MAX => None,
-            TRUE | FALSE => Some(()),
-            BYTE => self.0.split_off(..1).map(drop),
-            I16 | I32 | I64 => varint(&mut self.0).map(drop),
-            DOUBLE => self.0.split_off(..8).map(drop),
-            BINARY => self.binary().map(drop),
-            LIST => {
+            (TRUE | FALSE, Shape::Any | Shape::Bool) => Some(()),
+            (BYTE, Shape::Any | Shape::Byte) => self.0.split_off(..1).map(drop),
+            (I16 | I32 | I64, Shape::Any | Shape::Integer) => varint(&mut self.0).map(drop),
+            (DOUBLE, Shape::Any | Shape::Double) => self.0.split_off(..8).map(drop),
+            (BINARY, Shape::Any | Shape::Binary) => self.binary().map(drop),
+            (LIST, element @ Shape::Any | Shape::List(&element)) => {
                 let (length, kind) = self.list().filter(|it| it.0 <= LIST_LENGTH_MAX)?;
-                (0..length).try_for_each(|_| self.skip(kind, depth + 1))
+                (0..length).try_for_each(|_| self.skip(kind, element, depth + 1))
             }
-            STRUCT => loop {
-                match self.field(0)?.1 {
-                    STOP => return Some(()),
-                    kind => self.skip(kind, depth + 1)?,
-                }
-            },
+            (STRUCT, Shape::Any) => self.skip_fields(&[], 0, depth),
+            (STRUCT, Shape::Struct(fields)) => self.skip_fields(fields, 0, depth),
             _ => None,
+        }
+    }
+
+    /// Skips the rest of a struct, after the field `previous`.
+    fn skip_fields(&mut self, fields: &[Shape], mut previous: u8, depth: usize) -> Option<()> {
+        loop {
+            let (id, kind) = self.field(previous)?;
+            if kind == STOP {
+                return Some(());
+            }
+            let shape = usize::from(id).checked_sub(1).and_then(|at| fields.get(at));
+            self.skip(kind, shape.copied().unwrap_or(Shape::Any), depth + 1)?;
+            previous = id;
         }
     }
 }

@@ -17,6 +17,7 @@ mod layout;
 mod pages;
 mod rows;
 mod scalars;
+mod shapes;
 
 use std::sync::Arc;
 

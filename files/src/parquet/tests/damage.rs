@@ -48,3 +48,16 @@ fn a_deep_schema_is_refused_before_it_overflows_the_stack() {
     let footer = [&b"\x15\x02\x19\xfc\x80\x80\x04"[..], &groups, b"\0"].concat();
     assert!(refusal_of(&footer).contains("schema is too large"));
 }
+
+#[test]
+fn a_field_with_a_wrong_type_cannot_hide_other_fields() {
+    // Each declares a binary. The library would read its length as a number, and go on inside it.
+    for (field, rest) in [
+        ("the file's rows", &b"\0\x18\x02\x19\x0c\0"[..]),
+        ("a row group's size", b"\0\x16\0\x19\x1c\x19\x0c\x18\x02\x16\0\0\0"),
+        ("a decimal's scale", b"\x6c\x5c\x18\x02\x15\x02\0\0\0\x16\0\x19\x0c\0"),
+    ] {
+        let why = refusal_of(&[&b"\x15\x02\x19\x1c\x48\x01a"[..], rest].concat());
+        assert!(why.contains("its footer is invalid"), "{field}: {why}");
+    }
+}
