@@ -1,4 +1,5 @@
 //! Gives a running node new `--access-keys`: when their file changes, and at SIGHUP.
+//! Also has it check its files of credentials.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -28,6 +29,7 @@ pub(super) async fn follow(
                 }
             }
             () = tokio::time::sleep(CHECK_EVERY) => {
+                node.check_credentials(&extra.triggers).await;
                 if let Some(watched) = watched.clone()
                     && let Ok(Some(read)) = spawn_blocking(move || watched.check()).await
                 {

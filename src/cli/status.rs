@@ -131,6 +131,7 @@ fn json(cluster: &DescribeClusterResponse, polled: &[serde_json::Value]) -> Resu
             "security": node.security.as_ref().map(security::to_json),
             "lost_audit_lines": node.lost_audit_lines,
             "unreachable_regions": node.unreachable_regions,
+            "credential_problems": node.credential_problems,
             "trace_problem": node.trace_problem,
             "compression_pending": node.compression_pending,
         })

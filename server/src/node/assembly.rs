@@ -264,6 +264,7 @@ fn membership(
         archives: context.archives.clone(),
         triggers: context.triggers.clone(),
         store_check: Default::default(),
+        credential_problems: Default::default(),
         disk_pace: Arc::new(DiskPace::new(storage.stores.syncs.clone())),
         lifecycle: context.lifecycle.clone(),
         resources: resources.clone(),

@@ -1,9 +1,11 @@
 //! Applies the settings for the calls of triggers, and lists the ports that they must not reach.
+//! Checks the credentials of all outgoing calls.
 
 use std::net::SocketAddr;
 
-use stator_server_control::backups::trigger_credentials;
+use stator_server_control::backups::{credential_problem, trigger_credentials};
 use stator_server_data::config::{ConfigError, TriggerSettings};
+use stator_server_data::runtime::run_blocking;
 
 use super::Node;
 
@@ -21,6 +23,30 @@ impl Node {
             trigger_credentials(settings.trigger_credentials.as_deref(), variable)?;
         self.inner.membership.outbound.configure(resolved, Box::new(self.cluster_ports()));
         Ok(())
+    }
+
+    /// Reports invalid files of credentials in the status and the metrics. Their users read them
+    /// only for a request, which may be hours away.
+    #[doc(hidden)]
+    pub async fn check_credentials(&self, triggers: &TriggerSettings) {
+        let files = [
+            ("backup_credentials", self.inner.config.backup_credentials.clone()),
+            ("restore_credentials", self.inner.config.restore_credentials.clone()),
+            ("trigger_credentials", triggers.trigger_credentials.clone()),
+        ];
+        if files.iter().all(|it| it.1.is_none()) {
+            return;
+        }
+        let check =
+            move || files.map(|(setting, file)| credential_problem(setting, file.as_deref()?));
+        let Ok(problems) = run_blocking(check).await else { return };
+        let problems: Vec<String> = problems.into_iter().flatten().collect();
+        let mut reported = self.inner.status.credential_problems.lock();
+        for why in problems.iter().filter(|why| !reported.contains(why)) {
+            tracing::warn!("a file of credentials is invalid: {why}");
+            self.inner.metrics.reload_failed();
+        }
+        *reported = problems;
     }
 
     fn cluster_ports(&self) -> impl Fn() -> Vec<(String, u16)> + Send + Sync + use<> {

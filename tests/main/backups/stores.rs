@@ -4,7 +4,7 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 
 use serde_json::{Value, json};
-use stator_test_support::process::{Database, Running, directory, eventually, serve};
+use stator_test_support::process::{Database, Running, directory, eventually, http_get, serve};
 use stator_test_support::secure::certificates;
 
 use super::bucket::Bucket;
@@ -132,7 +132,7 @@ async fn a_bucket_can_have_a_private_authority_encryption_and_a_new_key() {
     let mut command = command(dir.path(), &format!("{url}&kms-key=alias/backups"));
     command.env("AWS_CA_BUNDLE", certs.path().join("ca.crt"));
     write_key(dir.path(), "expired");
-    let (_process, node, database) = start(command, store.root.path());
+    let (process, node, database) = start(command, store.root.path());
     run(&database, "table create music --key id:N --partitions 1 --wait");
     let backup = || database.run(&["backup", "create", "music"]);
     let refused = backup().err;
@@ -143,6 +143,16 @@ async fn a_bucket_can_have_a_private_authority_encryption_and_a_new_key() {
     let puts: Vec<_> = store.heads.try_iter().filter(|head| head.starts_with("PUT")).collect();
     let names_key = |head: &String| head.contains("aws:kms") && head.contains("alias/backups");
     assert!(!puts.is_empty() && puts.iter().all(names_key), "{puts:?}");
+
+    let warns = || database.run(&["status"]).out.contains("node 1 cannot reload credentials");
+    fs::write(dir.path().join("key"), "").expect("written");
+    assert!(eventually(warns));
+    let admin = process.ready["admin"].as_str().expect("a URL").trim_start_matches("http://");
+    let metrics = http_get(admin, "/metrics");
+    let count = metrics.lines().find_map(|it| it.strip_prefix("stator_failed_reloads_total "));
+    assert_ne!(count.expect("a metric"), "0");
+    write_key(dir.path(), "dummy");
+    assert!(eventually(|| !warns()));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -157,7 +157,14 @@ fn outages(cluster: &DescribeClusterResponse) -> impl Iterator<Item = Finding> {
              run `stator region remove {region} --lost`"
         ))
     });
-    regions.chain(cluster.nodes.iter().filter_map(|node| {
+    let credentials = cluster.nodes.iter().flat_map(|node| {
+        let id = node.node_id;
+        node.credential_problems.iter().map(move |why| {
+            let text = format!("node {id} cannot reload credentials ({why}): correct the file");
+            Level::Warning.of(text)
+        })
+    });
+    regions.chain(credentials).chain(cluster.nodes.iter().filter_map(|node| {
         let (id, why) = (node.node_id, node.trace_problem.as_ref()?);
         let text = format!("node {id} cannot send traces ({why}): check its --otlp-endpoint");
         Some(Level::Warning.of(text))

@@ -195,7 +195,7 @@ impl Metrics {
             forwarded_by_grpc: t.counter("forwarded_by_grpc", "Requests forwarded to another node by gRPC, which is slower than the usual connection"),
             http_fallbacks: t.counter("http_fallbacks", "Requests of DynamoDB's API that missed the fast path"),
             unsigned_bodies: t.counter("unsigned_bodies", "Requests with a valid signature that leaves out their body"),
-            failed_reloads: t.counter("failed_reloads", "Times that the node kept its access keys or certificates, because the new ones were refused"),
+            failed_reloads: t.counter("failed_reloads", "Times that the node kept its access keys, certificates or credentials, because the new ones were refused"),
             large_pages: t.counter("large_pages", "Pages of queries and scans that needed one of the query threads"),
             disk_reads: t.counter("disk_reads", "Reads of items on threads that may wait for the disk"),
             disk_reads_in_flight: t.level("disk_reads_in_flight", "Reads of items that wait for the disk"),

@@ -18,8 +18,8 @@ use stator_server_data::config::{ConfigError, NodeConfig, is_name};
 
 use self::connector::Connector;
 pub(crate) use self::connector::{Encryption, refusal_status};
-pub use self::credentials::trigger_credentials;
 use self::credentials::with_credentials;
+pub use self::credentials::{credential_problem, trigger_credentials};
 
 /// A parsed `s3://BUCKET/PREFIX?endpoint=URL&region=NAME&checksum=off&kms-key=KEY`.
 #[derive(Clone, Debug, PartialEq)]

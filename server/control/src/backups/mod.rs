@@ -55,7 +55,7 @@ use stator_server_data::serve::Service;
 use stator_server_data::snapshots::pace::Pace;
 
 #[cfg(feature = "server")]
-pub use self::bucket::trigger_credentials;
+pub use self::bucket::{credential_problem, trigger_credentials};
 use self::checks::run::{DamageJob, JumpJob, RoundJob};
 pub(crate) use self::moments::MomentObjects;
 pub(crate) use self::operations::in_use;

@@ -239,6 +239,7 @@ fn describe_node(
         lost_audit_lines: report.lost_audit_lines,
         unreachable_regions: report.unreachable_regions.clone(),
         compression_pending: report.compression_pending,
+        credential_problems: report.credential_problems.clone(),
         trace_problem: report.trace_problem.clone(),
         log_sync_us: replicas.iter().map(|status| status.log_sync_us).max().unwrap_or(0),
         ..v1::NodeDescription::default()

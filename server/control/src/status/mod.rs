@@ -76,6 +76,8 @@ pub struct StatusReader {
     pub archives: Arc<Archives>,
     pub triggers: Arc<stator_replicas::triggers::Triggers>,
     pub store_check: tokio::sync::watch::Sender<wire::StoreCheck>,
+    /// Why files of credentials were invalid at the last check.
+    pub credential_problems: stator_model::sync::Mutex<Vec<String>>,
     pub disk_pace: Arc<DiskPace>,
     pub lifecycle: Arc<Lifecycle>,
     pub metrics: Arc<Metrics>,
@@ -149,6 +151,7 @@ impl StatusReader {
             unreachable_regions: self.events.unreachable_regions(),
             compression_pending: self.resources.engine.compression()
                 == CompressionState::AtNextStart,
+            credential_problems: self.credential_problems.lock().clone(),
             trace_problem: self.tracer.as_ref().and_then(|tracer| tracer.problem()),
         }
     }

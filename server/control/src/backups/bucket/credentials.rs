@@ -76,6 +76,14 @@ fn follow_file(setting: &'static str, file: &Path) -> Result<AwsCredentialProvid
     Ok(Arc::new(KeyFile(Arc::new(watched.map_err(ConfigError::text)?))))
 }
 
+/// Why the file of a setting has no valid key. Blocks. A pipe is not read, because it cannot reload.
+pub fn credential_problem(setting: &'static str, file: &Path) -> Option<String> {
+    if file == Path::new("role") || (file.exists() && !file.is_file()) {
+        return None;
+    }
+    key_in(setting, file).err().map(|error| error.to_string())
+}
+
 fn key_in(setting: &'static str, file: &Path) -> Result<AwsCredential, ConfigError> {
     let keys = keys_in(setting, file)?;
     let several = || ConfigError::new(setting, file.display(), "expected one key");
