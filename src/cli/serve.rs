@@ -1,7 +1,7 @@
 //! `stator serve`: runs a node in this process.
 
 use std::convert::Infallible;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
@@ -52,6 +52,11 @@ pub(crate) struct Serve {
     /// The directory of a temporary cluster, which its last node deletes if the supervisor is dead.
     #[arg(long = "cluster-dir", hide = true, value_name = "DIR", requires = "parent_pipe")]
     temporary: Option<PathBuf>,
+
+    /// Create this file when the node is removed, and refuse to start while it exists. The Helm
+    /// chart names one that lives as long as the pod, so that only a new pod joins again.
+    #[arg(long, hide = true, value_name = "FILE")]
+    removal_marker: Option<PathBuf>,
 
     /// The directory of a local cluster with a delay between its zones.
     #[arg(long, hide = true, value_name = "DIR", requires = "parent_pipe")]
@@ -118,6 +123,12 @@ pub(crate) async fn run(mut serve: Serve) -> Result<(), Failure> {
     if let Some(dir) = serve.delayed_cluster.take() {
         super::cluster::delay_connections(dir, config.zone.clone());
     }
+    if let Some(marker) = serve.removal_marker.as_deref().filter(|it| it.exists()) {
+        return Err(Failure::refused(format!(
+            "this node was removed from its cluster: to add it again, delete its pod or {}",
+            marker.display()
+        )));
+    }
     raise_open_files();
     let mut stop = Stop::listen(serve.parent_pipe).map_err(Failure::refused)?;
     let hangups = signal(SignalKind::hangup()).map_err(Failure::refused)?;
@@ -179,7 +190,7 @@ pub(crate) async fn run(mut serve: Serve) -> Result<(), Failure> {
     // that was removed before its start never joins, and fails.
     let was_removed = ended.is_err() && node.has_joined() && node.was_removed();
     if was_removed && founds_or_joins {
-        node.mark_if_drained();
+        record_removal(&node, serve.removal_marker.as_deref());
         // Kubernetes restarts a process after any exit, and the node would then join again.
         note(format_args!("node {} was removed, and waits to be stopped", line.node));
         stop.requested().await;
@@ -192,7 +203,7 @@ pub(crate) async fn run(mut serve: Serve) -> Result<(), Failure> {
         let _ = tokio::time::timeout(delay, node.failed()).await;
     }
     if founds_or_joins {
-        node.mark_if_drained();
+        record_removal(&node, serve.removal_marker.as_deref());
     }
     if matches!(ended, Ok(StopSource::Supervisor)) {
         // The whole cluster is stopping, so do not transfer leaderships to other nodes.
@@ -208,6 +219,19 @@ pub(crate) async fn run(mut serve: Serve) -> Result<(), Failure> {
         return Ok(());
     }
     ended.map(drop)
+}
+
+/// Creates the marker first, because a drained directory alone lets the next start join again.
+fn record_removal(node: &Node, marker: Option<&Path>) {
+    if !node.was_removed() {
+        return;
+    }
+    if let Some(marker) = marker
+        && let Err(error) = std::fs::File::create(marker).and_then(|file| file.sync_all())
+    {
+        tracing::warn!(%error, "cannot create {}", marker.display());
+    }
+    node.mark_if_drained();
 }
 
 /// Returns the environment variables, skipping any whose name or value is not UTF-8.

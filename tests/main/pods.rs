@@ -1,7 +1,7 @@
 //! Nodes that all have the same command line, as the pods of a StatefulSet do.
 
 use std::fs::{self, File};
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpStream;
 use std::path::PathBuf;
 use std::process::{Child, Stdio};
 
@@ -10,12 +10,15 @@ use stator_test_support::process::{
     Database, Running, directory, eventually, http_get, program, serve, signal,
 };
 use tempfile::TempDir;
+use tokio::net::TcpSocket;
 
 /// Three founders and one further node.
 struct Pods {
     dir: TempDir,
     /// The four main ports, and then the four admin ports.
     addresses: [String; 8],
+    /// Bound, but not listening. So Linux gives their ports to no other test, but a node can listen.
+    _reserved: [TcpSocket; 8],
 }
 
 struct Pod {
@@ -26,9 +29,13 @@ struct Pod {
 
 impl Pods {
     fn new() -> Self {
-        let sockets = [(); 8].map(|()| TcpListener::bind("127.0.0.1:0").expect("a port"));
-        let addresses = sockets.map(|it| it.local_addr().expect("an address").to_string());
-        Self { dir: directory(), addresses }
+        let sockets = [(); 8].map(|()| TcpSocket::new_v4().expect("a socket"));
+        let addresses = sockets.each_ref().map(|socket| {
+            socket.set_reuseaddr(true).expect("set");
+            socket.bind(([127, 0, 0, 1], 0).into()).expect("a port");
+            socket.local_addr().expect("an address").to_string()
+        });
+        Self { dir: directory(), addresses, _reserved: sockets }
     }
 
     fn volume(&self, index: usize) -> PathBuf {
@@ -43,6 +50,7 @@ impl Pods {
         command.args(["--listen", &self.addresses[index], "--admin-listen", &admin]);
         command.args(["--initial-nodes", &self.addresses[..3].join(",")]);
         command.args(["--join", &self.addresses[..4].join(",")]);
+        command.arg("--removal-marker").arg(log.with_extension("removed"));
         command.stdin(Stdio::piped()).stdout(Stdio::null());
         command.stderr(File::create(&log).expect("a file"));
         Pod { child: command.spawn().expect("it starts"), admin, log }
@@ -103,6 +111,9 @@ fn one_command_line_founds_one_cluster_and_never_a_second() {
     signal(fourth.child.id().into(), Signal::TERM);
     assert!(eventually(|| fourth.child.try_wait().expect("waited").is_some()));
     assert!(fourth.child.wait().expect("waited").success(), "{}", fourth.log());
+    // A restarted container stays out. A new pod has no marker.
+    pods.start(3).wait_for_log("to add it again, delete its pod");
+    fs::remove_file(fourth.log.with_extension("removed")).expect("deleted");
     let fourth = pods.start(3);
     fourth.wait_for_status("/readyz", 200);
 

@@ -58,6 +58,8 @@ spec:
             - --data-dir=/var/lib/stator/data
             - --listen=0.0.0.0:7400
             - --advertise=$(POD_NAME).{{ include "stator.podDomain" . }}:7400
+            # This volume outlives the container, but not the pod.
+            - --removal-marker=/tmp/removed
             - --stop-delay={{ .Values.stopDelaySeconds }}s
             {{- if .Values.zones.enabled }}
             - --config=/tmp/stator.toml
