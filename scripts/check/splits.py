@@ -15,7 +15,7 @@ import tempfile
 import threading
 import time
 from collections import Counter, defaultdict
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -173,6 +173,40 @@ class Cluster:
         flags = [f"--endpoints={self.nodes[0].address}", "--output=json"]
         command = [self.program, *arguments.split(), *flags]
         return json.loads(subprocess.check_output(command, timeout=PATIENCE_SECONDS))
+
+    def split_and_kill(
+        self,
+        target: str,
+        counts: tuple[int, int],
+        work: Callable[[threading.Event], None],
+        progress: Callable[[], int],
+        step: int,
+    ) -> None:
+        """Splits a table or an index to each count, and kills another node during each split.
+
+        `work` runs until its event is set. Between two faults, `progress` must grow by `step`.
+        """
+        done = threading.Event()
+
+        def continue_working() -> None:
+            goal = progress() + step
+            wait_until("the load", lambda: worker.done() or progress() > goal)
+
+        with ThreadPoolExecutor(1) as pool, contextlib.ExitStack() as stack:
+            stack.callback(done.set)
+            worker: Future[None] = pool.submit(work, done)
+            for count, node in zip(counts, self.nodes[1:], strict=True):
+                continue_working()
+                split = f"table split {target} --partitions={count}"
+                wait_until("the catch-up", node.may_stop)
+                self.run(split)
+                node.kill()
+                continue_working()
+                self.start([node], "--initial-nodes")
+                found = self.run(f"{split} --wait")["partitions"]
+                assert found == count, f"{found} partitions instead of {count}"
+            continue_working()
+        worker.result()
 
     def has_even_leaders(self) -> bool:
         time.sleep(3)

@@ -13,7 +13,6 @@ import threading
 import time
 import unittest
 from collections.abc import Callable
-from concurrent.futures import ThreadPoolExecutor
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import Any
 from unittest import mock
@@ -158,30 +157,13 @@ class Case(unittest.TestCase):
         self.writes += 1
 
     def write_through_faults(self) -> None:
-        cluster, done = self.cluster, threading.Event()
+        cluster = self.cluster
 
-        def work() -> None:
+        def work(done: threading.Event) -> None:
             while not done.wait(0.005):
                 self.increment(str(random.randrange(KEYS)))
 
-        def continue_working() -> None:
-            count = self.writes + 100
-            wait_until("writes", lambda: worker.done() or self.writes > count)
-
-        with ThreadPoolExecutor(1) as pool, contextlib.ExitStack() as stack:
-            stack.callback(done.set)
-            worker = pool.submit(work)
-            for partitions, node in zip((6, 12), cluster.nodes[1:], strict=True):
-                continue_working()
-                split = f"table split {TABLE} --partitions={partitions}"
-                wait_until("the catch-up", node.may_stop)
-                cluster.run(split)
-                node.kill()
-                continue_working()
-                cluster.start([node], "--initial-nodes")
-                self.assertEqual(cluster.run(f"{split} --wait")["partitions"], partitions)
-            continue_working()
-        worker.result()
+        cluster.split_and_kill(TABLE, (6, 12), work, lambda: self.writes, step=100)
         # No node can finish its deliveries.
         for node in cluster.nodes:
             node.kill()

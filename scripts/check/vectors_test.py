@@ -12,7 +12,6 @@ import time
 import unittest
 import uuid
 from collections.abc import Callable, Sequence
-from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 from unittest import mock
@@ -331,7 +330,7 @@ class Failover(Case):
             self.recalls.append(self.recall(self.point(), self.fixed, **only_fixed))
 
     def test_searches_continue_while_the_index_splits_and_nodes_die(self) -> None:
-        self.rng, cluster, done = random.Random(1), self.cluster, threading.Event()
+        self.rng, cluster = random.Random(1), self.cluster
         self.recalls: list[float] = []
         self.busy: dict[str, Vector] = {}
         self.fixed = {str(key): self.point() for key in range(self.ITEMS)}
@@ -340,23 +339,8 @@ class Failover(Case):
         verify = f"admin verify-index {self.table} {INDEX}"
         cluster.run(verify)
 
-        def continue_working() -> None:
-            count = len(self.recalls) + 50
-            wait_until("searches", lambda: worker.done() or len(self.recalls) > count)
-
-        with ThreadPoolExecutor(1) as pool, contextlib.ExitStack() as stack:
-            stack.callback(done.set)
-            worker = pool.submit(self.work, done)
-            for partitions, node in zip((2, 8), cluster.nodes[1:], strict=True):
-                split = f"table split {self.table} --index={INDEX} --partitions={partitions}"
-                wait_until("the catch-up", node.may_stop)
-                cluster.run(split)
-                node.kill()
-                continue_working()
-                cluster.start([node], "--initial-nodes")
-                self.assertEqual(cluster.run(f"{split} --wait")["partitions"], partitions)
-                continue_working()
-        worker.result()
+        target = f"{self.table} --index={INDEX}"
+        cluster.split_and_kill(target, (2, 8), self.work, lambda: len(self.recalls), step=50)
         items = self.fixed | self.busy
         self.assertEqual(cluster.run(verify)["entries"], len(items))
         during = statistics.mean(self.recalls)

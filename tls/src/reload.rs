@@ -11,8 +11,10 @@
 use std::fmt;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 use crate::files;
 
@@ -59,10 +61,6 @@ struct State<T> {
     checked: Instant,
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl<T: Send + Sync + 'static> Watched<T> {
     /// Loads the first value from the file or the folder at `path`.
     ///
@@ -76,7 +74,7 @@ impl<T: Send + Sync + 'static> Watched<T> {
     ) -> Result<Self, String> {
         let first = version(path);
         let watched = Self::starting_with(load(path)?, what, path, version, load);
-        lock(&watched.attempt).version = Some(first);
+        watched.attempt.lock().version = Some(first);
         Ok(watched)
     }
 
@@ -95,19 +93,19 @@ impl<T: Send + Sync + 'static> Watched<T> {
 
     /// The last valid value.
     pub fn current(&self) -> Arc<T> {
-        lock(&self.state).value.clone()
+        self.state.lock().value.clone()
     }
 
     /// Why the files are refused, if they are.
     pub fn problem(&self) -> Option<String> {
-        lock(&self.state).problem.clone()
+        self.state.lock().problem.clone()
     }
 
     /// Reads the files, and blocks meanwhile. Logs and returns a new value or a new refusal.
     pub fn check(&self) -> Option<Result<Arc<T>, String>> {
-        let mut attempt = lock(&self.attempt);
+        let mut attempt = self.attempt.lock();
         let version = Some((self.version)(&self.path));
-        lock(&self.state).checked = Instant::now();
+        self.state.lock().checked = Instant::now();
         let (is_first, is_same) = (attempt.version.is_none(), attempt.version == version);
         attempt.checks_since = attempt.checks_since.saturating_add(1);
         if is_same && (attempt.checks_since < RETRY_CHECKS || self.problem().is_none()) {
@@ -117,10 +115,10 @@ impl<T: Send + Sync + 'static> Watched<T> {
         let (what, path) = (self.what, self.path.display());
         let loaded = (self.load)(&self.path).map(Arc::new);
         let problem = loaded.as_ref().err().map(|why| format!("the old {what} stay in use: {why}"));
-        lock(&self.state).problem = problem;
+        self.state.lock().problem = problem;
         match &loaded {
             Ok(value) => {
-                lock(&self.state).value = value.clone();
+                self.state.lock().value = value.clone();
                 if !is_first {
                     tracing::info!(%path, "reloaded the {what}");
                 }
@@ -133,7 +131,7 @@ impl<T: Send + Sync + 'static> Watched<T> {
 
     /// The last valid value, after a check if one is due. For a value that no task polls.
     pub async fn fresh(self: &Arc<Self>) -> Arc<T> {
-        let is_due = lock(&self.state).checked.elapsed() >= CHECK_EVERY;
+        let is_due = self.state.lock().checked.elapsed() >= CHECK_EVERY;
         if is_due {
             let this = self.clone();
             drop(tokio::task::spawn_blocking(move || this.check()).await);
