@@ -9,6 +9,7 @@ use stator_model::sync::Mutex;
 use stator_model::{ErrorKind, Result};
 use stator_server_data::config::TriggerSettings;
 use stator_server_data::routing::answer_of;
+use stator_storage::partition::settings::STREAMS_MAX;
 use stator_test_support::receiver::{Reply, listen};
 use stator_test_support::wait::until;
 
@@ -124,4 +125,28 @@ async fn a_kinesis_destination_is_enabled_changed_and_disabled() {
         why.to_string().contains("Kinesis answered")
     })
     .await;
+}
+
+#[tokio::test]
+async fn an_ended_trigger_still_reports_its_missed_changes() {
+    let url = listen(([127, 0, 0, 1], 0).into(), |_| Reply::Success).await;
+    let (node, mut paused) = (node(&url, Some(StreamView::KeysOnly)).await, options(&url));
+    paused.is_paused = Some(true);
+    call(&node, CreateTrigger::new("songs", "mail", paused)).await.expect("created");
+    let put = json!({"TableName": "songs", "Item": {"id": {"S": "a"}}});
+    send(&node, "PutItem", &put).await.expect("put");
+    let state = async || {
+        let answer = call(&node, ListTriggers::new("songs")).await.expect("listed");
+        (answer.triggers[0].lag_ms, answer.triggers[0].missed_ms.is_some())
+    };
+    until("a lag", async || state().await.0 > Some(0)).await;
+    // Newer streams displace that of the trigger.
+    let on = json!({"StreamEnabled": true, "StreamViewType": "KEYS_ONLY"});
+    let off = json!({"StreamEnabled": false});
+    for stream in [&off, &on].repeat(STREAMS_MAX) {
+        let update = json!({"TableName": "songs", "StreamSpecification": stream});
+        send(&node, "UpdateTable", &update).await.expect("changed");
+        wait_active(&node, "songs").await;
+    }
+    until("the end", async || state().await == (Some(0), true)).await;
 }
