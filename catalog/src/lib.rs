@@ -10,6 +10,7 @@
 //! - `options`: the billing, capacity, tags and other options in a table's record.
 //! - [`security`]: the records of access keys and of revoked certificates.
 //! - [`archives`]: the settings and records for backups.
+//! - `schedules`: decides when scheduled backups start and expire.
 //! - [`requests`]: the conditional writes that change records. [`client`]: sends them.
 //! - [`mirror`]: a copy of the table records in memory, which is updated record by record.
 //! - `follow`: the call that brings the changed records to a node.
@@ -41,6 +42,8 @@ pub mod reconcile;
 pub mod records;
 pub mod regions;
 pub mod requests;
+#[doc(hidden)]
+pub mod schedules;
 pub mod security;
 pub mod settings;
 #[doc(hidden)]

@@ -85,6 +85,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has found backups that cannot be restored"
 
+      - alert: StatorBackupOverdue
+        expr: stator_backup_overdue_schedules > 0
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} reports overdue scheduled backups"
+
       - alert: StatorBackupGap
         expr: increase(stator_backup_gaps_total[1h]) > 0
         for: 5m

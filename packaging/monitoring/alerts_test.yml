@@ -69,6 +69,18 @@ tests:
             exp_annotations: { summary: "node1:7401 has lost changes that the backup store lacked" }
       - { eval_time: 70m, alertname: StatorBackupGap }
 
+  - name: a schedule is overdue until a backup completes
+    interval: 1m
+    input_series:
+      - { series: 'stator_backup_overdue_schedules{job="stator", instance="node1:7401"}', values: 1x10 0x5 }
+    alert_rule_test:
+      - eval_time: 8m
+        alertname: StatorBackupOverdue
+        exp_alerts:
+          - exp_labels: { severity: critical, job: stator, instance: "node1:7401" }
+            exp_annotations: { summary: "node1:7401 reports overdue scheduled backups" }
+      - { eval_time: 13m, alertname: StatorBackupOverdue }
+
   - name: damage in the backup store lasts until it is removed
     interval: 1m
     input_series:

@@ -1,5 +1,6 @@
-//! `stator backup`: creates, lists, verifies and deletes backups.
+//! `stator backup`: creates, schedules, lists, verifies and deletes backups.
 
+mod schedule;
 pub(super) mod stored;
 
 use std::time::Duration;
@@ -49,7 +50,7 @@ pub(super) struct Selection {
     all: bool,
 }
 
-/// Create, list, verify or delete backups
+/// Create, schedule, list, verify or delete backups
 ///
 /// `stator restore` creates a table from one.
 #[derive(Debug, clap::Subcommand)]
@@ -69,6 +70,8 @@ pub(super) enum Command {
         #[command(flatten)]
         endpoints: Endpoints,
     },
+    /// Show, set or remove the backup schedule of a table
+    Schedule(schedule::Arguments),
     /// List backups, the oldest first
     List {
         /// List only the backups of this table
@@ -136,6 +139,7 @@ pub(super) async fn run(command: Command) -> Result<(), Failure> {
             }
             Ok(())
         }
+        Command::Schedule(arguments) => schedule::run(arguments).await,
         Command::Tables { source, output, endpoints } => {
             let connection = endpoints.for_backup_store().connect()?;
             stored::show_tables(&connection, &source.from.unwrap_or_default(), output).await
@@ -354,6 +358,7 @@ fn to_json(Located { backup, folder }: &Located) -> Value {
         "failure": backup.failure,
         "created": time(backup.created_ms),
         "expires": backup.expires_ms.map(time),
+        "scheduled": backup.is_scheduled,
         "item_count": backup.item_count,
         "size_bytes": backup.size_bytes,
     });

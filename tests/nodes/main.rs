@@ -25,6 +25,7 @@
 //! cargo test --workspace --profile sim --test nodes -- jobs calls [NUMBER]   # each store call fails in a run of its own
 //! cargo test --workspace --profile sim --test nodes -- jobs mutations
 //! cargo test --workspace --profile sim --test nodes -- jobs splits
+//! cargo test --workspace --profile sim --test nodes -- jobs schedules 0 20
 //! ```
 //! The profile `sim` optimizes the code, and keeps its assertions. `jobs` and `losses` split their
 //! table from seed 1000000 on.
@@ -218,6 +219,7 @@ fn main() -> ExitCode {
                 & losses::run_seeds(losses::SEEDS.chain([losses::SEED_WITH_SPLITS]))
                 & jobs::run_seeds(jobs::SEEDS)
                 & jobs::run_split_archive()
+                & jobs::run_schedules(jobs::SEEDS)
                 & routes::run()
                 & unrecorded_split::run()
                 & vectors::run_seeds(vectors::SEEDS)
@@ -226,6 +228,7 @@ fn main() -> ExitCode {
         ["routes"] => routes::run(),
         ["jobs"] => jobs::run_seeds(jobs::SEEDS),
         ["jobs", "splits"] => jobs::run_split_archive(),
+        ["jobs", "schedules", from, to] => jobs::run_schedules(number(from)..number(to)),
         ["jobs", "mutations"] => jobs::find_bugs(),
         ["jobs", "calls"] => jobs::fail_each_call(0..usize::MAX),
         ["jobs", "calls", call] => {

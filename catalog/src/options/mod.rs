@@ -1,6 +1,6 @@
 //! The settings of a table that Stator stores and returns: billing, capacity, table class,
 //! encryption, tags, insights and policies. Only provisioned capacity, insights, policies and
-//! [`index_tags`](stator_model::index_tags) can have an effect.
+//! [`index_tags`](stator_model::index_tags) can have an effect. The schedule of backups is here, too.
 //!
 //! [`TableRecord::options`] has them as JSON, which only this module reads and writes. Unknown
 //! fields are kept in `rest`, and missing ones get defaults, so that nodes of different versions
@@ -27,6 +27,7 @@ pub use self::change::OptionsChange;
 use self::insights::Switches;
 use self::policies::Policies;
 use crate::records::TableRecord;
+use crate::schedules::BackupSchedule;
 
 /// The stored options of a table. The default is on-demand billing.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -50,6 +51,8 @@ pub struct TableOptions {
     pub insights: Switches,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub policies: Policies,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub backup_schedule: Option<BackupSchedule>,
     /// Unknown JSON fields from newer versions of Stator, kept so that rewriting the record does
     /// not lose them.
     #[serde(flatten)]

@@ -75,6 +75,22 @@ operations! {
         /// 0 at first, and then `next_position` of the last answer.
         position: u64,
     }
+    /// Sets or removes the backup schedule of a table.
+    fn update_backup_schedule() -> UpdateBackupScheduleBuilder of UpdateBackupSchedule {
+        /// The table's name.
+        table_name: impl Into<String> => String,
+        /// The time between two backups: at least 10 seconds.
+        interval_ms: u64,
+        /// How long each backup is kept: 1 to 1,000 intervals.
+        retention_ms: u64,
+        /// Whether to remove the schedule. Otherwise, both times are required.
+        disables: bool,
+    }
+    /// Describes the backup schedule of a table.
+    fn describe_backup_schedule() -> DescribeBackupScheduleBuilder of DescribeBackupSchedule {
+        /// The table's name.
+        table_name: impl Into<String> => String,
+    }
     /// Creates a table with the items of a backup.
     fn restore_table_from_backup() -> RestoreTableFromBackupBuilder of RestoreTableFromBackup {
         /// The backup's ARN.

@@ -29,6 +29,7 @@ pub use peers::peers;
 pub use protocols::*;
 pub use replicas::replicas;
 pub use stator_backup::fuzz_objects as backups;
+pub use stator_catalog::schedules::fuzz_schedule as schedules;
 pub use stator_files::templates::fuzz_template as templates;
 pub use stator_proto::access::fuzz_greeting as greetings;
 pub use stator_proto::policy::fuzz_policy as policies;
@@ -40,7 +41,7 @@ pub use storage::*;
 pub type Target = fn(&[u8]);
 
 /// All targets, by the name of their binary and corpus folder.
-pub const ALL: [(&str, Target); 38] = [
+pub const ALL: [(&str, Target); 39] = [
     ("items", items),
     ("values", values),
     ("numbers", numbers),
@@ -74,6 +75,7 @@ pub const ALL: [(&str, Target); 38] = [
     ("policies", policies),
     ("greetings", greetings),
     ("backups", backups),
+    ("schedules", schedules),
     ("graphs", graphs),
     ("triggers", triggers),
     ("clients", clients),

@@ -146,8 +146,10 @@ pub struct BackupDescription {
     pub is_damaged: bool,
     /// When it was requested, in milliseconds since the Unix epoch.
     pub created_ms: u64,
-    /// When it is deleted. Only the last backup of a deleted table expires.
+    /// When it is deleted. Only scheduled backups and the last backup of a deleted table expire.
     pub expires_ms: Option<u64>,
+    /// Whether its table's schedule has created it.
+    pub is_scheduled: bool,
     /// About how many items it has.
     pub item_count: u64,
     /// About the size of its items.

@@ -607,6 +607,26 @@ macro_rules! with_operations {
                     messages: DescribeVectorIndexesRequest -> VectorIndexesResponse,
                     rpc: [describe_vector_indexes], peer_id: [],
                 }
+                /// Sets or removes the backup schedule of a table.
+                UpdateBackupSchedule -> BackupScheduleAnswer {
+                    access: ChangeTables, forwarded: false, memory: Message,
+                    permission: UpdateContinuousBackups on Table,
+                    tables: { |it| [&it.table_name] },
+                } {
+                    handler: backups.update_backup_schedule,
+                    messages: UpdateBackupScheduleRequest -> BackupScheduleResponse,
+                    rpc: [update_backup_schedule], peer_id: [],
+                }
+                /// Describes the backup schedule of a table.
+                DescribeBackupSchedule -> BackupScheduleAnswer {
+                    access: ReadTables, forwarded: false, memory: Message,
+                    permission: DescribeContinuousBackups on Table,
+                    tables: { |it| [&it.table_name] },
+                } {
+                    handler: backups.describe_backup_schedule,
+                    messages: DescribeBackupScheduleRequest -> BackupScheduleResponse,
+                    rpc: [describe_backup_schedule], peer_id: [],
+                }
                 /// Deletes all items of a table, and keeps its definition.
                 TruncateTable -> TruncateTableAnswer {
                     access: ChangeTables, forwarded: false, memory: Message,

@@ -104,6 +104,9 @@ impl Request {
             | Self::ResendTriggerFailure(_) => {
                 vec![whole, Need::new(action!(GetRecords), Resource::Stream(self.table_name()))]
             }
+            Self::UpdateBackupSchedule(it) if !it.disables => {
+                vec![whole, Need { action: action!(CreateBackup), ..whole }]
+            }
             Self::RestoreStoredSettings(_) => settings_needs(whole),
             _ => {
                 let others = self.table_names().into_iter().skip(1);

@@ -13,6 +13,8 @@ without_capacity! {
     DeleteBackupRequest,
     ListBackupsRequest => ListBackupsResponse,
     VerifyBackupRequest => VerifyBackupResponse,
+    UpdateBackupScheduleRequest => BackupScheduleResponse,
+    DescribeBackupScheduleRequest,
     RestoreTableFromBackupRequest => RestoreDescription,
     RestoreTableToPointInTimeRequest,
     DescribeRestoreRequest,
@@ -38,7 +40,7 @@ convert_growing! {
     DeleteBackup <-> DeleteBackupRequest { backup_arn }
     BackupDescription <-> BackupDescription {
         backup_arn, backup_name, table_name, is_available, failure, created_ms, expires_ms,
-        item_count, size_bytes, shares_disk, is_damaged
+        item_count, size_bytes, shares_disk, is_damaged, is_scheduled
     }
     ListBackups <-> ListBackupsRequest {
         table_name, limit, exclusive_start_backup_arn, from_ms, until_ms, is_system
@@ -46,6 +48,15 @@ convert_growing! {
     ListBackupsAnswer <-> ListBackupsResponse { last_evaluated_backup_arn } [backups]
     VerifyBackup <-> VerifyBackupRequest { backup_arn, position }
     VerifyBackupAnswer <-> VerifyBackupResponse { next_position, verified_bytes, records }
+    UpdateBackupSchedule <-> UpdateBackupScheduleRequest {
+        table_name, interval_ms, retention_ms, disables
+    }
+    DescribeBackupSchedule <-> DescribeBackupScheduleRequest {
+        table_name
+    }
+    BackupScheduleAnswer <-> BackupScheduleResponse {
+        interval_ms, retention_ms, last_backup_ms, next_backup_ms, is_overdue, shares_disk
+    }
     RestoreTableFromBackup <-> RestoreTableFromBackupRequest {
         backup_arn, target_table_name,
         allows_partial

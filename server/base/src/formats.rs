@@ -6,6 +6,8 @@ pub const NEWEST: u32 = WITH_CHECKED_BACKUPS;
 
 /// The format from which the cluster records damage in its backups, and backs up its settings.
 pub const WITH_CHECKED_BACKUPS: u32 = 7;
+/// The format from which tables may have backup schedules.
+pub const WITH_BACKUP_SCHEDULES: u32 = 7;
 /// The format from which a forwarded read can ask for the leader's progress.
 pub const WITH_LEADER_PROGRESS: u32 = 7;
 /// The format from which one call can forward several shares of a batch.

@@ -109,6 +109,8 @@ pub(super) fn typed() -> Vec<Request> {
     let (mut list_backups, mut stored) = (ListBackups::default(), RestoreStoredTable::default());
     list_backups.table_name = Some(songs());
     (stored.source_table_name, stored.target_table_name) = (songs(), "new".into());
+    let mut no_schedule = UpdateBackupSchedule::new("songs");
+    no_schedule.disables = true;
     let requests: Vec<Request> = vec![
         UpdateContinuousBackups::new("songs", true).into(),
         DescribeContinuousBackups::new("songs").into(),
@@ -116,6 +118,8 @@ pub(super) fn typed() -> Vec<Request> {
         DescribeBackup::new(BACKUP_ARN).into(),
         DeleteBackup::new(BACKUP_ARN).into(),
         VerifyBackup::new(BACKUP_ARN).into(),
+        no_schedule.into(),
+        DescribeBackupSchedule::new("songs").into(),
         list_backups.into(),
         with!(ExportTableToPointInTime, table_name: songs()),
         with!(DescribeExport, arn: BACKUP_ARN.replace("backup", "export")),

@@ -4,12 +4,14 @@
 //! [`stages`]: the requests and the checks. [`model`]: the expected items. [`api`]: retries.
 //! [`store`]: the backup store and its faults. [`crashes`]: the faults of nodes.
 //! [`journal`]: the events that a failed run prints. [`exported`]: the files of an export.
+//! [`schedule`]: a run with scheduled backups.
 
 mod api;
 mod crashes;
 mod exported;
 mod journal;
 mod model;
+mod schedule;
 mod stages;
 mod store;
 
@@ -48,6 +50,8 @@ enum Faults {
     Call(usize, Timing),
     /// The first put of an export's second file fails.
     SecondFile,
+    /// The run of [`schedule`], which has its own faults and no stages.
+    OfSchedule,
 }
 
 #[derive(Clone, Copy)]
@@ -89,6 +93,11 @@ const fn parquet_faults(seed: u64) -> Faults {
 /// The short run with splits that `cargo test` includes. Returns whether it passed.
 pub(crate) fn run_split_archive() -> bool {
     Plan::of_split_archive(FIRST_SCENARIO_SEED).check().is_some()
+}
+
+/// Runs a backup schedule for each seed. Returns whether all passed.
+pub(crate) fn run_schedules(seeds: Range<u64>) -> bool {
+    check_all(seeds.map(|seed| Plan { seed, faults: Faults::OfSchedule, stages: &[] }))
 }
 
 /// Gives each store call with one of these numbers a run in which only it fails. A write fails
@@ -200,6 +209,9 @@ impl Plan {
             steps.lock().push_back(Step::Lose(NODE_OF_OTHER_REGION));
         }
         let user = User::create_table(self.faults, store, journal).await?;
+        if self.faults == Faults::OfSchedule {
+            return schedule::play(self.seed, steps, user).boxed().await;
+        }
         let mut crashes = Crashes::new(self.seed, steps);
         let mut splitter = user.splitter(self.seed);
         for &stage in self.stages {

@@ -71,12 +71,12 @@ pub(super) struct User {
     pub(super) api: Api,
     pub(super) store: FailingStore,
     transport: GrpcTransport,
-    client: Client,
+    pub(super) client: Client,
     faults: Faults,
     table_arn: String,
     model: Mutex<Model>,
     /// The ARN of the backup, and its items.
-    backup: Mutex<(String, Model)>,
+    pub(super) backup: Mutex<(String, Model)>,
     /// The folder of the export in its bucket, and its items.
     export: Mutex<(String, Model)>,
 }
@@ -148,11 +148,11 @@ impl User {
         self.check_table(TABLE, &self.items()).await
     }
 
-    fn items(&self) -> Model {
+    pub(super) fn items(&self) -> Model {
         self.model.lock().clone()
     }
 
-    async fn change_items(&self) -> Result<(), String> {
+    pub(super) async fn change_items(&self) -> Result<(), String> {
         let writes = self.model.lock().next_writes();
         for batch in writes.chunks(BATCH_ITEMS) {
             let body = json!({"RequestItems": {TABLE: batch}});
@@ -208,7 +208,7 @@ impl User {
     }
 
     /// Waits until the store has no object with `part` in its name.
-    async fn await_deletion(&self, part: &str) -> Result<(), String> {
+    pub(super) async fn await_deletion(&self, part: &str) -> Result<(), String> {
         let check = || async {
             let mut left = self.store.names().await;
             left.retain(|name| name.contains(part) && !self.describes_unused_archive(name));
@@ -270,7 +270,7 @@ impl User {
     }
 
     /// Waits until `stator status` has a line with this text, or until it has none.
-    async fn await_finding(&self, text: &str, is_wanted: bool) -> Result<(), String> {
+    pub(super) async fn await_finding(&self, text: &str, is_wanted: bool) -> Result<(), String> {
         let check = || async {
             let cluster = self.transport.describe_cluster().await.map_err(|it| it.to_string())?;
             let all = stator_server::advice::findings(&cluster, 0);

@@ -41,7 +41,7 @@ pub(super) enum Timing {
 
 #[derive(Clone, Debug)]
 pub(super) struct StoreCall {
-    verb: &'static str,
+    pub(super) verb: &'static str,
     pub(super) name: String,
 }
 
@@ -75,6 +75,7 @@ struct StoreState {
     stage: Option<Stage>,
     /// The deletion of an object fails if its name contains this.
     protected: Option<&'static str>,
+    refuses_puts: bool,
     seen_kinds: BTreeSet<(Option<Stage>, String)>,
 }
 
@@ -86,6 +87,7 @@ impl FailingStore {
             failures: 0,
             stage: None,
             protected: None,
+            refuses_puts: false,
             seen_kinds: BTreeSet::new(),
         };
         Self { objects: Arc::default(), faults, state: Arc::new(Mutex::new(state)), journal }
@@ -99,6 +101,10 @@ impl FailingStore {
 
     pub(super) fn refuse_deletions(&self, part: Option<&'static str>) {
         self.state.lock().protected = part;
+    }
+
+    pub(super) fn refuse_puts(&self, refuses: bool) {
+        self.state.lock().refuses_puts = refuses;
     }
 
     pub(super) fn calls(&self) -> Vec<StoreCall> {
@@ -133,6 +139,7 @@ impl FailingStore {
         let is_protected = state.protected.is_some_and(|part| call.name.contains(part));
         let fault = match self.faults {
             _ if is_protected && call.verb == "delete" => Some(Timing::BeforeEffect),
+            _ if state.refuses_puts && call.verb == "put" => Some(Timing::BeforeEffect),
             Faults::EachKind if is_new => {
                 Some(state.rng.pick(&[Timing::BeforeEffect, Timing::AfterEffect]))
             }

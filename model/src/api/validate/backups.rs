@@ -1,7 +1,7 @@
 //! Validation of the operations on backups.
 
 #[allow(clippy::wildcard_imports, reason = "all requests of the module are checked here")]
-use crate::api::{backups::*, stored::*};
+use crate::api::{backups::*, schedules::*, stored::*};
 use crate::error::{Error, Result};
 use crate::shape::{Document, check};
 
@@ -32,6 +32,11 @@ validate! {
     DescribeBackup |it| check_arn(&it.backup_arn);
     DeleteBackup |it| check_arn(&it.backup_arn);
     VerifyBackup |it| check_arn(&it.backup_arn);
+    UpdateBackupSchedule |it| match (it.interval_ms, it.retention_ms, it.disables) {
+        (Some(_), Some(_), false) | (None, None, true) => check_table(&it.table_name),
+        _ => Err(Error::validation("Give both an interval and a retention, or only `disables`")),
+    };
+    DescribeBackupSchedule |it| check_table(&it.table_name);
     ListBackups |it| check_list(it);
     RestoreTableFromBackup |it| check_table(&it.target_table_name).and(check_arn(&it.backup_arn));
     RestoreTableToPointInTime |it| {

@@ -58,6 +58,10 @@ const RULES: &[(&str, &str, Fault)] = &[
         let text = "the backup first of music is damaged".to_owned();
         it.backup_risks.push(stator_proto::v1::BackupRisk { text, is_urgent: true });
     }),
+    ("BackupOverdue", "is overdue", |it| {
+        let text = "the scheduled backup of the table music is overdue".to_owned();
+        it.backup_risks.push(stator_proto::v1::BackupRisk { text, is_urgent: true });
+    }),
     ("BackupGap", "no moment of music", |it| {
         let table = backups(it);
         (table.gap_from_ms, table.gap_to_ms) = (Some(0), Some(9000));

@@ -15,6 +15,8 @@ pub struct BackupMetrics {
     gaps: Counter,
     pub damaged: Level,
     pub scanned: Counter,
+    pub overdue_schedules: Level,
+    pub expired: Counter,
     /// Those that have completed, and those that have failed.
     pub backups: [Counter; 2],
     pub restores: [Counter; 2],
@@ -38,6 +40,8 @@ impl BackupMetrics {
             gaps: t.counter("backup_gaps", "Gaps in point-in-time recovery"),
             damaged: t.level("backup_damaged_archives", "Copies of tables in the backup store that are damaged or unreadable. Only the catalog's leader counts them"),
             scanned: t.byte_counter("backup_scanned", "Objects of the backup store that were read again to find damage"),
+            overdue_schedules: t.level("backup_overdue_schedules", "Tables whose scheduled backup is overdue. Only the catalog's leader counts them"),
+            expired: t.counter("backups_expired", "Scheduled backups that the cluster has deleted"),
             backups: t.labelled("backups", "Completed and failed backups", "result", results),
             restores: t.labelled(
                 "restores",

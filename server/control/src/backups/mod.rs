@@ -2,7 +2,7 @@
 //! work. The leaders of partitions upload the items (`stator_replicas::archive`).
 //!
 //! - `operations`: creates, lists and deletes backups. `pitr`: enables and describes PITR.
-//!   `verify`: reads a backup to its end.
+//!   `verify`: reads a backup to its end. `schedules`: starts and expires scheduled backups.
 //! - `plan` and `run`: complete backups, and end archives. [`moments`]: chooses their objects.
 //! - [`sources`]: finds the folders of other clusters. `stored_backups`, `stored_deletion`: list and
 //!   delete their contents. [`settings`]: the object with settings and keys.
@@ -21,6 +21,7 @@ mod pitr;
 mod plan;
 pub mod record;
 mod run;
+mod schedules;
 pub mod settings;
 mod shifts;
 pub mod sources;
@@ -63,6 +64,7 @@ pub(crate) use self::pitr::pitr_not_enabled;
 pub use self::pitr::table_not_found;
 use self::record::{ArchiveRecord, Definition};
 use self::run::BackupJob;
+use self::schedules::run::ScheduleJob;
 use self::store::BackupStore;
 use crate::jobs::{self, Runner, Task};
 use crate::status::StatusReader;
@@ -156,6 +158,7 @@ impl Backups {
             jobs.task("the damage of backups", DamageJob(self.clone())),
             jobs.task("the jumps of the clocks", JumpJob(self.clone())),
             jobs.task("the control of backups", BackupJob(self.clone())),
+            jobs.task("the schedules of backups", ScheduleJob::new(self.clone())),
         ];
         if config.scrub_rate.bytes() > 0 {
             let scans = rounds(Some(Pace::new(config.scrub_rate.bytes())));

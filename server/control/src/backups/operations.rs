@@ -72,7 +72,8 @@ impl Backups {
         cx: &CallContext,
     ) -> Result<BackupAnswer> {
         let (name, created_ms) = (&request.table_name, self.clock.wall_ms());
-        let id = format!("{created_ms:014}-{:08x}", (random() as u32).max(1));
+        // The numbers 0 and 1 mark last and scheduled backups.
+        let id = format!("{created_ms:014}-{:08x}", (random() as u32).max(2));
         let too_many = |text: String| Error::new(ErrorKind::LimitExceeded, text);
         if self.find((None, BACKUPS_MAX), |_: &BackupRecord| true, cx).await?.len() >= BACKUPS_MAX {
             return Err(too_many(format!("A cluster can have {BACKUPS_MAX} backups: delete some")));
@@ -87,6 +88,20 @@ impl Backups {
             Ok(())
         };
         let record = self.change_archive(name, cx, hold).await?;
+        let name = request.backup_name.clone();
+        let backup = BackupRecord { name, created_ms, ..self.begin_backup(record, id, cx).await? };
+        self.write(&Stored(backup.clone(), 0), cx).await?;
+        let latest = self.await_small_backup(backup.clone(), cx).await;
+        Ok(BackupAnswer { description: latest.describe(self.shares_disk().await), record: backup })
+    }
+
+    /// Fixes the moment of a backup that the table's record lists.
+    pub(super) async fn begin_backup(
+        &self,
+        record: TableRecord,
+        id: String,
+        cx: &CallContext,
+    ) -> Result<BackupRecord> {
         if record.settings.taken_up < record.settings.archive_version {
             return Err(unavailable(
                 "A partition of the table does not answer: no backup was created",
@@ -98,15 +113,7 @@ impl Backups {
         let table = Arc::new(Table::new(record));
         let moment_ms = self.service.fix_moment(&table, cx).await;
         let moment_ms = moment_ms.map_err(|error| error.with_applied(Applied::No))?;
-        let name = request.backup_name.clone();
-        let backup = BackupRecord {
-            name,
-            created_ms,
-            ..self.new_backup(&table.record, id, moment_ms).await
-        };
-        self.write(&Stored(backup.clone(), 0), cx).await?;
-        let latest = self.await_small_backup(backup.clone(), cx).await;
-        Ok(BackupAnswer { description: latest.describe(self.shares_disk().await), record: backup })
+        Ok(self.new_backup(&table.record, id, moment_ms).await)
     }
 
     /// The record of a backup that is about to be created, without its name.
@@ -123,6 +130,7 @@ impl Backups {
             created_ms: moment_ms,
             moment_ms,
             expires_ms: None,
+            schedule: None,
             archive: table
                 .settings
                 .archive

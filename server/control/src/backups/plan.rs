@@ -7,9 +7,11 @@ use stator_model::schema::TableStatus;
 use super::record::{BackupRecord, BackupState};
 
 /// A backup that has no record after this time has lost its request.
-const ABANDONED_AFTER_MS: u64 = 120_000;
+pub(super) const ABANDONED_AFTER_MS: u64 = 120_000;
 /// Ends the id of the last backup of a deleted table.
 pub(super) const LAST: &str = "-00000000";
+/// Ends the id of a scheduled backup.
+pub(super) const SCHEDULED: &str = "-00000001";
 /// The longest pause before a last backup is checked again.
 const REPEAT_PAUSE_MAX_MS: u64 = 3_600_000;
 

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use stator_catalog::archives::Document;
 use stator_catalog::records::{TableRecord, record_key};
+use stator_catalog::schedules::ScheduleMark;
 use stator_catalog::settings::SettingsRecord;
 use stator_model::api::{BackupDescription, backup_arn};
 use stator_model::{Error, Result};
@@ -97,8 +98,11 @@ pub struct BackupRecord {
     pub name: String,
     pub created_ms: u64,
     pub moment_ms: u64,
-    /// Only the last backup of a deleted table expires.
+    /// Only the last backup of a deleted table has it.
     pub expires_ms: Option<u64>,
+    /// Only a scheduled backup has it. Needs format 7.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub schedule: Option<ScheduleMark>,
     /// The folder of the archive that has its objects.
     pub archive: String,
     pub table: Definition,
@@ -134,11 +138,17 @@ impl BackupRecord {
         backup_arn(&self.table.name, &self.id)
     }
 
+    /// The end of the retention, for all kinds of backups.
+    pub fn expiry_ms(&self) -> Option<u64> {
+        self.schedule.map(|it| self.created_ms.saturating_add(it.retention_ms)).or(self.expires_ms)
+    }
+
     pub fn describe(&self, shares_disk: bool) -> BackupDescription {
         let mut it = BackupDescription::default();
         (it.backup_arn, it.backup_name) = (self.arn(), self.name.clone());
         (it.table_name, it.shares_disk) = (self.table.name.clone(), shares_disk);
-        (it.created_ms, it.expires_ms) = (self.created_ms, self.expires_ms);
+        (it.created_ms, it.expires_ms) = (self.created_ms, self.expiry_ms());
+        it.is_scheduled = self.schedule.is_some();
         (it.item_count, it.size_bytes) = (self.item_count, self.size_bytes);
         it.is_available = self.state == BackupState::Available;
         it.is_damaged = matches!(self.state, BackupState::Damaged(_));

@@ -22,6 +22,7 @@ pub(crate) fn backup(state: BackupState) -> BackupRecord {
         created_ms: 0,
         moment_ms: 1000,
         expires_ms: None,
+        schedule: None,
         archive: FOLDER.to_owned(),
         table: Definition::of(&table("music", 1, 1)),
         item_count: 0,

@@ -101,6 +101,7 @@ impl Source {
         let options = TableOptions::of(table).ok().filter(|_| table.options.is_some());
         table.options = options.and_then(|mut options| {
             (options.tags, options.class, options.policies) = Default::default();
+            options.backup_schedule = None;
             options.to_json().ok()
         });
         self

@@ -77,6 +77,9 @@ pub fn of_request(request: &Request) -> String {
             json!({"TriggerName": it.trigger_name, "Id": it.id, "Discards": it.discards})
         }
         Request::CreateBackup(it) => json!({"BackupName": it.backup_name}),
+        Request::UpdateBackupSchedule(it) => json!({
+            "IntervalMs": it.interval_ms, "RetentionMs": it.retention_ms, "Disables": it.disables,
+        }),
         Request::DeleteBackup(it) => json!({"BackupArn": it.backup_arn}),
         Request::RestoreTableFromBackup(it) => json!({
             "BackupArn": it.backup_arn, "TargetTableName": it.target_table_name,

@@ -7,8 +7,8 @@ use stator_model::{Error, Result};
 
 use crate::context::CallContext;
 use crate::formats::{
-    WITH_CHECKED_BACKUPS, WITH_IAM_POLICIES, WITH_PARQUET_EXPORTS, WITH_SPLITS,
-    WITH_STRONG_INDEX_READS, WITH_TRANSACTIONS, WITH_TRIGGERS, WITH_VECTOR_INDEXES,
+    WITH_BACKUP_SCHEDULES, WITH_CHECKED_BACKUPS, WITH_IAM_POLICIES, WITH_PARQUET_EXPORTS,
+    WITH_SPLITS, WITH_STRONG_INDEX_READS, WITH_TRANSACTIONS, WITH_TRIGGERS, WITH_VECTOR_INDEXES,
 };
 use crate::serve::Service;
 
@@ -83,6 +83,12 @@ impl Service {
         self.router.peers.is_some()
             && self.config.newest_format >= WITH_SPLITS
             && self.reaches_format(WITH_SPLITS, &wait).await
+    }
+
+    /// Waits briefly until every leader of the catalog would follow a backup schedule.
+    pub async fn await_schedule_format(&self, cx: &CallContext) -> Result<()> {
+        self.require_format(WITH_BACKUP_SCHEDULES, "Backup schedules", "0.1.3", SPLIT_TIMEOUT, cx)
+            .await
     }
 
     /// Waits briefly until no node would continue an export to Parquet in JSON.

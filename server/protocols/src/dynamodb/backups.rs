@@ -174,7 +174,7 @@ fn details(backup: &BackupRecord, region: Region<'_>) -> Value {
         "BackupStatus": status,
         "BackupType": if backup.expires_ms.is_some() { "SYSTEM" } else { "USER" },
         "BackupCreationDateTime": seconds(backup.created_ms),
-        "BackupExpiryDateTime": backup.expires_ms.map(seconds),
+        "BackupExpiryDateTime": backup.expiry_ms().map(seconds),
     }))
 }
 

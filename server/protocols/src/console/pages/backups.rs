@@ -62,8 +62,9 @@ fn row(backup: &BackupDescription) -> Markup {
             td { @if backup.is_available { (restore_form(&backup.backup_arn, "")) } }
             // The last backup of a deleted table cannot be deleted.
             td { @if let Some(expires_ms) = backup.expires_ms.filter(|_| backup.failure.is_none()) {
-                span .soft { "kept until " (moment(expires_ms)) }
-            } @else {
+                span .soft { "kept until " (moment(expires_ms)) } " "
+            }
+            @if backup.is_scheduled || backup.expires_ms.is_none() || backup.failure.is_some() {
                 a href=(link("/backups/delete", &[("backup", &backup.backup_arn)])) { "Delete" }
             } }
         }

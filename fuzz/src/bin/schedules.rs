@@ -1,0 +1,3 @@
+//! The plan of scheduled backups.
+#![no_main]
+stator_fuzz::target!(schedules);

@@ -1,0 +1,232 @@
+//! Starts scheduled backups, deletes expired ones, and reports overdue schedules.
+//!
+//! Two leaders cannot both start the backup of a period. A table's record lists at most one id of a
+//! scheduled backup, which acts as a lock. A leader adds or adopts that id, checks the period again,
+//! and then creates the record with that id, unless it exists.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use stator_catalog::archives::ArchiveSetting;
+use stator_catalog::schedules::{
+    BackupSchedule, SCHEDULED_MAX, ScheduleMark, ScheduledBackup, expired,
+};
+use stator_model::api::DeleteBackup;
+use stator_model::error::ErrorCode;
+use stator_model::limits::BACKUPS_MAX;
+use stator_model::schema::TableStatus;
+use stator_model::sync::Mutex;
+use stator_model::{Error, ErrorKind, Result};
+use stator_server_data::errors::unavailable;
+
+use super::{TableKey, scheduled};
+use crate::backups::plan::{ABANDONED_AFTER_MS, SCHEDULED};
+use crate::backups::record::{BackupRecord, Stored};
+use crate::backups::{Backups, show_time};
+use crate::jobs::{self, Job};
+use crate::status::damage::URGENT;
+
+/// An older id is not adopted, because it is about to be released.
+const ADOPTED_WITHIN_MS: u64 = ABANDONED_AFTER_MS / 2;
+/// The most backups that one step deletes.
+const DELETIONS_MAX: usize = 32;
+
+pub(crate) struct ScheduleJob {
+    backups: Arc<Backups>,
+    /// Passes read the catalog only after it has changed.
+    cached: Mutex<Option<Arc<ScheduleRecords>>>,
+}
+
+struct ScheduleRecords {
+    /// The catalog's applied index before the records were read.
+    applied: Option<u64>,
+    tables: BTreeMap<TableKey, ScheduledTable>,
+    /// How many more scheduled backups the cluster may have.
+    free: usize,
+    /// The line in `stator status`.
+    shown: Option<String>,
+}
+
+/// A table with a schedule or with scheduled backups. It may be deleted.
+#[derive(Default)]
+struct ScheduledTable {
+    schedule: Option<BackupSchedule>,
+    is_active: bool,
+    backups: Vec<ScheduledBackup>,
+}
+
+pub(crate) enum ScheduleStep {
+    /// Back up the table with this name.
+    Start(String),
+    /// A backup is due, but the cluster has too many.
+    Refuse,
+    /// Delete the backups with these ARNs.
+    Delete(Vec<String>),
+    /// Replace or remove the line in `stator status`.
+    Report(Option<String>),
+}
+
+fn failure_id() -> String {
+    format!("{URGENT}backup schedules")
+}
+
+fn listed_id(archive: &ArchiveSetting) -> Option<String> {
+    archive.backups.iter().find(|id| id.ends_with(SCHEDULED)).cloned()
+}
+
+fn overdue_line(tables: &[&str]) -> Option<String> {
+    let (first, others) = tables.split_first()?;
+    let more =
+        if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
+    Some(format!(
+        "the scheduled backup of the table {first}{more} is overdue: check the backup store and \
+         `stator backup list {first}`"
+    ))
+}
+
+impl Job for ScheduleJob {
+    type Record = ScheduleStep;
+    type Memory = ();
+    const INTERVAL: Duration = Duration::from_secs(2);
+    const RECHECK_INTERVAL: Duration = Duration::ZERO;
+    const RETRY_PAUSE_MAX: Duration = Duration::from_secs(60);
+
+    async fn list(&self) -> Result<Vec<(String, ScheduleStep)>> {
+        let records = self.records().await?;
+        let (now_ms, mut free) = (self.backups.clock.wall_ms(), records.free);
+        let (mut steps, mut overdue) = (Vec::new(), Vec::new());
+        for ((name, created_ms), table) in &records.tables {
+            let older_than = |age_ms| self.backups.time.older_than(age_ms);
+            let mut arns = expired(&table.backups, table.schedule.is_some(), now_ms, older_than);
+            arns.truncate(DELETIONS_MAX);
+            if !arns.is_empty() {
+                let what = format!("old backups of {name} (created {})", show_time(*created_ms));
+                steps.push((what, ScheduleStep::Delete(arns)));
+            }
+            let Some(schedule) = table.schedule.filter(|_| table.is_active) else { continue };
+            overdue.extend(schedule.is_overdue(&table.backups, now_ms).then_some(name.as_str()));
+            if schedule.is_due(&table.backups, now_ms) {
+                let step = if free == 0 {
+                    ScheduleStep::Refuse
+                } else {
+                    ScheduleStep::Start(name.clone())
+                };
+                free = free.saturating_sub(1);
+                steps.push((format!("the table {name}"), step));
+            }
+        }
+        self.backups.metrics.backups.overdue_schedules.set(overdue.len() as u64);
+        let line = overdue_line(&overdue);
+        if line != records.shown {
+            steps.insert(0, ("the status".to_owned(), ScheduleStep::Report(line)));
+        }
+        Ok(steps)
+    }
+
+    async fn step(&self, step: ScheduleStep, _: &mut ()) -> Result<bool> {
+        let (backups, cx) = (&self.backups, &self.backups.context());
+        match step {
+            ScheduleStep::Start(table) => self.start(&table).await?,
+            ScheduleStep::Refuse => {
+                let text = format!(
+                    "A cluster can have {BACKUPS_MAX} backups, {SCHEDULED_MAX} of them scheduled: \
+                     delete some"
+                );
+                return Err(Error::new(ErrorKind::LimitExceeded, text));
+            }
+            ScheduleStep::Delete(arns) => self.delete(arns).await?,
+            ScheduleStep::Report(Some(text)) => backups.report(&failure_id(), text, cx).await?,
+            ScheduleStep::Report(None) => {
+                backups.service.records(cx).delete_failure(&failure_id()).await?;
+            }
+        }
+        Ok(true)
+    }
+
+    fn resign(&self) {
+        *self.cached.lock() = None;
+        self.backups.metrics.backups.overdue_schedules.set(0);
+    }
+}
+
+impl ScheduleJob {
+    pub(crate) fn new(backups: Arc<Backups>) -> Self {
+        Self { backups, cached: Mutex::new(None) }
+    }
+
+    async fn records(&self) -> Result<Arc<ScheduleRecords>> {
+        let (service, cx) = (&self.backups.service, &self.backups.context());
+        let applied = service.catalog_applied();
+        let cached = self.cached.lock().clone();
+        if let Some(cached) = cached.filter(|it| applied.is_some() && it.applied == applied) {
+            return Ok(cached);
+        }
+        let all = self.backups.all::<BackupRecord>(cx).await?;
+        let (mut tables, mut count) = (BTreeMap::<TableKey, ScheduledTable>::new(), 0);
+        for (table, backup) in all.iter().filter_map(|it| scheduled(&it.0)) {
+            tables.entry(table).or_default().backups.push(backup);
+            count += 1;
+        }
+        let listed = jobs::list_tables(service, |it| Some((BackupSchedule::of(it)?, it.clone())));
+        for (_, (schedule, record)) in listed.await? {
+            let table = tables.entry((record.name.clone(), record.created_ms)).or_default();
+            table.schedule = Some(schedule);
+            table.is_active = record.status == TableStatus::Active && record.is_open();
+        }
+        let free = SCHEDULED_MAX.saturating_sub(count).min(BACKUPS_MAX.saturating_sub(all.len()));
+        let shown = service.records(cx).failure(&failure_id()).await?.map(|it| it.text);
+        let records = Arc::new(ScheduleRecords { applied, tables, free, shown });
+        *self.cached.lock() = Some(records.clone());
+        Ok(records)
+    }
+
+    async fn start(&self, name: &str) -> Result<()> {
+        let (backups, cx) = (&self.backups, &self.backups.context());
+        // A restore can bring a schedule into a cluster with an older format.
+        backups.service.await_schedule_format(cx).await?;
+        let created_ms = backups.clock.wall_ms();
+        let lock = |archive: &mut ArchiveSetting| {
+            if listed_id(archive).is_none() {
+                archive.backups.push(format!("{created_ms:014}{SCHEDULED}"));
+            }
+            Ok(())
+        };
+        let table = backups.change_archive(name, cx, lock).await?;
+        let id = table.settings.archive.as_ref().and_then(listed_id);
+        let Some((id, schedule)) = id.zip(BackupSchedule::of(&table)) else { return Ok(()) };
+        if BackupRecord::created_ms_of(&id) < created_ms.checked_sub(ADOPTED_WITHIN_MS) {
+            return Err(unavailable("An earlier attempt to back up the table has not ended"));
+        }
+        let from_ms = schedule.period_start_ms(created_ms).saturating_sub(ADOPTED_WITHIN_MS);
+        if !schedule.is_due(&backups.scheduled_backups(&table, from_ms, cx).await?, created_ms) {
+            return Ok(());
+        }
+        let mark = ScheduleMark {
+            retention_ms: schedule.retention_ms,
+            table_created_ms: table.created_ms,
+        };
+        let mut backup = backups.begin_backup(table, id, cx).await?;
+        let time = show_time(created_ms).strftime("%Y%m%dT%H%M%SZ").to_string();
+        backup.name = format!("{name:.200}-scheduled-{time}");
+        (backup.created_ms, backup.schedule) = (created_ms, Some(mark));
+        backups.write(&Stored(backup, 0), cx).await.map(drop)
+    }
+
+    async fn delete(&self, arns: Vec<String>) -> Result<()> {
+        // A restore delays the expiry, and a user may have been faster.
+        let harmless = [Some(ErrorCode::BackupInUse), Some(ErrorCode::BackupNotFound)];
+        for arn in arns {
+            let (request, cx) = (DeleteBackup::new(arn.as_str()), self.backups.context());
+            match self.backups.delete_backup(&request, &cx).await {
+                Ok(_) => {
+                    self.backups.metrics.backups.expired.inc();
+                    tracing::info!(arn, "a scheduled backup has expired");
+                }
+                Err(error) if harmless.contains(&error.code()) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
+    }
+}
