@@ -61,3 +61,31 @@ async fn the_objects_of_a_deleted_table_stay_for_their_period_and_no_longer() {
     let _node = start_after(dir.path(), 36);
     assert!(eventually(|| objects().is_empty()), "{:?}", objects());
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_schedule_survives_a_truncation_and_its_backups_outlive_the_table() {
+    let dir = directory();
+    let count = |database: &Database| {
+        let listed = database.run(&["backup", "list"]).ok();
+        listed.lines().filter(|it| it.contains("-scheduled-") && it.contains("available")).count()
+    };
+    let (node, database, _) = start_after(dir.path(), 0);
+    run(&database, "table create music --key id:N --partitions 1 --wait");
+    let refused = database.run(&["backup", "schedule", "music", "--every=1d", "--keep=1h"]);
+    assert!(refused.err.contains("at least one interval"), "{refused:?}");
+    for _ in 0..2 {
+        run(&database, "backup schedule music --every 100d --keep 1000d");
+    }
+    assert!(eventually(|| count(&database) == 1));
+    run(&database, "table truncate music --yes");
+    node.terminate();
+
+    let (node, database, _) = start_after(dir.path(), 500);
+    assert!(eventually(|| count(&database) == 2), "five periods get one backup");
+    run(&database, "table delete music --yes --wait");
+    assert_eq!(count(&database), 2);
+    node.terminate();
+
+    let (_node, database, _) = start_after(dir.path(), 1200);
+    assert!(eventually(|| count(&database) == 1), "only the first has expired");
+}

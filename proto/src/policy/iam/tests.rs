@@ -4,6 +4,7 @@ use serde_json::{Value, json};
 use stator_model::Request;
 use stator_model::api::{
     CreateTrigger, OperationKind as Kind, TRIGGER_FAILURES_TABLE, TagResource, Tags, TruncateTable,
+    UpdateBackupSchedule,
 };
 use stator_model::policy::{Decision, Demand, Facts, Parameters, Verdict};
 
@@ -142,6 +143,17 @@ fn a_deny_of_deleting_items_forbids_a_truncation() {
         let deny = json!({"Effect": "Deny", "Action": denied});
         let rules = of_key(&[json!({"Action": "stator:TruncateTable"}), deny]);
         assert_eq!(request.demands().iter().all(|it| allows(&rules, *it)), expected, "{denied}");
+    }
+}
+
+#[test]
+fn setting_a_backup_schedule_also_needs_the_permission_to_create_backups() {
+    let rules = of_key(&[json!({"Action": "dynamodb:UpdateContinuousBackups"})]);
+    for disables in [false, true] {
+        let mut update = UpdateBackupSchedule::new("app");
+        update.disables = disables;
+        let request = Request::from(update);
+        assert_eq!(request.demands().iter().all(|it| allows(&rules, *it)), disables);
     }
 }
 
