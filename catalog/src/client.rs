@@ -17,6 +17,7 @@ use crate::records::{
     record_key,
 };
 use crate::requests::{self, held};
+use crate::rules::Replication;
 use crate::splits::SplitState;
 use crate::truncation;
 
@@ -137,8 +138,14 @@ impl<T: CatalogTransport> CatalogClient<T> {
 
     /// The cluster's setting for the number of copies. `None` if it has not been stored.
     pub async fn copies(&self) -> Result<Option<u8>> {
+        Ok(self.replication().await?.copies)
+    }
+
+    /// The cluster's number of copies, and whether its zones are strict.
+    #[doc(hidden)]
+    pub async fn replication(&self) -> Result<Replication> {
         let item = self.get(record_key("setting", "copies")).await?;
-        item.map(|item| Fields(&item).copies("copies")).transpose()
+        item.map_or(Ok(Replication::default()), |item| Replication::from_item(&item))
     }
 
     /// The highest id of a table that the catalog may have forgotten when it lost its quorum; 0 if
@@ -176,7 +183,14 @@ impl<T: CatalogTransport> CatalogClient<T> {
 
     /// Sets the cluster's number of copies.
     pub async fn set_copies(&self, copies: u8) -> Result<()> {
-        self.put(&requests::copies_item(copies)).await
+        let copies = crate::records::number(copies.into());
+        self.0.update(requests::set_replication("copies", copies)).await.map(drop)
+    }
+
+    /// Enables or disables strict zones. Needs format 7.
+    #[doc(hidden)]
+    pub async fn set_strict_zones(&self, is_strict: bool) -> Result<()> {
+        self.0.update(requests::set_replication("strict_zones", is_strict.into())).await.map(drop)
     }
 
     /// Sets a table's number of copies, or makes it follow the cluster's. Returns false if the
@@ -231,6 +245,10 @@ impl<T: CatalogTransport> Records for CatalogClient<T> {
 
     async fn copies(&self) -> Result<Option<u8>> {
         Self::copies(self).await
+    }
+
+    async fn replication(&self) -> Result<Replication> {
+        Self::replication(self).await
     }
 
     async fn note_dropped(&self, table: &TableRecord) -> Result<()> {

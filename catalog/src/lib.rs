@@ -15,6 +15,7 @@
 //! - [`mirror`]: a copy of the table records in memory, which is updated record by record.
 //! - `follow`: the call that brings the changed records to a node.
 //! - [`placement`]: chooses the nodes for the replicas of a new table.
+//! - `rules`: strict zones, labels and the zones of leaders, which all planners follow.
 //! - [`reconcile`]: one pass of the controller, which makes the cluster match the records.
 //! - [`moves`]: one pass of the part of the controller that replaces, adds and moves replicas.
 //! - `splits`: the part of the controller that splits partitions.
@@ -42,6 +43,8 @@ pub mod reconcile;
 pub mod records;
 pub mod regions;
 pub mod requests;
+#[doc(hidden)]
+pub mod rules;
 #[doc(hidden)]
 pub mod schedules;
 pub mod security;

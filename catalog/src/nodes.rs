@@ -4,6 +4,7 @@ use stator_consensus::NodeId;
 use stator_model::{Item, Result};
 
 use crate::records::{Fields, TableRecord, malformed, number, record_key};
+use crate::rules::NodeLabels;
 
 /// The number of copies of each partition, unless the cluster or the table has another setting.
 pub const COPIES_DEFAULT: u8 = 3;
@@ -23,6 +24,8 @@ pub struct NodeRecord {
     pub incarnation: u64,
     /// Stored in a separate record, because a node replaces its own record when it starts.
     pub state: NodeState,
+    #[doc(hidden)]
+    pub labels: NodeLabels,
 }
 
 /// What the operator has decided about a node.
@@ -71,6 +74,7 @@ impl NodeRecord {
         item.insert("zone".into(), self.zone.as_str().into());
         item.insert("version".into(), self.version.as_str().into());
         item.insert("incarnation".into(), number(self.incarnation));
+        self.labels.add_to(&mut item);
         item
     }
 
@@ -84,6 +88,7 @@ impl NodeRecord {
             version: fields.text("version")?.to_owned(),
             incarnation: fields.number("incarnation")?,
             state: NodeState::default(),
+            labels: NodeLabels::from_fields(&fields)?,
         })
     }
 }

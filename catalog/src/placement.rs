@@ -4,12 +4,16 @@
 //! Nodes with the fewest replicas come first. A node that does not answer is chosen only if there
 //! are too few others. The first replica in the list is the most likely leader, so it goes to the
 //! answering node that has the fewest first replicas.
+//!
+//! The table's rule comes before all that: a strict zone that is down still gets its replica (R82).
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use stator_consensus::{GroupId, Member, NodeId, ReplicaId};
+use stator_storage::mutation::{Mutation, planted};
 
 use crate::records::{PartitionRecord, TableRecord};
+use crate::rules::Rule;
 
 /// A node that can get replicas, and the replicas that it already has.
 #[derive(Clone, Debug)]
@@ -55,13 +59,26 @@ pub fn place(
     table_id: u32,
     partitions: u32,
     factor: usize,
+    candidates: Vec<Candidate>,
+) -> Vec<PartitionRecord> {
+    place_by(&Rule::default(), table_id, partitions, factor, candidates)
+}
+
+/// Like [`place`], for a table with a rule. `factor` is the result of `Rule::initial_copies`.
+#[doc(hidden)]
+pub fn place_by(
+    rule: &Rule<'_>,
+    table_id: u32,
+    partitions: u32,
+    factor: usize,
     mut candidates: Vec<Candidate>,
 ) -> Vec<PartitionRecord> {
+    candidates.retain(|candidate| rule.admits(candidate.node));
     let count = u128::from(partitions.max(1));
     let first_of = |index: u128| ((1u128 << 64) * index).div_ceil(count);
     let mut placed = Vec::new();
     for index in 0..count {
-        let members = choose(factor, &mut candidates);
+        let members = choose(rule, factor, &mut candidates);
         let group = GroupId(u64::from(table_id) << 32 | u64::try_from(index).unwrap_or(u64::MAX));
         let hashes = [first_of(index), first_of(index + 1) - 1]
             .map(|it| u64::try_from(it).unwrap_or(u64::MAX));
@@ -70,8 +87,11 @@ pub fn place(
     placed
 }
 
-fn choose(factor: usize, candidates: &mut [Candidate]) -> Vec<Member> {
+fn choose(rule: &Rule<'_>, factor: usize, candidates: &mut [Candidate]) -> Vec<Member> {
     candidates.sort_by_key(|candidate| (!candidate.answers, candidate.replicas, candidate.node));
+    if let Some(at) = candidates.iter().position(|it| it.answers && rule.prefers(it.node)) {
+        candidates[..=at].rotate_right(1);
+    }
     let mut zones = BTreeSet::new();
     let mut chosen: Vec<usize> = Vec::new();
     // Choose one node per zone. A node without a zone counts as a zone of its own.
@@ -81,14 +101,19 @@ fn choose(factor: usize, candidates: &mut [Candidate]) -> Vec<Member> {
         }
     }
     // If there are too few zones, add the remaining nodes, responsive ones first.
-    for index in 0..candidates.len() {
+    for (index, candidate) in candidates.iter().enumerate() {
         if chosen.len() < factor && !chosen.contains(&index) {
-            chosen.push(index);
+            let beside: Vec<NodeId> = chosen.iter().map(|at| candidates[*at].node).collect();
+            if rule.has_room(candidate.node, &beside, factor)
+                || planted(Mutation::CreatesInTakenZone)
+            {
+                chosen.push(index);
+            }
         }
     }
     chosen.sort_by_key(|index| {
         let Candidate { answers, first_ranked, has_catalog, node, .. } = candidates[*index];
-        (!answers, first_ranked, has_catalog, node)
+        (!answers, !rule.prefers(node), first_ranked, has_catalog, node)
     });
     if let Some(first) = chosen.first() {
         candidates[*first].first_ranked += 1;

@@ -22,6 +22,7 @@ use stator_model::{Error, Result};
 use crate::nodes::{NodeRecord, NodeState};
 use crate::partitions::StoredPartition;
 use crate::records::{PartitionRecord, TableRecord};
+use crate::rules::Replication;
 use crate::splits::SplitState;
 
 /// Maximum number of replicas in one create or remove request. The replicas of a request share one
@@ -63,6 +64,12 @@ pub trait Records {
     /// Deletes the record of a dropped table.
     fn forget_dropped(&self, id: u32) -> impl Future<Output = Result<()>> + Send;
 
+    /// The cluster's settings for replicas. By default, zones are not strict.
+    #[doc(hidden)]
+    fn replication(&self) -> impl Future<Output = Result<Replication>> + Send {
+        let copies = self.copies();
+        async move { Ok(Replication { copies: copies.await?, strict_zones: false }) }
+    }
     /// Reads one table from the catalog itself.
     #[doc(hidden)]
     fn table(&self, name: &str) -> impl Future<Output = Result<Option<TableRecord>>> + Send {

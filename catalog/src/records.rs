@@ -13,7 +13,7 @@
 //! | `joined` | a data directory's incarnation | the id of the node that joined with it | the node that accepted it |
 //! | `node` | the node's id | [`NodeRecord`] | the node itself, when it starts |
 //! | `node_state` | the node's id | its [`NodeState`](crate::nodes::NodeState), once it has been drained or removed | the operator's commands, a node that takes over its address |
-//! | `setting` | `copies` | the cluster's number of copies | the operator's commands |
+//! | `setting` | `copies` | the cluster's number of copies, and whether its zones are strict | the operator's commands |
 //! | `setting` | `forgotten` | the highest id of a table whose replicas stay although it has no record | the restoration of the catalog's quorum |
 //! | `archive`, `backup`, `transfer`, `failure` | a folder, an id | a [`Document`](crate::archives::Document) | the operations on backups, the controller |
 //! | `region` | the region's name | [`RegionRecord`](crate::regions::RegionRecord) | the node that connects its cluster to another |

@@ -168,11 +168,15 @@ pub fn replace_region(region: &RegionRecord) -> PutItem {
     }
 }
 
-/// The record of the cluster's number of copies.
-pub fn copies_item(copies: u8) -> Item {
-    let mut item = record_key("setting", "copies");
-    item.insert("copies".into(), number(copies.into()));
-    item
+/// Sets one of the cluster's settings for replicas, and keeps the other.
+pub(crate) fn set_replication(field: &str, value: AttributeValue) -> UpdateItem {
+    UpdateItem {
+        table_name: name(),
+        key: record_key("setting", "copies"),
+        update_expression: Some(format!("SET {field} = :value")),
+        expression_attribute_values: [(":value".to_owned(), value)].into(),
+        ..UpdateItem::default()
+    }
 }
 
 /// Sets the state of a node. The condition fails if the node has been removed.

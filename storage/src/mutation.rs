@@ -254,6 +254,14 @@ mutations! {
     PositionBeforeDelivery,
     /// R87: a child delivers to a trigger before its parent has ended.
     ChildDeliversEarly,
+    /// R82: moves ignore that zones are strict.
+    HealsIntoTakenZone,
+    /// R82: a new table uses a strict zone twice while another is down.
+    CreatesInTakenZone,
+    /// R82: moves ignore the label of a table.
+    MovesIgnoreLabel,
+    /// R82: moves and ranks ignore a table's zone for leaders.
+    RanksIgnoreLeaderZone,
 }
 
 #[cfg(feature = "mutations")]

@@ -6,6 +6,8 @@
 //!
 //! The two children of a split by load get different first ranks, whatever the counts are. No other
 //! move of a rank brings them together, and ranks never cause a move of a replica. So the moves end.
+//!
+//! No move breaks a table's rule, or takes its last voter or first rank out of its zone for leaders.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -31,6 +33,7 @@ impl<'a> Planner<'a> {
         if self.health.suspects_network() {
             return;
         }
+        self.enter_leader_zones();
         self.spread_over_zones();
         self.even_out_counts();
         while let Some(swap) =
@@ -46,8 +49,8 @@ impl<'a> Planner<'a> {
         loop {
             let may_pair = |Move { from, to }| {
                 let zone = self.health.zone(to);
-                let bytes = smallest.entry((from, zone));
-                let bytes = || *bytes.or_insert_with(|| self.smallest_movable(from, zone));
+                let bytes = smallest.entry((from, zone, self.health.labels(to)));
+                let bytes = || *bytes.or_insert_with(|| self.smallest_movable(from, to, zone));
                 self.may_begin_on(to) && bytes().is_some_and(|it| self.health.can_take(to, it))
             };
             let may_move = |at, step| self.may_even_out(at, step);
@@ -57,19 +60,45 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// The size of the smallest replica that may move from a node into a zone.
-    fn smallest_movable(&self, from: NodeId, zone: Option<&str>) -> Option<u64> {
+    /// The size of the smallest replica that may move from a node to one with the `zone` and the
+    /// labels of `to`.
+    fn smallest_movable(&self, from: NodeId, to: NodeId, zone: Option<&str>) -> Option<u64> {
         let is_in_zone =
             |it: &NodeId| *it != from && zone.is_some() && self.health.zone(*it) == zone;
         let held = self.shares.held_by(from).map(|at| &self.partitions[at]);
         let allowed = held.filter(|Partition { voters, .. }| {
             !voters.iter().any(is_in_zone) || self.health.is_zone_taken(from, voters, from)
         });
+        let allowed = allowed.filter(|it| it.rule.allows_move(&it.voters, from, to));
         allowed.filter(|it| self.is_at_rest(it)).map(|it| it.bytes).min()
     }
 
     fn may_begin_on(&self, node: NodeId) -> bool {
         self.limit.admits(node) && !self.repairing.contains(&node)
+    }
+
+    /// Gives each partition a voter in its zone for leaders.
+    fn enter_leader_zones(&mut self) {
+        for (at, partition) in self.partitions.iter().enumerate() {
+            let Partition { voters, rule, .. } = partition;
+            if !rule.missing_leader_zone(voters).is_some_and(|zone| self.health.has_zone(zone))
+                || partition.is_parent
+                || !self.is_at_rest(partition)
+            {
+                continue;
+            }
+            let from = voters.iter().copied().max_by_key(|node| {
+                (self.health.is_zone_taken(*node, voters, *node), self.shares.of(*node))
+            });
+            let Some(from) = from.filter(|from| self.may_begin_on(*from)) else { continue };
+            let fits = |to: &NodeId| {
+                rule.prefers(*to) && self.may_move_replica(at, Move { from, to: *to })
+            };
+            let to = self.shares.ascending().find(fits);
+            if let Some(to) = to.filter(|to| self.may_begin_on(*to)) {
+                self.begin_move(at, Move { from, to });
+            }
+        }
     }
 
     /// Moves replicas that share a zone with another one to a zone without any.
@@ -108,6 +137,8 @@ impl<'a> Planner<'a> {
         let is_taken = |node| self.health.is_zone_taken(node, &partition.voters, from);
         !partition.voters.contains(&to)
             && (!is_taken(to) || is_taken(from))
+            && partition.rule.allows_move(&partition.voters, from, to)
+            && (!partition.rule.strict_zones || self.is_free_to_move(partition))
             && self.can_take(to, partition)
             && self.is_at_rest(partition)
     }
@@ -138,11 +169,12 @@ impl<'a> Planner<'a> {
         {
             return None;
         }
-        let to =
-            others.iter().copied().filter(|node| ranks.includes(*node)).min_by_key(|node| {
-                let tables = ranks.held_by(*node).map(|led| self.partitions[led].table.id);
-                (tables.filter(|id| *id == partition.table.id).count(), ranks.of(*node))
-            })?;
+        let may_lead =
+            |it: &NodeId| ranks.includes(*it) && partition.rule.may_lead(*it, &partition.voters);
+        let to = others.iter().copied().filter(may_lead).min_by_key(|node| {
+            let tables = ranks.held_by(*node).map(|led| self.partitions[led].table.id);
+            (tables.filter(|id| *id == partition.table.id).count(), ranks.of(*node))
+        })?;
         Some(Move { from, to })
     }
 
@@ -167,6 +199,7 @@ impl<'a> Planner<'a> {
             let taken = siblings.get(&at).and_then(|it| self.partitions[*it].voters.first());
             taken != Some(&step.to)
                 && self.partitions[at].voters.contains(&step.to)
+                && self.partitions[at].rule.may_lead(step.to, &self.partitions[at].voters)
                 && self.is_at_rest(&self.partitions[at])
         };
         let (mut limit, mut exhausted) = (MoveLimit::new(RANKS_AT_ONCE), self.busy.clone());

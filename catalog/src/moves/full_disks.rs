@@ -37,7 +37,7 @@ impl<'a> Planner<'a> {
         let may_begin = leader.is_some_and(|leader| !leader.report.differs)
             && record.learners.is_empty()
             && !self.moves.contains_key(&partition.group())
-            && self.keeps_its_voters(partition);
+            && self.is_free_to_move(partition);
         let has_caught_up = |node: &NodeId| partition.has_caught_up(self.health, *node);
         let full = voters.iter().filter(|node| may_begin && self.health.has_full_disk(**node));
         let from = *full.max_by_key(|node| (!has_caught_up(node), self.shares.of(**node)))?;
@@ -47,7 +47,9 @@ impl<'a> Planner<'a> {
         let staying: Vec<NodeId> = voters.iter().copied().filter(|node| *node != from).collect();
         // The copy would be in vain if the new voters had no quorum.
         let copies = 1 + staying.iter().filter(|node| has_caught_up(node)).count();
-        let to = self.best_target(partition, &staying).filter(|_| 2 * copies > voters.len())?;
+        let to = self
+            .best_target(partition, &staying, voters.len())
+            .filter(|_| 2 * copies > voters.len())?;
         // A partition gives up a zone only if it cannot take writes otherwise.
         let is_taken = |node| self.health.is_zone_taken(node, voters, from);
         let accepting = voters.iter().filter(|node| self.health.accepts_entries(**node)).count();

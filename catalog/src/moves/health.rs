@@ -11,6 +11,7 @@ use stator_consensus::{Configuration, GroupId, NodeId};
 use super::report::{NodeReport, ReplicaReport};
 use super::{NumberedReport, count_step};
 use crate::nodes::{NodeRecord, NodeState};
+use crate::rules::NodeLabels;
 
 /// A learner is given up when a majority has missed its node for this long.
 const LEARNER_SILENCE_MAX: Duration = Duration::from_secs(10);
@@ -188,6 +189,15 @@ impl<'a> Health<'a> {
     pub(super) fn zone(&self, node: NodeId) -> Option<&'a str> {
         count_step();
         self.records.get(&node).map(|it| it.zone.as_str()).filter(|it| !it.is_empty())
+    }
+
+    pub(super) fn labels(&self, node: NodeId) -> Option<&'a NodeLabels> {
+        self.records.get(&node).map(|it| &it.labels)
+    }
+
+    /// Whether an active node answers in this zone.
+    pub(super) fn has_zone(&self, zone: &str) -> bool {
+        self.zones.iter().any(|node| self.zone(*node) == Some(zone))
     }
 
     /// Whether an active node answers in a zone that contains none of `nodes`.

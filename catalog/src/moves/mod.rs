@@ -13,13 +13,14 @@
 //!
 //! - `health`: which nodes are lost. `survey`: the state of each partition. `load`: its entries per
 //!   second.
-//! - `plan`: the next step of each partition. `balance` and `shares`: the moves that even out the
-//!   nodes.
+//! - `goal`: the voters that a partition should have. `plan`: its next step. `balance` and
+//!   `shares`: the moves that even out the nodes.
 //! - `full_disks`: the moves off nodes that refuse writes. `recording`: the writes to the catalog.
 //! - `report_changes`: reports of only the changed replicas. `inputs`: whether anything has changed.
 
 mod balance;
 mod full_disks;
+mod goal;
 mod health;
 mod inputs;
 mod load;
@@ -36,6 +37,7 @@ use std::time::Duration;
 use futures::future::{join, join_all, join3};
 use stator_consensus::{Change, Configuration, GroupId, Member, NodeId, Role};
 use stator_model::Result;
+use stator_storage::mutation::{Mutation, planted};
 
 use self::health::Health;
 use self::inputs::Inputs;
@@ -52,6 +54,7 @@ use self::survey::{Partition, survey};
 use crate::nodes::{COPIES_DEFAULT, NodeState};
 use crate::reconcile::{Cluster, REPLICAS_AT_ONCE, Records as _};
 use crate::records::{CATALOG_TABLE, PartitionRecord, TableRecord};
+use crate::rules::{Replication, Rule};
 
 /// The controller's interface to the Raft groups, in addition to [`Cluster`].
 #[allow(
@@ -156,7 +159,8 @@ impl Controller {
         if nodes.len() < 2 {
             return Ok(Progress::Settled);
         }
-        let copies = cluster.records().copies().await?.unwrap_or(COPIES_DEFAULT);
+        let Replication { copies, strict_zones } = cluster.records().replication().await?;
+        let copies = copies.unwrap_or(COPIES_DEFAULT);
         let read_tables = || async {
             let mut tables = cluster.tables().await?;
             tables.insert(0, groups.catalog());
@@ -189,7 +193,8 @@ impl Controller {
             }
         });
         let has_recorded = has_recorded.await;
-        let partitions = survey(&health, &tables, copies, &self.loads);
+        let rule = Rule::new(&nodes, strict_zones && !planted(Mutation::HealsIntoTakenZone));
+        let partitions = survey(&health, &tables, copies, &rule, &self.loads);
         let compare = |leader, record: &PartitionRecord| groups.compare_members(leader, record);
         let had_moves = !self.moves.is_empty();
         let mut plan = plan::plan(&health, &partitions, &mut self.moves, &compare);
@@ -250,10 +255,13 @@ async fn create_learners(
 ) {
     let mut missing: BTreeMap<(NodeId, u32), (&TableRecord, Vec<&PartitionRecord>)> =
         BTreeMap::new();
-    for Partition { table, record, leader, .. } in partitions {
+    for Partition { table, record, leader, rule, .. } in partitions {
         let Some(leader) = leader else { continue };
         for Member { node, .. } in leader.configuration.with_role(|role| role == Role::Learner) {
-            if health.can_take(node, 0) && health.replica(node, record.group).is_none() {
+            if rule.admits(node)
+                && health.can_take(node, 0)
+                && health.replica(node, record.group).is_none()
+            {
                 missing.entry((node, table.id)).or_insert((table, Vec::new())).1.push(record);
             }
         }

@@ -12,7 +12,6 @@ use super::health::Health;
 use super::shares::{Holding, Move, MoveLimit, Shares};
 use super::survey::{Leader, Partition};
 use super::{ComparisonState, Step};
-use crate::nodes::{NodeState, copies_wanted};
 use crate::records::{CATALOG_GROUP, PartitionRecord};
 
 /// How many small replicas a node may receive at a time.
@@ -38,16 +37,6 @@ pub(super) struct Plan {
     pub(super) is_busy: bool,
     /// Whether the plan depends on a comparison.
     pub(super) has_compared: bool,
-}
-
-/// Why a voter should leave. The most urgent reason is the last.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Departure {
-    Balance,
-    Draining,
-    Faulty,
-    Lost,
-    Removed,
 }
 
 /// The copies in progress to a node.
@@ -172,11 +161,13 @@ impl<'a> Planner<'a> {
     }
 
     /// The nodes of the learners that can still become voters.
-    fn learners(&self, partition: &Partition<'a>) -> Vec<NodeId> {
+    pub(super) fn learners(&self, partition: &Partition<'a>) -> Vec<NodeId> {
         let learners = partition.leader.into_iter();
         let learners = learners.flat_map(|it| it.configuration.with_role(|it| it == Role::Learner));
         let is_usable = |node: &NodeId| {
-            self.health.keeps_learners(*node) && !partition.is_faulty(self.health, *node)
+            partition.rule.admits(*node)
+                && self.health.keeps_learners(*node)
+                && !partition.is_faulty(self.health, *node)
         };
         learners.map(|learner| learner.node).filter(is_usable).collect()
     }
@@ -216,97 +207,11 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// Why the voter on a node should leave, apart from the balance.
-    fn departure(&self, partition: &Partition<'a>, node: NodeId) -> Option<Departure> {
-        match self.health.state(node) {
-            NodeState::Removed => Some(Departure::Removed),
-            _ if self.health.lost.contains(&node) => Some(Departure::Lost),
-            _ if self.health.heals && partition.is_faulty(self.health, node) => {
-                Some(Departure::Faulty)
-            }
-            NodeState::Draining => Some(Departure::Draining),
-            NodeState::Active => None,
-        }
-    }
-
-    /// Whether a partition has as many voters as it should, and none of them has to leave.
-    pub(super) fn keeps_its_voters(&self, partition: &Partition<'a>) -> bool {
-        let Partition { copies, voters, .. } = partition;
-        voters.len() == copies_wanted(*copies, self.health.active_count, voters.len())
-            && voters.iter().all(|node| self.departure(partition, *node).is_none())
-    }
-
-    /// The voters that a partition should have, ordered by rank.
-    fn goal(&mut self, partition: &Partition<'a>) -> Vec<NodeId> {
-        let voters = &partition.voters;
-        let wanted = copies_wanted(partition.copies, self.health.active_count, voters.len());
-        let mut leaving: Vec<_> =
-            voters.iter().filter_map(|it| Some((self.departure(partition, *it)?, *it))).collect();
-        let mut learners = self.learners(partition);
-        if let Some(Move { from, to }) = self.moves.get(&partition.group()).copied() {
-            let is_possible = learners.contains(&to) || self.can_take(to, partition);
-            if is_possible && leaving.is_empty() && voters.len() == wanted {
-                (leaving, learners) = (vec![(Departure::Balance, from)], vec![to]);
-            } else {
-                self.moves.remove(&partition.group());
-            }
-        }
-        let mut chosen = voters.clone();
-        chosen.retain(|voter| leaving.iter().all(|(_, node)| node != voter));
-        while chosen.len() > wanted {
-            let surplus = self.most_expendable(partition, &chosen);
-            chosen.retain(|node| Some(*node) != surplus);
-        }
-        chosen.extend(learners.into_iter().take(wanted - chosen.len()));
-        while chosen.len() < wanted {
-            let Some(target) = self.best_target(partition, &chosen) else { break };
-            chosen.push(target);
-        }
-        leaving.sort_unstable();
-        let unreplaced = wanted.min(voters.len()).saturating_sub(chosen.len());
-        chosen.extend(leaving.iter().take(unreplaced).map(|(_, node)| *node));
-        // A new voter takes the rank of the one that it replaces.
-        let mut new = chosen.iter().filter(|node| !voters.contains(node));
-        let ranked =
-            voters.iter().filter_map(|it| chosen.contains(it).then_some(it).or_else(|| new.next()));
-        let mut goal: Vec<NodeId> = ranked.copied().collect();
-        goal.extend(new);
-        goal
-    }
-
-    /// The voter to drop from a partition with too many.
-    fn most_expendable(&self, partition: &Partition<'a>, voters: &[NodeId]) -> Option<NodeId> {
-        voters.iter().copied().max_by_key(|node| {
-            (
-                partition.is_faulty(self.health, *node),
-                !partition.is_ready(self.health, *node),
-                self.health.is_zone_taken(*node, voters, *node),
-                self.shares.of(*node).count,
-            )
-        })
-    }
-
-    /// The best node for another replica beside those on `chosen`.
-    pub(super) fn best_target(
-        &self,
-        partition: &Partition<'a>,
-        chosen: &[NodeId],
-    ) -> Option<NodeId> {
-        let is_free = |node: &NodeId| {
-            !chosen.contains(node)
-                && !partition.voters.contains(node)
-                && self.can_take(*node, partition)
-        };
-        let mut targets = self.shares.ascending().filter(is_free);
-        let is_apart = |node: &NodeId| !self.health.is_zone_taken(*node, chosen, *node);
-        let apart = self.health.has_zone_without(chosen).then(|| targets.clone().find(is_apart));
-        apart.flatten().or_else(|| targets.next())
-    }
-
     /// Whether a node can take a replica of a partition, beside those that it is receiving.
     pub(super) fn can_take(&self, node: NodeId, partition: &Partition<'a>) -> bool {
         let incoming = self.incoming.get(&node).map_or(0, |incoming| incoming.bytes);
-        self.health.can_take(node, incoming.saturating_add(partition.bytes))
+        partition.rule.admits(node)
+            && self.health.can_take(node, incoming.saturating_add(partition.bytes))
     }
 
     fn reserve(&mut self, node: NodeId, partition: &Partition<'a>) {

@@ -4,12 +4,14 @@ use std::collections::BTreeMap;
 
 use stator_consensus::{Configuration, GroupId, Member, NodeId};
 use stator_model::schema::TableStatus;
+use stator_storage::mutation::{Mutation, planted};
 
 use super::health::Health;
 use super::load::Loads;
 use super::report::{ReplicaReport, ReplicaState};
 use crate::nodes::{catalog_copies, table_copies};
 use crate::records::{CATALOG_TABLE, PartitionRecord, TableRecord};
+use crate::rules::Rule;
 use crate::splits::are_descendants_safe;
 
 /// How many entries a replica may lag and count as caught up. The reports are from different
@@ -26,6 +28,7 @@ pub(super) struct Partition<'a> {
     pub(super) is_parent: bool,
     /// The setting for its number of copies.
     pub(super) copies: u8,
+    pub(super) rule: Rule<'a>,
     /// The nodes of its voters, ordered by rank.
     pub(super) voters: Vec<NodeId>,
     /// Its leader, if the table is active, no split is in progress, and the record is a copy of the
@@ -68,12 +71,13 @@ fn is_splitting(
     table.reservation(record.group).is_some() || splits.any(|it| it.order.parent == record.group)
 }
 
-/// Describes the partitions of all tables that are not being deleted. `copies` is the cluster's
-/// setting.
+/// Describes the partitions of all tables that are not being deleted. `copies` and `rule` are the
+/// cluster's.
 pub(super) fn survey<'a>(
     health: &Health<'a>,
     tables: &'a [TableRecord],
     copies: u8,
+    rule: &Rule<'a>,
     loads: &Loads,
 ) -> Vec<Partition<'a>> {
     let by_id: BTreeMap<u32, &TableRecord> = tables.iter().map(|it| (it.id, it)).collect();
@@ -83,6 +87,11 @@ pub(super) fn survey<'a>(
             CATALOG_TABLE => catalog_copies(copies, health.active_count),
             _ => table_copies(table, |id| by_id.get(&id).copied(), copies),
         };
+        let own = rule.of_table(table, |id| by_id.get(&id).copied());
+        let is_rule_known = own.is_some();
+        let mut rule = own.unwrap_or_else(|| rule.clone());
+        rule.placement.label.take_if(|_| planted(Mutation::MovesIgnoreLabel));
+        rule.placement.leader_zone.take_if(|_| planted(Mutation::RanksIgnoreLeaderZone));
         let parents = table.live_parents().map(|parent| (&parent.partition, true));
         let records = table.partitions.iter().map(|record| (record, false)).chain(parents);
         partitions.extend(records.map(|(record, is_parent)| {
@@ -96,6 +105,7 @@ pub(super) fn survey<'a>(
                 .is_some_and(|newest| newest.index > record.version || newest.is_joint());
             let may_step = |leader: &Leader<'_>| {
                 table.status == TableStatus::Active
+                    && is_rule_known
                     && !is_changing
                     && !is_splitting(health, table, record, is_parent)
                     && leader.configuration.index == record.version
@@ -115,6 +125,7 @@ pub(super) fn survey<'a>(
                 record,
                 is_parent,
                 copies,
+                rule: rule.clone(),
                 voters: record.members.iter().map(|member| member.node).collect(),
                 leader,
                 is_changing,
@@ -129,6 +140,11 @@ pub(super) fn survey<'a>(
 impl<'a> Partition<'a> {
     pub(super) const fn group(&self) -> GroupId {
         self.record.group
+    }
+
+    /// The number of voters that it should have.
+    pub(super) fn copies_wanted(&self) -> usize {
+        self.rule.copies_wanted(self.copies, self.voters.len())
     }
 
     /// How much a replica burdens its node, in bytes.

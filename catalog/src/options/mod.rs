@@ -27,6 +27,7 @@ pub use self::change::OptionsChange;
 use self::insights::Switches;
 use self::policies::Policies;
 use crate::records::TableRecord;
+use crate::rules::TablePlacement;
 use crate::schedules::BackupSchedule;
 
 /// The stored options of a table. The default is on-demand billing.
@@ -47,6 +48,8 @@ pub struct TableOptions {
     pub encryption_key: Option<String>,
     #[serde(skip_serializing_if = "Tags::is_empty")]
     pub tags: Tags,
+    #[serde(skip_serializing_if = "TablePlacement::is_empty")]
+    pub placement: TablePlacement,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub insights: Switches,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]

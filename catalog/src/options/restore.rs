@@ -174,6 +174,7 @@ impl TableOptions {
         };
         let mut new = Self {
             table: capacity(&self.table, &change.table, CapacityOwner::Table)?,
+            placement: self.placement.clone(),
             ..Self::default()
         };
         for (name, old_name, wanted) in indexes {

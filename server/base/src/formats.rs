@@ -16,6 +16,8 @@ pub const WITH_BUNDLES: u32 = 7;
 pub const WITH_STRONG_INDEX_READS: u32 = 7;
 /// The format from which tables have policies, and those of keys have IAM's whole grammar (S1).
 pub const WITH_IAM_POLICIES: u32 = 7;
+/// The format from which zones may be strict, and tables may have a placement (R82).
+pub const WITH_PLACEMENT: u32 = 7;
 /// The format from which tables may have vector indexes.
 pub const WITH_VECTOR_INDEXES: u32 = 7;
 /// The format from which tables may have triggers.

@@ -286,6 +286,7 @@ fn membership(
             version: env!("CARGO_PKG_VERSION").to_owned(),
             incarnation: storage.incarnation,
             state: Default::default(),
+            labels: Default::default(),
         },
         state: state.clone(),
         peers: peers.clone(),

@@ -75,6 +75,7 @@ impl State {
             version: String::new(),
             incarnation: 1,
             state: NodeState::Active,
+            labels: Default::default(),
         });
     }
 

@@ -265,7 +265,7 @@ fn pending_upgrade(cluster: &ClusterState, format_version: u32) -> v1::PendingUp
 fn known_nodes(membership: &Membership) -> Vec<NodeRecord> {
     let record = |id, address, state| {
         let (zone, version) = (String::new(), String::new());
-        NodeRecord { id, address, zone, version, incarnation: 0, state }
+        NodeRecord { id, address, zone, version, incarnation: 0, state, labels: Default::default() }
     };
     let others = membership.peers.iter().flat_map(|peers| peers.nodes());
     let ids: BTreeSet<NodeId> = others.chain([membership.record.id]).collect();

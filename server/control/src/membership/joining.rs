@@ -156,6 +156,7 @@ impl Membership {
             version: request.version,
             incarnation: request.incarnation,
             state: NodeState::Active,
+            labels: Default::default(),
         };
         self.service.records(cx).put(&record.to_item()).await?;
         self.record_node((&record).into());

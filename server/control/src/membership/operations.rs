@@ -65,7 +65,7 @@ fn check_change(cluster: &ClusterState, node: NodeId, state: NodeState) -> Resul
     if state == NodeState::Removed && record.is_some_and(|record| record.state != state) {
         check_removal(cluster, node)?;
     }
-    cluster.records.as_ref().map_err(Error::clone)?;
+    let records = cluster.records.as_ref().map_err(Error::clone)?;
     let record = record.ok_or_else(|| {
         Error::validation(format!("the cluster has no node {node}: see `stator node list`"))
     })?;
@@ -76,6 +76,10 @@ fn check_change(cluster: &ClusterState, node: NodeId, state: NodeState) -> Resul
                 "node {node} is the only active node, so its replicas cannot move. First add a node with `stator serve --join`, \
                  or cancel another drain with `stator node drain NODE --cancel`"
             )))
+        }
+        (NodeState::Active, NodeState::Draining) => {
+            let rule = cluster.rule(&cluster.catalog);
+            rule.check_drain(node, cluster.tables(), records.copies).map(|()| record)
         }
         _ => Ok(record),
     }

@@ -43,7 +43,11 @@ impl PartitionState<'_> {
                 && 2 * staying().filter(|it| has_space(*it)).count() <= wanted;
             return is_refused.then_some(Obstacle::DiskFull);
         }
-        let others = cluster.active_nodes().filter(|node| !is_voter(*node));
+        let rule = cluster.rule(self.table);
+        let beside: Vec<NodeId> =
+            staying().map(|it| it.node).filter(|it| rule.admits(*it)).collect();
+        let fits = |node| rule.admits(node) && rule.has_room(node, &beside, wanted);
+        let others = cluster.active_nodes().filter(|node| !is_voter(*node) && fits(*node));
         let mut targets = others.filter_map(|node| cluster.reports.get(&node)).peekable();
         if targets.peek().is_none() {
             return Some(Obstacle::NoTarget);

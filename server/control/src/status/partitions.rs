@@ -1,7 +1,7 @@
 //! Combines the reports of all nodes about a partition: its members, its leader, and how far each
 //! replica lags.
 
-use stator_catalog::nodes::{NodeState, copies_wanted};
+use stator_catalog::nodes::NodeState;
 use stator_catalog::records::{PartitionRecord, TableRecord};
 use stator_consensus::{Configuration, Member, NodeId};
 use stator_proto::peer::v1 as wire;
@@ -145,9 +145,9 @@ impl PartitionState<'_> {
     /// The number of copies that the partition should have. Without the catalog, it is the number
     /// of voters.
     pub(super) fn copies_wanted(&self) -> usize {
-        let (active, voters) = (self.cluster.active_nodes().count(), self.voter_count());
+        let (rule, voters) = (self.cluster.rule(self.table), self.voter_count());
         let setting = self.cluster.copies_setting(self.table);
-        setting.map_or(voters, |setting| copies_wanted(setting, active, voters))
+        setting.map_or(voters, |setting| rule.copies_wanted(setting, voters))
     }
 
     /// The number of copies that operators expect. Unlike [`Self::copies_wanted`], it counts the

@@ -7,6 +7,7 @@ use std::time::Duration;
 use futures::future::try_join4;
 use stator_catalog::nodes::{COPIES_DEFAULT, NodeState, catalog_copies};
 use stator_catalog::records::{CATALOG_TABLE, NodeRecord, TableRecord};
+use stator_catalog::rules::{Rule, Violation, violations};
 use stator_consensus::NodeId;
 use stator_model::Result;
 use stator_model::schema::TableStatus;
@@ -46,6 +47,7 @@ pub struct CatalogRecords {
     pub tables: BTreeMap<String, TableRecord>,
     /// The cluster's number of copies.
     pub copies: u8,
+    pub strict_zones: bool,
     /// The most nodes that the cluster has had before a removal of lost nodes; 0 without one.
     pub(crate) nodes_before_loss: usize,
 }
@@ -103,6 +105,19 @@ impl ClusterState {
         self.reports.get(&node).is_some_and(|report| report.free_bytes == Some(0))
     }
 
+    /// Where the replicas of a table or global index belong.
+    pub fn rule(&self, table: &TableRecord) -> Rule<'_> {
+        let records = self.records.as_ref().ok();
+        let rule = Rule::new(&self.nodes, records.is_some_and(|it| it.strict_zones));
+        let base = table.name.split_once(':').and_then(|(name, _)| records?.tables.get(name));
+        rule.of_table(table, |_| base).unwrap_or(rule)
+    }
+
+    /// The partitions that break their rule. Empty without the catalog.
+    pub fn violations(&self) -> Vec<Violation> {
+        violations(&self.rule(&self.catalog), self.tables().filter(|_| self.records.is_ok()))
+    }
+
     /// The number of copies that is set for a table, or for the table of a global index. `None`
     /// without the catalog.
     pub(crate) fn copies_setting(&self, table: &TableRecord) -> Option<u8> {
@@ -129,9 +144,13 @@ async fn read_catalog(
     let now_ns = status.now_ns();
     let timeout = catalog_timeout(cx.left(now_ns)) + service.router.read_allowance();
     let client = service.records(&cx.for_at_most(timeout, now_ns));
-    let read =
-        try_join4(client.all_nodes(), client.tables(), client.copies(), client.nodes_before_loss());
-    let (nodes, tables, copies, nodes_before_loss) = tokio::select! {
+    let read = try_join4(
+        client.all_nodes(),
+        client.tables(),
+        client.replication(),
+        client.nodes_before_loss(),
+    );
+    let (nodes, tables, replication, nodes_before_loss) = tokio::select! {
         biased;
         read = Box::pin(read) => read?,
         () = catalog_unreachable(service, status) => {
@@ -140,7 +159,8 @@ async fn read_catalog(
     };
     let records = CatalogRecords {
         tables: tables.into_iter().map(|it| (it.name.clone(), it)).collect(),
-        copies: copies.unwrap_or(COPIES_DEFAULT),
+        copies: replication.copies.unwrap_or(COPIES_DEFAULT),
+        strict_zones: replication.strict_zones,
         nodes_before_loss: usize::try_from(nodes_before_loss).unwrap_or(usize::MAX),
     };
     Ok((nodes, records))

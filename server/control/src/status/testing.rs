@@ -27,6 +27,7 @@ pub(crate) fn cluster(nodes: u64, tables: &[TableRecord]) -> ClusterState {
         version: String::new(),
         incarnation: id,
         state: NodeState::Active,
+        labels: Default::default(),
     };
     let report = |node| {
         let role = if node == 1 { wire::ReplicaRole::Leader } else { wire::ReplicaRole::Follower };
@@ -37,7 +38,12 @@ pub(crate) fn cluster(nodes: u64, tables: &[TableRecord]) -> ClusterState {
     ClusterState {
         nodes: (1..=nodes).map(record).collect(),
         catalog: table("catalog", 0, nodes.min(3)),
-        records: Ok(CatalogRecords { tables, copies: 3, nodes_before_loss: 0 }),
+        records: Ok(CatalogRecords {
+            tables,
+            copies: 3,
+            strict_zones: false,
+            nodes_before_loss: 0,
+        }),
         reports: (1..=nodes).map(|node| (NodeId(node), report(node))).collect(),
         asked_ns: 0,
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use stator_catalog::nodes::{COPIES_DEFAULT, NodeState, copies_wanted};
+use stator_catalog::nodes::NodeState;
 use stator_catalog::placement::{self, Candidate};
 use stator_catalog::records::NodeRecord;
 use stator_consensus::NodeId;
@@ -56,6 +56,7 @@ impl TableOperations {
         cx: &CallContext,
     ) -> Result<v1::SetClusterCopiesResponse> {
         let copies = self.storable_copies(request.copies, cx).await?;
+        self.check_new_copies(None, Some(copies), cx).await?;
         self.service.records(cx).set_copies(copies).await?;
         tracing::info!(copies, "the operator set the cluster's number of copies");
         Ok(v1::SetClusterCopiesResponse {})
@@ -73,6 +74,7 @@ impl TableOperations {
             None => None,
         };
         let table = self.existing_table(&name, cx).await?;
+        self.check_new_copies(Some(&table), copies, cx).await?;
         if table.status == TableStatus::Deleting
             || !self.service.records(cx).set_table_copies(&table, copies).await?
         {
@@ -121,7 +123,7 @@ impl TableOperations {
     /// Combines the nodes on which replicas can be placed with their `loads`.
     pub(super) async fn candidates(
         &self,
-        nodes: Vec<NodeRecord>,
+        nodes: &[NodeRecord],
         loads: &BTreeMap<NodeId, (usize, usize)>,
     ) -> Result<Vec<Candidate>> {
         if nodes.is_empty() {
@@ -131,22 +133,8 @@ impl TableOperations {
         let heard = nodes.iter().map(|node| node.id).filter(|node| !self.status.is_silent(*node));
         let answering = self.status.answering_nodes(heard).await;
         let nodes =
-            nodes.into_iter().map(|node| (node.id, node.zone, answering.contains(&node.id)));
+            nodes.iter().map(|node| (node.id, node.zone.clone(), answering.contains(&node.id)));
         Ok(placement::candidates_with(self.service.catalog_table().partitions(), loads, nodes))
-    }
-
-    /// The number of replicas for each partition of a new table with this `setting` of its own.
-    pub(super) async fn initial_copies(
-        &self,
-        setting: Option<u8>,
-        candidates: &[Candidate],
-        cx: &CallContext,
-    ) -> Result<usize> {
-        let setting = match setting {
-            Some(setting) => setting,
-            None => self.service.records(cx).copies().await?.unwrap_or(COPIES_DEFAULT),
-        };
-        Ok(copies_wanted(setting, candidates.len(), 0))
     }
 }
 

@@ -6,6 +6,7 @@ mod copies;
 mod local_counts;
 pub mod operations;
 mod policies;
+mod rules;
 #[cfg(feature = "server")]
 mod sharing;
 mod splits;
@@ -20,8 +21,9 @@ use stator_catalog::index_updates::{check_billing, update_global};
 use stator_catalog::indexes::{IndexRecord, entries_of};
 use stator_catalog::options::TableOptions;
 use stator_catalog::partitions::{Lineage, check_cluster_limit};
-use stator_catalog::placement::place;
+use stator_catalog::placement::place_by;
 use stator_catalog::records::TableRecord;
+use stator_catalog::rules::TablePlacement;
 use stator_catalog::settings::SettingsRecord;
 use stator_catalog::splits::store_state;
 use stator_model::api::{CreateTable, StreamSwitch, UpdateTable};
@@ -84,14 +86,14 @@ impl TableOperations {
         if request.global_indexes.iter().any(GlobalIndex::is_vector) {
             self.service.await_vector_format(cx).await?;
         }
-        let (is_taken, (count, all_partitions), loads, base_copies) = self
+        let (is_taken, (count, all_partitions), loads, base) = self
             .service
             .read_tables(cx, |tables| {
                 let name = &request.table_name;
                 let base = name.split_once(':').and_then(|(base, _)| tables.get(base));
-                let copies = base.map(|base| base.copies);
+                let base = base.map(|base| (base.copies, TablePlacement::of(base)));
                 let counts = (tables.table_count(), tables.partition_count());
-                (tables.get(name).is_some(), counts, tables.loads().clone(), copies)
+                (tables.get(name).is_some(), counts, tables.loads().clone(), base)
             })
             .await?;
         if is_taken {
@@ -107,14 +109,19 @@ impl TableOperations {
             let error = Error::new(ErrorKind::LimitExceeded, what);
             return Err(error.with_code(ErrorCode::TooManyTables));
         }
-        let candidates = self.candidates(nodes, &loads).await?;
+        let candidates = self.candidates(&nodes, &loads).await?;
         let partitions = request.partitions.unwrap_or(self.config.table_partitions);
         if settings.index_of.is_none() {
             check_cluster_limit(all_partitions, partitions)?;
         }
-        // A global index has the copies of its table.
-        let setting = base_copies.unwrap_or(copies);
-        let factor = self.initial_copies(setting, &candidates, cx).await?;
+        // A global index has the copies and the placement of its table.
+        let (setting, placed) =
+            base.unwrap_or_else(|| (copies, TablePlacement::in_options(options.as_deref())));
+        let (rule, factor) = self.rule_for(&nodes, placed?, setting, cx).await?;
+        // An inherited zone may have been lost, which must not prevent a restore or an index.
+        if settings.index_of.is_none() && settings.filling.is_none() {
+            rule.check_leader_zone()?;
+        }
         let id = self.service.new_table_id(cx).await?;
         let record = TableRecord {
             name: request.table_name.clone(),
@@ -126,7 +133,7 @@ impl TableOperations {
             settings,
             options,
             copies,
-            partitions: place(id, partitions, factor, candidates),
+            partitions: place_by(&rule, id, partitions, factor, candidates),
             lineage: match self.catalog.written_format() >= WITH_SPLITS {
                 true => Lineage::of_new_table(),
                 false => Lineage::default(),

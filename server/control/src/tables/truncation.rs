@@ -1,8 +1,9 @@
 //! Starts the truncation of a table, and waits for the controller to finish it.
 
 use stator_catalog::mirror::TableMirror;
-use stator_catalog::placement::place;
+use stator_catalog::placement::place_by;
 use stator_catalog::records::{PartitionRecord, TableRecord};
+use stator_catalog::rules::TablePlacement;
 use stator_catalog::truncation;
 use stator_model::Result;
 use stator_model::api::TruncateTableAnswer;
@@ -51,7 +52,9 @@ impl TableOperations {
             self.service.await_truncation_format(cx).await?;
             if self.status.peers.is_some() {
                 // Keep the table if no node would take its successor.
-                self.candidates(self.active_nodes(cx).await?, &Default::default()).await?;
+                let nodes = self.active_nodes(cx).await?;
+                self.candidates(&nodes, &Default::default()).await?;
+                self.rule_for(&nodes, TablePlacement::of(&table)?, table.copies, cx).await?;
             }
             if truncation::begin(&self.service.records(cx), &table, self.clock.wall_ms()).await? {
                 return Ok(());
@@ -68,9 +71,11 @@ impl TableOperations {
     ) -> Result<(u32, Vec<PartitionRecord>)> {
         let loads = |tables: &TableMirror| tables.loads_without(table);
         let loads = self.service.read_tables(cx, loads).await?;
-        let candidates = self.candidates(self.active_nodes(cx).await?, &loads).await?;
-        let factor = self.initial_copies(table.copies, &candidates, cx).await?;
+        let nodes = self.active_nodes(cx).await?;
+        let candidates = self.candidates(&nodes, &loads).await?;
+        let (rule, factor) =
+            self.rule_for(&nodes, TablePlacement::of(table)?, table.copies, cx).await?;
         let id = self.service.new_table_id(cx).await?;
-        Ok((id, place(id, table.describe().partitions, factor, candidates)))
+        Ok((id, place_by(&rule, id, table.describe().partitions, factor, candidates)))
     }
 }

@@ -8,7 +8,8 @@ use stator_model::{Error, Result};
 use crate::context::CallContext;
 use crate::formats::{
     WITH_BACKUP_SCHEDULES, WITH_CHECKED_BACKUPS, WITH_IAM_POLICIES, WITH_PARQUET_EXPORTS,
-    WITH_SPLITS, WITH_STRONG_INDEX_READS, WITH_TRANSACTIONS, WITH_TRIGGERS, WITH_VECTOR_INDEXES,
+    WITH_PLACEMENT, WITH_SPLITS, WITH_STRONG_INDEX_READS, WITH_TRANSACTIONS, WITH_TRIGGERS,
+    WITH_VECTOR_INDEXES,
 };
 use crate::serve::Service;
 
@@ -68,6 +69,11 @@ impl Service {
     /// Waits briefly until no node would take a vector index for a global one.
     pub async fn await_vector_format(&self, cx: &CallContext) -> Result<()> {
         self.require_format(WITH_VECTOR_INDEXES, "Vector indexes", "0.1.3", SPLIT_TIMEOUT, cx).await
+    }
+
+    /// Waits briefly until all nodes follow the rules of placement.
+    pub async fn await_placement_format(&self, cx: &CallContext) -> Result<()> {
+        self.require_format(WITH_PLACEMENT, "Placement rules", "0.1.3", SPLIT_TIMEOUT, cx).await
     }
 
     /// Waits briefly until all nodes know triggers.

@@ -51,6 +51,18 @@ fn both_majorities_of_a_joint_configuration_count() {
 }
 
 #[test]
+fn the_last_node_of_a_strict_zone_is_not_drained() {
+    let mut cluster = cluster(4, &[]);
+    for (node, zone) in cluster.nodes.iter_mut().zip(["a", "b", "c", "a"]) {
+        node.zone = zone.to_owned();
+    }
+    assert_eq!(refusal(&cluster, 3, Draining), "");
+    cluster.records.as_mut().expect("the catalog").strict_zones = true;
+    assert!(refusal(&cluster, 3, Draining).ends_with("in a zone other than a, b"));
+    assert_eq!(refusal(&cluster, 1, Draining), "");
+}
+
+#[test]
 fn unknown_removed_and_last_nodes_are_refused() {
     let mut cluster = cluster(3, &[]);
     assert!(refusal(&cluster, 9, Draining).contains("no node 9"));

@@ -1,0 +1,103 @@
+//! Checks and stores strict zones and the placements of tables. The controller then moves replicas.
+
+use stator_catalog::mirror::TableMirror;
+use stator_catalog::nodes::COPIES_DEFAULT;
+use stator_catalog::records::{NodeRecord, TableRecord};
+use stator_catalog::rules::{Rule, TablePlacement};
+use stator_model::Result;
+use stator_server_data::context::CallContext;
+
+use super::TableOperations;
+
+impl TableOperations {
+    pub async fn store_strict_zones(&self, is_strict: bool, cx: &CallContext) -> Result<()> {
+        self.service.await_placement_format(cx).await?;
+        let records = self.service.records(cx);
+        let old = records.replication().await?;
+        if is_strict && !old.strict_zones {
+            let nodes = self.active_nodes(cx).await?;
+            let rule = Rule::new(&nodes, true);
+            rule.check_node_zones()?;
+            self.check_tables(&rule, old.copies.unwrap_or(COPIES_DEFAULT), cx).await?;
+        }
+        records.set_strict_zones(is_strict).await
+    }
+
+    pub async fn store_placement(
+        &self,
+        table_name: &str,
+        placement: TablePlacement,
+        cx: &CallContext,
+    ) -> Result<()> {
+        self.check_placement(&self.existing_table(table_name, cx).await?, &placement, cx).await?;
+        self.change_options(table_name, cx, |options, _| {
+            options.placement.clone_from(&placement);
+            Ok(())
+        })
+        .await
+    }
+
+    /// Checks that a table may get a placement. Removing one is always allowed.
+    pub async fn check_placement(
+        &self,
+        table: &TableRecord,
+        placement: &TablePlacement,
+        cx: &CallContext,
+    ) -> Result<()> {
+        if placement.is_empty() {
+            return Ok(());
+        }
+        let nodes = self.active_nodes(cx).await?;
+        self.rule_for(&nodes, placement.clone(), table.copies, cx).await?.0.check_leader_zone()
+    }
+
+    /// Returns the rule and the number of replicas for a table with its own setting of `copies`.
+    /// Fails if the nodes cannot meet the rule.
+    pub(super) async fn rule_for<'a>(
+        &self,
+        nodes: &'a [NodeRecord],
+        placement: TablePlacement,
+        copies: Option<u8>,
+        cx: &CallContext,
+    ) -> Result<(Rule<'a>, usize)> {
+        placement.validate()?;
+        // A database without peers has one place for everything.
+        if self.status.peers.is_none() {
+            return Ok((Rule::default(), 1));
+        }
+        if !placement.is_empty() {
+            self.service.await_placement_format(cx).await?;
+        }
+        let cluster = self.service.records(cx).replication().await?;
+        let rule = Rule::new(nodes, cluster.strict_zones).with(placement);
+        let count = rule.initial_copies(copies.or(cluster.copies).unwrap_or(COPIES_DEFAULT))?;
+        Ok((rule, count))
+    }
+
+    /// Checks that the rules allow more copies of a table, or of the cluster.
+    pub(super) async fn check_new_copies(
+        &self,
+        table: Option<&TableRecord>,
+        copies: Option<u8>,
+        cx: &CallContext,
+    ) -> Result<()> {
+        let cluster = self.service.records(cx).replication().await?;
+        let [old, new] = [table.and_then(|table| table.copies), copies]
+            .map(|own| own.or(cluster.copies).unwrap_or(COPIES_DEFAULT));
+        if new <= old || self.status.peers.is_none() {
+            return Ok(());
+        }
+        let nodes = self.service.records(cx).nodes().await?;
+        let rule = Rule::new(&nodes, cluster.strict_zones);
+        match table {
+            Some(table) => rule.check_table(&TableRecord { copies, ..table.clone() }, new),
+            None => self.check_tables(&rule, new, cx).await,
+        }
+    }
+
+    async fn check_tables(&self, rule: &Rule<'_>, copies: u8, cx: &CallContext) -> Result<()> {
+        rule.check_table(&self.service.catalog_table().record, copies)?;
+        let check = |all: &TableMirror| all.all().try_for_each(|it| rule.check_table(it, copies));
+        self.service.read_tables(cx, check).await?
+    }
+}
