@@ -73,8 +73,8 @@ pub fn violations<'a>(
         let Some(rule) = rule.filter(|it| it.restricts() || !it.placement.is_empty()) else {
             continue;
         };
-        for partition in table.groups() {
-            let is_parent = table.split_parent(partition.group).is_some();
+        let parents = table.live_parents().map(|parent| (&parent.partition, true));
+        for (partition, is_parent) in table.partitions.iter().map(|it| (it, false)).chain(parents) {
             for kind in rule.broken_by(partition, is_parent) {
                 let (table_id, group) = (table.id, partition.group);
                 found.push(Violation { table: table.name.clone(), table_id, group, kind });

@@ -17,6 +17,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use stator_catalog::nodes::NodeState;
 use stator_catalog::records::{CATALOG_GROUP, PartitionRecord, TableRecord};
+use stator_catalog::rules::Rule;
 use stator_catalog::splits;
 use stator_consensus::{Configuration, GroupId, NodeId, ReplicaId};
 use stator_model::{Error, Result};
@@ -34,7 +35,7 @@ use stator_storage::partition::TableSettings;
 use stator_storage::partition::split::Split;
 use tokio::time::Instant;
 
-use self::plan::{CatalogQuorum, Remains, Restoration, plan, unrecorded_splits};
+use self::plan::{CatalogQuorum, Remains, Restoration, confine, plan, unrecorded_splits};
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a node may take to apply the rest of a replica's log.
@@ -181,7 +182,23 @@ impl LostNodes<'_> {
         for table in &tables {
             restorations.extend(plan(table, &self.lost, &reports, quorum)?);
         }
+        // Without the catalog, the operator could not act on a refusal.
+        if quorum == CatalogQuorum::Present {
+            self.confine(&mut restorations).await?;
+        }
         Ok(restorations.iter().map(Restoration::loss).collect())
+    }
+
+    async fn confine(&self, planned: &mut [Restoration<'_>]) -> Result<()> {
+        if planned.iter().all(|it| it.remains != Remains::Nothing) {
+            return Ok(());
+        }
+        let service = &self.node.service;
+        let records = service.records(&service.background_context(CALL_TIMEOUT));
+        let nodes = records.all_nodes().await?;
+        let has_index = planned.iter().any(|it| it.table.settings.index_of.is_some());
+        let tables = if has_index { records.tables().await? } else { Vec::new() };
+        confine(planned, &Rule::new(&nodes, false), &tables, &self.others)
     }
 
     /// Restores all partitions without a quorum. `confirmed` are the losses that the operator has
@@ -260,6 +277,7 @@ impl LostNodes<'_> {
     ) -> Result<()> {
         let mut restorations = plan(table, &self.lost, reports, CatalogQuorum::Present)?;
         restorations.retain(|it| !done.contains(&it.partition.group));
+        self.confine(&mut restorations).await?;
         let with = |remains: Remains| -> Vec<PartitionRecord> {
             let found = restorations.iter().filter(|it| it.remains == remains);
             found.map(|it| it.partition.clone()).collect()
@@ -366,21 +384,4 @@ impl LostNodes<'_> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_confirmation_covers_only_the_losses_that_were_shown() {
-        let lost = |group, survivor_node_id| LostPartition {
-            table_name: String::new(),
-            group,
-            survivor_node_id,
-        };
-        let accepted = AcceptedLosses::from([(1, Some(3)), (2, None)]);
-        assert!(is_accepted(&lost(1, Some(3)), &accepted));
-        assert!(is_accepted(&lost(2, Some(3)), &accepted), "less is lost");
-        for more in [lost(1, None), lost(1, Some(4)), lost(3, Some(3))] {
-            assert!(!is_accepted(&more, &accepted), "{more:?}");
-        }
-    }
-}
+mod tests;

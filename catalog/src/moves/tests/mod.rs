@@ -3,6 +3,7 @@
 mod balance;
 mod full_disks;
 mod repairs;
+mod rules;
 mod scale;
 mod skipping;
 mod stubs;

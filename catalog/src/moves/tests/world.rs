@@ -35,6 +35,7 @@ pub(super) struct State {
     pub(super) now: Duration,
     pub(super) nodes: Vec<NodeRecord>,
     pub(super) copies: Option<u8>,
+    pub(super) strict_zones: bool,
     /// The first table is the catalog's own.
     pub(super) tables: Vec<TableRecord>,
     pub(super) groups: BTreeMap<GroupId, Group>,
@@ -238,6 +239,11 @@ impl Records for &World {
 
     async fn copies(&self) -> Result<Option<u8>> {
         Ok(self.state().copies)
+    }
+
+    async fn replication(&self) -> Result<Replication> {
+        let state = self.state();
+        Ok(Replication { copies: state.copies, strict_zones: state.strict_zones })
     }
 
     async fn dropped(&self) -> Result<Vec<(u32, Vec<PartitionRecord>)>> {

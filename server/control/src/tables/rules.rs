@@ -1,4 +1,4 @@
-//! Checks and stores strict zones and the placements of tables. The controller then moves replicas.
+//! Stores strict zones, and checks that the nodes can meet the rules of tables.
 
 use stator_catalog::mirror::TableMirror;
 use stator_catalog::nodes::COPIES_DEFAULT;
@@ -21,20 +21,6 @@ impl TableOperations {
             self.check_tables(&rule, old.copies.unwrap_or(COPIES_DEFAULT), cx).await?;
         }
         records.set_strict_zones(is_strict).await
-    }
-
-    pub async fn store_placement(
-        &self,
-        table_name: &str,
-        placement: TablePlacement,
-        cx: &CallContext,
-    ) -> Result<()> {
-        self.check_placement(&self.existing_table(table_name, cx).await?, &placement, cx).await?;
-        self.change_options(table_name, cx, |options, _| {
-            options.placement.clone_from(&placement);
-            Ok(())
-        })
-        .await
     }
 
     /// Checks that a table may get a placement. Removing one is always allowed.

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use stator_catalog::records::{CATALOG_GROUP, PartitionRecord, TableRecord};
+use stator_catalog::rules::Rule;
 use stator_consensus::{Configuration, GroupId, Member, NodeId, ReplicaId};
 use stator_model::schema::TableStatus;
 use stator_model::{Error, Result};
@@ -86,6 +87,33 @@ pub(super) fn plan<'a>(
         }
     }
     Ok(planned)
+}
+
+/// Makes empty partitions start on nodes that their rule admits (R82). `cluster` is the cluster's
+/// rule, and `tables` are all its tables.
+pub(super) fn confine(
+    planned: &mut [Restoration<'_>],
+    cluster: &Rule<'_>,
+    tables: &[TableRecord],
+    remaining: &BTreeSet<NodeId>,
+) -> Result<()> {
+    for it in planned.iter_mut().filter(|it| it.remains == Remains::Nothing) {
+        let rule = cluster.of_table(it.table, |id| tables.iter().find(|table| table.id == id));
+        let Some(rule) = rule.filter(|rule| !rule.admits(it.node)) else { continue };
+        let nodes: Vec<NodeId> =
+            remaining.iter().copied().filter(|node| rule.admits(*node)).collect();
+        let Some(at) = (it.partition.group.0 as usize).checked_rem(nodes.len()) else {
+            return Err(Error::validation(format!(
+                "no remaining node may hold table {}: add such a node, or change the table's label, and run the command again",
+                it.table.name
+            )));
+        };
+        it.node = nodes[at];
+        let replica = ReplicaId::added(it.partition.version, it.node);
+        let replica = replica.ok_or_else(|| unavailable("a group has run out of indexes"))?;
+        it.partition.members = vec![Member { replica, node: it.node }];
+    }
+    Ok(())
 }
 
 /// The splits of a table that only replicas know, ancestors first.
