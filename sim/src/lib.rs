@@ -1,4 +1,4 @@
-//! The deterministic simulator: three to five nodes in one thread, in virtual time, from one seed.
+//! The deterministic simulator: three to six nodes in one thread, in virtual time, from one seed.
 //!
 //! The simulator reimplements no node logic. It runs the real loops (host, log writer, applier,
 //! flusher) and the real async tasks of the crates `replicas` and `catalog`: reads, replica
@@ -11,8 +11,8 @@
 //!    faults, pauses, slow and full disks, engine failures, and clock drift and jumps. In 40% of
 //!    the seeds, the members of groups change meanwhile, and from seed 100 on, 12% lose a node for
 //!    good. Some seeds also run transactions, see [`has_transactions`], or split partitions, see
-//!    [`has_splits`], or have a trigger, see [`has_triggers`]. Invariants are checked
-//!    throughout.
+//!    [`has_splits`], or have a trigger, see [`has_triggers`], or lose distant zones, see
+//!    [`has_zones`]. Invariants are checked throughout.
 //! 2. Liveness phase: all faults end. Each partition must serve again within a time limit and have
 //!    its copies, and replicas must converge.
 //! 3. The history of each item is checked for linearizability, and that of the transactions for
@@ -59,10 +59,10 @@ mod world;
 pub use invariants::Violation;
 pub use parallel::{all_cores, run_many};
 pub use stator_storage::mutation;
-pub use world::coverage::{Coverage, REQUIRED};
+pub use world::coverage::{Coverage, REQUIRED, REQUIRED_WITH_ZONES};
 pub use world::plan::{
-    FIRST_SPLIT_SEED, FIRST_TRIGGER_SEED, has_backups, has_splits, has_transactions, has_triggers,
-    has_vectors,
+    FIRST_SPLIT_SEED, FIRST_TRIGGER_SEED, FIRST_ZONE_SEED, has_backups, has_splits,
+    has_transactions, has_triggers, has_vectors, has_zones,
 };
 pub use world::trace::Sink;
 

@@ -3,16 +3,13 @@
 use std::ops::RangeInclusive;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
 
 use object_store::ObjectStore;
-use stator_model::sync::Mutex;
-use stator_server::config::{ByteSize, NodeConfig, TriggerSettings};
-use stator_server::{Node, Sockets, Storage};
-use tokio::time::sleep;
+use stator_server::config::{ByteSize, NodeConfig};
 
 use crate::coverage::Coverage;
 use crate::machine::{Host, World};
+use crate::process::{SharedReports, serve};
 use crate::scenario::Step;
 use crate::storage::NodeStorage;
 
@@ -35,20 +32,11 @@ pub(crate) fn address(node: u8) -> String {
     format!("10.0.0.{node}:7400")
 }
 
-/// The failures, coverage counts and rebuild state that node processes report to the test.
-#[derive(Default)]
-struct Reports {
-    /// Why a node has failed.
-    failure: Option<String>,
-    coverage: Coverage,
-    /// Whether a node is waiting for its peers to approve its engine rebuild or its join. No faults
-    /// are injected meanwhile, because they could make it give up.
-    awaits_agreement: bool,
-}
-
-type SharedReports = Arc<Mutex<Reports>>;
+/// Gets the host, the settings and the storage of each node before its first start.
+pub(crate) type Prepare = Box<dyn Fn(u8, &mut NodeConfig, &Arc<NodeStorage>)>;
 
 pub(crate) struct Cluster {
+    prepare: Prepare,
     world: Arc<World>,
     nodes: Vec<SimulatedNode>,
     reports: SharedReports,
@@ -104,6 +92,7 @@ impl Cluster {
         seed: u64,
         dir: &Path,
         objects: Option<&Arc<dyn ObjectStore>>,
+        prepare: Prepare,
     ) -> Self {
         let change =
             [Some(NodeChange::DiskLost), Some(NodeChange::Join), None][(seed % 3) as usize];
@@ -134,6 +123,7 @@ impl Cluster {
         let other = NODE_OF_OTHER_REGION;
         let nodes = (1..=NODES).map(|number| node(number, "eu", 1..=NODES));
         let mut cluster = Self {
+            prepare,
             world: world.clone(),
             nodes: nodes.chain([node(other, OTHER_REGION, other..=other)]).collect(),
             reports: Arc::default(),
@@ -148,6 +138,7 @@ impl Cluster {
             cluster.reports.lock().coverage.add(event, 0);
         }
         for node in &mut cluster.nodes {
+            (cluster.prepare)(node.number, &mut node.config, &node.storage);
             node.start(world, &cluster.reports);
         }
         cluster
@@ -260,14 +251,16 @@ impl Cluster {
     /// A node with an empty directory that joins the first region. It is not started yet.
     fn joining_node(&self, number: u8) -> SimulatedNode {
         let founder = &self.nodes[0].config;
-        let config = NodeConfig {
+        let mut config = NodeConfig {
             data_dir: founder.data_dir.with_file_name(format!("joined-{number}")),
             listen: address(number).parse().expect("an address"),
             initial_nodes: Vec::new(),
             join: (1..=NODES).filter(|other| *other != number).map(address).collect(),
             ..founder.clone()
         };
-        SimulatedNode { number, config, storage: Arc::default(), wall_offset_ms: 0, host: None }
+        let storage = Arc::new(NodeStorage::default());
+        (self.prepare)(number, &mut config, &storage);
+        SimulatedNode { number, config, storage, wall_offset_ms: 0, host: None }
     }
 
     /// Starts a node with an empty directory. The faults that follow hit the cluster while it moves
@@ -373,41 +366,5 @@ impl SimulatedNode {
         if let Some(host) = &self.host {
             host.set_wall_offset_ms(offset_ms);
         }
-    }
-}
-
-/// Adds the metrics of a node to the coverage when its process ends.
-struct CountOnExit<'a>(&'a Node, &'a SharedReports);
-
-impl Drop for CountOnExit<'_> {
-    fn drop(&mut self) {
-        self.1.lock().coverage.add_metrics(self.0.metrics());
-    }
-}
-
-/// Runs a node, and records its startup error or fatal error in `reports`.
-async fn serve(number: u8, config: NodeConfig, storage: Arc<dyn Storage>, reports: SharedReports) {
-    let fail = |why: String| {
-        reports.lock().failure.get_or_insert(format!("node {number}: {why}"));
-    };
-    let sockets = match Sockets::bind(&config).await {
-        Ok(sockets) => sockets,
-        Err(error) => return fail(error.to_string()),
-    };
-    let needs_agreement = config.rebuild_engine || !config.join.is_empty();
-    match Node::serve_on(storage, config, sockets).await {
-        Ok(node) => {
-            let _counted = CountOnExit(&node, &reports);
-            let mut triggers = TriggerSettings::default();
-            triggers.trigger_hosts = Some(vec![format!("10.0.0.{CLIENTS}")]);
-            node.set_trigger_settings(&triggers).expect("valid settings");
-            if needs_agreement {
-                reports.lock().awaits_agreement = false;
-            }
-            fail(node.failed().await);
-            // Keep the failed node alive: dropping it would add shutdown events to the trace.
-            sleep(Duration::MAX).await;
-        }
-        Err(error) => fail(error.to_string()),
     }
 }

@@ -21,6 +21,7 @@
 //! cargo test --workspace --profile sim --test nodes -- routes
 //! cargo test --workspace --profile sim --test nodes -- vectors 0 100
 //! cargo test --workspace --profile sim --test nodes -- triggers 0 100
+//! cargo test --workspace --profile sim --test nodes -- zones 0 100
 //! cargo test --workspace --profile sim --test nodes -- jobs [FROM TO]
 //! cargo test --workspace --profile sim --test nodes -- jobs calls [NUMBER]   # each store call fails in a run of its own
 //! cargo test --workspace --profile sim --test nodes -- jobs mutations
@@ -31,7 +32,7 @@
 //! table from seed 1000000 on.
 //!
 //! # Map
-//! [`machine`]: hosts and their time. [`network`]: sockets. [`storage`]: disks and engines. [`cluster`]: nodes and faults. [`round`]: the clients, and what is
+//! [`machine`]: hosts and their time. [`network`]: sockets. [`storage`]: disks and engines. [`cluster`]: nodes and faults. [`process`]: one node. [`round`]: the clients, and what is
 //! checked. The callers and their histories are those of the chaos tests. [`http`]: further
 //! callers, which send requests as SDKs do. [`splits`]: the splits during a round or a scenario.
 //! [`losses`]: scenarios in which nodes are lost for good, beside full disks and rebuilds.
@@ -40,7 +41,8 @@
 //! [`unrecorded_split`]: requests and shards while the catalog cannot record a split.
 //! [`vectors`]: searches after crashes, splits, moves and other events.
 //! [`triggers`]: the delivery of changes through such events.
-//! [`scenario`] runs these six.
+//! [`zones`]: distant zones, their loss, and the placement of replicas and leaders.
+//! [`scenario`] runs these seven.
 
 #![allow(clippy::print_stdout)]
 
@@ -52,6 +54,7 @@ mod losses;
 mod machine;
 mod mutations;
 mod network;
+mod process;
 mod round;
 mod routes;
 mod scenario;
@@ -60,6 +63,7 @@ mod storage;
 mod triggers;
 mod unrecorded_split;
 mod vectors;
+mod zones;
 
 use std::cell::Cell;
 use std::ops::Range;
@@ -101,7 +105,7 @@ struct Outcome {
 fn run(seed: u64, keeps_trace: bool) -> Outcome {
     let dir = tempfile::tempdir().expect("a directory");
     let world = World::new(seed, keeps_trace);
-    let mut cluster = Cluster::start(&world, seed, dir.path(), None);
+    let mut cluster = Cluster::start(&world, seed, dir.path(), None, Box::new(|_, _, _| ()));
     let progress = Arc::new(Mutex::new(Progress::default()));
     let mut clients =
         Host::start(&world, CLIENTS, 0, round::run(seed, world.clone(), progress.clone()));
@@ -224,6 +228,7 @@ fn main() -> ExitCode {
                 & unrecorded_split::run()
                 & vectors::run_seeds(vectors::SEEDS)
                 & triggers::run_seeds(triggers::SEEDS)
+                & zones::run_seeds(zones::SEEDS)
         }
         ["routes"] => routes::run(),
         ["jobs"] => jobs::run_seeds(jobs::SEEDS),
@@ -239,6 +244,7 @@ fn main() -> ExitCode {
         ["losses", from, to] => losses::run_seeds(number(from)..number(to)),
         ["vectors", from, to] => vectors::run_seeds(number(from)..number(to)),
         ["triggers", from, to] => triggers::run_seeds(number(from)..number(to)),
+        ["zones", from, to] => zones::run_seeds(number(from)..number(to)),
         ["seeds", from, to] => run_seeds(number(from)..number(to)),
         ["replay", seed] => replay(number(seed)),
         ["trace", seed, file] => {

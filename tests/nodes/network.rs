@@ -33,6 +33,7 @@ pub(crate) struct Network(Mutex<State>);
 struct State {
     listeners: BTreeMap<SocketAddr, Arc<Mutex<Queue>>>,
     cut: BTreeSet<Link>,
+    delays_ms: BTreeMap<Link, u64>,
     pipes: Vec<Weak<Pipe>>,
 }
 
@@ -44,6 +45,15 @@ struct Queue {
 }
 
 impl Network {
+    /// Adds a fixed delay to the new connections of a link, in one direction.
+    pub(crate) fn set_delay(&self, link: Link, ms: u64) {
+        self.0.lock().delays_ms.insert(link, ms);
+    }
+
+    fn delay_ms(&self, link: Link) -> u64 {
+        self.0.lock().delays_ms.get(&link).copied().unwrap_or(0)
+    }
+
     /// Cuts a link in one direction, or repairs it.
     pub(crate) fn cut(&self, link: Link, is_cut: bool) {
         let mut state = self.0.lock();
@@ -92,7 +102,7 @@ impl Network {
             address.parse().map_err(|_| io::Error::from(ErrorKind::InvalidInput))?;
         let SocketAddr::V4(v4) = address else { return Err(ErrorKind::AddrNotAvailable.into()) };
         let other = v4.ip().octets()[3];
-        sleep(Duration::from_millis(1)).await;
+        sleep(Duration::from_millis(1 + 2 * world.network.delay_ms((own, other)))).await;
         let is_cut = || [(own, other), (other, own)].iter().any(|link| world.network.is_cut(*link));
         let mut waited = Duration::ZERO;
         while is_cut() {
@@ -107,7 +117,10 @@ impl Network {
         let Some(queue) = state.listeners.get(&address).cloned() else {
             return Err(ErrorKind::ConnectionRefused.into());
         };
-        let pipe = |link| Arc::new(Pipe { link, world: world.clone(), state: Mutex::default() });
+        let pipe = |link: Link| {
+            let delay_ms = state.delays_ms.get(&link).copied().unwrap_or(0);
+            Arc::new(Pipe { link, delay_ms, world: world.clone(), state: Mutex::default() })
+        };
         let (to, back) = (pipe((own, other)), pipe((other, own)));
         state.pipes.extend([Arc::downgrade(&to), Arc::downgrade(&back)]);
         drop(state);
@@ -170,6 +183,7 @@ impl Drop for Listener {
 /// One direction of a connection.
 struct Pipe {
     link: Link,
+    delay_ms: u64,
     world: Arc<World>,
     state: Mutex<PipeState>,
 }
@@ -189,7 +203,7 @@ struct PipeState {
 impl Pipe {
     fn send(&self, bytes: &[u8]) {
         let world = &self.world;
-        let due_ns = now_ns() + (1 + world.below(3)) * 1_000_000;
+        let due_ns = now_ns() + (1 + world.below(3) + self.delay_ms) * 1_000_000;
         let mut state = self.state.lock();
         state.last_due_ns = state.last_due_ns.max(due_ns);
         let due_ns = state.last_due_ns;

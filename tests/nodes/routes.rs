@@ -54,7 +54,7 @@ async fn operate(steps: Steps) -> Result<(), String> {
     reader.check("after the leaders have returned").await
 }
 
-fn alive(cluster: &DescribeClusterResponse) -> usize {
+pub(crate) fn alive(cluster: &DescribeClusterResponse) -> usize {
     cluster.nodes.iter().filter(|node| node.liveness() == Liveness::Alive).count()
 }
 

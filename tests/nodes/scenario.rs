@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use object_store::ObjectStore;
 use stator_model::sync::Mutex;
 
-use crate::cluster::{CLIENTS, Cluster};
+use crate::cluster::{CLIENTS, Cluster, Prepare};
 use crate::machine::{Host, World};
 use crate::{PANIC, ROUND_MS, on_all_processors};
 
@@ -36,8 +36,17 @@ pub(crate) fn run_seeds<F>(name: &str, seeds: Range<u64>, operate: fn(u64, Steps
 where
     F: Future<Output = Result<(), String>> + Send + 'static,
 {
+    report_seeds(name, seeds, |seed| run(seed, None, |_, steps| operate(seed, steps)))
+}
+
+/// Prints the result of `run` for each seed, and returns whether all passed.
+pub(crate) fn report_seeds(
+    name: &str,
+    seeds: Range<u64>,
+    run: impl Fn(u64) -> Result<((), u64), String> + Sync,
+) -> bool {
     let has_failed = AtomicBool::new(false);
-    on_all_processors(seeds, |seed| match run(seed, None, |_, steps| operate(seed, steps)) {
+    on_all_processors(seeds, |seed| match run(seed) {
         Ok(((), ms)) => println!("{name} {seed}: {} s", ms / 1000),
         Err(why) => {
             println!("{name} {seed} FAILED: {why}");
@@ -57,9 +66,23 @@ where
     T: Send + 'static,
     F: Future<Output = Result<T, String>> + Send + 'static,
 {
+    run_prepared(seed, objects, Box::new(|_, _, _| ()), script)
+}
+
+/// Like [`run`], with other settings of the nodes.
+pub(crate) fn run_prepared<T, F>(
+    seed: u64,
+    objects: Option<&Arc<dyn ObjectStore>>,
+    prepare: Prepare,
+    script: impl FnOnce(Arc<World>, Steps) -> F,
+) -> Result<(T, u64), String>
+where
+    T: Send + 'static,
+    F: Future<Output = Result<T, String>> + Send + 'static,
+{
     let dir = tempfile::tempdir().expect("a directory");
     let world = World::new(seed, false);
-    let mut cluster = Cluster::start(&world, seed, dir.path(), objects);
+    let mut cluster = Cluster::start(&world, seed, dir.path(), objects, prepare);
     let (steps, outcome) = (Steps::default(), Arc::new(Mutex::new(None)));
     let (running, shared) = (script(world.clone(), steps.clone()), outcome.clone());
     let mut clients = Host::start(&world, CLIENTS, 0, async move {

@@ -56,6 +56,10 @@ impl NodeStorage {
         self.used_bytes.store(DISK_BYTES - bytes, Relaxed);
     }
 
+    pub(crate) fn engine(&self) -> Arc<MemoryEngine> {
+        self.engine.lock().clone()
+    }
+
     pub(crate) fn lose_engine(&self) {
         *self.engine.lock() = Arc::default();
     }

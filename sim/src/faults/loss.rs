@@ -194,7 +194,8 @@ async fn lose_and_replace(world: WorldHandle, loss: NodeLoss) {
         let world = world.clone();
         world.clone().start(async move {
             world.delay(move |_| after).await;
-            activate_node(&world, world.with(World::start_new_node).await).await;
+            let (node, layout) = world.with(|it| (it.start_new_node(), it.plan.layout)).await;
+            activate_node(&world, layout, node).await;
         });
     }
     let Some(node) = lost else { return };

@@ -7,6 +7,7 @@ mod schedule;
 mod splits;
 mod targeted;
 mod transactions;
+mod zones;
 
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -329,6 +330,7 @@ impl World {
         self.blackout = None;
         self.trace.record(self.now, format_args!("all faults healed"));
         self.network.set_all(Link::PERFECT);
+        self.network.lost_zone = None;
         for node in self.node_range() {
             let state = &mut self.nodes[node];
             state.tears_next_write = false;

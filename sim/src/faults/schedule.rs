@@ -89,6 +89,10 @@ impl World {
         if rng.chance(600) {
             faults.push(Fault::Blackout { at: self.plan.blackout });
         }
+        if self.plan.layout.zones.is_some() {
+            // With all faults, a group would rarely have a quorum while a zone is lost.
+            faults.retain(|it| matches!(it, Fault::HandOver { .. }) || rng.chance(250));
+        }
         for fault in faults {
             let at = rng.between(2 * SECOND, SAFETY_NS - 2 * SECOND);
             self.queue.push(at, Action::Fault(fault));

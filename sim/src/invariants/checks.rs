@@ -21,6 +21,7 @@ impl World {
         self.groups.iter().all(has_converged)
             && !self.present_nodes().any(|node| self.nodes[node].is_rebuilding)
             && self.check_tables().is_ok()
+            && self.check_final_placement().is_ok()
             && self.check_regions().is_ok()
             && self.check_index().is_ok()
             && self.check_all_finished().is_ok()
@@ -47,6 +48,7 @@ impl World {
         }
         let result = self.check_tables();
         self.check("tables", result);
+        self.check("placement", self.check_final_placement());
         self.check("regions", self.check_regions());
         self.check("indexes", self.check_index());
         self.check("backups", self.check_backups_complete());

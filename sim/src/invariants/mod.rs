@@ -21,6 +21,7 @@ pub(crate) mod leaders;
 pub(crate) mod leases;
 pub(crate) mod lineage;
 pub(crate) mod matching;
+mod placement;
 pub(crate) mod regions;
 pub(crate) mod replicas;
 pub(crate) mod stamps;

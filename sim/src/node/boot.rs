@@ -252,7 +252,7 @@ impl World {
         world.start(endpoint.clone().control_catalog());
         world.start(endpoint.clone().follow_catalog());
         if self.plan.layout.moves {
-            world.start(endpoint.clone().move_replicas(self.plan.loss.is_some()));
+            world.start(endpoint.clone().move_replicas(self.plan.controller_moves_all()));
         }
         if self.plan.layout.moves || world.has_splits || endpoint.lifecycle.is_rebuilding() {
             world.start(endpoint.clone().follow_initial_tables());

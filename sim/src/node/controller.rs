@@ -1,7 +1,7 @@
 //! Runs the controller that moves replicas (`stator_catalog::moves`) over simulated calls.
 //!
-//! It moves the tables of the catalog. In a run that loses a node, it also moves the initial groups
-//! and the catalog itself.
+//! It moves the tables of the catalog. In a run that loses a node or zones, it also moves the
+//! initial groups and the catalog itself.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -44,6 +44,10 @@ impl Endpoint {
                     catalog.partitions.clear();
                     controller.pass(world, &RemoteGroups { world, catalog }, now).await
                 };
+                if passed.is_ok() {
+                    let node = self.node;
+                    world.update(move |world| world.count_waiting_heal(node));
+                }
                 progress = passed.unwrap_or(progress);
             } else {
                 controller = None;
@@ -112,7 +116,8 @@ impl WorldHandle {
 }
 
 impl World {
-    /// The state of a node and its replicas. It has heard from all nodes that are up.
+    /// The state of a node and its replicas. It has heard from all nodes that are up, unless
+    /// the loss of a zone separates them.
     fn report(&self, node: usize) -> Option<NodeReport> {
         let process = self.nodes[node].process.as_ref()?;
         let resources = &process.resources;
@@ -135,9 +140,11 @@ impl World {
             };
             Some((replica.spec.group, report))
         });
-        let down = self.nodes.iter().enumerate().filter(|(_, other)| other.process.is_none());
-        let silences =
-            down.map(|(at, it)| (node_id(at), Duration::from_nanos(self.now - it.crashed_at)));
+        let silences = self.nodes.iter().enumerate().filter_map(|(at, other)| {
+            let crashed_at = other.process.is_none().then_some(other.crashed_at);
+            let since = self.network.separated_since(node, at).or(crashed_at)?;
+            Some((node_id(at), Duration::from_nanos(self.now - since)))
+        });
         Some(NodeReport {
             replicas: replicas.collect(),
             silences: silences.collect(),

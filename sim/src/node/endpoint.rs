@@ -194,11 +194,9 @@ impl WorldHandle {
     where
         F: Future<Output: Send> + Send + 'static,
     {
+        let from = self.node().unwrap_or(node);
         let travel = || {
-            self.delay(|world| {
-                let arrival = world.network.draw_rpc_arrival(world.now, !world.has_faults());
-                arrival.map_or(2 * CALL_TIMEOUT, |at| at - world.now)
-            })
+            self.delay(move |world| world.draw_rpc_delay(from, node).unwrap_or(2 * CALL_TIMEOUT))
         };
         let call = async {
             travel().await;
@@ -252,6 +250,15 @@ pub(crate) fn answer_of<T>(answer: Option<Result<T, Refusal>>) -> stator_model::
 }
 
 impl World {
+    /// Draws how long a call or its answer travels. `None` if it is lost. A call to a node that is
+    /// down fails without a timeout.
+    fn draw_rpc_delay(&mut self, from: usize, to: usize) -> Option<Ns> {
+        let arrival = self.network.draw_rpc_arrival(self.now, !self.has_faults())?;
+        let is_cut = self.network.separated_since(from, to).is_some();
+        let arrives = !is_cut || self.nodes[to].process.is_none();
+        arrives.then(|| arrival - self.now + self.network.distance(from, to))
+    }
+
     /// Returns the endpoint of a node's process, or `None` while the node is down.
     pub(crate) fn endpoint(&self, node: usize) -> Option<Arc<Endpoint>> {
         self.nodes[node].process.as_ref().map(|process| process.endpoint.clone())

@@ -111,6 +111,8 @@ impl World {
         let before = self.invariants.configurations.latest(group);
         match self.invariants.configurations.in_effect(group, configuration) {
             Ok(true) => {
+                self.check_placement(group, configuration);
+                self.count_placement(group, configuration);
                 self.count_change(group, &before, configuration);
                 self.disturb_change(node, group);
             }
@@ -137,6 +139,7 @@ impl World {
                 if let Some(proposed) = Configuration::decode(&entry.data).map(Arc::new)
                     && self.invariants.configurations.logged(group, entry.term, &proposed)
                 {
+                    self.check_placement(group, &proposed);
                     self.disturb_proposal(node, &proposed);
                 }
             }
@@ -159,10 +162,11 @@ impl World {
             }
             return;
         }
+        let by_operator = !self.plan.controller_moves_all();
         self.coverage.increment(match group.0 {
-            0 if self.plan.loss.is_some() => "voters of the catalog changed by the controller",
+            0 if !by_operator => "voters of the catalog changed by the controller",
             0 => "voters of the catalog changed",
-            id if id >> 32 == 0 && self.plan.loss.is_none() => "voters changed by an operator",
+            id if id >> 32 == 0 && by_operator => "voters changed by an operator",
             _ => "voters changed by the controller",
         });
         let old = before.with_role(Role::is_old_voter).count();

@@ -62,7 +62,8 @@ impl SnapshotTransport for Endpoint {
             let snapshot = SnapshotInFlight { message, header: source.header, frames, end_index };
             self.cross_link(from, to).await?;
             let receive = |to: Arc<Endpoint>| async move { to.receive(snapshot) };
-            self.world.call(to, receive).await.ok_or("no receipt")??;
+            // `cross_link` has added the distance already.
+            self.world.detached().call(to, receive).await.ok_or("no receipt")??;
             self.cross_link(to, from).await
         })
     }

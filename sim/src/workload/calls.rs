@@ -105,6 +105,9 @@ impl World {
             Err(_) => self.callers.check_refusal(&self.invariants, attempt),
         };
         self.check("acknowledged", checked);
+        if result.is_ok() {
+            self.count_without_zone("writes while a zone is lost");
+        }
         self.reply(attempt, result.map_or_else(Reply::Refused, Reply::Outcome));
     }
 

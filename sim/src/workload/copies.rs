@@ -1,6 +1,6 @@
 //! A client that makes work for the controller: it changes the number of copies, and drains nodes.
 
-use stator_catalog::nodes::{COPIES_DEFAULT, NodeRecord, NodeState};
+use stator_catalog::nodes::{COPIES_DEFAULT, NodeState};
 use stator_model::Result;
 
 use crate::rng::Rng;
@@ -16,57 +16,55 @@ impl World {
             world.clone(),
             self.plan.layout,
             self.present_nodes().count(),
-            self.plan.loss.is_some(),
+            self.plan.controller_moves_all(),
             self.rng.fork(),
         ));
     }
 }
 
 /// The first `present` nodes run from the start.
-async fn run(world: WorldHandle, layout: Layout, present: usize, loses_node: bool, mut rng: Rng) {
-    activate_nodes(&world, present).await;
+async fn run(world: WorldHandle, layout: Layout, present: usize, moves_all: bool, mut rng: Rng) {
+    // The controller moves nothing until nodes have records, so it never plans without this setting.
+    while layout.zones.is_some() && world.catalog().set_strict_zones(true).await.is_err() {
+        world.delay(|_| 50 * MS).await;
+    }
+    activate_nodes(&world, layout, present).await;
     while world.with(|world| world.starts_moves()).await {
         // Ignore errors: injected faults make many changes fail.
-        let _ = change(&world, layout, loses_node, &mut rng).await;
+        let _ = change(&world, layout, moves_all, &mut rng).await;
         world.delay_between(200 * MS, 4 * SECOND).await;
     }
-    activate_nodes(&world, layout.nodes()).await;
+    activate_nodes(&world, layout, layout.nodes()).await;
     // A voter stays until another node can take its place, and too few nodes remain for five
     // copies.
-    while loses_node && world.catalog().set_copies(COPIES_DEFAULT).await.is_err() {
+    while moves_all && world.catalog().set_copies(COPIES_DEFAULT).await.is_err() {
         world.delay(|_| 50 * MS).await;
     }
 }
 
-async fn activate_nodes(world: &WorldHandle, count: usize) {
+async fn activate_nodes(world: &WorldHandle, layout: Layout, count: usize) {
     for node in 0..count {
-        activate_node(world, node).await;
+        activate_node(world, layout, node).await;
     }
 }
 
 /// Stores the record of a node, and cancels its drain.
-pub(crate) async fn activate_node(world: &WorldHandle, node: usize) {
+pub(crate) async fn activate_node(world: &WorldHandle, layout: Layout, node: usize) {
     let (catalog, id, state) = (world.catalog(), node_id(node), NodeState::Active);
-    let [address, zone, version] = Default::default();
-    let record = NodeRecord { id, address, zone, version, incarnation: 1, state }.to_item();
+    let record = layout.node_record(node).to_item();
     while catalog.put(&record).await.is_err() || catalog.set_node_state(id, state).await.is_err() {
         world.delay(|_| 50 * MS).await;
     }
 }
 
-async fn change(
-    world: &WorldHandle,
-    layout: Layout,
-    loses_node: bool,
-    rng: &mut Rng,
-) -> Result<()> {
+async fn change(world: &WorldHandle, layout: Layout, moves_all: bool, rng: &mut Rng) -> Result<()> {
     let catalog = world.catalog();
     let copies = rng.pick(if layout.small { &[1, 3, 1, 3, 5] } else { &[3, 3, 3, 3, 5] });
     match rng.below(4) {
         0 => catalog.set_copies(copies).await?,
         1 => {
             if let Some(table) = catalog.tables().await?.first() {
-                let copies = if loses_node { COPIES_DEFAULT } else { copies };
+                let copies = if moves_all { COPIES_DEFAULT } else { copies };
                 catalog.set_table_copies(table, rng.chance(700).then_some(copies)).await?;
             }
         }

@@ -2,9 +2,11 @@
 //! compete for the same name.
 
 use stator_catalog::partitions::Lineage;
-use stator_catalog::placement::{candidates, place};
+use stator_catalog::placement::{candidates, place, place_by};
 use stator_catalog::records::TableRecord;
+use stator_catalog::rules::Rule;
 use stator_catalog::settings::SettingsRecord;
+use stator_consensus::NodeId;
 use stator_model::api::PutItem;
 use stator_model::schema::{StreamView, TableStatus};
 use stator_model::{AttributeValue, EncodedItem, Error, ErrorKind, Item, Number, Result};
@@ -15,6 +17,7 @@ use crate::world::World;
 use crate::world::layout::{FOUNDERS, key_schema, node_id};
 use crate::world::tasks::WorldHandle;
 use crate::world::time::MS;
+use crate::world::zones::zone_of;
 
 const CLIENTS: usize = 3;
 const NAMES: usize = 2;
@@ -24,9 +27,23 @@ const LAST: &str = "last";
 impl World {
     pub(crate) fn start_table_clients(&mut self) {
         let world = self.tasks.handle(None);
-        for client in 0..CLIENTS {
-            world.start(run(world.clone(), format!("table-{}", client % NAMES), self.rng.fork()));
+        // A name is rarely free while a zone is lost, so such runs have more.
+        let more = if self.plan.layout.zones.is_some() { 2 } else { 0 };
+        for client in 0..CLIENTS + more {
+            let name = format!("table-{}", client % (NAMES + more));
+            world.start(run(world.clone(), name, self.rng.fork()));
         }
+    }
+
+    /// The nodes that have joined, each with its zone and whether it answers.
+    fn joined_nodes(&self) -> Vec<(NodeId, String, bool)> {
+        let joined = self.node_range().filter(|it| self.nodes[*it].presence != Presence::NotJoined);
+        let describe = |node: usize| {
+            let is_lost = self.network.lost_zone.is_some_and(|(zone, _)| zone == zone_of(node));
+            let zone = self.plan.layout.node_record(node).zone;
+            (node_id(node), zone, self.is_present(node) && !is_lost)
+        };
+        joined.map(describe).collect()
     }
 }
 
@@ -54,9 +71,17 @@ async fn create(world: &WorldHandle, name: &str, rng: &mut Rng) -> Result<()> {
         return Ok(());
     }
     let id = catalog.next_table_id().await?;
-    let nodes = world.with(|world| world.nodes.iter().map(|it| it.presence).collect::<Vec<_>>());
-    let nodes = nodes.await.into_iter().enumerate().filter(|(_, it)| *it != Presence::NotJoined);
-    let nodes = nodes.map(|(node, it)| (node_id(node), String::new(), it == Presence::Present));
+    let (layout, nodes) = world.with(|world| (world.plan.layout, world.joined_nodes())).await;
+    let (settings, count) = (first_settings(rng), rng.between(1, 2) as u32);
+    let candidates = candidates(&[], &tables, nodes.into_iter());
+    let partitions = match layout.zones {
+        None => place(id, count, FOUNDERS, candidates),
+        Some(zones) => {
+            let nodes: Vec<_> = (0..zones.nodes).map(|node| layout.node_record(node)).collect();
+            let rule = Rule::new(&nodes, true).with(zones.placement(id));
+            place_by(&rule, id, count, FOUNDERS, candidates)
+        }
+    };
     let record = TableRecord {
         name: name.to_owned(),
         id,
@@ -64,15 +89,20 @@ async fn create(world: &WorldHandle, name: &str, rng: &mut Rng) -> Result<()> {
         key_schema: key_schema(),
         created_ms: 0,
         deletion_protection: false,
-        settings: first_settings(rng),
-        options: None,
+        settings,
+        options: layout.zones.map(|zones| zones.options(id)),
         copies: None,
         lineage: if world.has_splits { Lineage::of_new_table() } else { Lineage::default() },
-        partitions: place(id, rng.between(1, 2) as u32, FOUNDERS, candidates(&[], &tables, nodes)),
+        partitions,
     };
     let partitions = record.partitions.clone();
     world.update(move |world| {
-        partitions.iter().for_each(|it| world.invariants.configurations.founded(it));
+        world.count_without_zone("tables placed while a zone is lost");
+        for partition in &partitions {
+            world.invariants.configurations.founded(partition);
+            let members = world.invariants.configurations.latest(partition.group);
+            world.check_placement(partition.group, &members);
+        }
     });
     if !catalog.create(&record.to_item()).await? {
         return Ok(());

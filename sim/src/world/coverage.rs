@@ -144,6 +144,24 @@ pub const REQUIRED: &[&str] = &[
     "parents retired",
 ];
 
+/// The counters that must be nonzero over the test suite's seeds with zones, for each round trip.
+pub const REQUIRED_WITH_ZONES: &[&str] = &[
+    "zones cut off",
+    "zones without power",
+    "writes while a zone is lost",
+    "tables placed while a zone is lost",
+    "heals that wait for their zone",
+    "heals inside a zone",
+    "moves of confined tables",
+    "placements checked",
+    "ranks changed",
+    "lease reads",
+    "read-index reads",
+    "transfers",
+    "transactions committed",
+    "parents retired",
+];
+
 /// The number of times that each named event has occurred.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Coverage(BTreeMap<&'static str, u64>);

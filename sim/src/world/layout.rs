@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use stator_catalog::archives::ArchiveSetting;
+use stator_catalog::nodes::{NodeRecord, NodeState};
 use stator_catalog::records::{
     CATALOG_GROUP, CATALOG_NAME, CATALOG_TABLE, PartitionRecord, TableRecord, catalog_schema,
 };
@@ -25,6 +26,7 @@ use crate::invariants::indexes::{BASE_GROUP, INDEX_GROUP, index};
 use crate::invariants::regions::REMOTE_GROUP;
 use crate::requests::{self, Write};
 use crate::rng::Rng;
+use crate::world::zones::{ZONES, Zones, zone_of};
 
 pub(crate) const TABLE: &str = "items";
 /// The id of the simulated clients' table. It is higher than any id that the catalog assigns in a
@@ -34,7 +36,7 @@ pub(crate) const TABLE_ID: u32 = 1_000_000;
 /// The number of nodes that have the initial groups at the start.
 pub(crate) const FOUNDERS: usize = 3;
 /// The largest number of nodes in a run.
-pub(crate) const NODES_MAX: usize = 5;
+pub(crate) const NODES_MAX: usize = 6;
 /// The number of partitions of the callers' table.
 pub(crate) const GROUPS: u64 = 4;
 
@@ -60,12 +62,27 @@ pub(crate) struct Layout {
     pub(crate) vectors: bool,
     /// Whether the callers' table has a trigger.
     pub(crate) triggers: bool,
+    /// Set if the nodes are in strict zones.
+    pub(crate) zones: Option<Zones>,
 }
 
 impl Layout {
     /// The number of nodes.
     pub(crate) const fn nodes(self) -> usize {
         FOUNDERS + self.spare_nodes
+    }
+
+    /// The record of an active node.
+    pub(crate) fn node_record(self, node: usize) -> NodeRecord {
+        NodeRecord {
+            id: node_id(node),
+            address: String::new(),
+            zone: self.zones.map_or("", |_| ZONES[zone_of(node)]).to_owned(),
+            labels: self.zones.map(|zones| zones.labels(node)).unwrap_or_default(),
+            version: String::new(),
+            incarnation: 1,
+            state: NodeState::Active,
+        }
     }
 
     /// Returns the nodes that hold a group's founding replicas. Their order is shuffled by seed and
@@ -221,7 +238,7 @@ pub(crate) fn initial_table(group: GroupId, layout: Layout) -> TableRecord {
         created_ms: 0,
         deletion_protection: false,
         settings: SettingsRecord::default(),
-        options: None,
+        options: layout.zones.map(|zones| zones.options(spec.table_id)),
         copies: None,
         lineage: Default::default(),
     }

@@ -7,6 +7,7 @@ pub(crate) mod plan;
 pub(crate) mod tasks;
 pub(crate) mod time;
 pub(crate) mod trace;
+pub(crate) mod zones;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -28,7 +29,7 @@ use crate::workload::transactions::TransactionWorkload;
 use crate::world::coverage::Coverage;
 use crate::world::layout::{initial_groups, initial_tables};
 use crate::world::network::Network;
-use crate::world::plan::{LIVENESS_NS, OPERATIONS_MIN, Plan, SAFETY_NS, SETTLE_NS};
+use crate::world::plan::{Plan, SAFETY_NS, SETTLE_NS};
 use crate::world::tasks::Tasks;
 use crate::world::time::{MS, Ns, Queue, SECOND};
 use crate::world::trace::Trace;
@@ -132,12 +133,13 @@ impl World {
             .with_backups(seed)
             .with_splits(seed)
             .with_vectors(seed)
-            .with_triggers(seed);
+            .with_triggers(seed)
+            .with_zones(seed);
         let nodes = (0..plan.layout.nodes()).map(|node| Node::new(node, &plan, &mut rng)).collect();
         let mut world = Self {
             now: 0,
             queue: Queue::new(),
-            network: Network::new(rng.fork()),
+            network: Network::new(rng.fork(), plan.layout.zones),
             callers: Callers::new(rng.fork(), &plan),
             last_eventual_read: None,
             tasks: Tasks::new(&plan),
@@ -190,13 +192,14 @@ impl World {
         if self.plan.layout.moves {
             match self.plan.loss {
                 Some(loss) => self.plan_node_loss(loss),
+                None if self.plan.layout.zones.is_some() => self.plan_zone_losses(),
                 None => self.start_operators(),
             }
             self.start_copies_client();
         }
         self.queue.push(SECOND, Action::EventualRead);
         self.run_until(SAFETY_NS);
-        while self.callers.finished() < OPERATIONS_MIN
+        while self.callers.finished() < self.plan.operations_min()
             && self.now < 2 * SAFETY_NS
             && self.failure.is_none()
         {
@@ -204,11 +207,12 @@ impl World {
         }
         self.phase = Phase::Liveness;
         self.heal_all();
-        if self.plan.loss.is_none() {
+        if !self.plan.controller_moves_all() {
             self.finish_moves();
         }
         self.callers.begin_final_calls();
-        let deadline = self.now + LIVENESS_NS;
+        let limit = self.plan.liveness_ns();
+        let deadline = self.now + limit;
         let end = |world: &Self| match world.callers.is_done() {
             true => world.backup_workload.extend_deadline(deadline),
             false => deadline,
@@ -221,12 +225,12 @@ impl World {
             let open = self.callers.open_calls();
             self.violated(
                 "liveness",
-                format!("{LIVENESS_NS} ns after the last fault calls are still unfinished: {open}"),
+                format!("{limit} ns after the last fault calls are still unfinished: {open}"),
             );
         }
         self.run_until(self.now + SETTLE_NS);
         // Background work, such as creating and deleting tables, may need more time.
-        let deadline = self.now + LIVENESS_NS;
+        let deadline = self.now + limit;
         while self.now < deadline && !self.is_settled() && self.failure.is_none() {
             // Archives write for as long as their store works, so the replicas would never be equal.
             self.backup_workload.is_over = self.check_backups_complete().is_ok();
@@ -296,22 +300,6 @@ impl World {
             self.trace.record(self.now, format_args!("FAILURE {message}"));
             self.trace_nodes();
             self.failure = Some(Violation { invariant, at_ms: self.now / MS, message });
-        }
-    }
-
-    /// Writes the state of all nodes to the trace.
-    fn trace_nodes(&mut self) {
-        for (node, state) in self.nodes.iter().enumerate() {
-            let Some(process) = &state.process else { continue };
-            self.trace
-                .record(self.now, format_args!("{node} log {:?}", process.resources.log.stats()));
-            for group in &self.groups {
-                if let Some(status) = process.status(*group) {
-                    let members = process.replica(*group).map(|it| it.configuration());
-                    let text = format_args!("{node} group {} {status:?} {members:?}", group.0);
-                    self.trace.record(self.now, text);
-                }
-            }
         }
     }
 

@@ -7,6 +7,7 @@
 use crate::rng::Rng;
 use crate::world::layout::NODES_MAX;
 use crate::world::time::{MS, Ns, SECOND, US};
+use crate::world::zones::{Zones, zone_of};
 
 /// The state of a link, in one direction.
 #[derive(Clone, Copy, Debug)]
@@ -60,14 +61,19 @@ pub(crate) struct Network {
     links: [[Link; NODES_MAX]; NODES_MAX],
     latest: [[Ns; NODES_MAX]; NODES_MAX],
     rng: Rng,
+    zones: Option<Zones>,
+    /// The zone that is cut off from the others, and since when.
+    pub(crate) lost_zone: Option<(usize, Ns)>,
 }
 
 impl Network {
-    pub(crate) fn new(rng: Rng) -> Self {
+    pub(crate) fn new(rng: Rng, zones: Option<Zones>) -> Self {
         Self {
             links: [[Link::NORMAL; NODES_MAX]; NODES_MAX],
             latest: [[0; NODES_MAX]; NODES_MAX],
             rng,
+            zones,
+            lost_zone: None,
         }
     }
 
@@ -79,16 +85,30 @@ impl Network {
         self.links = [[link; NODES_MAX]; NODES_MAX];
     }
 
+    /// The delay that the zones of two nodes add in one direction.
+    pub(crate) fn distance(&self, from: usize, to: usize) -> Ns {
+        self.zones.filter(|_| zone_of(from) != zone_of(to)).map_or(0, |it| it.round_trip / 2)
+    }
+
+    /// Since when the loss of a zone separates two nodes.
+    pub(crate) fn separated_since(&self, one: usize, other: usize) -> Option<Ns> {
+        let (zone, since) = self.lost_zone?;
+        ((zone_of(one) == zone) != (zone_of(other) == zone)).then_some(since)
+    }
+
     /// Draws the arrival times of a message sent at `now`.
     pub(crate) fn draw_arrival(&mut self, now: Ns, from: usize, to: usize) -> Arrival {
         let link = self.links[from][to];
-        if link.cut || self.rng.chance(link.lost_per_mille) {
+        let is_cut = link.cut || self.separated_since(from, to).is_some();
+        if is_cut || self.rng.chance(link.lost_per_mille) {
             return Arrival::default();
         }
-        let first = now + self.delay(link);
+        let distance = self.distance(from, to);
+        // Between zones, most messages keep their order, because each exception costs a round trip.
+        let first = now + distance + self.delay(link).max(distance.min(MS));
         let duplicate = self.rng.chance(link.duplicated_per_mille).then(|| {
             let duplicate_delay = self.rng.between(0, link.duplicate_delay);
-            now + duplicate_delay + 20 * self.delay(link)
+            now + distance + duplicate_delay + 20 * self.delay(link)
         });
         let overtakes = first < self.latest[from][to];
         self.latest[from][to] = self.latest[from][to].max(first);

@@ -12,12 +12,13 @@ use crate::faults::loss::NodeLoss;
 use crate::rng::Rng;
 use crate::world::layout::{FOUNDERS, Layout};
 use crate::world::time::{MS, Ns, SECOND};
+use crate::world::zones::Zones;
 
 /// The minimum length of the safety phase.
 pub(crate) const SAFETY_NS: Ns = 60 * SECOND;
 /// The safety phase continues until this many operations have finished, up to twice its minimum
 /// length.
-pub(crate) const OPERATIONS_MIN: u64 = 1000;
+const OPERATIONS_MIN: u64 = 1000;
 /// The time limit, after the faults end, for writing to every partition and reading every item.
 pub(crate) const LIVENESS_NS: Ns = 20 * SECOND;
 /// The minimum time that replicas get to converge after the final writes and reads.
@@ -47,10 +48,15 @@ pub const fn has_transactions(seed: u64) -> bool {
     if has_splits(seed) { seed % 2 == 1 } else { seed >= FIRST_LOSS_SEED && seed % 4 == 1 }
 }
 
-/// Whether a seed archives the callers' table: half of those with transactions, from 125 on.
+/// Whether a seed archives the callers' table: half of those with transactions, from 125 on,
+/// unless they have zones.
 #[must_use]
 pub const fn has_backups(seed: u64) -> bool {
-    if has_splits(seed) { seed % 4 == 1 } else { seed >= 125 && matches!(seed % 16, 1 | 13) }
+    if has_splits(seed) {
+        seed % 4 == 1 && !has_zones(seed)
+    } else {
+        seed >= 125 && matches!(seed % 16, 1 | 13)
+    }
 }
 
 /// Whether a seed's index is a vector index: every eleventh one from 102 on.
@@ -66,6 +72,16 @@ pub const FIRST_TRIGGER_SEED: u64 = 1_000_000;
 #[must_use]
 pub const fn has_triggers(seed: u64) -> bool {
     seed / 1_000 == FIRST_TRIGGER_SEED / 1_000
+}
+
+/// The first seed with zones.
+pub const FIRST_ZONE_SEED: u64 = 2_000_000;
+
+/// Whether a seed has three strict zones: 100,000 of those with splits. Of every four, two have
+/// round trips of 80 ms, and the next two of 250 ms.
+#[must_use]
+pub const fn has_zones(seed: u64) -> bool {
+    seed / 100_000 == FIRST_ZONE_SEED / 100_000
 }
 
 /// The parameters of a run.
@@ -155,6 +171,7 @@ impl Plan {
                 splits: false,
                 vectors: false,
                 triggers: false,
+                zones: None,
             },
             blackout: scenario_rng.pick(&[
                 BlackoutTrigger::Any,
@@ -233,9 +250,38 @@ impl Plan {
         self
     }
 
+    /// Spreads the nodes over distant zones.
+    pub(crate) fn with_zones(mut self, seed: u64) -> Self {
+        if has_zones(seed) {
+            let zones = Zones::of_seed(seed);
+            self.layout.zones = Some(zones);
+            self.layout.spare_nodes = zones.nodes - FOUNDERS;
+            (self.layout.moves, self.layout.small, self.loss) = (true, false, None);
+            self.parents_kept_ms = self.parents_kept_ms.or(Some(3_000));
+            // Otherwise every two records of the catalog, and every two messages, take a round trip.
+            (self.config.leases, self.config.messages_in_flight_max) = (true, 64);
+        }
+        self
+    }
+
+    /// [`OPERATIONS_MIN`], or fewer if each takes a round trip between zones.
+    pub(crate) const fn operations_min(&self) -> u64 {
+        if self.layout.zones.is_some() { OPERATIONS_MIN / 10 } else { OPERATIONS_MIN }
+    }
+
+    /// [`LIVENESS_NS`], or more if each step of a move takes round trips between zones.
+    pub(crate) fn liveness_ns(&self) -> Ns {
+        LIVENESS_NS + self.layout.zones.map_or(0, |zones| 400 * zones.round_trip)
+    }
+
+    /// Whether the controller also moves the initial groups.
+    pub(crate) const fn controller_moves_all(&self) -> bool {
+        self.loss.is_some() || self.layout.zones.is_some()
+    }
+
     /// Whether operators move the initial groups.
     pub(crate) const fn has_operators(&self) -> bool {
-        self.layout.moves && self.loss.is_none()
+        self.layout.moves && !self.controller_moves_all()
     }
 
     /// The padding, in bytes, of each large write that faults use to fill the log.

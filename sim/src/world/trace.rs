@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use crate::world::World;
 use crate::world::time::{Ns, SECOND, US};
 
 /// Receives the lines of a trace.
@@ -34,5 +35,23 @@ impl Trace {
 
     pub(crate) const fn lines(&self) -> u64 {
         self.lines
+    }
+}
+
+impl World {
+    /// Writes the state of all nodes to the trace.
+    pub(super) fn trace_nodes(&mut self) {
+        for (node, state) in self.nodes.iter().enumerate() {
+            let Some(process) = &state.process else { continue };
+            self.trace
+                .record(self.now, format_args!("{node} log {:?}", process.resources.log.stats()));
+            for group in &self.groups {
+                if let Some(status) = process.status(*group) {
+                    let members = process.replica(*group).map(|it| it.configuration());
+                    let text = format_args!("{node} group {} {status:?} {members:?}", group.0);
+                    self.trace.record(self.now, text);
+                }
+            }
+        }
     }
 }

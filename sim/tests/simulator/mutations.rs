@@ -10,7 +10,7 @@ use std::fs;
 use stator_model::sync::Mutex;
 use stator_sim::mutation::{Mutation, plant};
 use stator_sim::{
-    Violation, has_backups, has_splits, has_transactions, has_triggers, has_vectors, run,
+    Violation, has_backups, has_splits, has_transactions, has_triggers, has_vectors, has_zones, run,
 };
 
 /// The number of seeds to search for each bug.
@@ -70,7 +70,7 @@ fn find(mutation: Mutation, rule: &str, may_find: fn(u64) -> bool) {
 }
 
 /// Defines a test for each bug. Those after the first semicolon need a seed with transactions,
-/// those after the second one a seed with backups, then with splits, vectors and triggers.
+/// those after the second one a seed with backups, then with splits, vectors, triggers and zones.
 macro_rules! mutations {
     (
         $($name:ident => $mutation:ident,)* ;
@@ -78,7 +78,8 @@ macro_rules! mutations {
         $($in_backup:ident => $backup_bug:ident,)* ;
         $($in_split:ident => $split_bug:ident,)* ;
         $($in_vectors:ident => $vector_bug:ident,)* ;
-        $($in_trigger:ident => $trigger_bug:ident,)*
+        $($in_trigger:ident => $trigger_bug:ident,)* ;
+        $($in_zones:ident => $zone_bug:ident,)*
     ) => {
         mutations!(
             $($name => $mutation if |_| true,)*
@@ -87,6 +88,7 @@ macro_rules! mutations {
             $($in_split => $split_bug if has_splits,)*
             $($in_vectors => $vector_bug if has_vectors,)*
             $($in_trigger => $trigger_bug if has_triggers,)*
+            $($in_zones => $zone_bug if has_zones,)*
         );
     };
     ($($name:ident => $mutation:ident if $may_find:expr,)*) => {
@@ -222,4 +224,9 @@ mutations! {
     ;
     r86_a_position_stored_before_the_delivery => PositionBeforeDelivery,
     r87_a_child_delivers_before_its_parent => ChildDeliversEarly,
+    ;
+    r82_a_heal_into_a_taken_zone => HealsIntoTakenZone,
+    r82_a_new_table_in_a_taken_zone => CreatesInTakenZone,
+    a_move_that_ignores_the_label => MovesIgnoreLabel,
+    ranks_that_ignore_the_leader_zone => RanksIgnoreLeaderZone,
 }

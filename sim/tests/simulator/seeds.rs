@@ -1,6 +1,9 @@
 //! Runs many seeds. All must pass, and together they must reach the required coverage.
 
-use stator_sim::{Coverage, FIRST_SPLIT_SEED, FIRST_TRIGGER_SEED, all_cores, run_many};
+use stator_sim::{
+    Coverage, FIRST_SPLIT_SEED, FIRST_TRIGGER_SEED, FIRST_ZONE_SEED, REQUIRED_WITH_ZONES,
+    all_cores, has_zones, run_many,
+};
 
 /// The number of seeds with splits, unless `STATOR_SIM_SEEDS` gives one. Half as many have none.
 const SEEDS: u64 = 300;
@@ -31,6 +34,22 @@ fn seeds_with_triggers_pass() {
 }
 
 #[test]
+fn seeds_with_zones_80_ms_apart_pass() {
+    run_with_zones([0, 1, 4, 5]);
+}
+
+#[test]
+fn seeds_with_zones_250_ms_apart_pass() {
+    run_with_zones([2, 3, 6, 7]);
+}
+
+fn run_with_zones(offsets: [u64; 4]) {
+    let coverage = run_all(offsets.into_iter().map(|offset| FIRST_ZONE_SEED + offset));
+    let missing: Vec<_> = REQUIRED_WITH_ZONES.iter().filter(|it| coverage.count(it) == 0).collect();
+    assert!(missing.is_empty(), "never reached: {missing:?}\n{coverage}");
+}
+
+#[test]
 fn a_long_last_cleanup_may_finish() {
     run_all(std::iter::once(10_505));
 }
@@ -50,7 +69,7 @@ fn run_all(seeds: impl Iterator<Item = u64> + Send) -> Coverage {
         if let Some(failure) = outcome.failure {
             let again = format!("cargo run -p stator-sim -- --seed {seed} --trace");
             failures.push(format!("seed {seed} failed {failure}\n  {again}\n"));
-        } else if !has_minimum_coverage(&outcome.coverage) {
+        } else if !has_minimum_coverage(seed, &outcome.coverage) {
             failures.push(format!("seed {seed} has too little coverage:\n{}", outcome.coverage));
         }
         true
@@ -59,7 +78,10 @@ fn run_all(seeds: impl Iterator<Item = u64> + Send) -> Coverage {
     coverage
 }
 
-fn has_minimum_coverage(coverage: &Coverage) -> bool {
+fn has_minimum_coverage(seed: u64, coverage: &Coverage) -> bool {
+    if has_zones(seed) {
+        return coverage.count("operations") >= 100 && coverage.count("zones lost") >= 3;
+    }
     coverage.count("operations") >= 1000
         && coverage.count("crashes") >= 5
         && coverage.count("network faults") >= 5
