@@ -12,6 +12,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::FutureExt as _;
 use futures::future::{join, try_join, try_join3};
 use stator::GrpcTransport;
 use stator_model::sync::Mutex;
@@ -75,7 +76,7 @@ async fn operate(
     let result = tokio::select! {
         biased;
         result = operator.watch_placement() => result,
-        result = Box::pin(operator.run()) => result,
+        result = operator.run().boxed() => result,
     };
     let Err(why) = result else { return Ok(()) };
     operator.note("failed");
@@ -129,14 +130,14 @@ impl Operator {
 
     async fn run(&self) -> Result<(), String> {
         let application = &self.application;
-        Box::pin(self.set_up()).await?;
+        self.set_up().boxed().await?;
         let pause = Duration::from_millis(400);
         let load = join(application.load(MUSIC, 1, 4, pause), application.load(CELL, 1, 4, pause));
         let stages = async {
-            Box::pin(self.create_without_a_zone()).await?;
-            Box::pin(self.cut_off_the_leaders()).await?;
-            Box::pin(self.split_and_move()).await?;
-            Box::pin(self.change_the_leader_zone()).await
+            self.create_without_a_zone().boxed().await?;
+            self.cut_off_the_leaders().boxed().await?;
+            self.split_and_move().boxed().await?;
+            self.change_the_leader_zone().boxed().await
         };
         under_load(load, stages).await?;
         self.note("all requests work, and no put is lost");

@@ -34,7 +34,8 @@ pub(super) fn distant_links() -> impl Iterator<Item = ((u8, u8), [&'static str; 
 pub(super) struct StoredReplica {
     pub(super) host: u8,
     pub(super) spec: PartitionSpec,
-    members: Configuration,
+    /// Unknown until a new replica has its data.
+    members: Option<Configuration>,
 }
 
 #[derive(Default)]
@@ -69,8 +70,10 @@ impl Topology {
                 let record =
                     AppliedRecord::read(engine.as_ref(), spec.group).expect("a valid record");
                 let applied = record.and_then(|it| it.mark.configuration);
+// The spec of a new replica lists learners like voters.
+let first = (spec.members.len() <= 3).then(|| spec.first_configuration());
                 let members =
-                    applied.map_or_else(|| spec.first_configuration(), Arc::unwrap_or_clone);
+                    applied.map(Arc::unwrap_or_clone).or(first);
                 replicas.push(StoredReplica { host: *host, spec, members });
             }
         }
@@ -83,6 +86,7 @@ impl Topology {
             if spec.table_name.starts_with(CELL) && !LABELLED_HOSTS.contains(&host) {
                 return Err(format!("host {host} lacks the label of {}: {members:?}", spec.name()));
             }
+let Some(members) = members else { continue };
             for zone in ["a", "b", "c"] {
                 if !members.has_quorum(|member| !self.is_in(member.node.0, zone)) {
                     let name = spec.name();
