@@ -148,6 +148,9 @@ impl<W> ReadIndexQueue<W> {
     ) {
         let answered = self.in_flight.iter().rposition(|(it, _)| it.context() == context);
         let Some(answered) = answered else { return };
+        if planted(Mutation::LateAnswerIgnored) && answered + 1 < self.in_flight.len() {
+            return;
+        }
         let request = self.in_flight[answered].0;
         for mut reader in self.in_flight.drain(..=answered).flat_map(|(_, readers)| readers) {
             let rests_on = on_confirmed(&mut reader, &request);

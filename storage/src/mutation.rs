@@ -248,6 +248,8 @@ mutations! {
     ParentCopiesBase,
     /// R74: a split parent ends its history without its last changes.
     EndBeforeChanges,
+    /// R81: a leader ignores the answer to a read index request that it has repeated.
+    LateAnswerIgnored,
     /// A feed removes an entry of a vector index only if the change log has the old vector.
     VectorStays,
     /// R86: a trigger stores its position before the receiver has accepted the batch.

@@ -77,7 +77,11 @@ async fn create(world: &WorldHandle, name: &str, rng: &mut Rng) -> Result<()> {
     let partitions = match layout.zones {
         None => place(id, count, FOUNDERS, candidates),
         Some(zones) => {
-            let nodes: Vec<_> = (0..zones.nodes).map(|node| layout.node_record(node)).collect();
+            let nodes = catalog.nodes().await?;
+            // The controller does not know the zone of a node without a record.
+            if nodes.len() < zones.nodes {
+                return Ok(());
+            }
             let rule = Rule::new(&nodes, true).with(zones.placement(id));
             place_by(&rule, id, count, FOUNDERS, candidates)
         }

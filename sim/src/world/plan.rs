@@ -258,8 +258,9 @@ impl Plan {
             self.layout.spare_nodes = zones.nodes - FOUNDERS;
             (self.layout.moves, self.layout.small, self.loss) = (true, false, None);
             self.parents_kept_ms = self.parents_kept_ms.or(Some(3_000));
-            // Otherwise every two records of the catalog, and every two messages, take a round trip.
-            (self.config.leases, self.config.messages_in_flight_max) = (true, 64);
+            // Without leases, every two records of the catalog take a round trip.
+            self.config.leases = true;
+            self.config.messages_in_flight_max = self.config.messages_in_flight_max.max(8);
         }
         self
     }

@@ -225,6 +225,7 @@ mutations! {
     r86_a_position_stored_before_the_delivery => PositionBeforeDelivery,
     r87_a_child_delivers_before_its_parent => ChildDeliversEarly,
     ;
+    r81_a_late_answer_is_ignored => LateAnswerIgnored,
     r82_a_heal_into_a_taken_zone => HealsIntoTakenZone,
     r82_a_new_table_in_a_taken_zone => CreatesInTakenZone,
     a_move_that_ignores_the_label => MovesIgnoreLabel,

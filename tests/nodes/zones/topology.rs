@@ -70,10 +70,9 @@ impl Topology {
                 let record =
                     AppliedRecord::read(engine.as_ref(), spec.group).expect("a valid record");
                 let applied = record.and_then(|it| it.mark.configuration);
-// The spec of a new replica lists learners like voters.
-let first = (spec.members.len() <= 3).then(|| spec.first_configuration());
-                let members =
-                    applied.map(Arc::unwrap_or_clone).or(first);
+                // The spec of a new replica lists learners like voters.
+                let first = (spec.members.len() <= 3).then(|| spec.first_configuration());
+                let members = applied.map(Arc::unwrap_or_clone).or(first);
                 replicas.push(StoredReplica { host: *host, spec, members });
             }
         }
@@ -86,7 +85,7 @@ let first = (spec.members.len() <= 3).then(|| spec.first_configuration());
             if spec.table_name.starts_with(CELL) && !LABELLED_HOSTS.contains(&host) {
                 return Err(format!("host {host} lacks the label of {}: {members:?}", spec.name()));
             }
-let Some(members) = members else { continue };
+            let Some(members) = members else { continue };
             for zone in ["a", "b", "c"] {
                 if !members.has_quorum(|member| !self.is_in(member.node.0, zone)) {
                     let name = spec.name();
