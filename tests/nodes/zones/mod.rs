@@ -45,7 +45,7 @@ pub(crate) fn run_seeds(seeds: Range<u64>) -> bool {
         let topology = Arc::new(Topology::default());
         let shared = topology.clone();
         let prepare: Prepare = Box::new(move |host, config, extra, storage| {
-            shared.prepare(host, config, extra, storage)
+            shared.prepare(host, config, extra, storage);
         });
         scenario::run_prepared(seed, None, prepare, |world, steps| {
             operate(seed, world, steps, topology)
