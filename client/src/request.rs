@@ -8,6 +8,7 @@ pub mod backup;
 pub mod batch;
 pub mod bulk;
 pub mod item;
+pub mod placement;
 pub mod read;
 pub mod search;
 pub mod split;

@@ -50,6 +50,13 @@ groups:
         annotations:
           summary: "The catalog lacks copies"
 
+      - alert: StatorPlacementViolated
+        expr: max by (job, kind) (stator_placement_problems{kind!~"leader_zone|waiting_heal"}) > 0
+        for: 30m
+        labels: { severity: warning }
+        annotations:
+          summary: "Replicas break a rule of placement: {{ $labels.kind }}"
+
       - alert: StatorReplicaDamaged
         expr: stator_raft_failed > 0 or stator_verify_differing > 0
         for: 5m

@@ -42,6 +42,18 @@ tests:
           - exp_labels: { severity: warning, job: stator, table: music }
             exp_annotations: { summary: Table music lacks copies }
 
+  - name: leaders outside their zone break no rule
+    interval: 1m
+    input_series:
+      - { series: 'stator_placement_problems{job="stator", kind="zone_majority"}', values: 2x40 }
+      - { series: 'stator_placement_problems{job="stator", kind="leader_zone"}', values: 2x40 }
+    alert_rule_test:
+      - eval_time: 31m
+        alertname: StatorPlacementViolated
+        exp_alerts:
+          - exp_labels: { severity: warning, job: stator, kind: zone_majority }
+            exp_annotations: { summary: "Replicas break a rule of placement: zone_majority" }
+
   - name: only the server's failures count as failed requests
     interval: 1m
     input_series:

@@ -104,6 +104,7 @@ mod backup;
 mod batch;
 mod bulk;
 mod expiry;
+mod placement;
 mod read;
 mod region;
 mod schema;

@@ -13,6 +13,7 @@ use super::endpoints::{Connection, Endpoints};
 use super::output::{Failure, Format, Output, counted, print, unless_closed};
 use super::throughput::Throughput;
 use super::verify_index::VerifyIndex;
+use super::zones::Zones;
 
 /// The Raft group id of the catalog. Clients cannot look it up by table name.
 const CATALOG_GROUP: u64 = 0;
@@ -30,6 +31,7 @@ pub(super) enum Command {
     Verify(Verify),
     VerifyIndex(VerifyIndex),
     Copies(ClusterSetting),
+    Zones(Zones),
     Throughput(Throughput),
 }
 
@@ -54,6 +56,7 @@ pub(super) async fn run(command: Command) -> Result<(), Failure> {
         Command::Verify(verify) => verify.run().await,
         Command::VerifyIndex(verify) => verify.run().await,
         Command::Throughput(throughput) => throughput.run().await,
+        Command::Zones(zones) => zones.run().await,
         Command::Copies(copies) => copies.run().await,
     }
 }

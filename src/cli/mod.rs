@@ -4,7 +4,7 @@
 //! - [`serve`] runs a node, [`cluster`] runs several as processes of their own, [`local`] a server
 //!   for tests. [`stop`]: what stops them. [`aws`]: how to reach them with the AWS CLI.
 //! - [`table`], [`region`], [`item`], [`transact`], [`query`], [`search`], [`sql`], [`changes`], [`trigger`], [`dump`], [`backup`],
-//!   [`restore`], [`bulk`], [`status`], [`node`], [`key`], [`cert`], [`admin`], [`throughput`]: the
+//!   [`restore`], [`bulk`], [`status`], [`node`], [`key`], [`cert`], [`admin`], [`throughput`], [`zones`]: the
 //!   commands that use a database.
 //! - [`endpoints`], [`credentials`]: how they reach it. [`values`], [`json_argument`]: items on the
 //!   command line. [`key_advice`]: errors about the keys of items. [`number`]: numbers on the
@@ -63,6 +63,7 @@ pub(crate) mod transact;
 mod trigger;
 mod values;
 mod verify_index;
+mod zones;
 
 use std::process::ExitCode;
 

@@ -118,7 +118,7 @@ pub(super) fn node_rows<'a>(
         [
             node.node_id.to_string(),
             url(node),
-            or_dash(&node.zone),
+            or_dash(&node.zone) + &labels(node),
             or_dash(&node.version),
             state(node.state()).to_owned(),
             health(cluster, node),
@@ -127,6 +127,16 @@ pub(super) fn node_rows<'a>(
         ]
     });
     std::iter::once(heads.map(str::to_owned)).chain(rows).collect()
+}
+
+/// A node's labels, without spaces, so that scripts find the later columns.
+fn labels(node: &NodeDescription) -> String {
+    let only = if node.is_dedicated { "only:" } else { "" };
+    if node.labels.is_empty() {
+        String::new()
+    } else {
+        format!("[{only}{}]", node.labels.join(","))
+    }
 }
 
 /// Describes a node's liveness, and what is unusual about it.
@@ -149,6 +159,8 @@ fn to_json(node: &NodeDescription) -> Value {
         "node": node.node_id,
         "address": address(&node.endpoint),
         "zone": (!node.zone.is_empty()).then_some(&node.zone),
+        "labels": node.labels,
+        "dedicated": node.is_dedicated,
         "state": state(node.state()),
         "liveness": liveness(node.liveness()),
         "replicas": replicas(node),

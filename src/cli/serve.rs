@@ -143,7 +143,7 @@ pub(crate) async fn run(mut serve: Serve) -> Result<(), Failure> {
         }
     };
     let started = tokio::select! {
-        started = Node::serve_with_secrets(config, extra.files.clone(), sockets) => started,
+        started = Node::serve_with(config, extra.clone(), sockets) => started,
         _ = stop.requested() => return Ok(()),
     };
     let node = started

@@ -112,6 +112,8 @@ fn json(cluster: &DescribeClusterResponse, polled: &[serde_json::Value]) -> Resu
             "node": node.node_id,
             "endpoint": url(node),
             "zone": (!node.zone.is_empty()).then_some(&node.zone),
+            "labels": node.labels,
+            "dedicated": node.is_dedicated,
             "version": node.version,
             "state": state(node.state()),
             "liveness": liveness(node.liveness()),
@@ -154,6 +156,9 @@ fn json(cluster: &DescribeClusterResponse, polled: &[serde_json::Value]) -> Resu
         "copies_setting": counted.map(|counted| counted.copies_setting).filter(|copies| *copies > 0),
         "clocks_disagree": cluster.clocks_disagree,
         "enforces_throughput": cluster.enforces_throughput,
+        "strict_zones": tables.is_some().then_some(cluster.strict_zones),
+        "placement_problems": Vec::from_iter(cluster.placement_problems.iter().map(placement)),
+        "sse_tables": cluster.sse_table_names,
         "catalog": counted.and_then(|counted| counted.catalog.as_ref()).map(copies::to_json),
         "tables": tables.map(|tables| tables.iter().map(copies::to_json).collect::<Vec<_>>()),
         "backups": cluster.backups.iter().map(backups::to_json).collect::<Vec<_>>(),
@@ -167,6 +172,10 @@ fn json(cluster: &DescribeClusterResponse, polled: &[serde_json::Value]) -> Resu
         "partition_count": cluster.partition_count,
         "partitions": cluster.partitions.iter().map(partition).collect::<Vec<_>>(),
     }))
+}
+
+fn placement(it: &stator_proto::v1::PlacementProblem) -> serde_json::Value {
+    json!({"kind": it.kind, "text": it.text, "partitions": it.partitions, "tables": it.table_names})
 }
 
 fn trigger(it: &stator_proto::v1::TriggerHealth) -> serde_json::Value {

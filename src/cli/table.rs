@@ -12,6 +12,7 @@ use stator_model::vector::VectorIndex;
 use self::arguments::{LocalIndex, index, key, view};
 pub(crate) use self::arguments::{PrimaryKey, global_index, primary_key};
 use self::delete::{Delete, is_deleting};
+use self::placement::{Placement, PlacementFlags};
 use self::show::{show, show_in_full};
 use self::split::{Split, Splits};
 use self::tags::Tags;
@@ -25,6 +26,7 @@ use super::{copies, number};
 mod arguments;
 mod consistent;
 mod delete;
+mod placement;
 mod show;
 mod split;
 mod tags;
@@ -48,12 +50,13 @@ const DESCRIBED_AT_ONCE: usize = 8;
 /// Create, list, describe, update or delete tables
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum Command {
-    Create(Create),
+    Create(Box<Create>),
     List(List),
     Describe(Describe),
     Update(Box<Update>),
     Ttl(Ttl),
     Tags(Tags),
+    Placement(Placement),
     Split(Split),
     Splits(Splits),
     Truncate(Truncate),
@@ -113,6 +116,9 @@ pub(super) struct Create {
     #[arg(long, value_name = "1|3|5", value_parser = copies::count)]
     copies: Option<u32>,
 
+    #[command(flatten)]
+    placement: PlacementFlags,
+
     /// Protect the table against deletion
     #[arg(long)]
     deletion_protection: bool,
@@ -167,6 +173,7 @@ pub(super) async fn run(command: Command) -> Result<(), Failure> {
         Command::Update(update) => update.run().await,
         Command::Ttl(ttl) => ttl.run().await,
         Command::Tags(tags) => tags.run().await,
+        Command::Placement(placement) => placement.run().await,
         Command::Split(split) => split.run().await,
         Command::Splits(splits) => splits.run().await,
         Command::Truncate(truncate) => truncate.run().await,
@@ -210,6 +217,12 @@ impl Create {
         }
         if let Some(copies) = self.copies {
             request = request.copies(copies);
+        }
+        if let Some(label) = self.placement.label {
+            request = request.label(label);
+        }
+        if let Some(zone) = self.placement.leader_zone {
+            request = request.leader_zone(zone);
         }
         if let Some(view) = self.stream {
             request = request.stream(view);

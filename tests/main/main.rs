@@ -61,6 +61,8 @@ mod nodes;
 #[cfg(feature = "cli")]
 mod own_process;
 #[cfg(feature = "cli")]
+mod placement;
+#[cfg(feature = "cli")]
 mod pods;
 mod recommend;
 #[cfg(feature = "cli")]

@@ -90,6 +90,15 @@ impl GrpcTransport {
         self.shared.rpc(TIMEOUT).send(request).await.map(drop)
     }
 
+    /// With strict zones, no zone gets a majority of a partition's voters.
+    ///
+    /// # Errors
+    /// `LimitExceededException` if the active nodes are in too few zones. The cluster also refuses
+    /// while some nodes run an older version.
+    pub async fn set_strict_zones(&self, is_strict: bool) -> Result<()> {
+        self.shared.rpc(TIMEOUT).send(v1::SetStrictZonesRequest { is_strict }).await.map(drop)
+    }
+
     /// Returns the position of a table in a chain of exports, after storing a new one if it is given.
     #[doc(hidden)]
     pub async fn track_exports(&self, table: &str, position: Option<String>) -> Result<String> {

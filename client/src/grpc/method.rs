@@ -49,6 +49,7 @@ methods! {
     set_node_state(SetNodeStateRequest) -> SetNodeStateResponse;
     remove_lost_nodes(RemoveLostNodesRequest) -> RemoveLostNodesResponse;
     set_cluster_copies(SetClusterCopiesRequest) -> SetClusterCopiesResponse;
+    set_strict_zones(SetStrictZonesRequest) -> SetStrictZonesResponse;
     set_table_copies(SetTableCopiesRequest) -> SetTableCopiesResponse;
     set_throughput_enforcement(SetThroughputEnforcementRequest) -> AdoptionResponse;
     create_key(CreateKeyRequest) -> KeyResponse;

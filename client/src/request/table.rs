@@ -73,6 +73,8 @@ pub(crate) struct CreateTableFields {
     sort: Option<KeyAttribute>,
     partitions: Option<u32>,
     copies: Option<u32>,
+    label: Option<String>,
+    leader_zone: Option<String>,
     deletion_protection: bool,
     stream: Option<StreamView>,
     local_indexes: Vec<LocalIndex>,
@@ -99,6 +101,7 @@ impl CreateTableFields {
         };
         let mut request = CreateTableWithVectorIndexes::new(table, self.vector_indexes);
         request.copies = self.copies;
+        (request.label, request.leader_zone) = (self.label, self.leader_zone);
         Ok(request)
     }
 }
@@ -184,6 +187,18 @@ impl CreateTableBuilder {
         self
     }
 
+    /// Keeps the table and its indexes on nodes with this label.
+    pub fn label(mut self, label: impl Into<String>) -> Self {
+        self.request.label = Some(label.into());
+        self
+    }
+
+    /// Prefers this zone for the leaders of the table and its indexes.
+    pub fn leader_zone(mut self, zone: impl Into<String>) -> Self {
+        self.request.leader_zone = Some(zone.into());
+        self
+    }
+
     /// Sets whether to protect the table against deletion.
     pub fn deletion_protection(mut self, protect: bool) -> Self {
         self.request.deletion_protection = protect;
@@ -204,7 +219,8 @@ impl CreateTableBuilder {
     /// `ResourceInUseException` if the table exists.
     pub async fn send(self) -> Result<CreateTableAnswer> {
         let request = self.request.finish()?;
-        if !request.vector_indexes.is_empty() {
+        let is_placed = request.label.is_some() || request.leader_zone.is_some();
+        if is_placed || !request.vector_indexes.is_empty() {
             return self.client.call(request, self.settings).await;
         }
         // Older servers know only the other requests.

@@ -566,6 +566,24 @@ macro_rules! with_operations {
                     messages: DescribeSplitsRequest -> SplitsDescription,
                     rpc: [describe_splits], peer_id: [],
                 }
+                /// Changes the label or the leader zone of a table.
+                UpdatePlacement -> PlacementDescription {
+                    access: ChangeTables, forwarded: false, memory: Message,
+                    permission: UpdateTable on Table, tables: { |it| [&it.table_name] },
+                } {
+                    handler: tables.update_placement,
+                    messages: UpdatePlacementRequest -> PlacementDescription,
+                    rpc: [update_placement], peer_id: [],
+                }
+                /// Describes the label and the leader zone of a table.
+                DescribePlacement -> PlacementDescription {
+                    access: ReadTables, forwarded: false, memory: Message,
+                    permission: DescribeTable on Table, tables: { |it| [&it.table_name] },
+                } {
+                    handler: tables.describe_placement,
+                    messages: DescribePlacementRequest -> PlacementDescription,
+                    rpc: [describe_placement], peer_id: [],
+                }
                 /// Finds the items whose vectors are nearest to a given one.
                 SearchVectors -> SearchVectorsAnswer {
                     access: ReadItems, forwarded: true, memory: Page,
@@ -577,7 +595,7 @@ macro_rules! with_operations {
                     messages: SearchVectorsRequest -> SearchVectorsResponse,
                     rpc: [search_vectors], peer_id: [SearchVectors],
                 }
-                /// Creates a table with vector indexes.
+                /// Creates a table with vector indexes or a placement.
                 CreateTableWithVectorIndexes -> CreateTableAnswer {
                     access: ChangeTables, forwarded: false, memory: Message,
                     permission: CreateTable on Table,
@@ -734,6 +752,7 @@ macro_rules! with_operations {
                 SetNodeState: ChangeCluster, SetNodeState on Cluster;
                 RemoveLostNodes: ChangeCluster, RemoveLostNodes on Cluster;
                 SetClusterCopies: ChangeCluster, SetClusterCopies on Cluster;
+                SetStrictZones: ChangeCluster, ManagePlacement on Cluster;
                 SetThroughputEnforcement: ChangeCluster, SetThroughputEnforcement on Cluster;
                 CreateKey: ChangeCluster, ManageKeys on Cluster;
                 ChangeKey: ChangeCluster, ManageKeys on Cluster;

@@ -24,6 +24,7 @@ mod bulk;
 mod expressions;
 mod first_error;
 mod items;
+mod placement;
 mod reads;
 mod search;
 mod splits;

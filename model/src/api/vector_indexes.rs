@@ -6,7 +6,7 @@ use crate::limits::VECTOR_INDEXES_MAX;
 use crate::schema::{IndexStatus, KeySchema};
 use crate::vector::{VectorIndex, check_indexes};
 
-/// Creates a table with vector indexes, which become active together with it.
+/// Creates a table with vector indexes, which become active together with it, or with a placement.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct CreateTableWithVectorIndexes {
@@ -16,13 +16,23 @@ pub struct CreateTableWithVectorIndexes {
     pub vector_indexes: Vec<VectorIndex>,
     /// The number of copies of each partition: 1, 3 or 5. `None` follows the cluster's setting.
     pub copies: Option<u32>,
+    /// Keeps the replicas on nodes with this label.
+    pub label: Option<String>,
+    /// Prefers this zone for the leaders.
+    pub leader_zone: Option<String>,
 }
 
 impl CreateTableWithVectorIndexes {
     /// Creates a request.
     #[must_use]
     pub fn new(table: CreateTable, vector_indexes: Vec<VectorIndex>) -> Self {
-        Self { table: Box::new(table), vector_indexes, copies: None }
+        Self {
+            table: Box::new(table),
+            vector_indexes,
+            copies: None,
+            label: None,
+            leader_zone: None,
+        }
     }
 }
 

@@ -40,7 +40,7 @@ const LATER: [&str; 8] = [
 ];
 
 /// Stator's own actions.
-const OF_STATOR: [&str; 18] = [
+const OF_STATOR: [&str; 19] = [
     "AddRegion",
     "DeleteStoredBackups",
     "DescribeCluster",
@@ -48,6 +48,7 @@ const OF_STATOR: [&str; 18] = [
     "ListTriggers",
     "ManageCertificates",
     "ManageKeys",
+    "ManagePlacement",
     "ManageTriggers",
     "ReadMetrics",
     "ReadStore",
@@ -166,6 +167,7 @@ impl Action {
     /// Whether version 0.1.2 lacks it.
     fn is_later(self) -> bool {
         LATER.contains(&self.name())
+            || self.name() == "ManagePlacement"
             || ["DeleteStoredBackups", "ListTriggers", "ManageTriggers", "TruncateTable"]
                 .contains(&self.name())
     }

@@ -7,7 +7,8 @@ use std::slice::from_ref;
 
 use super::{Action, Keys, Resource};
 use crate::api::{
-    GetItem, OperationKind, ReplicaUpdate, Request, TransactAction, UpdateTable, Watch, WatchFrom,
+    GetItem, OperationKind, ReplicaUpdate, Request, TransactAction, UpdatePlacement, UpdateTable,
+    Watch, WatchFrom,
 };
 use crate::stream::WatchPlace;
 
@@ -29,6 +30,10 @@ pub struct Need<'a> {
 }
 
 impl<'a> Need<'a> {
+    /// Setting or removing a table's label. It is a permission on the cluster, so that the owner of
+    /// a table cannot move it to the nodes of another tenant.
+    pub const LABEL: Self = Self::new(Action::named("ManagePlacement"), Resource::Cluster);
+
     /// A permission that does not depend on keys.
     #[must_use]
     pub const fn new(action: Action, resource: Resource<'a>) -> Self {
@@ -92,6 +97,18 @@ impl Request {
             Self::TransactWriteItems(it) => it.actions.iter().map(TransactAction::need).collect(),
             Self::TransactGetItems(it) => it.gets.iter().map(Need::of_get).collect(),
             Self::UpdateTable(it) => [whole].into_iter().chain(replica_need(it)).collect(),
+            Self::CreateTableWithVectorIndexes(it) if it.label.is_some() => {
+                vec![whole, Need::LABEL]
+            }
+            Self::UpdatePlacement(it) => placement_needs(&it.table_name, it),
+            Self::TagResource(it) => {
+                let change = UpdatePlacement::of_tags(&it.table_name, &it.tags);
+                tag_needs(whole, &it.table_name, &change)
+            }
+            Self::UntagResource(it) => {
+                let change = UpdatePlacement::of_removed_tags(&it.table_name, &it.tag_keys);
+                tag_needs(whole, &it.table_name, &change)
+            }
             Self::Watch(it) => [whole].into_iter().chain(scan_need(it)).collect(),
             Self::RestoreTableFromBackup(it) => restore_needs(whole, &it.target_table_name),
             Self::RestoreTableToPointInTime(it) => restore_needs(whole, &it.target_table_name),
@@ -128,6 +145,17 @@ impl TransactAction {
     }
 }
 
+fn placement_needs<'a>(table: &'a str, change: &UpdatePlacement) -> Vec<Need<'a>> {
+    let update = OperationKind::UpdatePlacement.need(Some(table));
+    [update].into_iter().chain(change.label.is_some().then_some(Need::LABEL)).collect()
+}
+
+/// A tag that changes the placement also needs the permissions of UpdatePlacement.
+fn tag_needs<'a>(tagging: Need<'a>, table: &'a str, change: &UpdatePlacement) -> Vec<Need<'a>> {
+    let more = if change.is_empty() { Vec::new() } else { placement_needs(table, change) };
+    [tagging].into_iter().chain(more).collect()
+}
+
 /// As in IAM, a restore needs its action on the new table too, and the actions on all its items.
 fn restore_needs<'a>(source: Need<'a>, target: &'a str) -> Vec<Need<'a>> {
     let writes =
@@ -145,6 +173,7 @@ fn settings_needs(restore: Need<'_>) -> Vec<Need<'_>> {
         action!(ManageKeys),
         action!(ManageCertificates),
         action!(SetClusterCopies),
+        action!(ManagePlacement),
         action!(SetThroughputEnforcement),
     ];
     actions.map(|action| Need { action, ..restore }).into()

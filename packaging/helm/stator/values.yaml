@@ -29,6 +29,10 @@ zones:
   label: topology.kubernetes.io/zone
   # DoNotSchedule enforces the spread over zones and machines.
   whenUnsatisfiable: ScheduleAnyway
+  # Run `stator admin zones strict` after each install and upgrade. Needs three zones and DoNotSchedule.
+  strict: false
+  # A label of the machine whose value becomes the node's --labels.
+  nodeLabelFrom: ""
 
 tls:
   # generated, secret or cert-manager.

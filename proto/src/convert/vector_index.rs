@@ -93,7 +93,13 @@ impl TryFrom<v1::VectorIndexDescription> for api::VectorIndexDescription {
 impl From<api::CreateTableWithVectorIndexes> for v1::CreateTableWithVectorIndexesRequest {
     fn from(typed: api::CreateTableWithVectorIndexes) -> Self {
         let vector_indexes = list_to_wire(typed.vector_indexes);
-        Self { table: present(*typed.table), vector_indexes, copies: typed.copies }
+        Self {
+            table: present(*typed.table),
+            vector_indexes,
+            copies: typed.copies,
+            label: typed.label,
+            leader_zone: typed.leader_zone,
+        }
     }
 }
 
@@ -104,6 +110,7 @@ impl TryFrom<v1::CreateTableWithVectorIndexesRequest> for api::CreateTableWithVe
         let table = required(message.table, "table")?;
         let mut typed = Self::new(table, list_from_wire(message.vector_indexes)?);
         typed.copies = message.copies;
+        (typed.label, typed.leader_zone) = (message.label, message.leader_zone);
         Ok(typed)
     }
 }

@@ -6,11 +6,14 @@ from .control_plane import run
 
 CHART = "packaging/helm/stator"
 VALID = {
+    "zones.strict=true,zones.whenUnsatisfiable=DoNotSchedule": "admin zones strict",
+    "zones.nodeLabelFrom=country": '"country"',
     "replicas=64,zones.enabled=false": "db-stator-63.",
     "tls.source=secret,tls.secret=mine,tls.clusterSecret=mine": 'name: "mine"',
     "backup.store=s3://b/p,backup.credentialsSecret=s3": "--backup-store=s3://b/p",
 }
 INVALID = {
+    "zones.strict=true": "DoNotSchedule",
     "replicas=2": "replicas",
     "storage.class=fast": "class",
     "settings.join=a:1": "join",

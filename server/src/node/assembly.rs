@@ -180,7 +180,7 @@ pub(super) fn assemble_node(
 ) -> Node {
     let context = service_context(&storage, &replication, identity);
     let damage_found = context.damage_found.clone();
-    let membership = membership(&mut storage, &replication, context, address);
+    let membership = membership(&mut storage, &replication, context, identity, address);
     let Membership { catalog, router, status, service, .. } = &*membership;
     let OpenStorage { config, time, incarnation, metrics, stores, dir, .. } = storage;
     let Replication { state, peers, resources, handles, threads, flusher, .. } = replication;
@@ -249,6 +249,7 @@ fn membership(
     storage: &mut OpenStorage,
     replication: &Replication,
     context: ServiceContext,
+    identity: &NodeIdentity,
     address: String,
 ) -> Arc<Membership> {
     let Replication { state, security, peers, resources, .. } = replication;
@@ -286,7 +287,7 @@ fn membership(
             version: env!("CARGO_PKG_VERSION").to_owned(),
             incarnation: storage.incarnation,
             state: Default::default(),
-            labels: Default::default(),
+            labels: identity.labels.clone(),
         },
         state: state.clone(),
         peers: peers.clone(),

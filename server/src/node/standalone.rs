@@ -86,6 +86,7 @@ impl Node {
             incarnation: None,
         };
         let identity = NodeIdentity {
+            labels: Default::default(),
             own: NodeId(1),
             cluster_id: None,
             catalog: vec![own],

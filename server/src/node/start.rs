@@ -5,7 +5,7 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use stator_server_control::membership::join_check;
 use stator_server_control::membership::own_id::{self, NodeIdentity};
-use stator_server_data::config::{NodeConfig, SecretFiles};
+use stator_server_data::config::{ExtraSettings, NodeConfig};
 use stator_server_data::dir::runs::StaleMarker;
 use stator_server_data::dir::{DataDir, Mode};
 use stator_server_data::errors::{StartError, refused};
@@ -48,35 +48,39 @@ impl Node {
         config: NodeConfig,
         sockets: Sockets,
     ) -> Result<Self, StartError> {
-        Self::start_in_cluster(storage, config, SecretFiles::default(), sockets).await
+        Self::serve_on_with(storage, config, ExtraSettings::default(), sockets).await
     }
 
-    /// Starts a node like [`Node::serve`], with further files of secrets.
+    /// Starts a node like [`Node::serve`], with the labels and the files of secrets in `extra`.
+    /// Its other settings have methods of their own.
     ///
     /// # Errors
     /// Those of [`Node::serve`].
-    pub async fn serve_with_secrets(
+    pub async fn serve_with(
         config: NodeConfig,
-        files: SecretFiles,
+        extra: ExtraSettings,
         sockets: Sockets,
     ) -> Result<Self, StartError> {
-        files.validate(&config).map_err(refused)?;
-        Self::start_in_cluster(Arc::new(FileStorage), config, files, sockets).await
+        Self::serve_on_with(Arc::new(FileStorage), config, extra, sockets).await
     }
 
-    fn start_in_cluster(
+    /// Combines [`Node::serve_on`] and [`Node::serve_with`].
+    #[doc(hidden)]
+    pub fn serve_on_with(
         storage: Arc<dyn Storage>,
         config: NodeConfig,
-        files: SecretFiles,
+        extra: ExtraSettings,
         sockets: Sockets,
     ) -> BoxFuture<'static, Result<Self, StartError>> {
         Box::pin(async move {
             config.validate().map_err(refused)?;
+            extra.files.validate(&config).map_err(refused)?;
+            let labels = extra.node_labels().map_err(refused)?;
             let listening = sockets.address()?;
             let address = config.advertised(listening);
             let dir =
                 DataDir::open(&config.data_dir, config.engine, Mode::Cluster).map_err(refused)?;
-            let security = Security::open(&config, &files, &dir.identity())?;
+            let security = Security::open(&config, &extra.files, &dir.identity())?;
             #[cfg(feature = "server")]
             let (config, sockets) =
                 super::discovery::found_or_join(config, sockets, &dir, security.clone()).await?;
@@ -84,7 +88,7 @@ impl Node {
             let accepted_loss = stale::check_marker(&config, &dir)?;
             join_check::refuse_other_cluster(&config, &dir, &address, dialer).await?;
             let is_rebuilt = rebuild::is_needed(&config, &dir, dialer).await?;
-            let identity = own_id::determine(&config, &dir, &address, dialer).await?;
+            let identity = own_id::determine(&config, labels, &dir, &address, dialer).await?;
             if config.lacks_address() && identity.has_other_nodes() {
                 return Err(refused(config.needs_advertise()));
             }

@@ -138,6 +138,8 @@ pub(super) fn typed() -> Vec<Request> {
         SplitTable::new("songs", 8).into(),
         UpdateSplits::new("songs").into(),
         DescribeSplits::new("songs").into(),
+        UpdatePlacement::new("songs").into(),
+        DescribePlacement::new("songs").into(),
         TruncateTable::new("songs").into(),
         CreateTrigger::new("songs", "mail", TriggerOptions::default()).into(),
         UpdateTrigger::new("songs", "mail", TriggerOptions::default()).into(),

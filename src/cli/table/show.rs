@@ -89,6 +89,13 @@ pub(super) async fn show_in_full(
     if let Some(recovery) = recovery {
         fields["recovery_days"] = recovery.recovery_days.into();
     }
+    let placement = connection.client.describe_placement().table_name(&table.table_name);
+    let placement = placement.send().await.unwrap_or_default();
+    for (name, value) in [("label", placement.label), ("leader_zone", placement.leader_zone)] {
+        if let Some(value) = value {
+            fields[name] = value.into();
+        }
+    }
     let consistent_indexes = consistent::read(connection, table).await;
     if !consistent_indexes.is_empty() {
         fields["consistent_indexes"] = json!(consistent_indexes);
@@ -146,6 +153,8 @@ fn print_fields(
     // The most important fields come first.
     let first = ["name", "status", "key", "sort", "partitions", "items", "bytes"];
     let rest = [
+        "label",
+        "leader_zone",
         "local_indexes",
         "global_indexes",
         "consistent_indexes",

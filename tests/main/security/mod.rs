@@ -10,6 +10,7 @@ mod keys;
 mod limits;
 mod mounted;
 mod permissions;
+mod placement;
 mod regions;
 mod resource_policies;
 mod restores;

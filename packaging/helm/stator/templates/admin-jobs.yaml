@@ -1,5 +1,15 @@
 {{- $jobs := list (dict "name" "scale-down" "events" "pre-upgrade,pre-rollback" "script" (.Files.Get "scripts/scale-down.sh")) }}
-{{- with .Values.setup }}
+{{- $setup := .Values.setup }}
+{{- if .Values.zones.strict }}
+{{- if not (and .Values.zones.enabled (eq .Values.zones.whenUnsatisfiable "DoNotSchedule")) }}
+{{- fail "zones.strict needs zones.enabled and zones.whenUnsatisfiable=DoNotSchedule" }}
+{{- end }}
+{{- $setup = print "until stator admin zones strict; do ((SECONDS < 600)); sleep 2; done\n" $setup }}
+{{- end }}
+{{- if and .Values.zones.nodeLabelFrom (not .Values.zones.enabled) }}
+{{- fail "zones.nodeLabelFrom needs zones.enabled" }}
+{{- end }}
+{{- with $setup }}
 {{- $wait := "until stator table list >/dev/null; do ((SECONDS < 600)); sleep 2; done\n" }}
 {{- $jobs = append $jobs (dict "name" "setup" "events" "post-install,post-upgrade" "script" (print $wait .)) }}
 {{- end }}

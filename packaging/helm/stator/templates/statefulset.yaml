@@ -45,6 +45,7 @@ spec:
           env:
             - {name: MACHINE_NAME, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
             - {name: ZONE_LABEL, value: {{ .Values.zones.label | quote }}}
+            - {name: NODE_LABEL, value: {{ .Values.zones.nodeLabelFrom | quote }}}
           volumeMounts:
             - {name: api, mountPath: /run/api, readOnly: true}
             - {name: tmp, mountPath: /tmp}

@@ -44,6 +44,14 @@ const RULES: &[(&str, &str, Fault)] = &[
         let catalog = copies(it).catalog.get_or_insert_default();
         (catalog.copies, catalog.too_few_replicas) = (1, true);
     }),
+    ("PlacementViolated", "2 partitions (music): why", |it| {
+        it.placement_problems.push(stator_proto::v1::PlacementProblem {
+            kind: "zone_majority".into(),
+            text: "why".into(),
+            partitions: 2,
+            table_names: vec!["music".into()],
+        });
+    }),
     ("ReplicaDamaged", "differ", |it| it.partitions[1].differs_at = 7),
     ("ReplicaDamaged", "its data is damaged", |it| health(it).has_damaged_engine = true),
     ("DiskNearlyFull", "can store only 3814 MiB", |it| {

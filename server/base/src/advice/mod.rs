@@ -7,6 +7,7 @@ mod backups;
 mod compression;
 mod copies;
 mod nodes;
+mod placement;
 mod requests;
 mod security;
 mod splits;
@@ -87,6 +88,7 @@ pub fn findings(cluster: &DescribeClusterResponse, now_ms: u64) -> Vec<Finding> 
     let counted = cluster.copies.iter().flat_map(|it| it.catalog.iter().chain(&it.tables));
     let mut all = tables::findings(cluster);
     all.extend(missing_copies(counted));
+    all.extend(placement::findings(cluster));
     all.extend(upgrade_advice(cluster).map(|text| Level::Note.of(text)));
     all.extend(compression::pending(cluster));
     all.extend(copies::full_disk_warning(cluster));
@@ -98,6 +100,7 @@ pub fn findings(cluster: &DescribeClusterResponse, now_ms: u64) -> Vec<Finding> 
     all.extend(triggers::findings(cluster, now_ms));
     all.extend(clocks(cluster));
     all.extend(security::findings(cluster, now_ms));
+    all.extend(unencrypted(cluster));
     all.extend(transactions(cluster));
     all.extend(backups::findings(cluster));
     all.extend(outages(cluster));
@@ -169,6 +172,16 @@ fn outages(cluster: &DescribeClusterResponse) -> impl Iterator<Item = Finding> {
         let text = format!("node {id} cannot send traces ({why}): check its --otlp-endpoint");
         Some(Level::Warning.of(text))
     }))
+}
+
+/// Notes the tables whose owners expect encrypted items and backups.
+fn unencrypted(cluster: &DescribeClusterResponse) -> Option<Finding> {
+    let (first, others) = cluster.sse_table_names.split_first()?;
+    let others = if others.is_empty() { "" } else { " and more" };
+    Some(Level::Note.of(format!(
+        "SSESpecification is set on the table {first}{others}, but Stator itself encrypts no stored \
+         data: encrypt the disks and the backup store"
+    )))
 }
 
 /// Describes how the replicas of a partition differ, if they do.

@@ -3,8 +3,10 @@
 
 use std::time::Duration;
 
+use stator_catalog::rules::NodeLabels;
+
 use super::value::Value;
-use super::{ByteSize, SecretFiles, TriggerSettings};
+use super::{ByteSize, ConfigError, SecretFiles, TriggerSettings};
 
 /// The settings that methods such as `Node::set_split_size` apply, from one source.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -27,6 +29,15 @@ pub struct ExtraSettings {
     #[cfg_attr(feature = "cli", arg(long, value_name = "TIME", value_parser = parse_delay))]
     pub stop_delay: Option<Duration>,
 
+    /// Give this node labels, as in eu,ssd; a table with a label stays on the nodes that have it
+    #[cfg_attr(feature = "cli", arg(long, value_name = "LABEL,...", value_delimiter = ','))]
+    pub labels: Option<Vec<String>>,
+
+    /// Store only the tables that have one of this node's labels [default: false]
+    #[cfg_attr(feature = "cli", arg(long, value_name = "true|false", num_args = 0..=1, require_equals = true,
+        default_missing_value = "true", value_parser = <bool as Value>::parse))]
+    pub dedicated: Option<bool>,
+
     /// The container's memory limit, which sets the defaults of `memory` and `vector_memory`.
     #[cfg_attr(feature = "cli", arg(skip))]
     pub memory_limit: Option<ByteSize>,
@@ -43,6 +54,18 @@ pub struct ExtraSettings {
 impl ExtraSettings {
     /// The default of `split_size`.
     pub const DEFAULT_SPLIT_SIZE: ByteSize = ByteSize::mib(4096);
+
+    /// Checks `labels` and `dedicated`, and returns them for the node's record.
+    #[doc(hidden)]
+    pub fn node_labels(&self) -> Result<NodeLabels, ConfigError> {
+        let names = self.labels.iter().flatten().map(|it| it.trim()).filter(|it| !it.is_empty());
+        let names = names.map(str::to_owned).collect();
+        let labels = NodeLabels { names, is_dedicated: self.dedicated.unwrap_or(false) };
+        match labels.validate() {
+            Ok(()) => Ok(labels),
+            Err(error) => Err(ConfigError::text(format!("{} (from --labels)", error.message()))),
+        }
+    }
 }
 
 /// The value of an extra setting.
@@ -93,6 +116,19 @@ mod tests {
         };
         assert_eq!(load("a.test:81, loopback").expect("valid"), ["a.test:81", "loopback"]);
         assert!(load("").expect("valid").is_empty() && load("a.test/path").is_err());
+    }
+
+    #[test]
+    fn labels_are_read_and_checked() {
+        let load = |labels: &str| {
+            let variables = [("STATOR_LABELS", labels), ("STATOR_DEDICATED", "true")];
+            let variables = variables.map(|(name, value)| (name.to_owned(), value.to_owned()));
+            load_with_extra(None, variables, PartialConfig::default(), ExtraSettings::default())
+        };
+        let labels = load("ssd, eu").expect("valid").1.node_labels().expect("valid");
+        assert!(labels.is_dedicated);
+        assert_eq!(Vec::from_iter(labels.names), ["eu", "ssd"]);
+        assert!(load("").is_err() && load("a b").is_err());
     }
 
     #[test]

@@ -59,6 +59,7 @@ settings! {
     transfer_buckets
     table_partitions query_threads backup_store backup_credentials backup_interval backup_rate insecure_console log_requests otlp_endpoint;
     split_size: ExtraSize, vector_memory: ExtraSize, stop_delay: StopDelay, cluster_secret: PathBuf, key_secrets: PathBuf,
+    labels: Vec<String>, dedicated: bool,
     trigger_hosts: Vec<String>, trigger_secrets: PathBuf, trigger_credentials: PathBuf, lambda_endpoint: String, kinesis_endpoint: String
 }
 
@@ -268,10 +269,18 @@ pub(super) fn load_with_extra(
     };
     #[cfg(feature = "server")]
     triggers.resolve()?;
-    Ok((
-        config,
-        ExtraSettings { split_size, vector_memory, stop_delay, memory_limit, files, triggers },
-    ))
+    let extra = ExtraSettings {
+        split_size,
+        vector_memory,
+        stop_delay,
+        labels: extra.labels.or_else(|| sources.get("labels")),
+        dedicated: extra.dedicated.or_else(|| sources.get("dedicated")),
+        memory_limit,
+        files,
+        triggers,
+    };
+    extra.node_labels()?;
+    Ok((config, extra))
 }
 
 /// The environment and the file, after [`PartialConfig`] has checked their values.

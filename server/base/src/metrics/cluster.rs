@@ -15,6 +15,7 @@ pub struct ClusterMetrics {
     table_partitions: Levels,
     splits: Levels,
     splits_in_progress: Level,
+    placement: Levels,
     regions: Levels,
 }
 
@@ -30,6 +31,10 @@ impl ClusterMetrics {
             splits: t.plain("splits", "Complete splits of the tables and indexes that exist"),
             splits_in_progress: t
                 .plain("splits_in_progress", "Splits that have begun in the cluster"),
+            placement: t.plain(
+                "placement_problems",
+                "Broken rules of placement and waiting heals, counted for each partition",
+            ),
             regions: t.plain(
                 "region_reachable",
                 "Whether this node reaches a region that it sends writes to",
@@ -59,6 +64,11 @@ impl ClusterMetrics {
         replace(&self.splits, "reason", counts);
         let begun = tables.iter().map(|it| it.lineage.state.reservations.len() as u64);
         self.splits_in_progress.set(begun.sum());
+    }
+
+    /// Sets the number of problems of each kind.
+    pub fn placement<'a>(&self, counts: impl IntoIterator<Item = (&'a str, u64)>) {
+        replace(&self.placement, "kind", counts);
     }
 
     pub fn regions<'a>(&self, reachable: impl Iterator<Item = (&'a str, bool)>) {

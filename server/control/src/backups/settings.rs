@@ -28,6 +28,8 @@ const UPLOAD_WAIT: Duration = Duration::from_secs(2);
 pub(crate) struct ClusterSettings {
     pub(crate) saved_ms: u64,
     pub(crate) copies: Option<u8>,
+    #[serde(default)]
+    pub(crate) strict_zones: bool,
     pub(crate) enforces_throughput: bool,
     pub(crate) requires_tls: bool,
     /// The serial numbers of certificates.
@@ -54,7 +56,10 @@ impl ClusterSettings {
 
     /// Whether a restore leaves something out unless it trusts the object.
     pub(crate) fn need_trust(&self) -> bool {
-        self.copies.is_some() || self.enforces_throughput || !self.keys.is_empty()
+        self.copies.is_some()
+            || self.strict_zones
+            || self.enforces_throughput
+            || !self.keys.is_empty()
     }
 }
 

@@ -38,6 +38,8 @@ struct RestoredSettings {
     /// The folder of their cluster.
     cluster: String,
     copies: Option<u8>,
+    #[serde(default)]
+    strict_zones: bool,
     enforces_throughput: bool,
     /// The id and the revision of each key, by its name.
     keys: BTreeMap<String, (String, u64)>,
@@ -242,6 +244,15 @@ impl AccessControl {
         if let Some(copies) = settings.copies.filter(|it| Some(*it) != restored.copies) {
             let request = v1::SetClusterCopiesRequest { copies: copies.into() };
             self.backups.tables.set_cluster_copies(request, cx).await?;
+        }
+        if settings.strict_zones && !restored.strict_zones {
+            // The keys are restored even if this cluster has too few zones.
+            match self.backups.tables.store_strict_zones(true, cx).await {
+                Ok(()) => restored.strict_zones = true,
+                Err(why) => {
+                    answer.problems.push(format!("zones are not strict: {}", why.message()))
+                }
+            }
         }
         let is_enforced = settings.enforces_throughput;
         if is_enforced != restored.enforces_throughput {

@@ -17,9 +17,10 @@ use stator_server_data::liveness::UNREACHABLE_AFTER;
 
 use super::Membership;
 use crate::status::copies::count_copies;
-use crate::status::damage::{RISKS_MAX, read_risks};
+use crate::status::damage::read_risks;
 use crate::status::moves::evacuations;
 use crate::status::partitions::describe_partitions;
+use crate::status::placement::describe_problems;
 use crate::status::splits::describe_splits;
 use crate::status::state::ClusterState;
 use crate::status::triggers::describe_triggers;
@@ -143,8 +144,6 @@ pub async fn describe_state(
         settings_problem = settings_backup_problem(membership, cx).await;
         let now_ms = membership.resources.runtime.clock.wall_ms();
         backup_risks = read_risks(&membership.service, &mut failures, now_ms, cx).await;
-        backup_risks.extend(encryption_note(cluster));
-        backup_risks.truncate(RISKS_MAX);
     }
     let is_upgrading = (FIRST..NEWEST).contains(&written);
     v1::DescribeClusterResponse {
@@ -158,6 +157,9 @@ pub async fn describe_state(
         partition_count: u32::try_from(partition_count).unwrap_or(u32::MAX),
         clocks_disagree: !clocks.is_agreed,
         copies: Some(count_copies(cluster)),
+        strict_zones: cluster.records.as_ref().is_ok_and(|it| it.strict_zones),
+        placement_problems: describe_problems(cluster),
+        sse_table_names: sse_table_names(cluster),
         enforces_throughput: membership.catalog.enforces_throughput(),
         backups: membership
             .status
@@ -173,21 +175,13 @@ pub async fn describe_state(
     }
 }
 
-/// Notes the tables whose owners expect encrypted items and backups.
-fn encryption_note(cluster: &ClusterState) -> Option<v1::BackupRisk> {
-    let mut tables = cluster
+/// The tables whose owners expect encrypted items and backups.
+fn sse_table_names(cluster: &ClusterState) -> Vec<String> {
+    const NAMES_MAX: usize = 20;
+    let tables = cluster
         .tables()
         .filter(|table| TableOptions::of(table).is_ok_and(|it| it.encryption_key.is_some()));
-    let first = &tables.next()?.name;
-    let others = match tables.count() {
-        0 => String::new(),
-        count => format!(" and {count} more"),
-    };
-    let text = format!(
-        "SSESpecification is set on the table {first}{others}, but Stator itself encrypts no stored \
-         data: encrypt the disks and the backup store"
-    );
-    Some(v1::BackupRisk { text, is_urgent: false })
+    tables.take(NAMES_MAX).map(|table| table.name.clone()).collect()
 }
 
 /// Reads the result of the last upload, as `backups::settings` has recorded it.
@@ -221,6 +215,8 @@ fn describe_node(
         node_id: record.id.0,
         endpoint: format!("http://{}", record.address),
         zone: record.zone.clone(),
+        labels: record.labels.names.iter().cloned().collect(),
+        is_dedicated: record.labels.is_dedicated,
         version: record.version.clone(),
         state: state.into(),
         liveness: liveness.into(),

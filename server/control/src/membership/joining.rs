@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use stator_catalog::nodes::NodeState;
 use stator_catalog::records::{NodeRecord, record_key};
+use stator_catalog::rules::NodeLabels;
 use stator_consensus::NodeId;
 use stator_machine::socket::Dialer;
 use stator_model::{AttributeValue, Error, ErrorKind, Item, Number, Result};
@@ -122,6 +123,9 @@ impl Membership {
         if let Some(why) = check_request(&request, Some(Lengths::of(&self.config.consensus()))) {
             return Err(Error::validation(why));
         }
+        let names = request.labels.iter().cloned().collect();
+        let labels = NodeLabels { names, is_dedicated: request.is_dedicated };
+        labels.validate()?;
         let all = self.service.records(cx).all_nodes().await?;
         let members = || all.iter().filter(|node| node.state != NodeState::Removed);
         let refusal = |what: String| Err(Error::validation(what));
@@ -156,7 +160,7 @@ impl Membership {
             version: request.version,
             incarnation: request.incarnation,
             state: NodeState::Active,
-            labels: Default::default(),
+            labels,
         };
         self.service.records(cx).put(&record.to_item()).await?;
         self.record_node((&record).into());
@@ -277,6 +281,7 @@ mod tests {
             incarnation: 1,
             election_us: 800,
             lease_us: 700,
+            ..Default::default()
         };
         let sound = |zone| request("db1.example:7400", zone, "0.1.0-rc.1+x");
         let check = |request: &wire::JoinRequest| check_request(request, None);

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use stator_catalog::rules::NodeLabels;
 use stator_consensus::NodeId;
 use stator_machine::socket::Dialer;
 use stator_proto::peer::v1 as wire;
@@ -25,6 +26,7 @@ pub struct NodeIdentity {
     pub catalog: Vec<CatalogMember>,
     /// The last known members of the cluster.
     pub members: StoredMembers,
+    pub labels: NodeLabels,
 }
 
 impl NodeIdentity {
@@ -50,6 +52,7 @@ impl NodeIdentity {
 /// joining.
 pub async fn determine(
     config: &NodeConfig,
+    labels: NodeLabels,
     dir: &DataDir,
     address: &str,
     dialer: &Dialer,
@@ -69,12 +72,14 @@ pub async fn determine(
     let mut members = StoredMembers::read(dir.path()).map_err(refused)?;
     if let Some(own) = identity.node_id {
         let (cluster_id, catalog) = (identity.cluster_id, identity.catalog);
-        return Ok(NodeIdentity { own: NodeId(own), cluster_id, catalog, members });
+        return Ok(NodeIdentity { own: NodeId(own), cluster_id, catalog, members, labels });
     }
     let (own, cluster_id, holders) = if !config.join.is_empty() {
         let request = wire::JoinRequest {
             address: address.to_owned(),
             zone: config.zone.clone().unwrap_or_default(),
+            labels: labels.names.iter().cloned().collect(),
+            is_dedicated: labels.is_dedicated,
             version: env!("CARGO_PKG_VERSION").to_owned(),
             incarnation: identity.incarnation,
             election_us: lengths.election_us,
@@ -119,7 +124,7 @@ pub async fn determine(
         }
     });
     remembered.map_err(refused)?;
-    Ok(NodeIdentity { own, cluster_id, catalog, members })
+    Ok(NodeIdentity { own, cluster_id, catalog, members, labels })
 }
 
 /// Refuses a list of initial nodes that has changed.
@@ -160,7 +165,9 @@ mod tests {
         let started = async |founders: [&str; 3]| {
             let initial_nodes = founders.iter().map(ToString::to_string).collect();
             let config = NodeConfig { initial_nodes, ..NodeConfig::default() };
-            determine(&config, &dir, "a:1", &Dialer::default()).await.map(|identity| identity.own)
+            determine(&config, NodeLabels::default(), &dir, "a:1", &Dialer::default())
+                .await
+                .map(|identity| identity.own)
         };
         assert_eq!(started(["a:1", "b:1", "c:1"]).await.ok(), Some(NodeId(1)));
         let why = started(["b:1", "a:1", "c:1"]).await.expect_err("another list").to_string();
@@ -175,7 +182,9 @@ mod tests {
         let dir = dir.expect("opened");
         let config = NodeConfig::default();
         let started = async || {
-            determine(&config, &dir, "a:1", &Dialer::default()).await.map(|identity| identity.own)
+            determine(&config, NodeLabels::default(), &dir, "a:1", &Dialer::default())
+                .await
+                .map(|identity| identity.own)
         };
         assert_eq!(started().await.ok(), Some(NodeId(1)), "it has none");
         let own = Lengths::of(&config.consensus());

@@ -16,7 +16,7 @@ pub(crate) const DAMAGE_KIND: &str = "damage";
 /// Begins the id of a failure that leaves a table unprotected. It sorts before other ids.
 pub(crate) const URGENT: char = '!';
 const SUSPECTS_MAX: usize = 64;
-pub(crate) const RISKS_MAX: usize = 20;
+const RISKS_MAX: usize = 20;
 
 /// The record exists only while it has findings or requests. It needs format 7.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -12,6 +12,7 @@ pub(crate) mod damage;
 pub(crate) mod lag;
 pub(crate) mod moves;
 pub(crate) mod partitions;
+pub mod placement;
 pub(crate) mod splits;
 pub mod state;
 pub mod stored_logs;

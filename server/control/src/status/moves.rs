@@ -118,6 +118,11 @@ fn add_blocked(all: &mut Vec<v1::BlockedReplicas>, obstacle: Obstacle, table_nam
     });
     let v1::BlockedReplicas { replicas, table_names, .. } = &mut all[at];
     *replicas += 1;
+    add_table_name(table_names, table_name);
+}
+
+/// Adds a name to a short list of examples.
+pub(super) fn add_table_name(table_names: &mut Vec<String>, table_name: &str) {
     if table_names.len() < NAMED_TABLES_MAX && table_names.iter().all(|it| it != table_name) {
         table_names.push(table_name.to_owned());
     }

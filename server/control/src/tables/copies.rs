@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use stator_catalog::nodes::NodeState;
+use stator_catalog::options::TableOptions;
 use stator_catalog::placement::{self, Candidate};
 use stator_catalog::records::NodeRecord;
 use stator_consensus::NodeId;
@@ -31,13 +32,14 @@ impl TableOperations {
         request: &CreateTableWithCopies,
         cx: &CallContext,
     ) -> Result<CreateTableAnswer> {
-        self.create_with_copies(&request.table, Some(request.copies), cx).await
+        self.create_with_copies(&request.table, Some(request.copies), None, cx).await
     }
 
     pub(super) async fn create_with_copies(
         &self,
         table: &CreateTable,
         copies: Option<u32>,
+        options: Option<&TableOptions>,
         cx: &CallContext,
     ) -> Result<CreateTableAnswer> {
         // An embedded database has one copy of everything, and its format has no place for the
@@ -46,7 +48,7 @@ impl TableOperations {
             Some(copies) => Some(self.storable_copies(copies, cx).await?),
             None => None,
         };
-        let creation = TableCreation { copies, ..TableCreation::default() };
+        let creation = TableCreation { options, copies, ..TableCreation::default() };
         self.create_table(table, creation, cx).await.map(Into::into)
     }
 

@@ -5,6 +5,7 @@ mod completion;
 mod copies;
 mod local_counts;
 pub mod operations;
+pub(crate) mod placement_requests;
 mod policies;
 mod rules;
 #[cfg(feature = "server")]

@@ -9,7 +9,8 @@ use stator_catalog::options::{OptionsChange, TableOptions};
 use stator_catalog::records::TableRecord;
 use stator_model::api::{
     CreateTable, CreateTableAnswer, DeleteTable, DeleteTableAnswer, DescribeTable,
-    DescribeTableAnswer, ListTables, ListTablesAnswer, UpdateTable, UpdateTableAnswer,
+    DescribeTableAnswer, ListTables, ListTablesAnswer, UpdatePlacement, UpdateTable,
+    UpdateTableAnswer,
 };
 use stator_model::error::ErrorCode;
 use stator_model::limits::LIST_TABLES_MAX;
@@ -17,6 +18,7 @@ use stator_model::schema::{IndexStatus, ReplicaStatus, TableDescription, TableSt
 use stator_model::{AttributeValue, Error, ErrorKind, Result};
 use stator_server_data::context::CallContext;
 
+use super::placement_requests::apply_placement;
 use super::{TableOperations, busy};
 
 /// The parameters of a new table that [`CreateTable`] lacks.
@@ -81,6 +83,10 @@ impl TableOperations {
             let needed = needed.map(|needed| needed.min(self.config.table_partitions));
             let table = CreateTable { partitions: table.partitions.or(needed), ..table.clone() };
             let mut options = options.cloned();
+            if let Some(options) = &mut options {
+                let change = UpdatePlacement::of_tags(&table.table_name, &options.tags);
+                apply_placement(&change, options);
+            }
             if let Some(policy) = options.as_mut().and_then(|it| it.policies.get_mut(OF_TABLE)) {
                 self.check_policy(&policy.text, cx).await?;
                 policy.revision = self.clock.wall_ms();

@@ -4,6 +4,7 @@ use futures::future::join_all;
 use stator_catalog::index_updates::{check_billing, update_vector};
 use stator_catalog::options::{OptionsChange, TableOptions};
 use stator_catalog::records::TableRecord;
+use stator_catalog::rules::TablePlacement;
 use stator_model::Result;
 use stator_model::api::{
     CreateTableAnswer, CreateTableWithVectorIndexes, DescribeVectorIndexes, UpdateVectorIndex,
@@ -27,7 +28,14 @@ impl TableOperations {
         cx: &CallContext,
     ) -> Result<CreateTableAnswer> {
         let table = request.table.with_stored_indexes(&request.vector_indexes)?;
-        self.create_with_copies(&table, request.copies, cx).await
+        let (label, leader_zone) = (request.label.clone(), request.leader_zone.clone());
+        let placement = TablePlacement { label, leader_zone };
+        let options = (!placement.is_empty()).then(|| {
+            let mut options = Box::<TableOptions>::default();
+            options.placement = placement;
+            options
+        });
+        self.create_with_copies(&table, request.copies, options.as_deref(), cx).await
     }
 
     /// A request of DynamoDB's API can also `change` options, such as the billing mode.

@@ -5,13 +5,14 @@ use stator_model::Result;
 use stator_model::api::tags::check_count;
 use stator_model::api::{
     ListTagsOfResource, ListTagsOfResourceAnswer, TagResource, TagResourceAnswer, UntagResource,
-    UntagResourceAnswer,
+    UntagResourceAnswer, UpdatePlacement,
 };
 use stator_model::stream::table_arn;
 use stator_server_data::context::CallContext;
 
 use super::name_missing_arn;
 use crate::tables::TableOperations;
+use crate::tables::placement_requests::apply_placement;
 
 impl TableOperations {
     pub(crate) async fn tag_resource(
@@ -19,7 +20,9 @@ impl TableOperations {
         request: &TagResource,
         cx: &CallContext,
     ) -> Result<TagResourceAnswer> {
-        let changed = self.change_options(&request.table_name, cx, |options, _| {
+        let change = UpdatePlacement::of_tags(&request.table_name, &request.tags);
+        let changed = self.change_with_placement(&change, cx, |options| {
+            apply_placement(&change, options);
             options.tags.extend(request.tags.clone());
             check_count(options.tags.len())
         });
@@ -32,7 +35,12 @@ impl TableOperations {
         request: &UntagResource,
         cx: &CallContext,
     ) -> Result<UntagResourceAnswer> {
-        let changed = self.change_options(&request.table_name, cx, |options, _| {
+        let change = UpdatePlacement::of_removed_tags(&request.table_name, &request.tag_keys);
+        let changed = self.change_with_placement(&change, cx, |options| {
+            // Removing a tag that the table lacks changes nothing.
+            let mut keys = request.tag_keys.clone();
+            keys.retain(|key| options.tags.contains_key(key));
+            apply_placement(&UpdatePlacement::of_removed_tags(&request.table_name, &keys), options);
             options.tags.retain(|key, _| !request.tag_keys.contains(key));
             Ok(())
         });

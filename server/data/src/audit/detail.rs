@@ -37,7 +37,10 @@ pub fn of_request(request: &Request) -> String {
     listed(&match request {
         Request::UpdateTable(it) => of_update(it),
         Request::CreateTableWithCopies(it) => json!({"Copies": it.copies}),
-        Request::CreateTableWithVectorIndexes(it) => json!({"Copies": it.copies}),
+        Request::CreateTableWithVectorIndexes(it) => {
+            json!({"Copies": it.copies, "Label": it.label, "LeaderZone": it.leader_zone})
+        }
+        Request::UpdatePlacement(it) => json!({"Label": it.label, "LeaderZone": it.leader_zone}),
         Request::UpdateVectorIndex(it) => {
             let (action, name) = it.update.names();
             json!({"VectorIndexUpdates": [{action: {"IndexName": name}}]})

@@ -3,8 +3,8 @@
 use serde_json::{Value, json};
 use stator_catalog::options::{OptionsChange, TableOptions};
 use stator_model::Result;
-use stator_model::api::{DeleteTable, DescribeTable, OperationKind, Request};
-use stator_model::policy::Parameters;
+use stator_model::api::{DeleteTable, DescribeTable, OperationKind, Request, UpdatePlacement};
+use stator_model::policy::{Need, Parameters};
 use stator_model::schema::{TableDescription, TableStatus};
 use stator_server_control::entry::Scope;
 use stator_server_control::tables::TableOperations;
@@ -31,7 +31,7 @@ enum Change {
 }
 
 impl TableCall {
-    /// The tags and the policy of a new table need their own permissions.
+    /// The tags, the label and the policy of a new table need their own permissions.
     pub(super) fn scope(&self, kind: OperationKind) -> Scope<'_> {
         let name = Some(self.request.table_name());
         match &self.change {
@@ -41,7 +41,10 @@ impl TableCall {
                     (!options.policies.is_empty()).then_some(OperationKind::PutResourcePolicy);
                 let kinds = [kind].into_iter().chain(tags).chain(policy);
                 let parameters = Parameters::Tags(&options.tags);
-                Scope::Needs(kinds.map(|kind| kind.need(name).with(parameters)).collect())
+                let has_label = options.tags.contains_key(UpdatePlacement::LABEL_TAG);
+                let needs =
+                    kinds.map(|kind| kind.need(name)).chain(has_label.then_some(Need::LABEL));
+                Scope::Needs(needs.map(|need| need.with(parameters)).collect())
             }
             _ if self.request.kind() == kind => Scope::Request(&self.request),
             _ => Scope::of_table(name),

@@ -52,7 +52,10 @@ const UNSUPPORTED: [&str; 4] = [
 fn refuse_unsupported(fields: &mut Fields<'_>) -> Result<()> {
     // Regions replicate asynchronously, which is what `EVENTUAL` asks for.
     if fields.is("MultiRegionConsistency", "STRONG") {
-        return Err(Error::validation("Stator does not support the MultiRegionConsistency STRONG"));
+        return Err(Error::validation(
+            "Stator does not support the MultiRegionConsistency STRONG. For strong consistency \
+             across regions, run one cluster with strict zones: see docs/operations/zones.md",
+        ));
     }
     match UNSUPPORTED.iter().find(|name| fields.has(name)) {
         Some(name) => {

@@ -9,6 +9,7 @@ use futures::future::BoxFuture;
 use stator_server_control::entry::Entry;
 use stator_server_control::parts::NodeParts;
 use stator_server_control::status::copies::count_copies;
+use stator_server_control::status::placement::count_problems;
 use tokio::net::TcpListener;
 use tokio::sync::Notify;
 
@@ -45,6 +46,7 @@ impl Source {
                 metrics.cluster.tables(&sizes);
                 let all: Vec<_> = records.tables.values().collect();
                 metrics.cluster.splits(&all);
+                metrics.cluster.placement(count_problems(&cluster));
             }
             metrics.copies(count_copies(&cluster), clock.wall_ms());
             // Every node reports all its replicas for a count, so large clusters count less often.

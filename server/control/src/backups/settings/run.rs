@@ -79,8 +79,10 @@ impl SettingsJob {
         let (service, cx) = (&self.0.service, self.0.context());
         let records = service.records(&cx);
         let access = records.access_settings().await?;
+        let replication = records.replication().await?;
         let mut settings = ClusterSettings {
-            copies: records.copies().await?,
+            copies: replication.copies,
+            strict_zones: replication.strict_zones,
             enforces_throughput: access.enforces_throughput,
             requires_tls: access.requires_tls,
             ..ClusterSettings::default()

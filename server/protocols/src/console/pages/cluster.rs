@@ -85,10 +85,11 @@ fn charts(snapshot: &Snapshot) -> Markup {
 }
 
 fn nodes(snapshot: &Snapshot) -> Markup {
+    let has_labels = snapshot.cluster.nodes.iter().any(|node| !node.labels.is_empty());
     let heads = [
         "Node",
         "Health",
-        "Zone",
+        if has_labels { "Zone and labels" } else { "Zone" },
         "Address",
         ">Requests/s",
         ">Leaders",
@@ -116,7 +117,11 @@ fn nodes(snapshot: &Snapshot) -> Markup {
             tr {
                 th scope="row" title={ "version " (node.version) } { "node " (node.node_id) }
                 td { (health(snapshot, node)) }
-                td { @if node.zone.is_empty() { "–" } @else { (node.zone) } }
+                td {
+                    @if node.zone.is_empty() { "–" } @else { (node.zone) }
+                    @for label in &node.labels { " " (badge("plain", label)) }
+                    @if node.is_dedicated { " (dedicated)" }
+                }
                 td { (node.endpoint.trim_start_matches("http://")) }
                 @for cell in cells { td .number { (cell.as_deref().unwrap_or("–")) } }
             }

@@ -125,6 +125,8 @@ macro_rules! all_methods {
             |node, _, cx| node.regions.list_regions(cx);
         set_cluster_copies: SetClusterCopiesRequest -> SetClusterCopiesResponse,
             |node, message, cx| node.tables.set_cluster_copies(message, cx);
+        set_strict_zones: SetStrictZonesRequest -> SetStrictZonesResponse,
+            |node, message, cx| node.tables.set_strict_zones(message, cx);
         track_exports: TrackExportsRequest -> TrackExportsResponse,
             |node, message, cx| node.backups.track_exports(message, cx);
         set_table_copies: SetTableCopiesRequest -> SetTableCopiesResponse,

@@ -1,0 +1,55 @@
+//! The flags and commands for strict zones, labels and leader zones, on real processes.
+
+use serde_json::{Value, json};
+use stator_test_support::process::{Running, directory, eventually, serve};
+
+/// The sorted voters and the leader of the table's only partition.
+fn place(status: &Value) -> Option<(Vec<u64>, u64)> {
+    let partition = status["partitions"].as_array()?.iter().find(|it| it["name"] == "music/0")?;
+    let replicas = partition["replicas"].as_array()?;
+    let mut nodes: Vec<u64> = replicas.iter().filter_map(|it| it["node"].as_u64()).collect();
+    nodes.sort_unstable();
+    Some((nodes, partition["leader"].as_u64()?))
+}
+
+#[test]
+fn a_table_follows_its_label_and_its_leader_zone() {
+    let dir = directory();
+    let start = |data: &str, flags: &str| {
+        let mut command = serve(dir.path(), data);
+        command.args(flags.split(' '));
+        Running::start(command)
+    };
+    let first = start("1", "--zone a --labels eu,ssd");
+    let database = first.database();
+    let run = |line: &str| database.run(&Vec::from_iter(line.split(' ')));
+    let status =
+        || -> Value { serde_json::from_str(&run("status -o json").out).unwrap_or_default() };
+    assert!(run("admin zones strict").refused(1).contains("zones"));
+    assert_eq!(run("admin zones").ok(), "best-effort\n");
+
+    let join = first.endpoint().replace("http://", "--join ");
+    let [_second, _third, mut fourth] =
+        [("2", "b --labels eu"), ("3", "c"), ("4", "c --labels eu --dedicated")]
+            .map(|(data, flags)| start(data, &format!("{join} --zone {flags}")));
+    database.wait_until_healthy();
+    run("admin zones strict").ok();
+    assert_eq!(run("admin zones").ok(), "strict\n");
+    let nodes = run("node list").ok();
+    assert!(nodes.contains("a[eu,ssd]") && nodes.contains("c[only:eu]"), "{nodes}");
+
+    let create = "table create music --key id:S --partitions 1 --wait";
+    assert!(run(&format!("{create} --label mars")).refused(1).contains("mars"));
+    run(&format!("{create} --label eu --leader-zone b")).ok();
+    assert!(eventually(|| place(&status()) == Some((vec![1, 2, 4], 2))), "{}", status());
+    assert_eq!(run("table describe music -o json").json()["leader_zone"], "b");
+
+    run("table placement music --label=").refused(2);
+    let changed = run("table placement music --leader-zone a -o json").json();
+    assert_eq!(changed, json!({"label": "eu", "leader_zone": "a"}));
+    assert!(eventually(|| place(&status()) == Some((vec![1, 2, 4], 1))), "{}", status());
+
+    fourth.kill();
+    let waits = || run("status").out.contains("1 partition (music): healing waits");
+    assert!(eventually(waits), "{}", status());
+}
