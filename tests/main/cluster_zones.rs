@@ -27,7 +27,7 @@ fn put(cluster: &Cluster, key: u32) {
 #[test]
 fn distant_zones_outlast_a_restart_and_the_loss_of_one() {
     let first = Cluster::start(&["--zones=a,b,c", "--nodes=4", "--delay=80ms", "--secure"]);
-    assert_eq!(run(&first, "status -o json").json()["strict_zones"], json!(true));
+    assert!(eventually(|| run(&first, "status -o json").json()["strict_zones"] == json!(true)));
     run(&first, "table create music --key id:N --partitions 1 --leader-zone a --wait").ok();
     (0..3).for_each(|key| put(&first, key));
     let output = first.change(&["add-node", "--zone=d"]).refused(1);

@@ -2,7 +2,7 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use stator_client::RetryPolicy;
 use stator_machine::socket::Dialer;
@@ -20,6 +20,7 @@ use crate::cli::output::Failure;
 pub(super) const STRICT_ZONES_MIN: usize = 3;
 const DELAY_MS_MAX: u16 = 500;
 const STRICT_TIMEOUT: Duration = Duration::from_secs(30);
+const STRICT_PAUSE: Duration = Duration::from_millis(200);
 
 /// Parses the name of a zone.
 pub(super) fn name(text: &str) -> Result<String, String> {
@@ -47,13 +48,21 @@ pub(super) fn validate(options: &Cluster) -> Result<(), Failure> {
     Err(Failure::usage(format!("invalid --zones {}: {why}", zones.join(","))))
 }
 
-/// Enables strict zones in the running cluster.
+/// Enables strict zones in the running cluster. It retries, because a new cluster first has to
+/// record its nodes and its format.
 pub(super) async fn make_strict(dir: &Path, record: &Record) -> Result<(), Failure> {
     let destination = Destination::of_cluster(dir, record, Credentials::default());
     let connection = Connection::new(destination, RetryPolicy::default(), STRICT_TIMEOUT)?;
-    connection.transport.set_strict_zones(true).await.map_err(|error| {
-        Failure::refused(format!("cannot enable strict zones: {error}\nRun the command again."))
-    })
+    let begun = Instant::now();
+    while let Err(error) = connection.transport.set_strict_zones(true).await {
+        if begun.elapsed() >= STRICT_TIMEOUT {
+            return Err(Failure::refused(format!(
+                "cannot enable strict zones: {error}\nRun the command again."
+            )));
+        }
+        tokio::time::sleep(STRICT_PAUSE).await;
+    }
+    Ok(())
 }
 
 /// Delays this node's connections as the record in `dir` says. The record is read for each
