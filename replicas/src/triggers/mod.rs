@@ -63,6 +63,8 @@ pub struct TriggerStatus {
     pub id: u64,
     /// The wall time of the oldest undelivered change.
     pub oldest_ms: Option<u64>,
+    /// Whether this leader has read up to an undelivered change, or to the end.
+    pub is_lag_known: bool,
     pub is_paused: bool,
     pub waits_for_parent: bool,
     /// The last failure, until the trigger makes progress.

@@ -199,6 +199,7 @@ impl TriggerTask {
             && !self.queue.batch(records_max).1
             && self.read(shard, records_max, (!is_stalled).then_some(&*sender)).await?;
         self.status.oldest_ms = self.queue.records.first().map(|it| it.created_ms);
+        self.status.is_lag_known |= self.status.oldest_ms.is_some() || !has_unread(&self.queue);
         let (len, is_full) = self.queue.batch(records_max);
         if !is_full && has_unread(&self.queue) {
             return Some(Next::Now);

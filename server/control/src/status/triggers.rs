@@ -35,7 +35,7 @@ impl StatusReader {
             TriggerDelivery {
                 id,
                 // A task with a problem may not have read its changes.
-                lag_ms: lag_ms.or(task.problem.is_none().then_some(0)),
+                lag_ms: lag_ms.or((task.is_lag_known && task.problem.is_none()).then_some(0)),
                 problem: task.problem.clone(),
                 missed_ms: task.missed_ms.max(missed_ms),
                 abandoned_ms: task.abandoned_ms,

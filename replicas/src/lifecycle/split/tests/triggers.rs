@@ -168,6 +168,19 @@ async fn a_paused_parent_ends_when_its_changes_expire_and_a_child_reports_that()
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_lag_is_unknown_before_the_first_read() {
+    let settings = SettingsRecord::default().with_trigger(trigger(None));
+    let cluster = after_split(&settings).await;
+    // A task without a definition reads nothing.
+    for (catalog, is_known) in [(SettingsRecord::default(), false), (settings, true)] {
+        let reports = |triggers: &Triggers, _: usize| {
+            triggers.status(FIRST.children[0]).iter().any(|it| it.is_lag_known == is_known)
+        };
+        deliver(&cluster, catalog, None, reports).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_child_of_a_lost_parent_waits_for_its_grandparent() {
     let settings = SettingsRecord::default().with_stream(StreamView::NewImage, 5, 0);
     let cluster = after_split(&settings).await;
