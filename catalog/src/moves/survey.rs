@@ -189,9 +189,11 @@ impl<'a> Partition<'a> {
         let (Some(member), Some(leader)) = (self.record.on(node), self.leader) else {
             return false;
         };
+        // A distant replica seems to lack the entries of a round trip (R81).
+        let lag_max = LAG_MAX.max(self.load / 2);
         self.report(health, member).is_some_and(|report| {
             let is_close = report.applied >= member.replica.added_at()
-                && report.applied.saturating_add(LAG_MAX) >= leader.report.applied;
+                && report.applied.saturating_add(lag_max) >= leader.report.applied;
             report.state.is_working() && health.check_figures(is_close)
         })
     }

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
 use stator_model::schema::TableStatus;
 use stator_model::sync::RwLock;
@@ -38,6 +38,8 @@ struct Entry {
     table: Arc<Table>,
     /// When a caller last started to fetch the record.
     refreshed_ns: AtomicU64,
+    /// Whether a caller has claimed the early refresh.
+    is_claimed: AtomicBool,
 }
 
 #[derive(Default)]
@@ -59,7 +61,7 @@ impl TableCache {
     /// the catalog is read at a steady rate, however many requests there are.
     pub(crate) fn get(&self, name: &str, now_ns: u64) -> CachedTable {
         let entries = self.entries.read();
-        let Some(Entry { table, refreshed_ns }) = entries.tables.get(name) else {
+        let Some(Entry { table, refreshed_ns, .. }) = entries.tables.get(name) else {
             return CachedTable::Missing;
         };
         let refreshed = refreshed_ns.load(Relaxed);
@@ -67,6 +69,15 @@ impl TableCache {
             && refreshed_ns.compare_exchange(refreshed, now_ns, Relaxed, Relaxed).is_ok();
         let table = table.clone();
         if is_stale { CachedTable::Stale(table) } else { CachedTable::Fresh(table) }
+    }
+
+    /// Returns true to one caller if a record is stale at `soon_ns`. This does not extend the
+    /// record's life, because a change of its policy must take effect in time.
+    pub(crate) fn claim_refresh(&self, name: &str, soon_ns: u64) -> bool {
+        self.entries.read().tables.get(name).is_some_and(|entry| {
+            soon_ns >= entry.refreshed_ns.load(Relaxed).saturating_add(FRESH_NS)
+                && !entry.is_claimed.swap(true, Relaxed)
+        })
     }
 
     /// Whether a record needs no refresh, and passes a test.
@@ -100,7 +111,9 @@ impl TableCache {
             entries.tables.clear();
         }
         let (name, refreshed_ns) = (record.name.clone(), AtomicU64::new(now_ns));
-        entries.tables.insert(name, Entry { table, refreshed_ns });
+        entries
+            .tables
+            .insert(name, Entry { table, refreshed_ns, is_claimed: AtomicBool::new(false) });
     }
 
     /// Removes a record that is known to be outdated.
@@ -145,6 +158,17 @@ mod tests {
         assert!(matches!(get(100 * FRESH_NS), CachedTable::Stale(_)), "old records stay usable");
         tables.remove("music");
         assert!(matches!(get(0), CachedTable::Missing));
+    }
+
+    #[test]
+    fn one_caller_refreshes_early_and_the_record_still_expires() {
+        let tables = TableCache::default();
+        for end_ns in [FRESH_NS, 2 * FRESH_NS] {
+            tables.insert(table("music"), tables.begin_fetch(), end_ns - FRESH_NS);
+            let claims = [end_ns - 1, end_ns, end_ns].map(|ns| tables.claim_refresh("music", ns));
+            assert_eq!(claims, [false, true, false]);
+            assert!(matches!(tables.get("music", end_ns), CachedTable::Stale(_)));
+        }
     }
 
     #[test]

@@ -43,6 +43,10 @@ impl Peers {
         let nodes = self.nodes.read();
         let Some(peer) = nodes.get(&node) else { return };
         peer.call_times.lock().record(took);
+        // A cluster of near nodes does not pay for a pass over all of them.
+        if self.round_trip_allowance().is_zero() && peer.call_times.lock().allowance().is_zero() {
+            return;
+        }
         let longest = nodes.values().map(|peer| peer.call_times.lock().allowance()).max();
         self.round_trip_ms.store(longest.unwrap_or_default().as_millis() as u64, Relaxed);
     }

@@ -19,7 +19,7 @@ use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
 use stator_catalog::records::PartitionRecord;
-use stator_consensus::{GroupId, Member, NodeId};
+use stator_consensus::{Member, NodeId};
 use stator_model::error::Applied;
 use stator_model::{Answer, Error, ErrorKind, Request};
 use stator_proto::operation::{Effect, decode_answer, encode_request};
@@ -45,6 +45,8 @@ const LEADER_TIMEOUT: Duration = Duration::from_secs(1);
 const READ_PARTS: u32 = 3;
 /// How often to check for a new leader while a forwarded write waits for its answer.
 const POLL_INTERVAL: Duration = Duration::from_millis(25);
+/// The same on a node that must ask the partition's replicas.
+const ASK_INTERVAL: Duration = Duration::from_millis(500);
 /// How long a forwarded write still waits for the old leader's answer after the leader has changed.
 const LATE_ANSWER: Duration = Duration::from_millis(250);
 /// Subtracted from the deadline of a forwarded request, so that the answer has time to travel back.
@@ -187,7 +189,7 @@ impl Router {
             Effect::Write => tokio::select! {
                 biased;
                 answer = sent => answer,
-                () = self.leader_replaced(to, partition.group) => {
+                () = self.leader_replaced(to, partition, cx) => {
                     self.state.leaders.set(partition.group, None);
                     if planted(PlantedBug::WriteOfReplacedLeaderSentAgain) {
                         return Attempt::NotHere(None);
@@ -378,18 +380,13 @@ impl Router {
         (leader != self.own && self.is_unreachable(leader)).then_some(leader)
     }
 
-    /// Resolves a moment after another node has replaced the leader of a group. Never resolves if
-    /// this node has no replica of the group.
-    async fn leader_replaced(&self, leader: NodeId, group: GroupId) {
+    /// Resolves a moment after another node has replaced the leader of a group.
+    async fn leader_replaced(&self, leader: NodeId, partition: &PartitionRecord, cx: &CallContext) {
         // Remember the leader that the local replica knows now. It may be a predecessor of
         // `leader`, and must not count as its replacement.
-        let former = self.replicas.get(group).and_then(|replica| replica.view.leader());
+        let former = self.replicas.get(partition.group).and_then(|replica| replica.view.leader());
         let mut replaced_at = None;
-        loop {
-            let Some(replica) = self.replicas.get(group) else {
-                return std::future::pending().await;
-            };
-            let now = replica.view.leader();
+        while let Some(now) = self.replicas.get(partition.group).map(|it| it.view.leader()) {
             let is_replaced = now.is_some_and(|now| now != leader) && now != former;
             replaced_at = is_replaced.then(|| replaced_at.unwrap_or_else(Instant::now));
             if replaced_at.is_some_and(|at| at.elapsed() >= LATE_ANSWER) {
@@ -397,6 +394,18 @@ impl Router {
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
+        // A node without a replica must ask. It does so only while the leader is silent.
+        loop {
+            tokio::time::sleep(ASK_INTERVAL).await;
+            let Some(peers) = self.peers.as_ref().filter(|_| self.is_unreachable(leader)) else {
+                continue;
+            };
+            let found = Box::pin(self.find_leader(peers, partition, None, cx)).await;
+            if found.is_ok_and(|now| now != leader) {
+                break;
+            }
+        }
+        tokio::time::sleep(LATE_ANSWER).await;
     }
 
     pub fn read_response(

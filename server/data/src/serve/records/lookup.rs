@@ -153,13 +153,44 @@ impl Service {
         let now_ns = self.clock.monotonic_ns();
         let left = cx.left(now_ns);
         let (timeout, cached) = match self.catalog.tables.get(name, now_ns) {
-            CachedTable::Fresh(table) => return Ok(self.router.corrected(table, now_ns)),
+            CachedTable::Fresh(table) => {
+                self.refresh_early(&table, now_ns);
+                return Ok(self.router.corrected(table, now_ns));
+            }
             CachedTable::Stale(table) => {
                 ((REFRESH_TIMEOUT + self.router.read_allowance()).min(left / 4), Some(table))
             }
             CachedTable::Missing => (left / 2, None),
         };
         self.fetch_table(name, cached.as_ref(), timeout, cx).await
+    }
+
+    /// Refreshes a record in the background just before it is stale, so that the requests of a busy
+    /// table do not wait for a distant catalog (R81).
+    fn refresh_early(&self, table: &Arc<Table>, now_ns: u64) {
+        let allowance = self.router.read_allowance();
+        if allowance.is_zero() {
+            return;
+        }
+        let timeout = REFRESH_TIMEOUT + allowance;
+        let soon_ns = now_ns.saturating_add(timeout.as_nanos() as u64);
+        if self.catalog.tables.claim_refresh(&table.record.name, soon_ns)
+            && let Some(service) = self.this.upgrade()
+        {
+            let (table, cx) = (table.clone(), self.background_context(timeout));
+            self.executor.spawn(Box::pin(async move {
+                drop(service.fetch_table(&table.record.name, Some(&table), timeout, &cx).await);
+            }));
+        }
+    }
+
+    /// Whether a client's request waits for a new table. Among distant nodes, a creation can take
+    /// longer than CreateTable holds its answer.
+    fn awaits_creation(&self, record: Option<&TableRecord>, cx: &CallContext) -> bool {
+        record.is_some_and(|it| it.status == TableStatus::Creating && it.settings.filling.is_none())
+            && cx.target.is_none()
+            && !matches!(cx.caller, Caller::Background)
+            && !self.router.read_allowance().is_zero()
     }
 
     /// Reads a table from the catalog, and caches it. Returns `cached` if that takes more than
@@ -176,13 +207,21 @@ impl Service {
         Box::pin(async move {
             let ticket = self.catalog.tables.begin_fetch();
             let lookup = cx.for_at_most(timeout, self.clock.monotonic_ns());
-            let record = match self.refreshed_record(name, cached, &lookup).await {
+            let mut record = match self.refreshed_record(name, cached, &lookup).await {
                 Ok(record) => record,
                 Err(error) => match cached {
                     Some(table) => return Ok(self.with_splits(table.clone(), cx)),
                     None => Some(self.table_record_here(name).ok_or(error)?),
                 },
             };
+            if self.awaits_creation(record.as_ref(), cx) {
+                let check = || async {
+                    let current = self.table_record(name, &lookup).await.ok()?;
+                    (!self.awaits_creation(current.as_ref(), cx)).then_some(current)
+                };
+                let limit = lookup.left(self.clock.monotonic_ns()).min(self.hold_limit(cx));
+                record = self.poll_catalog(limit, check).await.flatten();
+            }
             if record.as_ref().is_some_and(TableRecord::is_being_replaced) {
                 return self.await_truncation(name, TableRecord::is_being_replaced, cx).await;
             }
