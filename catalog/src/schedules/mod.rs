@@ -174,7 +174,9 @@ pub fn expired(
     // A damaged backup can be repaired, or restored in part.
     let kept_ms = good_ms.or_else(|| newest(BackupHealth::Damaged)).filter(|_| has_schedule);
     let has_expired = |backup: &&ScheduledBackup| {
-        let is_old = older_than(backup.retention_ms).is_some_and(|ms| backup.created_ms < ms);
+        // The clock may have been corrected after `now_ms`, and `kept_ms` ignores later backups.
+        let cutoff_ms = older_than(backup.retention_ms).map(|ms| ms.min(now_ms));
+        let is_old = cutoff_ms.is_some_and(|ms| backup.created_ms < ms);
         match backup.health {
             BackupHealth::InProgress => false,
             BackupHealth::Failed => is_old || Some(backup.created_ms) < good_ms.max(failed_ms),

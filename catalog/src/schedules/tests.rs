@@ -62,6 +62,12 @@ fn the_newest_usable_backup_expires_only_without_a_schedule() {
 }
 
 #[test]
+fn the_newest_backup_stays_if_the_clock_is_corrected_during_a_pass() {
+    let corrected = |age_ms: u64| Some(100 * HOUR - age_ms);
+    assert!(expired(&at_hours(&[(24, Good)]), true, HOUR, corrected).is_empty());
+}
+
+#[test]
 fn schedules_have_bounds() {
     for (interval_ms, retention_ms) in
         [(0, 0), (9999, HOUR), (HOUR, HOUR - 1), (HOUR, 1000 * HOUR + 1), (u64::MAX, u64::MAX)]
