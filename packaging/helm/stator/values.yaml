@@ -41,7 +41,7 @@ tls:
   secret: ""
   # With cert-manager: an issuer that only this cluster uses. By default, the chart creates one.
   issuerRef: {}
-  # More host names for the nodes' certificate, such as that of a load balancer.
+  # More host names or IP addresses for the nodes' certificate, such as that of a load balancer.
   extraHosts: []
   # A Secret with cluster.secret. By default, the chart creates one.
   clusterSecret: ""
@@ -84,6 +84,8 @@ monitoring:
   # The text of packaging/monitoring/alerts.yml, for a PrometheusRule.
   rules: ""
 
+# Listen on IPv6. Set it if the first address of a pod is an IPv6 address.
+ipv6: false
 clusterDomain: cluster.local
 podSecurityContext:
   runAsNonRoot: true
@@ -94,6 +96,7 @@ podSecurityContext:
   seccompProfile:
     type: RuntimeDefault
 serviceAccountAnnotations: {}
+# For the pods of nodes and of Jobs.
 podAnnotations: {}
 priorityClassName: ""
 nodeSelector: {}

@@ -8,6 +8,8 @@ CHART = "packaging/helm/stator"
 VALID = {
     "zones.strict=true,zones.whenUnsatisfiable=DoNotSchedule": "admin zones strict",
     "zones.nodeLabelFrom=country": '"country"',
+    "ipv6=true": "--listen=[::]:7400",
+    "podAnnotations.mesh=off": 'annotations: {"mesh":"off"}',
     "replicas=64,zones.enabled=false": "db-stator-63.",
     "tls.source=secret,tls.secret=mine,tls.clusterSecret=mine": 'name: "mine"',
     "backup.store=s3://b/p,backup.credentialsSecret=s3": "--backup-store=s3://b/p",
@@ -48,6 +50,9 @@ def check_values() -> None:
     manifests = render(
         "tls.source=cert-manager,monitoring.enabled=true,monitoring.keySecret=k,monitoring.labels.a=b",
         "--set-file=monitoring.rules=packaging/monitoring/alerts.yml",
+        "--set=tls.extraHosts={db.example,192.0.2.1}",
     )
+    assert '"db.example"]\n  ipAddresses: ["192.0.2.1"]' in manifests, "an address is not a name"
+    assert "pre-install,pre-upgrade" in manifests, "an upgrade cannot finish a failed install"
     for kind in ("Issuer", "Certificate", "PodMonitor", "PrometheusRule"):
         assert f"kind: {kind}\n" in manifests, f"the chart has no {kind}"

@@ -77,6 +77,8 @@ class Release:
         """Replaces each pod. No request may fail. Both tags run the same program."""
         errors = len(self.load.errors)
         helm_upgrade("image.tag=next")
+        hooks = run("helm", "get", "hooks", "stator")
+        assert "pre-install,pre-upgrade" not in hooks, "an upgrade could create other secrets"
         run("kubectl", "rollout", "status", "statefulset/stator", "--timeout=100s")
         images = {pod.container["image"] for pod in self.pods().values()}
         assert images == {"localhost/stator:next"}, images

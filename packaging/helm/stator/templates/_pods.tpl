@@ -7,6 +7,17 @@ nodeSelector: {{ toJson .Values.nodeSelector }}
 tolerations: {{ toJson .Values.tolerations }}
 {{- end }}
 
+{{/* The start of a Job's pod. It omits the nodes' anti-affinity, which could leave it no machine. */}}
+{{- define "stator.jobPod" -}}
+metadata:
+  labels: {{- include "stator.labels" . | nindent 4 }}
+  annotations: {{ toJson .Values.podAnnotations }}
+spec:
+  {{- include "stator.pod" . | nindent 2 }}
+  affinity: {{ pick (.Values.affinity | default dict) "nodeAffinity" | toJson }}
+  restartPolicy: Never
+{{- end }}
+
 {{- define "stator.container" -}}
 image: {{ print .Values.image.repository ":" (.Values.image.tag | default .Chart.AppVersion) | quote }}
 imagePullPolicy: {{ .Values.image.pullPolicy }}

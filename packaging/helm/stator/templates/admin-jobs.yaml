@@ -23,11 +23,7 @@ metadata:
 spec:
   backoffLimit: 2
   template:
-    metadata:
-      labels: {{- include "stator.labels" $ | nindent 8 }}
-    spec:
-      {{- include "stator.pod" $ | nindent 6 }}
-      restartPolicy: Never
+    {{- include "stator.jobPod" $ | nindent 4 }}
       containers:
         - name: {{ .name }}
           {{- include "stator.script" (list $ .script) | nindent 10 }}

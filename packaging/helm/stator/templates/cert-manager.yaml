@@ -39,7 +39,15 @@ spec:
   issuerRef: {{ $.Values.tls.issuerRef | default (dict "name" (print $name "-ca")) | toJson }}
   {{- if eq . "node" }}
   usages: [digital signature, client auth, server auth]
-  dnsNames: {{ include "stator.hosts" $ | splitList "," | toJson }}
+  {{- $names := list }}
+  {{- $addresses := list }}
+  {{- range include "stator.hosts" $ | splitList "," }}
+  {{- if regexMatch "^[0-9.]+$|:" . }}{{ $addresses = append $addresses . }}{{ else }}{{ $names = append $names . }}{{ end }}
+  {{- end }}
+  dnsNames: {{ toJson $names }}
+  {{- with $addresses }}
+  ipAddresses: {{ toJson . }}
+  {{- end }}
   {{- else }}
   usages: [digital signature, client auth]
   {{- end }}

@@ -2,7 +2,9 @@
 {{- if or $generated (not .Values.tls.clusterSecret) }}
 {{- $name := print (include "stator.name" .) "-secrets" }}
 {{- $metadata := include "stator.metadata" (list . "-secrets") | nindent 2 }}
-{{- $early := include "stator.hook" (list "pre-install" -2) | nindent 2 }}
+{{- /* An upgrade can follow an install that failed in this hook. But an existing cluster must never get new secrets. */}}
+{{- $events := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "stator.name" .) | empty | ternary "pre-install,pre-upgrade" "pre-install" }}
+{{- $early := include "stator.hook" (list $events -2) | nindent 2 }}
 apiVersion: v1
 kind: ServiceAccount
 metadata: {{- $metadata }}{{ $early }}
@@ -22,16 +24,12 @@ subjects:
 ---
 apiVersion: batch/v1
 kind: Job
-metadata: {{- $metadata }}{{ include "stator.hook" (list "pre-install" -1) | nindent 2 }}
+metadata: {{- $metadata }}{{ include "stator.hook" (list $events -1) | nindent 2 }}
 spec:
   backoffLimit: 2
   template:
-    metadata:
-      labels: {{- include "stator.labels" . | nindent 8 }}
-    spec:
-      {{- include "stator.pod" . | nindent 6 }}
+    {{- include "stator.jobPod" . | nindent 4 }}
       serviceAccountName: {{ $name }}
-      restartPolicy: Never
       containers:
         - name: secrets
           {{- include "stator.script" (list . (print (.Files.Get "scripts/api.sh") (.Files.Get "scripts/secrets.sh"))) | nindent 10 }}

@@ -57,7 +57,7 @@ spec:
             - serve
             # The root of a volume belongs to root, and may contain lost+found.
             - --data-dir=/var/lib/stator/data
-            - --listen=0.0.0.0:7400
+            - --listen={{ if .Values.ipv6 }}[::]{{ else }}0.0.0.0{{ end }}:7400
             - --advertise=$(POD_NAME).{{ include "stator.podDomain" . }}:7400
             # This volume outlives the container, but not the pod.
             - --removal-marker=/tmp/removed
