@@ -2,8 +2,10 @@
 
 use serde_json::{Value, json};
 use stator::KeyType;
+use stator_test_support::process::eventually;
 
 use super::{Secure, exception};
+use crate::triggers::Endpoint;
 
 const LABEL: &str = "stator:label";
 const MANAGE: &str = "stator:ManagePlacement";
@@ -59,4 +61,20 @@ async fn the_owner_of_a_table_sets_only_the_labels_that_its_policy_names() {
     let status = cluster.run("status -o json").json();
     assert!(status["problems"].to_string().contains("SSESpecification is set on the table songs"));
     assert_eq!(status["backup_risks"], json!([]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_table_with_a_label_abandons_no_batch_to_a_table_without_one() {
+    let (endpoint, cluster) =
+        (Endpoint::start().await, Secure::start(1, &[("STATOR_LABELS", "eu")]));
+    cluster.table("songs", "--stream NEW_IMAGE --label eu");
+    cluster.run(r#"item put songs --item {"id":"bad"}"#).ok();
+    let flags = "--starting-position TRIM_HORIZON --max-retries 1";
+    cluster.run(&format!("trigger create songs ship {flags} --url {}/picky", endpoint.url)).ok();
+    let advice = "table placement stator.trigger-failures --label eu";
+    assert!(eventually(|| cluster.run("trigger show songs ship -o json").ok().contains(advice)));
+    let failures = || cluster.run("trigger failures songs ship -o json").json();
+    assert_eq!(failures(), json!([]));
+    cluster.run(advice).ok();
+    assert!(eventually(|| failures()[0]["changes"] == 1));
 }

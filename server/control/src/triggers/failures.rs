@@ -15,6 +15,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use prost::Message as _;
 use stator_catalog::records::{Fields, TableRecord, number};
+use stator_catalog::rules::{Rule, TablePlacement};
 use stator_catalog::settings::SettingsRecord;
 use stator_catalog::triggers::TriggerRecord;
 use stator_model::api::{
@@ -52,6 +53,7 @@ impl TableOperations {
         let TriggerSource { table_name, table_id, trigger, view, .. } = source;
         let cx = &self.service.background_context(STORE_TIMEOUT);
         let table = self.table_of_failures(cx).await?;
+        self.check_confined(table_name, &table, cx).await?;
         let stored = StoredFailures::new(&self.service, table_name, *table_id, trigger, cx);
         if self.status.count_items(&table).await.1 > FAILURES_BYTES_MAX
             && stored.count().await? >= RESERVED_BATCHES
@@ -61,6 +63,30 @@ impl TableOperations {
             return Err(Error::new(ErrorKind::LimitExceeded, what));
         }
         stored.add(batch, *view, self.clock.wall_ms()).await
+    }
+
+    /// The items of a table with a label may reach only nodes that an operator has chosen (R82).
+    async fn check_confined(
+        &self,
+        name: &str,
+        failures: &TableRecord,
+        cx: &CallContext,
+    ) -> Result<()> {
+        let source = self.service.table_record(name, cx).await?;
+        let source = source.ok_or_else(|| Error::validation("The table has been deleted"))?;
+        let label = TablePlacement::of(&source)?.label.filter(|_| self.status.peers.is_some());
+        let Some(label) = label else { return Ok(()) };
+        let placement = TablePlacement::of(failures)?;
+        if placement.label.is_none() {
+            let command = format!("stator table placement {TABLE} --label {label}");
+            return Err(Error::validation(format!("{TABLE} needs a label: run `{command}`")));
+        }
+        let nodes = self.service.records(cx).labelled_nodes().await?;
+        let rule = Rule::new(&nodes, false).with(placement);
+        if failures.groups().any(|group| group.replicas().any(|it| !rule.admits(it.node))) {
+            return Err(Error::validation(format!("{TABLE} is still on nodes without its label")));
+        }
+        Ok(())
     }
 
     async fn table_of_failures(&self, cx: &CallContext) -> Result<TableRecord> {
