@@ -17,7 +17,7 @@ use crate::records::{
     record_key,
 };
 use crate::requests::{self, held};
-use crate::rules::Replication;
+use crate::rules::{LabelledNode, Replication};
 use crate::splits::SplitState;
 use crate::truncation;
 
@@ -122,6 +122,13 @@ impl<T: CatalogTransport> CatalogClient<T> {
     pub async fn all_nodes(&self) -> Result<Vec<NodeRecord>> {
         let nodes = self.list("node", None, None).await?;
         nodes::from_items(&nodes, &self.list("node_state", None, None).await?)
+    }
+
+    /// Like [`Self::all_nodes`], with their labels.
+    #[doc(hidden)]
+    pub async fn labelled_nodes(&self) -> Result<Vec<LabelledNode>> {
+        let nodes = self.list("node", None, None).await?;
+        nodes::labelled_from_items(&nodes, &self.list("node_state", None, None).await?)
     }
 
     /// Lists the records of the nodes that have not been removed.
@@ -245,6 +252,10 @@ impl<T: CatalogTransport> Records for CatalogClient<T> {
 
     async fn copies(&self) -> Result<Option<u8>> {
         Self::copies(self).await
+    }
+
+    async fn labelled_nodes(&self) -> Result<Vec<LabelledNode>> {
+        Self::labelled_nodes(self).await
     }
 
     async fn replication(&self) -> Result<Replication> {

@@ -168,6 +168,13 @@ pub fn replace_region(region: &RegionRecord) -> PutItem {
     }
 }
 
+/// The record of the cluster's number of copies. Storing it also disables strict zones.
+pub fn copies_item(copies: u8) -> Item {
+    let mut item = record_key("setting", "copies");
+    item.insert("copies".into(), number(copies.into()));
+    item
+}
+
 /// Sets one of the cluster's settings for replicas, and keeps the other.
 pub(crate) fn set_replication(field: &str, value: AttributeValue) -> UpdateItem {
     UpdateItem {

@@ -158,6 +158,5 @@ pub(crate) fn node_record(id: u64) -> NodeRecord {
         version: "0.1.0".to_owned(),
         incarnation: u64::MAX - id,
         state: Default::default(),
-        labels: Default::default(),
     }
 }

@@ -49,7 +49,22 @@ fn a_table_follows_its_label_and_its_leader_zone() {
     assert_eq!(changed, json!({"label": "eu", "leader_zone": "a"}));
     assert!(eventually(|| place(&status()) == Some((vec![1, 2, 4], 1))), "{}", status());
 
+    // No waiting here: the controller would soon move a misplaced replica.
+    for change in ["table split music --wait", "table truncate music --yes"] {
+        run(change).ok();
+        let state = status();
+        let is_music = |it: &&Value| it["name"].as_str().is_some_and(|it| it.starts_with("music/"));
+        let partitions = state["partitions"].as_array().expect("a list").iter().filter(is_music);
+        let replicas =
+            Vec::from_iter(partitions.flat_map(|it| it["replicas"].as_array().expect("a list")));
+        assert!(
+            replicas.len() > 3 && replicas.iter().all(|it| it["node"] != 3),
+            "{change}: {state}"
+        );
+    }
+    assert_eq!(run("table placement music -o json").json(), changed);
+
     fourth.kill();
-    let waits = || run("status").out.contains("1 partition (music): healing waits");
+    let waits = || run("status").out.contains("2 partitions (music): healing waits");
     assert!(eventually(waits), "{}", status());
 }

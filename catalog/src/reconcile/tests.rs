@@ -67,7 +67,6 @@ impl Records for &FaultyCluster {
             version: String::new(),
             incarnation: 1,
             state: if self.is_removed { NodeState::Removed } else { NodeState::Active },
-            labels: Default::default(),
         };
         Ok(self.away.map(node).into_iter().collect())
     }

@@ -78,7 +78,6 @@ fn a_node_record_round_trips() {
         version: "0.1.0".into(),
         incarnation: u64::MAX,
         state: Default::default(),
-        labels: Default::default(),
     };
     assert_eq!(NodeRecord::from_item(&node.to_item()), Ok(node));
 }

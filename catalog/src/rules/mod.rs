@@ -4,6 +4,7 @@
 //! - `settings`: what operators set, and its stored form.
 //! - `refusals`: whether the nodes can meet a rule. `violation`: where the records break one.
 
+mod fuzz;
 mod refusals;
 mod settings;
 #[cfg(test)]
@@ -12,15 +13,16 @@ mod violation;
 
 use stator_consensus::NodeId;
 
-pub use self::settings::{LABELS_MAX, NodeLabels, Replication, TablePlacement};
+pub use self::fuzz::fuzz_placement;
+pub use self::settings::{LABELS_MAX, LabelledNode, NodeLabels, Replication, TablePlacement};
 pub use self::violation::{Violation, ViolationKind, violations};
-use crate::nodes::{NodeRecord, NodeState, copies_wanted};
+use crate::nodes::{NodeState, copies_wanted};
 use crate::records::TableRecord;
 
 /// Where the replicas and leaders of a table belong. The default allows everything.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Rule<'a> {
-    nodes: &'a [NodeRecord],
+    nodes: &'a [LabelledNode],
     has_labels: bool,
     has_dedicated: bool,
     /// The number of active nodes that the rule admits.
@@ -36,7 +38,7 @@ fn zone_limit(voters: usize) -> usize {
 
 impl<'a> Rule<'a> {
     /// The rule of the catalog, and of tables without a placement. `nodes` are ordered by id.
-    pub fn new(nodes: &'a [NodeRecord], strict_zones: bool) -> Self {
+    pub fn new(nodes: &'a [LabelledNode], strict_zones: bool) -> Self {
         let has_labels = nodes.iter().any(|node| !node.labels.names.is_empty());
         let has_dedicated = nodes.iter().any(|node| node.labels.is_dedicated);
         let mut rule = Self { nodes, has_labels, has_dedicated, strict_zones, ..Self::default() };
@@ -74,7 +76,7 @@ impl<'a> Rule<'a> {
         self.strict_zones || self.has_dedicated || self.placement.label.is_some()
     }
 
-    fn record(&self, node: NodeId) -> Option<&'a NodeRecord> {
+    fn record(&self, node: NodeId) -> Option<&'a LabelledNode> {
         self.nodes.get(self.nodes.binary_search_by_key(&node, |record| record.id).ok()?)
     }
 
@@ -82,11 +84,11 @@ impl<'a> Rule<'a> {
         self.record(node).map(|record| record.zone.as_str()).filter(|zone| !zone.is_empty())
     }
 
-    fn active(&self) -> impl Iterator<Item = &'a NodeRecord> {
+    fn active(&self) -> impl Iterator<Item = &'a LabelledNode> {
         self.nodes.iter().filter(|node| node.state == NodeState::Active)
     }
 
-    fn admitted(&self) -> impl Iterator<Item = &'a NodeRecord> {
+    fn admitted(&self) -> impl Iterator<Item = &'a LabelledNode> {
         self.active().filter(|node| self.admits(node.id))
     }
 

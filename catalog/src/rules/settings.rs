@@ -1,12 +1,13 @@
 //! The settings of nodes, tables and the cluster that make up a rule.
 
 use std::collections::BTreeSet;
+use std::ops::{Deref, DerefMut};
 
 use serde::{Deserialize, Serialize};
 use stator_model::{AttributeValue, Error, Item, Result};
 
 use crate::options::TableOptions;
-use crate::records::{Fields, TableRecord, malformed};
+use crate::records::{Fields, NodeRecord, TableRecord, malformed};
 
 /// Maximum labels of a node.
 pub const LABELS_MAX: usize = 16;
@@ -19,6 +20,13 @@ pub struct NodeLabels {
     pub names: BTreeSet<String>,
     /// Whether the node takes only the tables that are confined to one of its labels.
     pub is_dedicated: bool,
+}
+
+/// The whole record of a node. [`NodeRecord`] is released, so it cannot get a field for the labels.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LabelledNode {
+    pub record: NodeRecord,
+    pub labels: NodeLabels,
 }
 
 /// The part of a table's options that places it and its indexes. Needs format 7.
@@ -63,7 +71,7 @@ impl NodeLabels {
         self.names.iter().try_for_each(|name| check_label(name))
     }
 
-    pub(crate) fn add_to(&self, item: &mut Item) {
+    fn add_to(&self, item: &mut Item) {
         if !self.names.is_empty() {
             let names = self.names.iter().map(|name| AttributeValue::from(name.as_str()));
             item.insert("labels".into(), AttributeValue::L(names.collect()));
@@ -73,13 +81,44 @@ impl NodeLabels {
         }
     }
 
-    pub(crate) fn from_fields(fields: &Fields<'_>) -> Result<Self> {
+    fn from_fields(fields: &Fields<'_>) -> Result<Self> {
         let names = fields.optional("labels", Fields::list)?.unwrap_or_default();
         let names = names.iter().map(|name| name.as_s().map(str::to_owned));
         Ok(Self {
             names: names.collect::<Option<_>>().ok_or_else(|| malformed("labels"))?,
             is_dedicated: fields.0.contains_key("dedicated"),
         })
+    }
+}
+
+impl LabelledNode {
+    pub fn without_labels(record: NodeRecord) -> Self {
+        Self { record, labels: NodeLabels::default() }
+    }
+
+    pub fn to_item(&self) -> Item {
+        let mut item = self.record.to_item();
+        self.labels.add_to(&mut item);
+        item
+    }
+
+    pub fn from_item(item: &Item) -> Result<Self> {
+        let labels = NodeLabels::from_fields(&Fields(item))?;
+        Ok(Self { record: NodeRecord::from_item(item)?, labels })
+    }
+}
+
+impl Deref for LabelledNode {
+    type Target = NodeRecord;
+
+    fn deref(&self) -> &NodeRecord {
+        &self.record
+    }
+}
+
+impl DerefMut for LabelledNode {
+    fn deref_mut(&mut self) -> &mut NodeRecord {
+        &mut self.record
     }
 }
 

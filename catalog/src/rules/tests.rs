@@ -1,7 +1,7 @@
 use super::*;
 use crate::indexes::IndexOf;
 use crate::options::restore::Overrides;
-use crate::placement::{candidates, place_by};
+use crate::requests::copies_item;
 use crate::testing::{MemoryCatalog, Rng, node_record, run};
 
 fn placement(label: Option<&str>, zone: Option<&str>) -> TablePlacement {
@@ -16,60 +16,21 @@ fn confined_table() -> TableRecord {
 
 #[test]
 fn a_new_table_meets_its_rule_unless_no_choice_of_nodes_does() {
-    let mut placed_count = 0;
-    for seed in 0..300 {
-        let mut rng = Rng(seed);
-        let mut nodes: Vec<NodeRecord> = (1..=8).map(node_record).collect();
-        for node in &mut nodes {
-            node.zone = ["", "a", "a", "b", "b", "c", "d"][rng.below(7)].to_owned();
-            if rng.below(3) > 0 {
-                node.labels.names.insert("eu".to_owned());
-                node.labels.is_dedicated = rng.below(3) == 0;
-            }
-            assert_eq!(NodeRecord::from_item(&node.to_item()).as_ref(), Ok(&*node));
-        }
-        let (copies, label) = ([1_u8, 3, 5][rng.below(3)], [None, Some("eu")][rng.below(2)]);
-        let is_allowed = |node: &NodeRecord| match label {
-            Some(label) => node.labels.names.contains(label),
-            None => !node.labels.is_dedicated,
-        };
-        let is_valid = |chosen: &[&NodeRecord]| {
-            chosen.len() == usize::from(copies)
-                && chosen.iter().all(|node| {
-                    let in_zone = chosen.iter().filter(|it| it.zone == node.zone).count();
-                    is_allowed(node)
-                        && !node.zone.is_empty()
-                        && (copies == 1 || 2 * in_zone < chosen.len())
-                })
-        };
-        let is_possible = (0..256_u32).any(|bits| {
-            is_valid(&Vec::from_iter(nodes.iter().filter(|it| (bits >> (it.id.0 - 1)) & 1 == 1)))
-        });
-        let rule = Rule::new(&nodes, true).with(placement(label, Some("b")));
-        assert_eq!(rule.initial_copies(copies).is_ok(), is_possible, "seed {seed}");
-        let Ok(factor) = rule.initial_copies(copies) else { continue };
-        let can_lead = nodes.iter().any(|node| node.zone == "b" && is_allowed(node));
-        assert_eq!(rule.check_leader_zone().is_ok(), can_lead, "seed {seed}");
-        // Zone c is down.
-        let all = nodes.iter().map(|node| (node.id, node.zone.clone(), node.zone != "c"));
-        for partition in place_by(&rule, 1, 4, factor, candidates(&[], &[], all)) {
-            let chosen =
-                Vec::from_iter(partition.members.iter().map(|it| &nodes[it.node.0 as usize - 1]));
-            assert!(is_valid(&chosen), "seed {seed}: {chosen:?}");
-            assert_eq!(chosen[0].zone == "b", can_lead, "seed {seed}");
-        }
-        placed_count += 1;
-    }
+    let is_placed = |seed: &u64| {
+        let mut rng = Rng(*seed);
+        fuzz::place_and_check(&[(); 9].map(|()| rng.below(256) as u8))
+    };
+    let placed_count = (0..300).filter(is_placed).count();
     assert!((50..290).contains(&placed_count), "{placed_count}");
 }
 
 #[test]
 fn each_violation_is_listed() {
-    let names = |nodes: &[NodeRecord], is_strict: bool, tables: &[TableRecord]| {
+    let names = |nodes: &[LabelledNode], is_strict: bool, tables: &[TableRecord]| {
         let found = violations(&Rule::new(nodes, is_strict), tables.iter());
         Vec::from_iter(found.iter().map(|it| it.kind.name())).join(" ")
     };
-    let mut nodes = [1, 2, 3].map(node_record);
+    let mut nodes = [1, 2, 3].map(node_record).map(LabelledNode::without_labels);
     let plain = [TableRecord { options: None, ..confined_table() }];
     assert_eq!(names(&nodes, true, &plain), "");
     (nodes[1].zone, nodes[2].zone) = ("zone-1".to_owned(), String::new());
@@ -86,8 +47,9 @@ fn each_violation_is_listed() {
 
 #[test]
 fn the_last_nodes_with_a_label_are_not_drained() {
-    let (mut nodes, tables) = ([1, 2, 3, 4].map(node_record), [confined_table()]);
-    let drain = |nodes: &[NodeRecord], node: u64| {
+    let (mut nodes, tables) =
+        ([1, 2, 3, 4].map(node_record).map(LabelledNode::without_labels), [confined_table()]);
+    let drain = |nodes: &[LabelledNode], node: u64| {
         Rule::new(nodes, false).check_drain(NodeId(node), tables.iter(), 3)
     };
     for node in &mut nodes {
@@ -118,6 +80,7 @@ fn copies_and_strict_zones_do_not_overwrite_each_other() {
     assert_eq!(run(client.copies()), None);
     run(client.set_copies(5));
     assert_eq!(run(client.replication()), Replication { copies: Some(5), strict_zones: true });
+    assert_eq!(Replication::from_item(&copies_item(3)).map(|it| it.copies), Ok(Some(3)));
     run(client.set_strict_zones(false));
     assert_eq!(run(client.replication()), Replication { copies: Some(5), strict_zones: false });
 }

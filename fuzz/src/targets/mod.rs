@@ -29,6 +29,7 @@ pub use peers::peers;
 pub use protocols::*;
 pub use replicas::replicas;
 pub use stator_backup::fuzz_objects as backups;
+pub use stator_catalog::rules::fuzz_placement as placement;
 pub use stator_catalog::schedules::fuzz_schedule as schedules;
 pub use stator_files::templates::fuzz_template as templates;
 pub use stator_proto::access::fuzz_greeting as greetings;
@@ -41,7 +42,7 @@ pub use storage::*;
 pub type Target = fn(&[u8]);
 
 /// All targets, by the name of their binary and corpus folder.
-pub const ALL: [(&str, Target); 39] = [
+pub const ALL: [(&str, Target); 40] = [
     ("items", items),
     ("values", values),
     ("numbers", numbers),
@@ -76,6 +77,7 @@ pub const ALL: [(&str, Target); 39] = [
     ("greetings", greetings),
     ("backups", backups),
     ("schedules", schedules),
+    ("placement", placement),
     ("graphs", graphs),
     ("triggers", triggers),
     ("clients", clients),

@@ -195,7 +195,7 @@ impl LostNodes<'_> {
         }
         let service = &self.node.service;
         let records = service.records(&service.background_context(CALL_TIMEOUT));
-        let nodes = records.all_nodes().await?;
+        let nodes = records.labelled_nodes().await?;
         let has_index = planned.iter().any(|it| it.table.settings.index_of.is_some());
         let tables = if has_index { records.tables().await? } else { Vec::new() };
         confine(planned, &Rule::new(&nodes, false), &tables, &self.others)

@@ -1,6 +1,7 @@
 //! Clients that create tables, write to each partition, and delete the tables again. Two of them
 //! compete for the same name.
 
+use stator_catalog::nodes::NodeState;
 use stator_catalog::partitions::Lineage;
 use stator_catalog::placement::{candidates, place, place_by};
 use stator_catalog::records::TableRecord;
@@ -40,7 +41,7 @@ impl World {
         let joined = self.node_range().filter(|it| self.nodes[*it].presence != Presence::NotJoined);
         let describe = |node: usize| {
             let is_lost = self.network.lost_zone.is_some_and(|(zone, _)| zone == zone_of(node));
-            let zone = self.plan.layout.node_record(node).zone;
+            let zone = self.plan.layout.node_record(node).record.zone;
             (node_id(node), zone, self.is_present(node) && !is_lost)
         };
         joined.map(describe).collect()
@@ -77,7 +78,8 @@ async fn create(world: &WorldHandle, name: &str, rng: &mut Rng) -> Result<()> {
     let partitions = match layout.zones {
         None => place(id, count, FOUNDERS, candidates),
         Some(zones) => {
-            let nodes = catalog.nodes().await?;
+            let mut nodes = catalog.labelled_nodes().await?;
+            nodes.retain(|node| node.state != NodeState::Removed);
             // The controller does not know the zone of a node without a record.
             if nodes.len() < zones.nodes {
                 return Ok(());

@@ -9,6 +9,7 @@ use stator_catalog::nodes::{NodeRecord, NodeState};
 use stator_catalog::records::{
     CATALOG_GROUP, CATALOG_NAME, CATALOG_TABLE, PartitionRecord, TableRecord, catalog_schema,
 };
+use stator_catalog::rules::LabelledNode;
 use stator_catalog::settings::SettingsRecord;
 use stator_catalog::triggers::{TriggerRecord, TriggerTarget};
 use stator_consensus::{GroupId, NodeId, ReplicaId};
@@ -73,16 +74,17 @@ impl Layout {
     }
 
     /// The record of an active node.
-    pub(crate) fn node_record(self, node: usize) -> NodeRecord {
-        NodeRecord {
+    pub(crate) fn node_record(self, node: usize) -> LabelledNode {
+        let record = NodeRecord {
             id: node_id(node),
             address: String::new(),
             zone: self.zones.map_or("", |_| ZONES[zone_of(node)]).to_owned(),
-            labels: self.zones.map(|zones| zones.labels(node)).unwrap_or_default(),
             version: String::new(),
             incarnation: 1,
             state: NodeState::Active,
-        }
+        };
+        let labels = self.zones.map(|zones| zones.labels(node)).unwrap_or_default();
+        LabelledNode { record, labels }
     }
 
     /// Returns the nodes that hold a group's founding replicas. Their order is shuffled by seed and

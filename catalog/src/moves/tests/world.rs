@@ -16,6 +16,7 @@ use crate::nodes::{NodeRecord, table_copies};
 use crate::placement::{candidates, place};
 use crate::reconcile::Records;
 use crate::records::{catalog_schema, layout_of};
+use crate::rules::LabelledNode;
 
 pub(super) const REPLACE_AFTER: Duration = Duration::from_secs(60);
 
@@ -33,7 +34,7 @@ pub(super) struct Group {
 #[derive(Default)]
 pub(super) struct State {
     pub(super) now: Duration,
-    pub(super) nodes: Vec<NodeRecord>,
+    pub(super) nodes: Vec<LabelledNode>,
     pub(super) copies: Option<u8>,
     pub(super) strict_zones: bool,
     /// The first table is the catalog's own.
@@ -69,18 +70,17 @@ impl State {
     }
 
     pub(super) fn join(&mut self, zone: &str) {
-        self.nodes.push(NodeRecord {
+        self.nodes.push(LabelledNode::without_labels(NodeRecord {
             id: NodeId(self.nodes.len() as u64 + 1),
             address: String::new(),
             zone: zone.to_owned(),
             version: String::new(),
             incarnation: 1,
             state: NodeState::Active,
-            labels: Default::default(),
-        });
+        }));
     }
 
-    pub(super) fn node(&mut self, id: u64) -> &mut NodeRecord {
+    pub(super) fn node(&mut self, id: u64) -> &mut LabelledNode {
         self.nodes.iter_mut().find(|node| node.id.0 == id).expect("a node")
     }
 
@@ -234,11 +234,15 @@ impl Records for &World {
     }
 
     async fn all_nodes(&self) -> Result<Vec<NodeRecord>> {
-        Ok(self.state().nodes.clone())
+        Ok(self.state().nodes.iter().map(|node| node.record.clone()).collect())
     }
 
     async fn copies(&self) -> Result<Option<u8>> {
         Ok(self.state().copies)
+    }
+
+    async fn labelled_nodes(&self) -> Result<Vec<LabelledNode>> {
+        Ok(self.state().nodes.clone())
     }
 
     async fn replication(&self) -> Result<Replication> {

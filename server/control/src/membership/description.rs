@@ -6,6 +6,7 @@ use stator_catalog::archives::{Document, SETTINGS_UPLOAD};
 use stator_catalog::nodes::NodeState;
 use stator_catalog::options::TableOptions;
 use stator_catalog::records::{CATALOG_GROUP, NodeRecord};
+use stator_catalog::rules::LabelledNode;
 use stator_catalog::splits::SplitTiming;
 use stator_consensus::NodeId;
 use stator_model::Result;
@@ -195,7 +196,7 @@ async fn settings_backup_problem(membership: &Membership, cx: &CallContext) -> O
 fn describe_node(
     membership: &Membership,
     cluster: &ClusterState,
-    record: &NodeRecord,
+    record: &LabelledNode,
 ) -> v1::NodeDescription {
     let no_answer = wire::ReplicaStatusResponse::default();
     let report = cluster.reports.get(&record.id).unwrap_or(&no_answer);
@@ -258,10 +259,10 @@ fn pending_upgrade(cluster: &ClusterState, format_version: u32) -> v1::PendingUp
 }
 
 /// The nodes that are known without the catalog.
-fn known_nodes(membership: &Membership) -> Vec<NodeRecord> {
+fn known_nodes(membership: &Membership) -> Vec<LabelledNode> {
     let record = |id, address, state| {
         let (zone, version) = (String::new(), String::new());
-        NodeRecord { id, address, zone, version, incarnation: 0, state, labels: Default::default() }
+        NodeRecord { id, address, zone, version, incarnation: 0, state }
     };
     let others = membership.peers.iter().flat_map(|peers| peers.nodes());
     let ids: BTreeSet<NodeId> = others.chain([membership.record.id]).collect();
@@ -271,5 +272,5 @@ fn known_nodes(membership: &Membership) -> Vec<NodeRecord> {
     let removed = membership.roster().nodes.into_iter().filter(|node| node.removed);
     let removed = removed.map(|it| record(NodeId(it.node_id), it.address, NodeState::Removed));
     let nodes: BTreeMap<_, _> = members.chain(removed).map(|node| (node.id, node)).collect();
-    nodes.into_values().collect()
+    nodes.into_values().map(LabelledNode::without_labels).collect()
 }

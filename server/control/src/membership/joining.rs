@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use stator_catalog::nodes::NodeState;
 use stator_catalog::records::{NodeRecord, record_key};
-use stator_catalog::rules::NodeLabels;
+use stator_catalog::rules::{LabelledNode, NodeLabels};
 use stator_consensus::NodeId;
 use stator_machine::socket::Dialer;
 use stator_model::{AttributeValue, Error, ErrorKind, Item, Number, Result};
@@ -160,9 +160,9 @@ impl Membership {
             version: request.version,
             incarnation: request.incarnation,
             state: NodeState::Active,
-            labels,
         };
-        self.service.records(cx).put(&record.to_item()).await?;
+        let item = LabelledNode { record: record.clone(), labels }.to_item();
+        self.service.records(cx).put(&item).await?;
         self.record_node((&record).into());
         let founders = self.dir.iter().flat_map(|dir| dir.identity().catalog);
         let founders =

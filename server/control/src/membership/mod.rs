@@ -27,6 +27,7 @@ use std::sync::Arc;
 
 use futures::FutureExt as _;
 use stator_catalog::records::NodeRecord;
+use stator_catalog::rules::NodeLabels;
 use stator_consensus::NodeId;
 use stator_replicas::Resources;
 use stator_replicas::lifecycle::Lifecycle;
@@ -51,6 +52,7 @@ pub const JOIN_AGAIN: &str =
 pub struct Membership {
     /// This node's record for the catalog.
     pub record: NodeRecord,
+    pub labels: NodeLabels,
     pub config: Arc<NodeConfig>,
     pub time: Arc<ClusterClock>,
     pub state: Arc<NodeState>,

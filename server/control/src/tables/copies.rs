@@ -6,7 +6,7 @@ use std::time::Duration;
 use stator_catalog::nodes::NodeState;
 use stator_catalog::options::TableOptions;
 use stator_catalog::placement::{self, Candidate};
-use stator_catalog::records::NodeRecord;
+use stator_catalog::rules::LabelledNode;
 use stator_consensus::NodeId;
 use stator_model::api::{
     CreateTable, CreateTableAnswer, CreateTableWithCopies, DescribeTable, check_copies,
@@ -103,11 +103,11 @@ impl TableOperations {
     }
 
     /// The nodes that accept new replicas. Waits briefly for a cluster that is starting.
-    pub async fn active_nodes(&self, cx: &CallContext) -> Result<Vec<NodeRecord>> {
+    pub async fn active_nodes(&self, cx: &CallContext) -> Result<Vec<LabelledNode>> {
         let service = &*self.service;
         let started = || async {
-            let nodes = service.records(cx).all_nodes().await;
-            let is_starting = |nodes: &Vec<NodeRecord>| {
+            let nodes = service.records(cx).labelled_nodes().await;
+            let is_starting = |nodes: &Vec<LabelledNode>| {
                 nodes.len() < self.catalog.founders.len() || self.catalog.written_format() == 0
             };
             (!nodes.as_ref().is_ok_and(is_starting)).then_some(nodes)
@@ -125,7 +125,7 @@ impl TableOperations {
     /// Combines the nodes on which replicas can be placed with their `loads`.
     pub(super) async fn candidates(
         &self,
-        nodes: &[NodeRecord],
+        nodes: &[LabelledNode],
         loads: &BTreeMap<NodeId, (usize, usize)>,
     ) -> Result<Vec<Candidate>> {
         if nodes.is_empty() {

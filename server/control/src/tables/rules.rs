@@ -2,8 +2,8 @@
 
 use stator_catalog::mirror::TableMirror;
 use stator_catalog::nodes::COPIES_DEFAULT;
-use stator_catalog::records::{NodeRecord, TableRecord};
-use stator_catalog::rules::{Rule, TablePlacement};
+use stator_catalog::records::TableRecord;
+use stator_catalog::rules::{LabelledNode, Rule, TablePlacement};
 use stator_model::Result;
 use stator_server_data::context::CallContext;
 
@@ -41,7 +41,7 @@ impl TableOperations {
     /// Fails if the nodes cannot meet the rule.
     pub(super) async fn rule_for<'a>(
         &self,
-        nodes: &'a [NodeRecord],
+        nodes: &'a [LabelledNode],
         placement: TablePlacement,
         copies: Option<u8>,
         cx: &CallContext,
@@ -73,7 +73,7 @@ impl TableOperations {
         if new <= old || self.status.peers.is_none() {
             return Ok(());
         }
-        let nodes = self.service.records(cx).nodes().await?;
+        let nodes = self.service.records(cx).labelled_nodes().await?;
         let rule = Rule::new(&nodes, cluster.strict_zones);
         match table {
             Some(table) => rule.check_table(&TableRecord { copies, ..table.clone() }, new),

@@ -1,0 +1,3 @@
+//! The placement of a new table by zones and labels.
+#![no_main]
+stator_fuzz::target!(placement);
