@@ -1,10 +1,9 @@
 //! Creates, describes, lists, updates and deletes tables.
 
 use stator_model::api::{
-    CreateTable, CreateTableAnswer, CreateTableWithCopies, CreateTableWithVectorIndexes,
-    DeleteTable, DeleteTableAnswer, DescribeTable, DescribeTableAnswer, GlobalIndexUpdate,
-    ReplicaUpdate, StreamSwitch, UpdateTable, UpdateTableAnswer, UpdateTimeToLive,
-    UpdateTimeToLiveAnswer,
+    CreateTable, CreateTableAnswer, CreateTableWithCopies, CreateTableWithOptions, DeleteTable,
+    DeleteTableAnswer, DescribeTable, DescribeTableAnswer, GlobalIndexUpdate, ReplicaUpdate,
+    StreamSwitch, UpdateTable, UpdateTableAnswer, UpdateTimeToLive, UpdateTimeToLiveAnswer,
 };
 use stator_model::schema::{
     GlobalIndex, IndexProjection, KeyAttribute, KeySchema, KeyType, LocalIndex, StreamView,
@@ -83,7 +82,7 @@ pub(crate) struct CreateTableFields {
 }
 
 impl CreateTableFields {
-    pub(super) fn finish(self) -> stator_model::Result<CreateTableWithVectorIndexes> {
+    pub(super) fn finish(self) -> stator_model::Result<CreateTableWithOptions> {
         let partition = self.partition.ok_or_else(|| {
             stator_model::Error::validation(
                 "1 validation error detected: Value null at 'keySchema' failed to satisfy constraint: Member must not \
@@ -99,7 +98,7 @@ impl CreateTableFields {
             stream: self.stream,
             global_indexes: self.global_indexes,
         };
-        let mut request = CreateTableWithVectorIndexes::new(table, self.vector_indexes);
+        let mut request = CreateTableWithOptions::new(table, self.vector_indexes);
         request.copies = self.copies;
         (request.label, request.leader_zone) = (self.label, self.leader_zone);
         Ok(request)

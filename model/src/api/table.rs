@@ -596,14 +596,14 @@ macro_rules! with_operations {
                     rpc: [search_vectors], peer_id: [SearchVectors],
                 }
                 /// Creates a table with vector indexes or a placement.
-                CreateTableWithVectorIndexes -> CreateTableAnswer {
+                CreateTableWithOptions -> CreateTableAnswer {
                     access: ChangeTables, forwarded: false, memory: Message,
                     permission: CreateTable on Table,
                     tables: { |it| [&it.table.table_name] },
                 } {
-                    handler: tables.create_table_with_vector_indexes,
-                    messages: CreateTableWithVectorIndexesRequest -> CreateTableResponse,
-                    rpc: [create_table_with_vector_indexes], peer_id: [],
+                    handler: tables.create_table_with_options,
+                    messages: CreateTableWithOptionsRequest -> CreateTableResponse,
+                    rpc: [create_table_with_options], peer_id: [],
                 }
                 /// Creates, deletes or rebuilds a vector index.
                 UpdateVectorIndex -> VectorIndexesAnswer {

@@ -9,7 +9,7 @@ use crate::vector::{VectorIndex, check_indexes};
 /// Creates a table with vector indexes, which become active together with it, or with a placement.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct CreateTableWithVectorIndexes {
+pub struct CreateTableWithOptions {
     /// The table.
     pub table: Box<CreateTable>,
     /// Up to five vector indexes.
@@ -22,7 +22,7 @@ pub struct CreateTableWithVectorIndexes {
     pub leader_zone: Option<String>,
 }
 
-impl CreateTableWithVectorIndexes {
+impl CreateTableWithOptions {
     /// Creates a request.
     #[must_use]
     pub fn new(table: CreateTable, vector_indexes: Vec<VectorIndex>) -> Self {

@@ -97,7 +97,7 @@ impl Request {
             Self::TransactWriteItems(it) => it.actions.iter().map(TransactAction::need).collect(),
             Self::TransactGetItems(it) => it.gets.iter().map(Need::of_get).collect(),
             Self::UpdateTable(it) => [whole].into_iter().chain(replica_need(it)).collect(),
-            Self::CreateTableWithVectorIndexes(it) if it.label.is_some() => {
+            Self::CreateTableWithOptions(it) if it.label.is_some() => {
                 vec![whole, Need::LABEL]
             }
             Self::UpdatePlacement(it) => placement_needs(&it.table_name, it),

@@ -15,7 +15,7 @@ use crate::v1::update_vector_index_request::Update;
 
 without_capacity! {
     DescribeVectorIndexesRequest => VectorIndexesResponse,
-    CreateTableWithVectorIndexesRequest,
+    CreateTableWithOptionsRequest,
     UpdateVectorIndexRequest,
 }
 
@@ -90,8 +90,8 @@ impl TryFrom<v1::VectorIndexDescription> for api::VectorIndexDescription {
     }
 }
 
-impl From<api::CreateTableWithVectorIndexes> for v1::CreateTableWithVectorIndexesRequest {
-    fn from(typed: api::CreateTableWithVectorIndexes) -> Self {
+impl From<api::CreateTableWithOptions> for v1::CreateTableWithOptionsRequest {
+    fn from(typed: api::CreateTableWithOptions) -> Self {
         let vector_indexes = list_to_wire(typed.vector_indexes);
         Self {
             table: present(*typed.table),
@@ -103,10 +103,10 @@ impl From<api::CreateTableWithVectorIndexes> for v1::CreateTableWithVectorIndexe
     }
 }
 
-impl TryFrom<v1::CreateTableWithVectorIndexesRequest> for api::CreateTableWithVectorIndexes {
+impl TryFrom<v1::CreateTableWithOptionsRequest> for api::CreateTableWithOptions {
     type Error = Error;
 
-    fn try_from(message: v1::CreateTableWithVectorIndexesRequest) -> Result<Self> {
+    fn try_from(message: v1::CreateTableWithOptionsRequest) -> Result<Self> {
         let table = required(message.table, "table")?;
         let mut typed = Self::new(table, list_from_wire(message.vector_indexes)?);
         typed.copies = message.copies;

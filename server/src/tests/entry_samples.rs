@@ -25,7 +25,7 @@ pub(super) fn tables_of(kind: OperationKind) -> &'static [&'static str] {
     match kind {
         Kind::CreateTable
         | Kind::CreateTableWithCopies
-        | Kind::CreateTableWithVectorIndexes
+        | Kind::CreateTableWithOptions
         | Kind::ImportTable
         | Kind::RestoreStoredTable => &["new"],
         Kind::RestoreTableFromBackup | Kind::RestoreTableToPointInTime => &["new", "songs"],
@@ -154,7 +154,7 @@ pub(super) fn typed() -> Vec<Request> {
         RestoreStoredSettings::default().into(),
         new_table("new").into(),
         CreateTableWithCopies { table: new_table("new"), copies: 1 }.into(),
-        CreateTableWithVectorIndexes::new(new_table("new"), Vec::new()).into(),
+        CreateTableWithOptions::new(new_table("new"), Vec::new()).into(),
         UpdateVectorIndex::new("songs", VectorIndexUpdate::Delete("similar".into())).into(),
         DescribeVectorIndexes::new("songs").into(),
         DescribeTable { table_name: songs() }.into(),

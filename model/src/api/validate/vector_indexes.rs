@@ -3,13 +3,13 @@
 use super::backups::{check_table, validate};
 use super::check_copies;
 use crate::api::{
-    CreateTableWithVectorIndexes, DescribeVectorIndexes, UpdateVectorIndex, VectorIndexUpdate,
+    CreateTableWithOptions, DescribeVectorIndexes, UpdateVectorIndex, VectorIndexUpdate,
 };
 use crate::error::Result;
 use crate::shape::{Document, check};
 
 validate! {
-    CreateTableWithVectorIndexes |it| {
+    CreateTableWithOptions |it| {
         it.table.with_stored_indexes(&it.vector_indexes)?;
         it.copies.map(check_copies).transpose().map(drop)
     };

@@ -34,7 +34,7 @@ pub use self::splits::{split_text, splits_of};
 pub use self::stop::{StopCheck, StopVerdict};
 pub use self::tables::unavailable_tables;
 #[doc(hidden)]
-pub use self::triggers::trigger_problems;
+pub use self::triggers::{TRIGGER_LAG_MS, trigger_problems};
 
 /// How urgent a finding is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -4,7 +4,9 @@ use stator_proto::v1::{DescribeClusterResponse, TriggerHealth};
 
 use super::{Finding, Level, time};
 
-const LAG_MS: u64 = 60_000;
+/// The lag from which a trigger has a problem.
+#[doc(hidden)]
+pub const TRIGGER_LAG_MS: u64 = 60_000;
 /// How long missed changes and abandoned batches are reported.
 const MISSED_SHOWN_MS: u64 = 24 * 3_600_000;
 const ABANDONED_SHOWN_MS: u64 = 3_600_000;
@@ -37,7 +39,7 @@ pub fn trigger_problems(it: &TriggerHealth, now_ms: u64) -> Vec<Finding> {
     let mut add = |level: Level, text: &str| {
         all.push(level.of(format!("the trigger {name} of {table} {text}")));
     };
-    if let Some(ms) = it.lag_ms.filter(|ms| *ms >= LAG_MS) {
+    if let Some(ms) = it.lag_ms.filter(|ms| *ms >= TRIGGER_LAG_MS) {
         let (level, advice) = match (it.is_paused, it.is_failing) {
             (true, _) => (Level::Note, format!("run {} before changes expire", command("resume"))),
             (false, true) => (Level::Warning, format!("{} has the error", command("show"))),

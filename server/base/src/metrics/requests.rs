@@ -90,7 +90,7 @@ impl RequestKind {
         match request {
             Request::CreateTable(_)
             | Request::CreateTableWithCopies(_)
-            | Request::CreateTableWithVectorIndexes(_) => Self::CreateTable,
+            | Request::CreateTableWithOptions(_) => Self::CreateTable,
             Request::DescribeTable(_) => Self::DescribeTable,
             Request::ListTables(_) => Self::ListTables,
             Request::UpdateTable(_) | Request::UpdateVectorIndex(_) => Self::UpdateTable,
@@ -213,7 +213,7 @@ impl Requests {
 
     fn handles(&self, kind: Option<OperationKind>) -> &Handles {
         let kind = kind.map(|kind| match kind {
-            OperationKind::CreateTableWithCopies | OperationKind::CreateTableWithVectorIndexes => {
+            OperationKind::CreateTableWithCopies | OperationKind::CreateTableWithOptions => {
                 OperationKind::CreateTable
             }
             OperationKind::UpdateVectorIndex => OperationKind::UpdateTable,

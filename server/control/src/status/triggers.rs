@@ -8,7 +8,7 @@ use stator_catalog::triggers::TriggerRecord;
 use stator_consensus::GroupId;
 use stator_proto::peer::v1::{GroupStatus, ReplicaRole, TriggerDelivery};
 use stator_proto::v1::TriggerHealth;
-use stator_server_data::advice::trigger_problems;
+use stator_server_data::advice::{TRIGGER_LAG_MS, trigger_problems};
 use stator_storage::partition::Settings;
 
 use super::state::ClusterState;
@@ -71,7 +71,8 @@ pub(crate) fn leaders<'a>(statuses: impl IntoIterator<Item = &'a GroupStatus>) -
     all
 }
 
-/// The worst state of a trigger in its table. Its lag is unknown if that of any partition is.
+/// The worst state of a trigger in its table. Its lag is unknown if that of any partition is,
+/// unless another partition lags enough for a warning.
 pub(crate) fn combined(table: &TableRecord, id: u64, leaders: &Leaders<'_>) -> TriggerDelivery {
     let lag_ms = table.groups().try_fold(0_u64, |max, partition| {
         let leader = leaders.get(&partition.group.0).copied().filter(|it| it.serves)?;
@@ -89,7 +90,8 @@ pub(crate) fn combined(table: &TableRecord, id: u64, leaders: &Leaders<'_>) -> T
     let own = || reports.iter();
     TriggerDelivery {
         id,
-        lag_ms,
+        lag_ms: lag_ms
+            .or(own().filter_map(|it| it.lag_ms).max().filter(|ms| *ms >= TRIGGER_LAG_MS)),
         problem: own().find_map(|it| it.problem.clone()),
         missed_ms: own().filter_map(|it| it.missed_ms).max(),
         abandoned_ms: own().filter_map(|it| it.abandoned_ms).max(),
@@ -148,5 +150,7 @@ mod tests {
             let state = combined(&songs, 7, &leaders(others.iter().chain([&first])));
             assert_eq!(state.lag_ms, expected, "{others:?}");
         }
+        let lagging = leader(1, Some(TRIGGER_LAG_MS));
+        assert_eq!(combined(&songs, 7, &leaders([&lagging])).lag_ms, Some(TRIGGER_LAG_MS));
     }
 }

@@ -7,7 +7,7 @@ use stator_catalog::records::TableRecord;
 use stator_catalog::rules::TablePlacement;
 use stator_model::Result;
 use stator_model::api::{
-    CreateTableAnswer, CreateTableWithVectorIndexes, DescribeVectorIndexes, UpdateVectorIndex,
+    CreateTableAnswer, CreateTableWithOptions, DescribeVectorIndexes, UpdateVectorIndex,
     VectorIndexDescription, VectorIndexesAnswer,
 };
 use stator_server_data::context::CallContext;
@@ -22,9 +22,9 @@ impl From<TableAnswer> for VectorIndexesAnswer {
 }
 
 impl TableOperations {
-    pub(crate) async fn create_table_with_vector_indexes(
+    pub(crate) async fn create_table_with_options(
         &self,
-        request: &CreateTableWithVectorIndexes,
+        request: &CreateTableWithOptions,
         cx: &CallContext,
     ) -> Result<CreateTableAnswer> {
         let table = request.table.with_stored_indexes(&request.vector_indexes)?;

@@ -37,7 +37,7 @@ pub fn of_request(request: &Request) -> String {
     listed(&match request {
         Request::UpdateTable(it) => of_update(it),
         Request::CreateTableWithCopies(it) => json!({"Copies": it.copies}),
-        Request::CreateTableWithVectorIndexes(it) => {
+        Request::CreateTableWithOptions(it) => {
             json!({"Copies": it.copies, "Label": it.label, "LeaderZone": it.leader_zone})
         }
         Request::UpdatePlacement(it) => json!({"Label": it.label, "LeaderZone": it.leader_zone}),

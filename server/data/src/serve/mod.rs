@@ -89,7 +89,7 @@ pub struct Service {
     recent_writes: RecentWrites,
     recent_tokens: RecentTokens,
     disk_reads: Arc<DiskReads>,
-    router: Arc<Router>,
+    pub router: Arc<Router>,
     pub(crate) admission: Arc<Admission>,
     pub metrics: Arc<Metrics>,
     events: Arc<Events>,

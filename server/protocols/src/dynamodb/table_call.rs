@@ -98,7 +98,7 @@ impl TableCall {
             (Request::CreateTable(table), Change::Create(options)) => {
                 tables.create_table(table, creation(Some(&**options)), cx).await?
             }
-            (Request::CreateTableWithVectorIndexes(it), Change::Create(options)) => {
+            (Request::CreateTableWithOptions(it), Change::Create(options)) => {
                 let table = it.table.with_stored_indexes(&it.vector_indexes)?;
                 tables.create_table(&table, creation(Some(&**options)), cx).await?
             }

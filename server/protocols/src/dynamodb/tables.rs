@@ -9,8 +9,8 @@ use stator_catalog::index_updates::one_at_a_time;
 use stator_catalog::options::policies::{OF_TABLE, ResourcePolicy};
 use stator_catalog::options::{OptionsChange, TableOptions};
 use stator_model::api::{
-    CreateTable, CreateTableWithVectorIndexes, GlobalIndexUpdate, ListTables, Request,
-    StreamSwitch, UpdateTable, UpdateVectorIndex,
+    CreateTable, CreateTableWithOptions, GlobalIndexUpdate, ListTables, Request, StreamSwitch,
+    UpdateTable, UpdateVectorIndex,
 };
 use stator_model::schema::StreamView;
 use stator_model::{Error, Result};
@@ -67,7 +67,7 @@ fn refuse_unsupported(fields: &mut Fields<'_>) -> Result<()> {
 
 pub(super) fn create_table(
     fields: &mut Fields<'_>,
-) -> Result<(CreateTableWithVectorIndexes, TableOptions)> {
+) -> Result<(CreateTableWithOptions, TableOptions)> {
     refuse_unsupported(fields)?;
     let mut options = options::take(fields)?;
     options.check_billing()?;
@@ -115,7 +115,7 @@ pub(super) fn create_table(
     };
     let vector = vector_indexes::take_list(fields, vector_indexes::INDEXES)?;
     let vector = vector.into_iter().map(|it| definitions.typed(it)).collect::<Result<_>>()?;
-    let table = CreateTableWithVectorIndexes::new(table, vector);
+    let table = CreateTableWithOptions::new(table, vector);
     // DynamoDB reports unused definitions after all errors in keys and indexes.
     table.validate()?;
     definitions.refuse_unused()?;
