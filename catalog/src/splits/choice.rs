@@ -1,6 +1,6 @@
 //! Chooses the partitions to split, and explains why needed splits do not happen (R70). Does no IO.
 
-use std::collections::{BTreeMap, BinaryHeap};
+use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 use std::time::Duration;
 
 use stator_consensus::{GroupId, NodeId};
@@ -8,8 +8,10 @@ use stator_storage::partition::split::{SplitAnswer, SplitRefusal};
 
 use super::heat::{Heat, NodeSurvey};
 use super::{Obstacle, SplitReason, SplitTiming, obstacle, partitions_max};
+use crate::mirror::TableMirror;
 use crate::partitions::check_cluster_limit;
 use crate::records::{PartitionRecord, TableRecord};
+use crate::rules::Rule;
 
 /// Load causes no split of a table with so many partitions for each node.
 const PARTITIONS_PER_NODE: usize = 4;
@@ -42,6 +44,8 @@ pub struct Chooser {
     /// The partitions above the split size, by table id.
     large: BTreeMap<u32, Vec<GroupId>>,
     heat: Heat,
+    /// The hot partitions that a node with capacity may lead.
+    relievable: BTreeSet<GroupId>,
     refused: BTreeMap<GroupId, Refusals>,
     is_cluster_full: bool,
 }
@@ -62,6 +66,25 @@ impl Chooser {
         }
     }
 
+    /// Finds the hot partitions whose load another node may take. Only these split by load. `rule`
+    /// is that of the cluster.
+    pub fn apply_rule(&mut self, rule: &Rule<'_>, tables: &TableMirror) {
+        let by_id = |id: u32| tables.all().find(|it| it.id == id).map(|it| &**it);
+        let relievable = self.heat.lasting().filter_map(|hot| {
+            let table = by_id((hot.group.0 >> 32) as u32)?;
+            let rule = rule.of_table(table, by_id)?;
+            let voters = Vec::from_iter(table.current(hot.group)?.members.iter().map(|it| it.node));
+            let may_lead = |node: &NodeId| rule.admits(*node) && rule.may_lead(*node, &voters);
+            self.heat.spare.iter().any(may_lead).then_some(hot.group)
+        });
+        self.relievable = relievable.collect();
+    }
+
+    /// Whether the surveys have found a hot partition.
+    pub fn has_heat(&self) -> bool {
+        self.heat.lasting().next().is_some()
+    }
+
     /// Records a leader's answer to an order.
     pub fn record_answer(&mut self, parent: GroupId, answer: &SplitAnswer, now: Duration) {
         if let SplitAnswer::Refused(why) = *answer {
@@ -72,7 +95,7 @@ impl Chooser {
 
     /// Whether the surveys have found no large or hot partition.
     pub fn is_idle(&self) -> bool {
-        self.large.is_empty() && self.heat.lasting().next().is_none()
+        self.large.is_empty() && !self.has_heat()
     }
 
     /// The splits that a table can begin, most urgent first.
@@ -130,7 +153,7 @@ impl Chooser {
         let planned = table.partitions.len() + state.reservations.len();
         let room = (PARTITIONS_PER_NODE * self.heat.nodes).saturating_sub(planned);
         let hot = self.heat.lasting().filter(|hot| {
-            self.heat.has_spare_node
+            self.relievable.contains(&hot.group)
                 && !hot.is_one_key
                 && table.current(hot.group).is_some_and(|it| it.can_divide_at(hot.median))
         });

@@ -50,7 +50,8 @@ impl HotPartition {
 pub(super) struct Heat {
     /// Each with the number of surveys in a row that have shown it.
     hot: BTreeMap<GroupId, (HotPartition, u32)>,
-    pub(super) has_spare_node: bool,
+    /// The nodes that can take load.
+    pub(super) spare: Vec<NodeId>,
     pub(super) nodes: usize,
 }
 
@@ -61,8 +62,9 @@ impl Heat {
             let last = self.hot.get(&hot.group).filter(|it| it.0.is_one_key == hot.is_one_key);
             (hot.group, (hot, last.map_or(1, |it| it.1.saturating_add(1))))
         });
-        let has_spare_node = surveys.values().any(|it| it.busy_percent <= SPARE_PERCENT);
-        *self = Self { hot: hot.collect(), has_spare_node, nodes: surveys.len() };
+        let spare = surveys.iter().filter(|(_, it)| it.busy_percent <= SPARE_PERCENT);
+        let spare = spare.map(|(node, _)| *node).collect();
+        *self = Self { hot: hot.collect(), spare, nodes: surveys.len() };
     }
 
     pub(super) fn lasting(&self) -> impl Iterator<Item = HotPartition> {

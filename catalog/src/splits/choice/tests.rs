@@ -1,7 +1,8 @@
 use super::*;
 use crate::partitions::{SplitRecord, StoredPartition};
+use crate::rules::LabelledNode;
 use crate::splits::HotPartition;
-use crate::testing::{MemoryCatalog, Rng};
+use crate::testing::{MemoryCatalog, Rng, node_record};
 
 const TIMING: SplitTiming = SplitTiming::new(0, 0);
 
@@ -17,7 +18,14 @@ fn heated(table: &TableRecord, hash: fn(u64) -> u64, busy: [u32; 2], surveys: us
     let nodes = [(NodeId(1), survey(busy[0], hottest)), (NodeId(2), survey(busy[1], None))].into();
     let mut chooser = Chooser::default();
     (0..surveys).for_each(|_| chooser.set_surveys(&nodes, Duration::ZERO));
+    chooser.apply_rule(&Rule::default(), &mirror_of(table));
     chooser
+}
+
+fn mirror_of(table: &TableRecord) -> TableMirror {
+    let mut mirror = TableMirror::default();
+    mirror.set(&table.name, Some(table.clone()));
+    mirror
 }
 
 /// Records the table's split with this `number`.
@@ -72,6 +80,27 @@ fn lasting_load_splits_at_the_median_if_another_node_has_capacity() {
     assert_eq!(chosen(1, [90, 10], 2), None, "a burst");
     assert_eq!(chosen(1, [90, 70], 3), None, "no capacity");
     assert_eq!(chosen(1, [60, 10], 3), None, "not saturated");
+}
+
+#[test]
+fn load_splits_only_if_the_node_with_capacity_may_lead() {
+    for (placement, zone, label, is_dedicated, count) in [
+        (r#""leader_zone":"zone-1""#, "zone-1", "eu", false, 1),
+        (r#""leader_zone":"zone-1""#, "zone-2", "eu", false, 0),
+        (r#""label":"eu""#, "zone-2", "eu", true, 1),
+        (r#""label":"eu""#, "zone-2", "us", false, 0),
+        ("", "zone-2", "eu", true, 0),
+    ] {
+        let options = Some(format!(r#"{{"placement":{{{placement}}}}}"#));
+        let table = TableRecord { options, ..table(1) };
+        let mut nodes = [1, 2, 3].map(node_record).map(LabelledNode::without_labels);
+        (nodes[1].zone, nodes[1].labels.is_dedicated) = (zone.to_owned(), is_dedicated);
+        nodes[1].labels.names.insert(label.to_owned());
+        let mut chooser = heated(&table, |it| it, [90, 10], 3);
+        chooser.apply_rule(&Rule::new(&nodes, false), &mirror_of(&table));
+        let choices = chooser.choose(&table, &TIMING, Duration::ZERO);
+        assert_eq!(choices.len(), count, "{placement} {zone} {label}");
+    }
 }
 
 #[test]

@@ -16,6 +16,7 @@ use stator_catalog::mirror::TableMirror;
 use stator_catalog::moves::NodeReport;
 use stator_catalog::partitions::Parent;
 use stator_catalog::records::TableRecord;
+use stator_catalog::rules::Rule;
 use stator_catalog::splits::{
     Chooser, HotPartition, NodeSurvey, Parents, SplitPass, SplitTiming, has_work,
 };
@@ -115,7 +116,13 @@ impl SplitJob {
         timing.catalog_era = self.catalog_era();
         let (applied, cx) =
             (service.catalog_applied(), service.background_context(CATALOG_TIMEOUT));
-        let select = |all: &TableMirror| self.select(all, applied, &timing, memory);
+        let (has_heat, records) = (self.chooser.lock().has_heat(), service.records(&cx));
+        let nodes = if has_heat { records.labelled_nodes().await? } else { Vec::new() };
+        let is_strict = has_heat && records.replication().await?.strict_zones;
+        let select = |all: &TableMirror| {
+            self.chooser.lock().apply_rule(&Rule::new(&nodes, is_strict), all);
+            self.select(all, applied, &timing, memory)
+        };
         let mut tables = service.read_tables(&cx, select).await?;
         if tables.is_empty() {
             return Ok(true);
