@@ -17,7 +17,7 @@ fn a_table_follows_its_label_and_its_leader_zone() {
     let dir = directory();
     let start = |data: &str, flags: &str| {
         let mut command = serve(dir.path(), data);
-        command.args(flags.split(' '));
+        command.args(flags.split(' ')).arg("--backup-store=store");
         Running::start(command)
     };
     let first = start("1", "--zone a --labels eu,ssd");
@@ -44,6 +44,9 @@ fn a_table_follows_its_label_and_its_leader_zone() {
     assert!(eventually(|| place(&status()) == Some((vec![1, 2, 4], 2))), "{}", status());
     assert_eq!(run("table describe music -o json").json()["leader_zone"], "b");
 
+    let dumped = run("dump music");
+    assert!(dumped.code == Some(0) && dumped.err.contains("--label eu"), "{dumped:?}");
+
     run("table placement music --label=").refused(2);
     let changed = run("table placement music --leader-zone a -o json").json();
     assert_eq!(changed, json!({"label": "eu", "leader_zone": "a"}));
@@ -63,6 +66,15 @@ fn a_table_follows_its_label_and_its_leader_zone() {
         );
     }
     assert_eq!(run("table placement music -o json").json(), changed);
+
+    // A restore into too few zones fails, but casts no doubt on the revocations.
+    let id = status()["cluster_id"].take();
+    let folder = dir.path().join("store/stator").join(id.as_str().expect("an id"));
+    let stored = || std::fs::read_to_string(folder.join("settings.json")).unwrap_or_default();
+    assert!(eventually(|| stored().contains(r#"strict_zones\":true"#)), "{}", stored());
+    let (new, from) = (start("new", "--zone a"), format!("--from={}", folder.display()));
+    let refused = new.database().run(&["restore", "--all", "--trust-store", &from]).refused(1);
+    assert!(refused.contains("admin zones strict") && !refused.contains("revoked"), "{refused}");
 
     fourth.kill();
     let waits = || run("status").out.contains("2 partitions (music): healing waits");

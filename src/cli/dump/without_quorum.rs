@@ -15,7 +15,10 @@ pub(super) async fn describe(
 ) -> Result<TableDescription, Failure> {
     let error = match connection.client.describe_table().table_name(table).send().await {
         Ok(described) => match connection.client.with_stored_indexes(described.table).await {
-            Ok(table) => return Ok(table),
+            Ok(described) => {
+                warn_of_label(connection, table).await;
+                return Ok(described);
+            }
             Err(error) => error,
         },
         Err(error) => error,
@@ -30,6 +33,17 @@ pub(super) async fn describe(
         return Ok(described);
     }
     Err(connection.failure(error))
+}
+
+/// Ignores errors: older nodes lack the operation, and a dump needs no permission for it.
+async fn warn_of_label(connection: &Connection, table: &str) {
+    let placement = connection.client.describe_placement().table_name(table).send().await;
+    if let Some(label) = placement.unwrap_or_default().label {
+        note(format_args!(
+            "WARNING: the dump omits the label of {table}. To keep the items confined, create the \
+             target table with `--label {label}` before `stator load`."
+        ));
+    }
 }
 
 async fn describe_by_routes(connection: &Connection, table: &str) -> Option<TableDescription> {

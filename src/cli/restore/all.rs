@@ -9,10 +9,16 @@ use super::stored::StoredRestore;
 use crate::cli::backup;
 use crate::cli::output::{Failure, counted, note, print_error, time};
 
+/// The start of the problem that a node reports if it cannot enable strict zones.
+const ZONES_PROBLEM: &str = "zones are not strict:";
+
 impl StoredRestore<'_> {
     pub(super) async fn all(&self) -> Result<(), Failure> {
         // Revoked certificates must be out before the first item is in.
         let settings = self.settings().await.map_err(|failure| {
+            if failure.to_string().lines().all(|problem| problem.starts_with(ZONES_PROBLEM)) {
+                return failure.and("Once the nodes allow it, run `stator admin zones strict`.");
+            }
             failure.report();
             Failure::refused(
                 "the settings, revocations and keys are not all restored, so revoked certificates \
@@ -112,7 +118,7 @@ impl StoredRestore<'_> {
         let result = for_each_table(self.bars, restores).await;
         let restored = std::mem::take(&mut *lock());
         let is_protected = self.protect_all(&restored).await;
-        note("If the cluster had other regions, add them again.");
+        note("If the cluster had triggers, Kinesis destinations or other regions, add them again.");
         result.and(is_complete).and(is_protected)
     }
 

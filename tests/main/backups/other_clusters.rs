@@ -261,7 +261,7 @@ fn a_restore_of_all_tables_succeeds_if_nothing_is_missing() {
     let new = start("new");
     fs::write(new.folder_in(store), "no folder").expect("written");
     let restored = new.run("restore --all");
-    has(&restored.err, &["WARNING: notes has no backup in this cluster"]);
+    has(&restored.err, &["WARNING: notes has no backup in this cluster", "triggers, Kinesis"]);
     has(&restored.ok(), &["restored notes: 1 item"]);
 }
 

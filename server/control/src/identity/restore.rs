@@ -246,7 +246,7 @@ impl AccessControl {
             self.backups.tables.set_cluster_copies(request, cx).await?;
         }
         if settings.strict_zones && !restored.strict_zones {
-            // The keys are restored even if this cluster has too few zones.
+            // The keys are restored even with too few zones. The CLI matches this problem's prefix.
             match self.backups.tables.store_strict_zones(true, cx).await {
                 Ok(()) => restored.strict_zones = true,
                 Err(why) => {
