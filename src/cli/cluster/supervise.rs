@@ -244,7 +244,7 @@ impl Shared {
             let zone = zone.map(|zone| format!(" in zone {zone}")).unwrap_or_default();
             match pid {
                 Some(pid) => {
-                    print_status(format_args!("node {n}{zone}: {endpoint} (process {pid})"))
+                    print_status(format_args!("node {n}{zone}: {endpoint} (process {pid})"));
                 }
                 None => print_status(format_args!("node {n}{zone}: not running")),
             }

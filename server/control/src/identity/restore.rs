@@ -250,7 +250,7 @@ impl AccessControl {
             match self.backups.tables.store_strict_zones(true, cx).await {
                 Ok(()) => restored.strict_zones = true,
                 Err(why) => {
-                    answer.problems.push(format!("zones are not strict: {}", why.message()))
+                    answer.problems.push(format!("zones are not strict: {}", why.message()));
                 }
             }
         }
