@@ -6,6 +6,7 @@
 //!
 //! `run` writes JSON and the manifests. `parquet` writes its files from several `ranges` at a time.
 
+mod converter;
 mod layout;
 mod operations;
 mod parquet;

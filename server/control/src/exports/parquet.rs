@@ -16,7 +16,7 @@ use stator_model::schema::{KeyAttribute, KeySchema, KeyType};
 use stator_server_data::planted::{PlantedJobBug, planted_in_jobs};
 
 use super::ranges::{Portion, RangeReader, Row, RowSink, divide};
-use super::run::{convert, put_file};
+use super::run::put_file;
 use crate::bulk::{Attempt, Export, JobFiles, Stop};
 use crate::jobs::records::bulk::{KeyRange, ParquetOptions, ParquetPass, ParquetProgress};
 
@@ -227,9 +227,9 @@ impl Folder<'_> {
             Some(_) => Writer::for_changes(Vec::<u8>::new(), &schema),
             None => Writer::new(Vec::new(), &schema),
         };
-        let writer = convert(create).await?;
+        let writer = reader.converter.run(create).await?;
         let Portion { sink, items, item_bytes } = reader.read_portion(writer).await?;
-        let file = convert(move || sink.finish()).await?;
+        let file = reader.converter.run(move || sink.finish()).await?;
         let key = self.export.data_key(&self.id, number);
         let line = put_file(self.files, key, file.into(), items).await?;
         Ok(WrittenFile { line, items, item_bytes })

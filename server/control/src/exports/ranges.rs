@@ -10,7 +10,8 @@ use stator_backup::{Cut, Part, Store, Version, hash_of_key};
 use stator_model::{EncodedItem, Error, Item};
 use stator_storage::item::WALL_SHIFT;
 
-use super::run::{SIMULATED_FILE_BYTES, convert, push_copy};
+use super::converter::Converter;
+use super::run::{SIMULATED_FILE_BYTES, push_copy};
 use crate::bulk::{Export, Stop};
 use crate::jobs::records::bulk::KeyRange;
 
@@ -74,6 +75,7 @@ pub(super) struct RangeReader<'a> {
     last_hash: u64,
     /// The open part, and its last hash.
     open: Option<(Cut<'a>, u64)>,
+    pub(super) converter: Converter,
 }
 
 impl<'a> RangeReader<'a> {
@@ -84,7 +86,8 @@ impl<'a> RangeReader<'a> {
         range: &KeyRange,
     ) -> Self {
         let after = Some(STANDARD.decode(&range.after).unwrap_or_default().into());
-        Self { store, export, parts, after, last_hash: range.last_hash, open: None }
+        let converter = Converter::default();
+        Self { store, export, parts, after, last_hash: range.last_hash, open: None, converter }
     }
 
     /// The keys that it has not read yet.
@@ -104,7 +107,7 @@ impl<'a> RangeReader<'a> {
                 bytes += push_copy(&mut batch, &version);
             }
             let keys = self.export.keys.clone();
-            portion = convert(move || portion.with_batch(batch, &keys)).await?;
+            portion = self.converter.run(move || portion.with_batch(batch, &keys)).await?;
         }
         Ok(portion)
     }

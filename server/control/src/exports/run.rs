@@ -10,9 +10,9 @@ use serde_json::json;
 use stator_backup::{Cut, Part, Store as _, Version};
 use stator_model::Result;
 use stator_server_data::formats::WITH_CHECKED_BACKUPS;
-use stator_server_data::runtime::run_blocking;
 use tokio::time::Instant;
 
+use super::converter::Converter;
 use super::plan::{self, Step};
 use crate::backups::MomentObjects;
 use crate::bulk::{Attempt, Export, JobFiles, OBJECTS_MAX, POLL_INTERVAL, State, Stop};
@@ -93,6 +93,7 @@ impl Attempt<'_> {
     ) -> Result<(), Stop> {
         let (store, id) = (self.backups.store()?, self.record.id.clone());
         let file_bytes = stator_machine::simulated().map_or(FILE_BYTES, |_| SIMULATED_FILE_BYTES);
+        let mut converter = Converter::default();
         while let Step::Write { part, after } =
             plan::next_step(&self.record.progress, export.partitions, parts)
         {
@@ -109,9 +110,9 @@ impl Attempt<'_> {
                 let key = export.data_key(&id, self.record.progress.files);
                 plan::add_file(&mut self.record.progress, &versions, is_complete.then_some(part));
                 let (owned, count) = (export.clone(), versions.len() as u64);
-                let file =
-                    convert(move || owned.file(versions).map_err(|it| it.message().to_owned()))
-                        .await?;
+                let file = converter
+                    .run(move || owned.file(versions).map_err(|it| it.message().to_owned()))
+                    .await?;
                 lines.extend(put_file(files, key, file, count).await?.bytes());
                 self.record_files(export, files, lines).await?;
             }
@@ -179,14 +180,6 @@ pub(super) fn push_copy(batch: &mut Vec<Version>, version: &Version) -> usize {
     let bytes = before.iter().chain(&item).map(Bytes::len).sum::<usize>();
     batch.push(Version { key: copy(&version.key), before, item, time: version.time });
     size_of::<Version>() + bytes
-}
-
-/// Converts items on a thread that may block. An error ends the export.
-pub(super) async fn convert<T: Send + 'static>(
-    work: impl FnOnce() -> Result<T, String> + Send + 'static,
-) -> Result<T, Stop> {
-    let result = run_blocking(work).await.unwrap_or_else(|_| Err("cannot write a file".to_owned()));
-    result.map_err(|why| Stop::failed("InternalServerError", why))
 }
 
 /// Stores a data file with so many items, and returns its line for the manifest.
