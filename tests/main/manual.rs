@@ -159,7 +159,7 @@ fn the_first_steps_work() {
     assert!(output[2].contains("1971") && output[3].contains("1971"), "{output:?}");
     tokio::runtime::Runtime::new().expect("a runtime").block_on(async {
         stand_in::ENDPOINT.set(database.endpoints().to_owned()).expect("set only once");
-        programs::put().await.expect("put");
+        programs::put_once().await.expect("put");
         programs::put_once().await.expect_err("the item exists");
         let embedded = stator::in_memory().await.expect("opened");
         programs::create(&embedded.client()).await.expect("a new database is empty");
@@ -263,21 +263,6 @@ fn the_links_have_targets() {
 /// Copies of the Rust examples in the docs. A test checks that they match.
 mod programs {
     use super::stand_in as stator_client;
-
-    #[rustfmt::skip]
-    pub(super) async fn put() -> stator_client::Result<()> {
-        use stator_client::{AttributeValue, Client};
-
-        let client = Client::connect(["http://127.0.0.1:7400", "http://127.0.0.1:7410", "http://127.0.0.1:7420"])?;
-        client
-            .put_item()
-            .table_name("music")
-            .item("artist", AttributeValue::from("No One You Know"))
-            .item("song", AttributeValue::from("Somewhere Down The Road"))
-            .send()
-            .await?;
-        Ok(())
-    }
 
     #[rustfmt::skip]
     pub(super) async fn put_once() -> stator_client::Result<()> {
@@ -388,5 +373,5 @@ fn the_rust_examples_match_their_compiled_copies() {
             count += 1;
         }
     }
-    assert_eq!(count, 8);
+    assert_eq!(count, 7);
 }
