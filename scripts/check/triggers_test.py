@@ -23,6 +23,7 @@ from aws_lambda_powertools.utilities.batch import (
     process_partial_response,
 )
 from aws_lambda_powertools.utilities.batch.exceptions import BatchProcessingError
+from moto.kinesis.models import Shard
 from moto.server import ThreadedMotoServer
 from rolling import HOST, connect, wait_until
 from splits import temporary_cluster
@@ -200,6 +201,16 @@ class Powertools(Case):
 class Kinesis(Case):
     def setUp(self) -> None:
         logging.getLogger("werkzeug").setLevel(logging.ERROR)
+        # In moto, concurrent puts can get the same sequence number, and one is then lost.
+        lock, put_record = threading.Lock(), Shard.put_record
+
+        def put_alone(*arguments: Any) -> Any:
+            with lock:
+                return put_record(*arguments)
+
+        patch = mock.patch.object(Shard, "put_record", put_alone)
+        patch.start()
+        self.addCleanup(patch.stop)
         moto = ThreadedMotoServer(HOST, 0, verbose=False)
         moto.start()
         self.addCleanup(moto.stop)

@@ -6,7 +6,7 @@ use stator_model::api::KINESIS_TRIGGER;
 use stator_model::{Error, Result};
 use stator_server_data::context::CallContext;
 
-use super::TriggerOperations;
+use super::{TriggerOperations, plan};
 use crate::status::triggers::{combined, leaders};
 
 /// The most records that one call of PutRecords takes.
@@ -24,6 +24,8 @@ pub struct KinesisDestination {
 #[derive(Debug)]
 pub struct KinesisDescription {
     pub active: Option<KinesisDestination>,
+    /// Whether a partition may not record changes for it yet.
+    pub is_enabling: bool,
     /// Why the active destination gets no records.
     pub problem: Option<String>,
     /// The ARN of another one that was disabled last.
@@ -74,10 +76,11 @@ impl TriggerOperations {
             }
             None => None,
         };
+        let is_enabling = trigger.is_some_and(|it| plan::is_starting(&table, it));
         let active = trigger.and_then(KinesisDestination::of);
         let is_other = |arn: &String| active.as_ref().is_none_or(|it| it.stream_arn != *arn);
         let disabled = table.settings.disabled_kinesis.filter(is_other);
-        Ok(KinesisDescription { active, problem, disabled })
+        Ok(KinesisDescription { active, is_enabling, problem, disabled })
     }
 
     pub async fn enable_kinesis(

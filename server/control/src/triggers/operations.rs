@@ -68,7 +68,11 @@ impl TriggerOperations {
             self.outbound.check(&target).await.map_err(Error::validation)?;
         }
         self.tables.service.await_trigger_format(cx).await?;
-        let table = self.change(table_name, cx, |it| plan::settings(it, define(it)?)).await?;
+        let mut table = self.change(table_name, cx, |it| plan::settings(it, define(it)?)).await?;
+        self.tables.await_answered_changes(Some(vec![table_name]), cx).await;
+        if let Ok(current) = self.tables.existing_table(table_name, cx).await {
+            table.settings.taken_up = current.settings.taken_up;
+        }
         Ok(plan::describe(&table, plan::find(&table, &new.name)?))
     }
 
@@ -109,7 +113,7 @@ impl TriggerOperations {
                 (plan::describe(table, trigger), combined(table, trigger.id, &leaders));
             (it.lag_ms, it.missed_ms) = (state.lag_ms, state.missed_ms);
             let uncounted = count.as_ref().err().map(|why| format!("cannot count failures: {why}"));
-            it.last_error = state.problem.or(uncounted);
+            it.last_error = it.last_error.or(state.problem).or(uncounted);
             it.abandoned = count.unwrap_or(0).into();
             answer.triggers.push(it);
         }

@@ -125,5 +125,30 @@ pub(super) fn describe(table: &TableRecord, trigger: &TriggerRecord) -> TriggerD
     it.options.retries_max = limit(trigger.retries_max.map(u64::from));
     it.options.age_max_s = limit(trigger.age_max_ms.map(|ms| ms / 1000));
     it.options.is_paused = Some(trigger.is_paused);
+    it.last_error = is_starting(table, trigger).then(|| {
+        "it has not started in every partition yet, and can miss changes until then".to_owned()
+    });
     it
+}
+
+/// Whether a partition may still lack the trigger. Its creation waits only briefly for them.
+pub(super) const fn is_starting(table: &TableRecord, trigger: &TriggerRecord) -> bool {
+    table.settings.taken_up < trigger.id
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::status::testing::table;
+
+    #[test]
+    fn a_trigger_is_active_only_when_every_partition_has_it() {
+        let mut songs = table("songs", 1, 3);
+        let new = TriggerRecord::new("a".to_owned(), TriggerTarget::Function("f".into()), None, 0);
+        songs.settings = songs.settings.with_trigger(new);
+        let state = |it: &TableRecord| describe(it, &it.settings.triggers[0]).state();
+        assert_eq!(state(&songs), "failing");
+        songs.settings.taken_up = songs.settings.version;
+        assert_eq!(state(&songs), "active");
+    }
 }

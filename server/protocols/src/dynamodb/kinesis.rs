@@ -92,14 +92,14 @@ impl KinesisCall {
 
 fn describe(
     table: &str,
-    KinesisDescription { active, problem, disabled }: KinesisDescription,
+    KinesisDescription { active, is_enabling, problem, disabled }: KinesisDescription,
 ) -> Vec<u8> {
     let mut list = Vec::from_iter(active.map(|it| {
         let precision = if it.has_microseconds { "MICROSECOND" } else { "MILLISECOND" };
         let description = problem.map(|why| format!("The destination gets no records: {why}"));
         without_nulls(json!({
             "StreamArn": it.stream_arn,
-            "DestinationStatus": "ACTIVE",
+            "DestinationStatus": if is_enabling { "ENABLING" } else { "ACTIVE" },
             "DestinationStatusDescription": description,
             PRECISION: precision,
         }))
