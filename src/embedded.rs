@@ -414,9 +414,11 @@ mod tests {
     async fn an_older_directory_gets_the_newest_format_only_on_request() {
         let dir = tempfile::tempdir().expect("a directory");
         let identity = || std::fs::read_to_string(dir.path().join("node.toml")).expect("readable");
-        for (format, before, after) in
-            [(6, "format = 1", "format = 3"), (7, "format = 3", "format = 4")]
-        {
+        for (format, before, after) in [
+            (6, "format = 1", "format = 3"),
+            (7, "format = 3", "format = 4"),
+            (8, "format = 4", "format = 5"),
+        ] {
             let mut options = OpenOptions::new().log_segment_bytes(8 << 20);
             options.config.newest_format = format;
             let database = options.open(dir.path()).await.expect("opens");

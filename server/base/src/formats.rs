@@ -2,8 +2,10 @@
 //! the one that a cluster writes.
 
 /// The newest format that this program knows.
-pub const NEWEST: u32 = WITH_CHECKED_BACKUPS;
+pub const NEWEST: u32 = WITH_WORK_REPORTS;
 
+/// The format from which nodes report their background work, and its losses are stored.
+pub const WITH_WORK_REPORTS: u32 = 8;
 /// The format from which the cluster records damage in its backups, and backs up its settings.
 pub const WITH_CHECKED_BACKUPS: u32 = 7;
 /// The format from which tables may have backup schedules.

@@ -25,7 +25,7 @@ use stator_test_support::process::{
 const ADDRESSES: [&str; 3] = ["127.0.0.1:7600", "127.0.0.1:7610", "127.0.0.1:7620"];
 const WRITERS: i64 = 4;
 /// The format that the current program writes.
-const FORMAT: u32 = 7;
+const FORMAT: u32 = 8;
 
 fn start(dir: &Path, index: usize, released: Option<&str>) -> Running {
     Running::start(serve(dir, index, released))

@@ -32,7 +32,9 @@ use stator_model::{Error, Item, Result};
 use stator_proto::peer::v1 as wire;
 use stator_server_data::context::CallContext;
 use stator_server_data::dir;
-use stator_server_data::formats::{FIRST, WITH_CHECKED_BACKUPS, WITH_TRANSACTIONS};
+use stator_server_data::formats::{
+    FIRST, WITH_CHECKED_BACKUPS, WITH_TRANSACTIONS, WITH_WORK_REPORTS,
+};
 
 use super::Membership;
 
@@ -149,7 +151,8 @@ impl Membership {
 /// The format of `node.toml` that keeps out the programs that do not know a cluster's `format`.
 const fn directory_format(format: u32) -> Option<u64> {
     match format {
-        WITH_CHECKED_BACKUPS.. => Some(dir::FORMAT),
+        WITH_WORK_REPORTS.. => Some(dir::FORMAT),
+        WITH_CHECKED_BACKUPS => Some(dir::COMPRESSION_FORMAT),
         WITH_TRANSACTIONS => Some(dir::TLS_AND_TRANSACTIONS_FORMAT),
         _ => None,
     }
@@ -168,6 +171,7 @@ mod tests {
     #[test]
     fn each_new_format_keeps_the_previous_version_out_of_the_directory() {
         assert_eq!(directory_format(WITH_TRANSACTIONS), Some(3), "the newest that 0.1.2 reads");
+        assert_eq!(directory_format(WITH_CHECKED_BACKUPS), Some(4), "the newest that 0.1.3 reads");
         for format in WITH_TRANSACTIONS..=NEWEST {
             assert!(directory_format(format) > directory_format(format - 1), "format {format}");
         }
