@@ -16,6 +16,7 @@
 //! | `setting` | `copies` | the cluster's number of copies, and whether its zones are strict | the operator's commands |
 //! | `setting` | `forgotten` | the highest id of a table whose replicas stay although it has no record | the restoration of the catalog's quorum |
 //! | `archive`, `backup`, `transfer`, `failure` | a folder, an id | a [`Document`](crate::archives::Document) | the operations on backups, the controller |
+//! | `stalls` | a node's id | its background work that has not advanced for long, from format 8 | the node |
 //! | `region` | the region's name | [`RegionRecord`](crate::regions::RegionRecord) | the node that connects its cluster to another |
 
 mod schema;

@@ -90,17 +90,6 @@ pub fn check(table: &TableRecord, is_for_tests: bool) -> Result<()> {
     Err(Error::validation(text(why)))
 }
 
-/// Fails for a table that is being replaced if that takes unusually long.
-pub fn check_progress(table: &TableRecord, now_ms: u64) -> Result<()> {
-    const USUAL_MS: u64 = 10_000;
-    if table.lineage.truncation.is_none_or(|it| now_ms.saturating_sub(it.time_ms) < USUAL_MS) {
-        return Ok(());
-    }
-    let what = "the table serves no requests until its truncation ends, which needs a quorum of \
-                each partition: start the stopped nodes, or remove the lost ones";
-    Err(Error::new(ErrorKind::Unavailable, what))
-}
-
 /// Starts to truncate an active table. Returns false if `table` is outdated.
 pub async fn begin(
     catalog: &CatalogClient<impl CatalogTransport>,

@@ -106,6 +106,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has lost changes that the backup store lacked"
 
+      - alert: StatorWorkNeedsAttention
+        expr: max by (job, kind, table, name, state) (stator_work_lag_seconds{state=~"near_loss|stuck|ended|lost"})
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "Background work is {{ $labels.state }}: {{ $labels.kind }} {{ $labels.name }} {{ $labels.table }}"
+
       - alert: StatorRequestsFail
         expr: sum by (job) (rate(stator_requests_total{result=~"fault|unavailable|deadline_exceeded|uncertain"}[5m])) / sum by (job) (rate(stator_requests_total[5m])) > 0.01
         for: 5m

@@ -45,6 +45,7 @@ use crate::mailbox::{HELD_MAX, Inbox, Mailbox};
 use crate::recorder::Recorder;
 use crate::registry::Replicas;
 use crate::snapshots::outgoing::Order;
+use crate::work::SnapshotPhase;
 use crate::write_times::{TimedWrites, WriteTimes};
 
 /// Pause before the host checks a busy or full log again, in nanoseconds.
@@ -353,9 +354,11 @@ impl HostLoop {
         // Send cancellations before new requests: a group may cancel a snapshot and request the
         // next one in the same turn.
         for group in effects.snapshots_over {
+            links.replicas.work.transfers.record_end(group, None);
             links.outbound.order_snapshot(Order::Over { group });
         }
         for (group, to) in effects.snapshots_wanted {
+            links.replicas.work.transfers.record_phase(group, SnapshotPhase::Wanted);
             links.outbound.order_snapshot(Order::Wanted { group, to });
         }
         for group in effects.removed {

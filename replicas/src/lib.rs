@@ -36,7 +36,8 @@
 //! - `triggers`: delivers changes to functions and other receivers, each as a `stream_record`.
 //! - `splits`: splits the partitions that this node leads. `load`: measures their use.
 //! - `vectors`: searches the replicas of vector indexes, and builds their graphs.
-//! - `supervisor`: starts and stops the background work of leaders.
+//! - `supervisor`: starts and stops the background work of leaders. `work`: the facts that all
+//!   background work reports.
 //! - [`wiring`]: connects the loops. [`runtime`]: runs the tasks.
 //! - [`mailbox`], [`clock`], [`component`], [`between_writes`]: drive the loops. [`recorder`]:
 //!   reports what the loops do, for metrics and tests.
@@ -97,6 +98,8 @@ pub mod upkeep;
 pub mod vectors;
 pub mod views;
 pub mod wiring;
+#[doc(hidden)]
+pub mod work;
 mod write_times;
 
 pub use applier::{ApplyEvent, ApplyLoop, ApplyMailbox};

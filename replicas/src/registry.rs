@@ -119,6 +119,7 @@ pub struct Replicas {
     pub load: crate::load::LoadMeter,
     #[doc(hidden)]
     pub vectors: crate::vectors::VectorCaches,
+    pub(crate) work: crate::work::WorkSignals,
     running: RwLock<BTreeMap<GroupId, Arc<Replica>>>,
     /// Replicas that stopped on a fault, with the reason.
     failed: RwLock<BTreeMap<GroupId, String>>,

@@ -4,12 +4,17 @@
 //! - A round is one task that visits all partitions: expiry, trimming, tombstones, locks and tokens.
 //!   So an idle partition needs no timer, and the round bounds the work of the whole node.
 //!
+//! Both report their pending work to the [`Observer`]: a duty through `Duty::observe`, and a round
+//! through the result of each visit.
+//!
 //! # Invariants
 //! - All work for a partition is cancelled when its `Leadership` ends. So it may end at any point.
 //! - The supervisor notices a change up to `POLL_INTERVAL` late. So safety never depends on it, and
 //!   a step that deletes data reads the settings again.
 
 mod leadership;
+mod observer;
+mod round;
 mod tasks;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,7 +27,9 @@ use stator_consensus::GroupId;
 use stator_model::sync::Mutex;
 use tokio::sync::Notify;
 
-pub(crate) use self::leadership::Leaderships;
+use self::leadership::Leaderships;
+pub use self::observer::Observer;
+pub(crate) use self::round::{REFUSED, Round, Visit};
 pub(crate) use self::tasks::{Duty, LedPartition, LedPartitions, TaskName, Tasks};
 use crate::{Replica, Resources};
 
@@ -49,12 +56,17 @@ impl Rechecks {
     }
 }
 
+/// Wraps each task of a duty, given its kind. Tests use it to stop tasks.
+pub type TaskWrapper =
+    Box<dyn Fn(&'static str, BoxFuture<'static, ()>) -> BoxFuture<'static, ()> + Send + Sync>;
+
 /// Owns the background work of a node's leaders.
 pub struct Supervisor {
     node: Arc<Resources>,
     rechecks: Arc<Rechecks>,
-    duties: Vec<Box<dyn Duty>>,
-    rounds: Vec<(&'static str, BoxFuture<'static, ()>)>,
+    duties: Vec<Arc<dyn Duty>>,
+    rounds: Vec<(Round, BoxFuture<'static, ()>)>,
+    wrapper: TaskWrapper,
     led: LedPartitions,
     leaderships: Leaderships,
 }
@@ -62,27 +74,47 @@ pub struct Supervisor {
 impl Supervisor {
     pub(crate) fn new(node: Arc<Resources>, rechecks: Arc<Rechecks>) -> Self {
         let (duties, rounds, leaderships) = Default::default();
-        Self { node, rechecks, duties, rounds, led: BTreeMap::new(), leaderships }
+        let wrapper: TaskWrapper = Box::new(|_, task| task);
+        Self { node, rechecks, duties, rounds, wrapper, led: BTreeMap::new(), leaderships }
     }
 
     pub(crate) fn with_duty(mut self, duty: impl Duty) -> Self {
-        self.duties.push(Box::new(duty));
+        self.duties.push(Arc::new(duty));
         self
     }
 
+    /// Adds a round that pauses for at most `interval` between its passes.
     pub(crate) fn with_round<F: Future<Output = ()> + Send + 'static>(
         mut self,
         name: &'static str,
-        round: impl FnOnce(Leaderships) -> F,
+        interval: Duration,
+        run: impl FnOnce(Round) -> F,
     ) -> Self {
-        self.rounds.push((name, round(self.leaderships.clone()).boxed()));
+        let round = Round::new(name, interval, self.leaderships.clone());
+        self.rounds.push((round.clone(), run(round).boxed()));
         self
+    }
+
+    #[must_use]
+    pub fn with_wrapper(self, wrapper: TaskWrapper) -> Self {
+        Self { wrapper, ..self }
+    }
+
+    /// Observes the duties and rounds that were added so far.
+    #[must_use]
+    pub fn observer(&self) -> Observer {
+        Observer {
+            node: self.node.clone(),
+            duties: self.duties.clone(),
+            rounds: self.rounds.iter().map(|(round, _)| round.clone()).collect(),
+            settings: BTreeMap::new(),
+        }
     }
 
     /// Returns the rounds and the supervisor's own task, with their names. Each runs until it is
     /// cancelled.
     pub fn into_tasks(mut self) -> Vec<(&'static str, BoxFuture<'static, ()>)> {
-        let mut tasks = std::mem::take(&mut self.rounds);
+        let mut tasks: Vec<_> = self.rounds.drain(..).map(|(it, task)| (it.name, task)).collect();
         tasks.push(("the supervisor of leaders", self.supervise().boxed()));
         tasks
     }
@@ -127,7 +159,7 @@ impl Supervisor {
         if !Arc::ptr_eq(&partition.leadership.replica, replica) {
             *partition = begin();
         }
-        partition.update(&self.node, &self.duties);
+        partition.update(&self.node, &self.duties, &self.wrapper);
     }
 }
 

@@ -169,6 +169,7 @@ fn json(cluster: &DescribeClusterResponse, polled: &[serde_json::Value]) -> Resu
         "settings_backup_problem": cluster.settings_backup_problem,
         "splits": splits,
         "triggers": Vec::from_iter(cluster.triggers.iter().map(trigger)),
+        "work": Vec::from_iter(cluster.work.iter().map(work)),
         "partition_count": cluster.partition_count,
         "partitions": cluster.partitions.iter().map(partition).collect::<Vec<_>>(),
     }))
@@ -183,6 +184,16 @@ fn trigger(it: &stator_proto::v1::TriggerHealth) -> serde_json::Value {
         "table": it.table_name, "name": it.trigger_name, "lag_ms": it.lag_ms,
         "paused": it.is_paused, "failing": it.is_failing, "ended": it.has_ended,
         "missed_ms": it.missed_ms, "abandoned_ms": it.abandoned_ms,
+    })
+}
+
+fn work(it: &stator_proto::v1::WorkReport) -> serde_json::Value {
+    json!({
+        "kind": it.kind, "table": it.table_name, "name": it.name,
+        "state": stator_server::advice::work_state_name(it.state()), "workers": it.workers,
+        "node": (it.node_id > 0).then_some(it.node_id), "group": it.group,
+        "target_group": it.target_group, "stalled_ms": it.stalled_ms, "lag_ms": it.lag_ms,
+        "error": it.error,
     })
 }
 

@@ -79,6 +79,8 @@ mod split_shards;
 #[cfg(feature = "cli")]
 mod splits;
 #[cfg(feature = "cli")]
+mod stuck_work;
+#[cfg(feature = "cli")]
 mod traces;
 #[cfg(feature = "cli")]
 mod triggers;

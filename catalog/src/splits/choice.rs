@@ -112,6 +112,15 @@ impl Chooser {
         choices
     }
 
+    /// Whether a table has begun a split, or needs one that the limits allow.
+    pub fn is_due(&self, table: &TableRecord, timing: &SplitTiming) -> bool {
+        let is_allowed = |it: &Choice| {
+            !self.is_cluster_full
+                && obstacle(table, it.reason, timing) != Some(Obstacle::PartitionLimit)
+        };
+        !table.lineage.state.reservations.is_empty() || self.needed(table).iter().any(is_allowed)
+    }
+
     /// Describes what keeps a table from a split that it needs, if that lasts.
     pub fn problem(&self, table: &TableRecord, timing: &SplitTiming) -> Option<String> {
         let name = &table.name;

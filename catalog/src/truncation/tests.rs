@@ -120,8 +120,6 @@ fn a_table_that_may_have_a_quorum_is_not_replaced() {
     let world = truncating(2);
     run(reconcile(&world));
     assert_eq!(world.catalog.table().id, OLD_ID);
-    let is_reported = |now_ms| check_progress(&world.catalog.table(), now_ms).is_err();
-    assert_eq!([1000, 60_000].map(is_reported), [false, true]);
 }
 
 #[test]

@@ -4,10 +4,12 @@
 //! - `upload`: closes times, and sends the changes and bases. `reading`: reads them from the engine.
 //! - `upload::handover`: passes a history from a split parent to its children.
 //! - `restore`: writes the items of a manifest through the log.
+//! - `observation`: the pending work, for the account.
 //!
 //! A task keeps its progress in its partition's settings, so the next leader continues it. It may
 //! end at any point. A deposed leader that still uploads sends only committed data.
 
+mod observation;
 mod reading;
 mod restore;
 mod upload;
@@ -27,6 +29,7 @@ use tokio::sync::{Notify, Semaphore};
 use crate::Replica;
 use crate::supervisor::{Duty, LedPartitions, Supervisor, TaskName, Tasks};
 use crate::upkeep::Upkeep;
+use crate::work::{Work, WorkKind};
 
 /// One task restores a partition, and then uploads it.
 const TASK: TaskName<'_> = ("archive", "");
@@ -166,6 +169,10 @@ impl Duty for ArchiveDuty {
         }
     }
 
+    fn observe(&self, replica: &Replica, settings: &Settings, all: &mut Vec<Work>) {
+        all.extend(self.pending(replica, settings));
+    }
+
     fn after_poll(&self, led: &LedPartitions) {
         let (archives, node) = (&self.archives, &self.upkeep.node);
         archives.wanted.lock().retain(|group, _| led.contains_key(group));
@@ -228,6 +235,11 @@ impl Leader {
             }
             self.upkeep.node.runtime.sleep(backoff.next_pause()).await;
         }
+    }
+
+    /// Waits for other partitions.
+    async fn queue<T>(&self, kind: WorkKind, turn: impl Future<Output = T>) -> T {
+        self.upkeep.node.replicas.work.queues.wait((kind, self.replica.spec.group, 0), turn).await
     }
 
     fn settings(&self) -> Result<Settings, Failure> {

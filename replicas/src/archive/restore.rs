@@ -19,6 +19,7 @@ use stator_storage::partition::{ArchiveStep, Settings};
 
 use super::{Failure, Leader, PAUSE_MIN};
 use crate::Replica;
+use crate::work::WorkKind;
 
 /// If no earlier partition makes progress, a partition waits this long for each that is not loaded.
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -52,9 +53,9 @@ impl Leader {
     /// Loads the remaining items, and ends the restore unless the failure is temporary.
     pub(super) async fn restore(&self, restore: Restore) -> Result<(), Failure> {
         if restore.after.is_empty() {
-            self.await_turn().await;
+            self.queue(WorkKind::Restore, self.await_turn()).await;
         }
-        let _permit = self.archives.restores.acquire().await;
+        let _permit = self.queue(WorkKind::Restore, self.archives.restores.acquire()).await;
         let end = match self.load(restore).await {
             Ok(()) => Ok(()),
             Err(Failure::Store(error)) if !error.is_temporary() => Err(error.to_string()),

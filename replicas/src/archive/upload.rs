@@ -29,6 +29,7 @@ use super::reading::{self, NextChanges};
 use super::{ArchiveEvent, Failure, Leader, PAUSE_MIN, POLL_INTERVAL};
 use crate::bulk;
 use crate::runtime::{Instant, until};
+use crate::work::WorkKind;
 
 /// A run of changes counts as this share of `rebase_bytes` at least, because each one costs a
 /// restore a request.
@@ -138,7 +139,7 @@ impl Uploader {
         archive: Archive,
     ) -> Result<(Archive, Closed), Failure> {
         let archives = &leader.archives;
-        let _permit = archives.uploads.acquire().await;
+        let _permit = leader.queue(WorkKind::Archive, archives.uploads.acquire()).await;
         leader.check_store(&archive).await?;
         let begun = leader.upkeep.node.runtime.now();
         let close = ArchiveStep::Close(archives.wanted_ms(leader.replica.spec.group));

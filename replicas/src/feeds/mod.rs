@@ -3,6 +3,7 @@
 //!
 //! - `sending`: sends the existing items, and then each change.
 //! - `handover`: lets the receivers catch up before a split.
+//! - `observation`: lists the feeds that have changes to send.
 //! - `initial_sync`: checks whether a new region has all existing items.
 //! - [`FeedProgress`]: the replication progress of each receiver. [`FeedSignals`]: wakes feeds, and
 //!   lets readers wait for them.
@@ -12,6 +13,7 @@
 
 mod handover;
 mod initial_sync;
+mod observation;
 mod progress;
 mod sending;
 mod signals;

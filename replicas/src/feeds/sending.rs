@@ -4,8 +4,8 @@
 //! A feed asks the receiver for its position and continues from there, so it can end at any point,
 //! such as a change of leaders or a crash. An idle feed sleeps until its replica applies an entry.
 //! One delivery is in flight at a time, and later writes gather for the next one, unless a reader
-//! of the index waits for them. After a failure, the feed waits and then asks for the position
-//! again.
+//! of the index waits for them. After a failure, the other feeds to the same receiver continue for a
+//! pause. Then all start again, because the receiver's partitions may have changed.
 
 mod backfill;
 mod inheritance;
@@ -20,7 +20,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::future::try_join_all;
+use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
 use stator_catalog::indexes::ENTRIES;
 use stator_consensus::GroupId;
 use stator_model::backoff::Backoff;
@@ -39,6 +40,7 @@ use self::backfill::{BackfillPermit, PERMIT_TIME_MAX};
 use self::shared::Shared;
 pub(crate) use self::tasks::FeedDuty;
 pub(super) use self::tasks::{FeedSpec, feeds_in};
+use super::observation::FeedHistory;
 use super::{FeedProgress, FeedTransport, Target};
 use crate::runtime::until;
 use crate::{Replica, Resources};
@@ -65,6 +67,13 @@ const CLEANUP_DELAY_INDEX: Duration = Duration::from_secs(30);
 /// of waiting reads, and each refusal restarts the feeds to all receivers.
 const READS_MAX: usize = 4;
 
+#[derive(PartialEq)]
+enum FeedEnd {
+    /// The region or index was removed from the table.
+    Removed,
+    Failed,
+}
+
 /// Sends a partition's writes to one region or index.
 struct Feeder {
     node: Arc<Resources>,
@@ -81,37 +90,50 @@ struct Feeder {
 }
 
 impl Feeder {
+    /// Runs until the region or index is removed from the table.
     async fn run(self) {
         let runtime = &self.node.runtime;
         let mut backoff = Backoff::new(FAILED_MIN, FAILED_MAX);
         loop {
             let begun = runtime.now();
-            let Err(error) = self.feed().await else { return };
-            let (group, to) = (self.replica.spec.group.0, &self.to.name);
-            tracing::debug!(group, ?to, %error, "cannot replicate to another region or an index: will retry");
-            self.record_failure();
+            // Not `try_join_all`: above 30 futures it holds an error back until all earlier futures
+            // have ended, and a healthy feed never ends.
+            let mut feeds = FuturesUnordered::new();
+            match self.find_targets().await {
+                Ok(targets) => feeds.extend(targets.into_iter().map(|it| self.feed_until_end(it))),
+                Err(error) => self.record_failure(None, &error),
+            }
+            if feeds.next().await == Some(FeedEnd::Removed) {
+                return;
+            }
             let has_advanced = self.has_advanced.swap(false, Ordering::Relaxed);
-            runtime.sleep(next_pause(&mut backoff, has_advanced, runtime.since(begun))).await;
+            let pause = next_pause(&mut backoff, has_advanced, runtime.since(begun));
+            let others = async {
+                feeds.count().await;
+                std::future::pending::<()>().await;
+            };
+            runtime.timeout(pause, others).await;
         }
     }
 
-    /// Sends this partition's writes to all target partitions concurrently, until one fails.
-    /// Returns `Ok` if the region or index was removed from the table.
-    async fn feed(&self) -> Result<()> {
+    /// Finds the receiving partitions, and resets their status.
+    async fn find_targets(&self) -> Result<Vec<Target>> {
         let targets = self.transport.targets(&self.replica.spec, &self.to.follower).await?;
-        let name = (self.replica.spec.group, self.to.name.clone());
-        {
-            let mut feeds = self.feeds.progress.lock();
-            let feed = feeds.entry(name).or_default();
-            // Reset each target's status, but keep reporting the previous lag until the target
-            // answers.
-            let oldest_ms = feed.values().filter_map(|status| status.oldest_ms).min();
-            let unknown = targets.iter().map(|to| (to.group, self.status(None, oldest_ms)));
-            *feed = unknown.collect();
-        }
-        try_join_all(targets.into_iter().map(|target| self.feed_partition(target)))
-            .await
-            .map(|_| ())
+        let mut feeds = self.feeds.progress.lock();
+        let feed = feeds.entry((self.replica.spec.group, self.to.name.clone())).or_default();
+        // Keep reporting the previous lag until a target answers. New targets get the highest.
+        let oldest_ms = feed.values().filter_map(|status| status.oldest_ms).min();
+        let lag = |to: &Target| feed.get(&to.group).map_or(oldest_ms, |status| status.oldest_ms);
+        let unknown = targets.iter().map(|to| (to.group, self.status(None, lag(to))));
+        *feed = unknown.collect();
+        Ok(targets)
+    }
+
+    async fn feed_until_end(&self, target: Target) -> FeedEnd {
+        let group = target.group;
+        let Err(error) = self.feed_partition(target).await else { return FeedEnd::Removed };
+        self.record_failure(Some(group), &error);
+        FeedEnd::Failed
     }
 
     /// Asks the target partition for its feed position, and then keeps sending it all later writes.
@@ -164,7 +186,7 @@ impl Feeder {
                 }
                 None => {
                     if place.as_ref().is_some_and(|place| place.copying.is_some()) {
-                        turn = BackfillPermit::take(self).await;
+                        turn = BackfillPermit::take(self, &target).await;
                     }
                     read_at = runtime.now();
                     let Some(delivery) = self.next(&target, place.clone()).await? else {
@@ -342,7 +364,10 @@ impl Feeder {
             // Only a read after this answer proves that the partition still owns its hashes (R68).
             self.shared.lock().await.take();
         }
-        self.has_advanced.fetch_or(answer.taken > 0, Ordering::Relaxed);
+        if answer.taken > 0 {
+            self.has_advanced.store(true, Ordering::Relaxed);
+            self.update_history(target.group, FeedHistory::record_advance);
+        }
         Ok((source, answer.taken))
     }
 }

@@ -14,6 +14,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::source::{OutgoingFrame, Source};
 use crate::runtime::OwnedTask;
+use crate::work::SnapshotPhase;
 use crate::{ApplyMailbox, Resources, SnapshotStep};
 
 /// How long a task waits for the Raft message that announces its prepared snapshot. Raft
@@ -135,8 +136,14 @@ impl OutgoingSnapshot {
         let sent = if replica.is_some_and(|replica| replica.compared.is_suspect()) {
             Err("this replica differs from the majority and cannot be copied".to_owned())
         } else {
+            self.node.replicas.work.transfers.record_phase(self.group, SnapshotPhase::Queued);
             transport.send(&mut self).await
         };
+        let transfers = &self.node.replicas.work.transfers;
+        match &sent {
+            Ok(()) => transfers.record_arrival(self.group),
+            Err(why) => transfers.record_end(self.group, Some(why.clone())),
+        }
         self.has_arrived = sent.is_ok();
         let partition = self.node.replicas.name_of(self.group);
         let members = self.node.replicas.get(self.group).map(|replica| replica.configuration());
@@ -155,6 +162,7 @@ impl OutgoingSnapshot {
     /// The replica cannot be read, or the snapshot is not needed any more.
     pub async fn prepare(&mut self, id: u64) -> Result<(Source, NodeId, PeerMessage), String> {
         let group = self.group;
+        self.node.replicas.work.transfers.record_phase(self.group, SnapshotPhase::Sending);
         let source = Source::begin(&self.node, self.applier.clone(), group, id).await?;
         let (index, term) = (source.header.mark.index, source.header.mark.term);
         tracing::debug!(group = group.0, to = self.to.0, index, "preparing a snapshot");
@@ -181,6 +189,7 @@ impl OutgoingSnapshot {
     /// Call this after sending each frame. Every `FRAMES_PER_REPORT` frames, it extends the
     /// snapshot's timeout. Resent frames do not extend it.
     pub fn frame_sent(&self, number: u64) {
+        self.node.replicas.work.transfers.record_frame(self.group, number);
         let is_due = number.is_multiple_of(FRAMES_PER_REPORT);
         if is_due && self.reported.fetch_max(number, Relaxed) < number {
             self.extend_timeout();

@@ -1,12 +1,10 @@
 //! The leaderships of a node, as its rounds see them.
 
-use std::collections::BTreeMap;
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::AtomicBool;
 
 use futures::future::{Either, select};
-use stator_consensus::GroupId;
 use stator_model::sync::Mutex;
 use tokio::sync::Semaphore;
 
@@ -23,7 +21,7 @@ pub(crate) struct Leadership {
 
 impl Leadership {
     /// Runs a step of a round. Cancels it and returns `None` if the leadership ends.
-    pub(crate) async fn run<F: Future>(&self, step: F) -> Option<F::Output> {
+    pub(super) async fn run<F: Future>(&self, step: F) -> Option<F::Output> {
         match select(pin!(self.end.acquire()), pin!(step)).await {
             Either::Left(_) => None,
             Either::Right((output, _)) => Some(output),
@@ -33,32 +31,14 @@ impl Leadership {
 
 /// The leaderships at the supervisor's last poll, ordered by group.
 #[derive(Clone, Default)]
-pub(crate) struct Leaderships(Arc<Mutex<Vec<Arc<Leadership>>>>);
-
-/// The partitions of a round, each with the round's progress in it.
-type WithProgress<P> = BTreeMap<GroupId, (Arc<Leadership>, P)>;
+pub(super) struct Leaderships(Arc<Mutex<Vec<Arc<Leadership>>>>);
 
 impl Leaderships {
     pub(super) fn publish(&self, all: Vec<Arc<Leadership>>) {
         *self.0.lock() = all;
     }
 
-    pub(crate) fn all(&self) -> Vec<Arc<Leadership>> {
+    pub(super) fn all(&self) -> Vec<Arc<Leadership>> {
         self.0.lock().clone()
-    }
-
-    /// Returns the partitions that have settings and have not split. Each keeps its progress from
-    /// `before` while its leadership lasts.
-    pub(crate) fn configured<P: Default>(&self, mut before: WithProgress<P>) -> WithProgress<P> {
-        let resume = |leadership: Arc<Leadership>| {
-            let group = leadership.replica.spec.group;
-            let known = before.remove(&group).filter(|(it, _)| Arc::ptr_eq(it, &leadership));
-            (group, known.unwrap_or_else(|| (leadership, P::default())))
-        };
-        self.all()
-            .into_iter()
-            .filter(|it| it.is_configured.load(Relaxed) && !it.replica.data.is_released())
-            .map(resume)
-            .collect()
     }
 }

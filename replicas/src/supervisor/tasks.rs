@@ -8,14 +8,19 @@ use stator_consensus::GroupId;
 use stator_storage::partition::Settings;
 use tokio::sync::Semaphore;
 
+use super::TaskWrapper;
 use super::leadership::Leadership;
 use crate::runtime::{OwnedTask, Runtime};
+use crate::work::Work;
 use crate::{Replica, Resources};
 
 /// Work that has its own tasks in each partition that needs it.
-pub(crate) trait Duty: Send + 'static {
+pub(crate) trait Duty: Send + Sync + 'static {
     /// Calls [`Tasks::ensure`] for each task that the settings ask for. All others are cancelled.
     fn ensure_tasks(&self, replica: &Arc<Replica>, settings: &Settings, tasks: &mut Tasks<'_>);
+
+    /// Adds the pending work of each task that the settings ask for, also if it does not run.
+    fn observe(&self, replica: &Replica, settings: &Settings, all: &mut Vec<Work>);
 
     /// Removes the status of tasks that have stopped, and updates metrics.
     fn after_poll(&self, led: &LedPartitions);
@@ -39,6 +44,7 @@ impl Task {
 /// Collects the tasks that the settings of a partition ask for.
 pub(crate) struct Tasks<'a> {
     runtime: &'a Runtime,
+    wrapper: &'a TaskWrapper,
     before: Vec<Task>,
     wanted: &'a mut Vec<Task>,
 }
@@ -53,7 +59,7 @@ impl Tasks<'_> {
         self.wanted.push(running.unwrap_or_else(|| Task {
             name: (name.0, name.1.to_owned()),
             epoch,
-            handle: self.runtime.spawn_owned(start()),
+            handle: self.runtime.spawn_owned((self.wrapper)(name.0, Box::pin(start()))),
         }));
     }
 }
@@ -79,7 +85,12 @@ impl LedPartition {
     }
 
     /// Reads the settings, if the replica has applied entries or a task has ended.
-    pub(super) fn update(&mut self, node: &Resources, duties: &[Box<dyn Duty>]) {
+    pub(super) fn update(
+        &mut self,
+        node: &Resources,
+        duties: &[Arc<dyn Duty>],
+        wrapper: &TaskWrapper,
+    ) {
         let replica = &self.leadership.replica;
         let applied = Some(replica.view.applied());
         if self.read_at == applied && !self.tasks.iter().any(|it| it.handle.is_finished()) {
@@ -90,7 +101,7 @@ impl LedPartition {
         self.read_at = applied;
         self.leadership.is_configured.store(settings.version > 0, Relaxed);
         let before = std::mem::take(&mut self.tasks);
-        let mut tasks = Tasks { runtime: &node.runtime, before, wanted: &mut self.tasks };
+        let mut tasks = Tasks { runtime: &node.runtime, wrapper, before, wanted: &mut self.tasks };
         duties.iter().for_each(|duty| duty.ensure_tasks(replica, &settings, &mut tasks));
     }
 }

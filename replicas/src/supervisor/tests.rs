@@ -9,6 +9,7 @@ use tokio::sync::oneshot;
 
 use super::*;
 use crate::lifecycle::tests::{TestNode, founding, group, spec, wait_for};
+use crate::work::{Work, WorkKind};
 
 const GROUP: GroupId = group(0);
 
@@ -34,6 +35,10 @@ impl Duty for Probe {
                 ended.map(drop)
             });
         }
+    }
+
+    fn observe(&self, replica: &Replica, settings: &Settings, all: &mut Vec<Work>) {
+        all.push(Work::of(replica, WorkKind::Index, "probe", settings.version));
     }
 
     fn after_poll(&self, _: &LedPartitions) {}
@@ -148,9 +153,10 @@ async fn a_lost_leadership_cancels_tasks_and_the_steps_of_rounds() {
 async fn a_new_range_restarts_tasks_and_the_progress_of_rounds() {
     let (fixture, mut supervisor) = Fixture::start().await;
     let mut partitions = BTreeMap::new();
+    let round = Round::new("a round", Duration::ZERO, supervisor.leaderships.clone());
     let mut count_visit = || {
         supervisor.poll();
-        partitions = supervisor.leaderships.configured::<u32>(std::mem::take(&mut partitions));
+        partitions = round.configured::<u32>(std::mem::take(&mut partitions));
         let (_, visits) = partitions.get_mut(&GROUP)?;
         *visits += 1;
         Some(*visits)
@@ -175,4 +181,39 @@ async fn a_recheck_needs_no_poll_and_tasks_end_with_the_supervisor() {
     assert_eq!(fixture.running().await, [true]);
     drop(supervising);
     assert_eq!(fixture.running().await, [false]);
+}
+
+#[tokio::test]
+async fn the_observer_needs_no_running_supervisor() {
+    let (fixture, supervisor) = Fixture::start().await;
+    let mut observer = supervisor.observer();
+    let mut positions = || Vec::from_iter(observer.observe().iter().map(|it| it.position));
+    assert!(positions().is_empty());
+    fixture.configure(10);
+    assert_eq!(positions(), [10]);
+    fixture.configure(20);
+    fixture.store(Bytes::from_static(b"damaged"));
+    assert_eq!(positions(), [10], "unreadable settings hide no work");
+}
+
+#[tokio::test]
+async fn a_failed_visit_is_pending_until_one_succeeds_or_a_pass_skips_it() {
+    let (_fixture, mut supervisor) = Fixture::start().await;
+    supervisor.poll();
+    let round = Round::new("a round", Duration::ZERO, supervisor.leaderships.clone());
+    let failed = || Some(Err("broken".to_owned()));
+    let passes =
+        [(failed(), true), (Some(Ok(())), false), (failed(), true), (None, true), (None, false)];
+    let mut steps = 0;
+    for (visit, is_pending) in passes {
+        let leadership = round.all().remove(0);
+        if let Some(result) = visit {
+            round.visit(&leadership, ready(result)).await;
+        }
+        let mut all = Vec::new();
+        round.observe(&mut all);
+        assert!(std::mem::replace(&mut steps, all[0].position) < steps);
+        let error = all.get(1).and_then(|work| work.error.as_deref());
+        assert_eq!(error, is_pending.then_some("broken"));
+    }
 }

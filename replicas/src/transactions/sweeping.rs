@@ -11,7 +11,7 @@ use stator_consensus::GroupId;
 use stator_storage::partition::transactions::{AttemptId, CommitRecord, Step, tokens};
 
 use super::{TOKEN_LIFE, TransactionEvent, Transactions};
-use crate::supervisor::{Leaderships, Supervisor};
+use crate::supervisor::{REFUSED, Round, Supervisor, Visit};
 use crate::{Replica, Resources};
 
 /// The pause between two passes. What two passes have seen is old.
@@ -37,31 +37,38 @@ impl Transactions {
     #[doc(hidden)]
     pub fn add_to(self, supervisor: Supervisor, node: Arc<Resources>) -> Supervisor {
         supervisor
-            .with_round("the release of old locks", |led| self.clone().sweep_locks(led))
-            .with_round("the removal of tokens", |led| self.sweep_tokens(node, led))
+            .with_round("the release of old locks", INTERVAL, |round| {
+                self.clone().sweep_locks(round)
+            })
+            .with_round("the removal of tokens", TOKEN_INTERVAL, |round| {
+                self.sweep_tokens(node, round)
+            })
     }
 
     #[doc(hidden)]
     #[deprecated = "only a node runs this, under its supervisor"]
     pub async fn sweep(self, node: Arc<Resources>) {
         let supervisor = Supervisor::new(node, Arc::default());
-        supervisor.with_round("locks", |led| self.sweep_locks(led)).run().await;
+        supervisor.with_round("locks", INTERVAL, |round| self.sweep_locks(round)).run().await;
     }
 
     #[doc(hidden)]
     #[deprecated = "only a node runs this, under its supervisor"]
     pub async fn forget_tokens(self, node: Arc<Resources>) {
         let supervisor = Supervisor::new(node.clone(), Arc::default());
-        supervisor.with_round("tokens", |led| self.sweep_tokens(node, led)).run().await;
+        supervisor
+            .with_round("tokens", TOKEN_INTERVAL, |round| self.sweep_tokens(node, round))
+            .run()
+            .await;
     }
 
     /// Releases old locks and deletes old commit records, until the task is cancelled.
-    async fn sweep_locks(self, led: Leaderships) {
+    async fn sweep_locks(self, round: Round) {
         let mut seen = Seen::new();
         loop {
             self.runtime.sleep(INTERVAL).await;
             let before = std::mem::take(&mut seen);
-            let mut locked = led.all();
+            let mut locked = round.all();
             locked.retain(|it| it.replica.locks.has_records());
             let (mut sweeps, mut old_locks) = (Vec::new(), 0);
             for leadership in &locked {
@@ -76,15 +83,21 @@ impl Transactions {
                 old_locks += owners.iter().map(|(_, locks)| locks).sum::<usize>();
                 self.rotate(&mut owners);
                 let this = &self;
-                sweeps.push(leadership.run(async move {
-                    let deadline_ns = this.after(STEP_TIMEOUT);
+                sweeps.push(round.visit(leadership, async move {
+                    let (deadline_ns, count) = (this.after(STEP_TIMEOUT), owners.len());
                     let resolve = |(owner, _)| async move {
-                        drop(this.resolve(replica, &owner, deadline_ns).await);
+                        usize::from(this.resolve(replica, &owner, deadline_ns).await.is_err())
                     };
-                    futures::stream::iter(owners)
-                        .for_each_concurrent(ATTEMPTS_AT_ONCE, resolve)
-                        .await;
+                    let resolved = futures::stream::iter(owners).map(resolve);
+                    let failed: Vec<_> =
+                        resolved.buffer_unordered(ATTEMPTS_AT_ONCE).collect().await;
                     this.finish_commits(replica, commits).await;
+                    match failed.iter().sum::<usize>() {
+                        0 => Ok(()),
+                        failed => Err(format!(
+                            "{failed} of {count} transactions with old locks cannot be ended"
+                        )),
+                    }
                 }));
             }
             self.service.record(TransactionEvent::OldLocks(old_locks));
@@ -121,30 +134,32 @@ impl Transactions {
     }
 
     /// Deletes old tokens, until the task is cancelled.
-    async fn sweep_tokens(self, node: Arc<Resources>, led: Leaderships) {
+    async fn sweep_tokens(self, node: Arc<Resources>, round: Round) {
         let mut pause = FIRST_TOKEN_PAUSE;
         loop {
             self.runtime.sleep(std::mem::replace(&mut pause, TOKEN_INTERVAL)).await;
-            for leadership in led.all() {
-                leadership.run(self.forget_tokens_of(&node, &leadership.replica)).await;
+            for leadership in round.all() {
+                let step = self.forget_tokens_of(&node, &leadership.replica);
+                round.visit(&leadership, step).await;
             }
         }
     }
 
     /// Deletes the old tokens of a partition. After a failure, the next search finds the rest.
-    async fn forget_tokens_of(&self, node: &Resources, replica: &Replica) -> Option<()> {
-        let before_ms = self.service.older_than(TOKEN_LIFE)?;
+    async fn forget_tokens_of(&self, node: &Resources, replica: &Replica) -> Visit<()> {
+        let Some(before_ms) = self.service.older_than(TOKEN_LIFE) else { return Ok(()) };
         let mut left = (!replica.data.is_released()).then(|| replica.spec.ranges().tokens);
         while let Some(range) = left {
             let (engine, count) = (node.engine.clone(), node.batches.tombstones);
             let read = move || tokens::expired(engine.as_ref(), range, before_ms, count);
             let keys;
-            (keys, left) = self.runtime.run_blocking(read).await.ok()?.ok()?;
+            let read = self.runtime.run_blocking(read).await.map_err(|it| it.to_string())?;
+            (keys, left) = read.map_err(|error| error.to_string())?;
             if !keys.is_empty() {
                 let step = Step::Forget(keys, before_ms);
-                self.step(replica, step, self.after(STEP_TIMEOUT)).await.ok()?;
+                self.step(replica, step, self.after(STEP_TIMEOUT)).await.map_err(|_| REFUSED)?;
             }
         }
-        Some(())
+        Ok(())
     }
 }

@@ -4,6 +4,7 @@
 //! - `task`: the task of one trigger in one partition. `sending`: its attempts to deliver a batch.
 //! - `queue`: the records that it has read. `retries`: divides failed batches, and counts attempts.
 //! - `transport`: its interfaces to the receiver and to the cluster.
+//! - `observation`: the pending work, for the account.
 //!
 //! # Invariants
 //! - The stored position passes a change only after it is delivered, filtered out, stored as a
@@ -12,6 +13,7 @@
 //! - No write, split or trim waits for a trigger.
 //! - A task reads and holds a batch only with one of its trigger's permits.
 
+mod observation;
 mod queue;
 mod retries;
 mod sending;
@@ -35,6 +37,7 @@ pub use self::transport::{
 use crate::Replica;
 use crate::supervisor::{Duty, LedPartitions, Supervisor, Tasks};
 use crate::upkeep::Upkeep;
+use crate::work::Work;
 
 const TASK: &str = "trigger";
 /// The most batches that one trigger has in memory or in flight on a node.
@@ -67,6 +70,10 @@ pub struct TriggerStatus {
     pub is_lag_known: bool,
     pub is_paused: bool,
     pub waits_for_parent: bool,
+    /// The longest time that a batch may need: its window, and the timeout of its call.
+    pub interval_ms: u64,
+    /// When the task last published this, by the monotonic clock.
+    pub published_ns: u64,
     /// The last failure, until the trigger makes progress.
     pub problem: Option<String>,
     /// When the trigger last skipped trimmed changes.
@@ -122,6 +129,11 @@ impl Duty for TriggerDuty {
             let start = || TriggerTask::new(self.clone(), replica.clone(), *trigger).run();
             tasks.ensure((TASK, trigger.of.id.to_string().as_str()), 0, start);
         }
+    }
+
+    fn observe(&self, replica: &Replica, settings: &Settings, all: &mut Vec<Work>) {
+        let running = settings.triggers.iter().filter(|it| !it.has_ended());
+        all.extend(running.filter_map(|trigger| self.pending(replica, trigger)));
     }
 
     fn after_poll(&self, led: &LedPartitions) {

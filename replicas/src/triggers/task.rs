@@ -14,6 +14,7 @@ use super::sending::Sender;
 use super::{TriggerDuty, TriggerEvent, TriggerSource, TriggerStatus};
 use crate::Replica;
 use crate::runtime::{Instant, Runtime};
+use crate::work::WorkKind;
 
 /// How long progress stays in memory only. The next leader repeats that much.
 const STORE_INTERVAL: Duration = Duration::from_secs(1);
@@ -186,6 +187,7 @@ impl TriggerTask {
         let (runtime, trigger) = (self.runtime().clone(), &sender.source.trigger);
         let (began, window) = (runtime.now(), Duration::from_millis(trigger.window_ms));
         self.status.is_paused = trigger.is_paused;
+        self.status.interval_ms = trigger.window_ms.saturating_add(trigger.timeout_ms);
         if let Some(left) = sender.pause_left(&runtime) {
             return Some(Next::After(left));
         }
@@ -210,7 +212,8 @@ impl TriggerTask {
                 return Some(if is_waiting { self.ask_ancestors().await } else { Next::Poll });
             }
             self.publish();
-            sender.await_permit().await;
+            let worker = (WorkKind::Trigger, self.replica.spec.group, self.progress.of.id);
+            self.duty.upkeep.node.replicas.work.queues.wait(worker, sender.await_permit()).await;
             return Some(Next::Now);
         }
         let interval =
@@ -339,6 +342,7 @@ impl TriggerTask {
     fn publish(&self) {
         let Trigger { of, stage, losses, .. } = self.progress;
         let status = TriggerStatus {
+            published_ns: self.runtime().clock.monotonic_ns(),
             waits_for_parent: stage == TriggerStage::Waiting,
             missed_ms: (losses.missed_ms > 0).then_some(losses.missed_ms),
             ..self.status.clone()

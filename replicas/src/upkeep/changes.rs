@@ -10,11 +10,11 @@ use stator_storage::partition::{
 };
 
 use crate::Replica;
-use crate::supervisor::Leaderships;
+use crate::supervisor::{REFUSED, Round, Visit};
 use crate::upkeep::Upkeep;
 
 /// The longest pause between two passes that delete old changes.
-const INTERVAL: Duration = Duration::from_secs(10);
+pub(super) const INTERVAL: Duration = Duration::from_secs(10);
 /// The pause is shortened to fit this many passes into a retention period, but not below 50 ms.
 const CHECKS_PER_RETENTION: u32 = 10;
 /// The longest pause while writes are refused because an index lags.
@@ -39,7 +39,7 @@ pub struct ChangeRetention {
 
 /// Periodically trims the change logs of the partitions that this node leads, until the task is
 /// cancelled.
-pub(super) async fn run(upkeep: Upkeep, led: Leaderships) {
+pub(super) async fn run(upkeep: Upkeep, round: Round) {
     let node = &upkeep.node;
     let often = upkeep.retention.age / CHECKS_PER_RETENTION;
     let pause = INTERVAL.min(often).max(Duration::from_millis(50));
@@ -81,26 +81,25 @@ pub(super) async fn run(upkeep: Upkeep, led: Leaderships) {
             shrunk = node.runtime.now();
         }
         let small = kept / (2 * logs.len().max(1) as u64);
-        for leadership in led.all() {
+        for leadership in round.all() {
             let Some(&bytes) = logs.get(&leadership.replica.spec.group) else { continue };
             let most = if shrinks && bytes > small {
                 budget.min(bytes - bytes / SHRINK_DIVISOR)
             } else {
                 budget
             };
-            leadership.run(trim(&upkeep, &leadership.replica, most)).await;
+            let replica = &leadership.replica;
+            while node.leads(replica)
+                && round.visit(&leadership, trim_changes(&upkeep, replica, most)).await
+                    == Some(true)
+            {}
         }
     }
 }
 
-/// Deletes all changes of a partition that are not needed, or exceed `most` bytes.
-async fn trim(upkeep: &Upkeep, replica: &Arc<Replica>, most: u64) {
-    while upkeep.node.leads(replica) && trim_changes(upkeep, replica, most).await {}
-}
-
 /// Deletes the oldest changes of a partition if they are too old, or while the log is larger than
 /// `most` bytes. Returns whether there may be many more.
-async fn trim_changes(upkeep: &Upkeep, replica: &Arc<Replica>, most: u64) -> bool {
+async fn trim_changes(upkeep: &Upkeep, replica: &Arc<Replica>, most: u64) -> Visit<bool> {
     let node = &upkeep.node;
     let (engine, group, through) =
         (node.engine.clone(), replica.spec.group, replica.view.applied());
@@ -146,11 +145,12 @@ async fn trim_changes(upkeep: &Upkeep, replica: &Arc<Replica>, most: u64) -> boo
         Ok(Ok(trim)) if !trim.entries.is_empty() => trim,
         Ok(Err(error)) => {
             tracing::warn!(group = group.0, %error, "cannot read recorded changes");
-            return false;
+            return Err(error.to_string());
         }
-        _ => return false,
+        _ => return Ok(false),
     };
     // Return true only after a full batch. Otherwise the caller moves on to the next partition.
     let changes: usize = trim.entries.iter().map(|(_, changes)| *changes as usize).sum();
-    upkeep.service.write(replica, PartitionRequest::Trim(trim)).await && changes >= batch
+    let is_done = upkeep.service.write(replica, PartitionRequest::Trim(trim)).await;
+    is_done.then_some(changes >= batch).ok_or_else(|| REFUSED.to_owned())
 }

@@ -19,11 +19,11 @@ use stator_storage::engine::{Direction, Engine};
 use stator_storage::partition::{Expiry, PartitionRequest, PartitionSpec, Settings, expiry};
 
 use crate::Replica;
-use crate::supervisor::Leaderships;
+use crate::supervisor::{REFUSED, Round, Visit};
 use crate::upkeep::Upkeep;
 
 /// The pause before the next check once all expired items are deleted.
-const INTERVAL: Duration = Duration::from_secs(1);
+pub(super) const INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum number of batches written for one partition before the task moves on to the next
 /// partition.
 const STEPS_PER_TURN: u32 = 16;
@@ -49,7 +49,7 @@ struct Progress {
 }
 
 /// Deletes expired items in the partitions that this node leads, until the task is cancelled.
-pub(crate) async fn run(upkeep: Upkeep, led: Leaderships) {
+pub(crate) async fn run(upkeep: Upkeep, round: Round) {
     let node = &upkeep.node;
     let mut partitions = BTreeMap::new();
     // Wait before the first pass, so that the node has time to compare its clock with the other
@@ -58,10 +58,10 @@ pub(crate) async fn run(upkeep: Upkeep, led: Leaderships) {
     loop {
         let mut is_done = true;
         // A new leadership has no saved progress, so its whole queue is scanned.
-        partitions = led.configured(partitions);
+        partitions = round.configured(partitions);
         for (leadership, progress) in partitions.values_mut() {
             let step = expire_partition(&upkeep, &leadership.replica, progress);
-            is_done &= leadership.run(step).await.unwrap_or(true);
+            is_done &= round.visit(leadership, step).await.unwrap_or(true);
         }
         if is_done {
             node.runtime.sleep(INTERVAL).await;
@@ -75,22 +75,22 @@ async fn expire_partition(
     upkeep: &Upkeep,
     replica: &Arc<Replica>,
     progress: &mut Progress,
-) -> bool {
+) -> Visit<bool> {
     let (node, applied) = (&upkeep.node, replica.view.applied());
     if progress.idle_at == Some(applied) {
-        return true;
+        return Ok(true);
     }
     let settings = match Settings::read(node.engine.as_ref(), replica.spec.group) {
         Ok(settings) => settings,
         Err(error) => {
             tracing::warn!(partition = replica.spec.name(), %error, "cannot read the expiry settings of a partition: \
                                                                   items there may not expire");
-            return true;
+            return Err(error.to_string());
         }
     };
     if settings.version == 0 || settings.expiry.is_none() && is_queue_empty(upkeep, replica).await {
         progress.idle_at = Some(applied);
-        return true;
+        return Ok(true);
     }
     let all_queued = match settings.expiry {
         Some(Expiry { is_queued: false, .. }) => {
@@ -98,9 +98,10 @@ async fn expire_partition(
         }
         // No items need queueing. Continue even if expiry is disabled, because old queue entries
         // must still be removed.
-        _ => true,
+        _ => Ok(true),
     };
-    all_queued & delete_expired(upkeep, replica, progress).await
+    let all_deleted = delete_expired(upkeep, replica, progress).await;
+    Ok(all_queued? & all_deleted?)
 }
 
 async fn is_queue_empty(upkeep: &Upkeep, replica: &Replica) -> bool {
@@ -110,15 +111,19 @@ async fn is_queue_empty(upkeep: &Upkeep, replica: &Replica) -> bool {
 }
 
 /// Deletes some expired items. Returns whether none are left, or none can be deleted now.
-async fn delete_expired(upkeep: &Upkeep, replica: &Arc<Replica>, progress: &mut Progress) -> bool {
+async fn delete_expired(
+    upkeep: &Upkeep,
+    replica: &Arc<Replica>,
+    progress: &mut Progress,
+) -> Visit<bool> {
     let node = &upkeep.node;
     // Delete items only while the nodes agree on the time: a single wrong clock must not expire
     // items early.
-    let Some(now) = upkeep.service.agreed_ms().map(|now_ms| now_ms / 1000) else { return true };
+    let Some(now) = upkeep.service.agreed_ms().map(|now_ms| now_ms / 1000) else { return Ok(true) };
     let is_whole = now.abs_diff(progress.fully_checked) >= FULL_CHECK_EVERY;
     let mut from = if is_whole { 0 } else { progress.checked.saturating_sub(OVERLAP) };
     let batch = node.batches.expired_items;
-    for _ in 0..STEPS_PER_TURN {
+    for step in 0..STEPS_PER_TURN {
         let (engine, group) = (node.engine.clone(), replica.spec.group);
         let due = node
             .runtime
@@ -127,14 +132,14 @@ async fn delete_expired(upkeep: &Upkeep, replica: &Arc<Replica>, progress: &mut 
             Ok(Ok(due)) => due,
             Ok(Err(error)) => {
                 tracing::warn!(group = group.0, %error, "cannot read the expiry queue of a partition: items there may not expire");
-                return true;
+                return Err(error.to_string());
             }
-            Err(_) => return true,
+            Err(failed) => return Err(failed.to_string()),
         };
         let Some(first) = due.first() else {
             progress.checked = now;
             progress.fully_checked = if is_whole { now } else { progress.fully_checked };
-            return true;
+            return Ok(true);
         };
         // Move the scan's start forward, so that the next step skips the queue entries that are
         // already deleted.
@@ -143,11 +148,11 @@ async fn delete_expired(upkeep: &Upkeep, replica: &Arc<Replica>, progress: &mut 
         progress.fully_checked = if is_whole { now } else { progress.fully_checked };
         let (items, late) = (due.len(), Duration::from_secs(now.saturating_sub(first.at)));
         if !write_and_rest(upkeep, replica, PartitionRequest::Expire(due)).await {
-            return true;
+            return if step == 0 { Err(REFUSED.to_owned()) } else { Ok(true) };
         }
         node.recorder.expired(items, late);
     }
-    false
+    Ok(false)
 }
 
 /// Adds up to `STEPS_PER_TURN` batches of existing items to the expiry queue. Returns true if all
@@ -157,13 +162,14 @@ async fn queue_items(
     replica: &Arc<Replica>,
     version: u64,
     progress: &mut Progress,
-) -> bool {
+) -> Visit<bool> {
     let node = &upkeep.node;
     let known = progress.queueing.take().filter(|(of, _)| *of == version);
     let mut after = known.map(|(_, after)| after);
     let batch = node.batches.expired_items;
+    let mut result = Err(REFUSED.to_owned());
     for _ in 0..STEPS_PER_TURN {
-        let Some(ticket) = replica.data.note() else { return true };
+        let Some(ticket) = replica.data.note() else { return Ok(true) };
         let (engine, spec, from) = (node.engine.clone(), replica.spec.clone(), after.clone());
         let found = node
             .runtime
@@ -174,10 +180,10 @@ async fn queue_items(
             Ok(Err(error)) => {
                 tracing::warn!(partition = replica.spec.name(), %error, "cannot read the items of a partition: items there may not expire");
                 progress.queueing = after.map(|after| (version, after));
-                return true;
+                return Err(error.to_string());
             }
             // A reopened engine lacks items until the log is applied again.
-            Ok(Ok(_)) | Err(_) => return true,
+            Ok(Ok(_)) | Err(_) => return Ok(true),
         };
         let are_last = items.len() < batch;
         let last = items.last().cloned();
@@ -187,12 +193,12 @@ async fn queue_items(
             break;
         }
         if are_last {
-            return true;
+            return Ok(true);
         }
-        after = last;
+        (after, result) = (last, Ok(false));
     }
     progress.queueing = after.map(|after| (version, after));
-    false
+    result
 }
 
 /// Writes to a partition, and then rests for as long as the write took.

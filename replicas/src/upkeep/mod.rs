@@ -56,9 +56,15 @@ impl Upkeep {
     pub fn supervisor(&self, transport: Arc<dyn FeedTransport>) -> Supervisor {
         Supervisor::new(self.node.clone(), self.feeds.rechecks.clone())
             .with_duty(FeedDuty { node: self.node.clone(), feeds: self.feeds.clone(), transport })
-            .with_round("the trimming of changes", |led| changes::run(self.clone(), led))
-            .with_round("the expiry of items", |led| expiry::run(self.clone(), led))
-            .with_round("the removal of tombstones", |led| tombstones::run(self.clone(), led))
+            .with_round("the trimming of changes", changes::INTERVAL, |round| {
+                changes::run(self.clone(), round)
+            })
+            .with_round("the expiry of items", expiry::INTERVAL, |round| {
+                expiry::run(self.clone(), round)
+            })
+            .with_round("the removal of tombstones", tombstones::POLL_INTERVAL, |round| {
+                tombstones::run(self.clone(), round)
+            })
     }
 
     /// Returns the tasks with their names. Each runs until it is cancelled.

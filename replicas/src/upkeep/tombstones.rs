@@ -14,10 +14,10 @@ use stator_storage::partition::{Heard, PartitionRequest, Settings, source, tombs
 
 use crate::Replica;
 use crate::feeds::{ReplicationState, is_whole};
-use crate::supervisor::Leaderships;
+use crate::supervisor::{REFUSED, Round, Visit};
 use crate::upkeep::Upkeep;
 
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum number of log entries that one pass writes to remove a partition's tombstones.
 const ENTRIES_PER_PASS: usize = 20;
 
@@ -34,39 +34,43 @@ struct Progress {
 }
 
 /// Maintains the partitions that this node leads, until the task is cancelled.
-pub(super) async fn run(upkeep: Upkeep, led: Leaderships) {
+pub(super) async fn run(upkeep: Upkeep, round: Round) {
     let mut partitions = BTreeMap::new();
     loop {
         upkeep.node.runtime.sleep(POLL_INTERVAL).await;
-        partitions = led.configured(partitions);
+        partitions = round.configured(partitions);
         for (leadership, seen) in partitions.values_mut() {
-            leadership.run(maintain_partition(&upkeep, &leadership.replica, seen)).await;
+            round.visit(leadership, maintain_partition(&upkeep, &leadership.replica, seen)).await;
         }
         upkeep.feeds.states.lock().retain(|group, _| partitions.contains_key(group));
     }
 }
 
-async fn maintain_partition(upkeep: &Upkeep, replica: &Arc<Replica>, seen: &mut Progress) {
+async fn maintain_partition(
+    upkeep: &Upkeep,
+    replica: &Arc<Replica>,
+    seen: &mut Progress,
+) -> Visit<()> {
     let node = &upkeep.node;
     let (spec, applied) = (&replica.spec, replica.view.applied());
     if seen.is_local && applied == seen.applied && seen.rest.is_none() {
-        return;
+        return Ok(());
     }
     let engine = node.engine.as_ref();
     let read = Settings::read(engine, spec.group)
         .and_then(|settings| Ok((settings, source::read(engine, spec)?)));
-    let Ok((settings, sources)) = read else { return };
+    let (settings, sources) = read.map_err(|error| error.to_string())?;
     // The settings of a split parent have no regions, although its table may have some.
     if replica.data.is_released() {
         // Only the children know whether the other regions have all writes.
         upkeep.feeds.states.lock().remove(&spec.group);
-        return;
+        return Ok(());
     }
     let others = settings.regions.as_ref().map_or(&[][..], |regions| &regions.others);
     (seen.applied, seen.is_local) = (applied, others.is_empty() || spec.is_index());
     // A table without settings is in no other region, and never was.
     if settings.version == 0 {
-        return;
+        return Ok(());
     }
     let progress = |other| upkeep.feeds.region_progress(spec.group, other);
     let is_replicated = others.iter().all(|other| progress(other).is_all);
@@ -77,12 +81,17 @@ async fn maintain_partition(upkeep: &Upkeep, replica: &Arc<Replica>, seen: &mut 
         until.min(knows).min(progress(other).heard_until)
     });
     let until = heard.min().unwrap_or(u64::MAX);
-    for _ in 0..ENTRIES_PER_PASS {
-        let is_due = until != seen.until || seen.rest.is_some();
-        if !is_due || !remove_tombstones(upkeep, replica, until, seen).await {
-            return;
+    for entry in 0..ENTRIES_PER_PASS {
+        if until == seen.until && seen.rest.is_none() {
+            break;
+        }
+        match remove_tombstones(upkeep, replica, until, seen).await {
+            Ok(true) => {}
+            Err(error) if entry == 0 => return Err(error),
+            _ => break,
         }
     }
+    Ok(())
 }
 
 /// Removes one batch of tombstones up to time `until`, or continues an unfinished scan. Returns
@@ -92,7 +101,7 @@ async fn remove_tombstones(
     replica: &Arc<Replica>,
     until: u64,
     seen: &mut Progress,
-) -> bool {
+) -> Visit<bool> {
     let node = &upkeep.node;
     let (engine, spec) = (node.engine.clone(), replica.spec.clone());
     let (after, until) = match seen.rest.take() {
@@ -107,19 +116,19 @@ async fn remove_tombstones(
         Ok(Ok(found)) => found,
         Ok(Err(error)) => {
             tracing::warn!(partition = replica.spec.name(), %error, "cannot read tombstones");
-            return false;
+            return Err(error.to_string());
         }
-        Err(_) => return false,
+        Err(failed) => return Err(failed.to_string()),
     };
     if !items.is_empty() {
         let request = PartitionRequest::Forget { items, until };
         if !upkeep.service.write(replica, request).await {
-            return false;
+            return Err(REFUSED.to_owned());
         }
     }
     match after {
         Some(after) => seen.rest = Some((after, until)),
         None => seen.until = until,
     }
-    seen.rest.is_some()
+    Ok(seen.rest.is_some())
 }

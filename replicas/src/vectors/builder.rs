@@ -37,8 +37,12 @@ pub async fn run(node: Arc<Resources>, dir: Option<PathBuf>) {
         for step in steps {
             let (builder, running) = (builder.clone(), step.clone());
             let result = node.runtime.run_blocking(move || builder.execute(running)).await;
-            if let (Err(error), BuildStep::Advance(cache)) = (result, step) {
-                cache.fail(&error);
+            match (result, step) {
+                (Err(error), BuildStep::Advance(cache)) => cache.fail(&error),
+                (Ok(()), BuildStep::Advance(cache)) => {
+                    cache.advanced_ns.store(node.runtime.clock.monotonic_ns(), Relaxed);
+                }
+                _ => {}
             }
         }
     }

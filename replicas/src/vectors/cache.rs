@@ -46,6 +46,8 @@ pub(super) struct Cache {
     pub(super) spec: Arc<PartitionSpec>,
     pub(super) created_ns: u64,
     pub(super) saved_ns: AtomicU64,
+    /// When the builder last finished a step for it.
+    pub(super) advanced_ns: AtomicU64,
     data: Arc<DataGeneration>,
     ticket: GenerationTicket,
     index: VectorIndex,
@@ -103,6 +105,7 @@ impl Cache {
             spec: replica.spec.clone(),
             created_ns: now_ns,
             saved_ns: AtomicU64::new(now_ns),
+            advanced_ns: AtomicU64::new(0),
             data: replica.data.clone(),
             ticket,
             content: Mutex::new(Content { sets: Sets::new(&index), frontier }),

@@ -12,6 +12,7 @@
 mod builder;
 mod cache;
 mod files;
+mod observation;
 mod search;
 mod sets;
 #[cfg(test)]

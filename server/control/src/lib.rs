@@ -13,7 +13,7 @@
 //! | background tasks | `controller`, `upkeep`, `feeds` |
 //! | triggers | `triggers` |
 //! | who may call | `identity` |
-//! | tables and the cluster | `activity`, `cleanup`, `imports`, `exports`, `bulk`, `restores`, `backups`, `indexes`, `insights`, `tags`, `outbound`, `tables`, `regions`, `membership`, `verify`, `jobs`, `status` |
+//! | tables and the cluster | `activity`, `cleanup`, `imports`, `exports`, `bulk`, `restores`, `backups`, `indexes`, `insights`, `tags`, `outbound`, `tables`, `regions`, `membership`, `verify`, `jobs`, `status`, `work` |
 #![allow(missing_docs, rustdoc::private_intra_doc_links, reason = "the crate is internal")]
 #![cfg_attr(
     not(feature = "server"),
@@ -63,3 +63,4 @@ pub mod triggers;
 pub mod triggers;
 pub mod upkeep;
 pub mod verify;
+pub mod work;

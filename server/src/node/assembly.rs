@@ -273,6 +273,7 @@ fn membership(
         followers: Default::default(),
         reporter: Default::default(),
         health: Default::default(),
+        account: Default::default(),
         newest_format: storage.config.newest_format,
     });
     Arc::new(Membership {

@@ -1,5 +1,7 @@
 //! Registers the jobs of all features.
 
+use std::sync::Arc;
+
 #[cfg(feature = "server")]
 use stator_server_control::bulk::{Attempt, BulkJob, Stop, Work};
 use stator_server_control::cleanup::CleanupJob;
@@ -7,19 +9,19 @@ use stator_server_control::controller::moves::MoveJob;
 use stator_server_control::controller::records::RecordJob;
 use stator_server_control::controller::replicas::ReplicaJob;
 use stator_server_control::controller::splits::SplitJob;
-use stator_server_control::controller::truncations::TruncationJob;
 use stator_server_control::indexes::IndexJob;
 use stator_server_control::jobs::{Runner, Task};
 use stator_server_control::parts::NodeParts;
 use stator_server_control::restores::RestoreJob;
+use stator_server_control::work::JobObserver;
 
-pub(super) fn tasks(node: &NodeParts) -> Vec<Task> {
+pub(super) fn tasks(node: &NodeParts) -> (Vec<Task>, Vec<Arc<dyn JobObserver>>) {
     let NodeParts { config, peers, service, status, resources, backups, .. } = node;
     let jobs = Runner {
         catalog: node.catalog.clone(),
-        clock: node.clock.clone(),
         metrics: node.metrics.clone(),
         service: service.clone(),
+        observers: Arc::default(),
     };
     let replicas = || ReplicaJob {
         skipped: Default::default(),
@@ -61,9 +63,9 @@ pub(super) fn tasks(node: &NodeParts) -> Vec<Task> {
         tasks.push(jobs.task("the control of splits", splits));
         let records = RecordJob { catalog: node.catalog.clone(), service: service.clone() };
         tasks.push(jobs.task("the upkeep of records", records));
-        tasks.push(jobs.task("the truncation of tables", TruncationJob(node.tables.clone())));
     }
-    tasks
+    let observers = std::mem::take(&mut *jobs.observers.lock());
+    (tasks, observers)
 }
 
 #[cfg(feature = "server")]

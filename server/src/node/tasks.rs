@@ -5,6 +5,7 @@ use std::sync::Arc;
 use futures::FutureExt as _;
 use stator_replicas::runtime::until;
 use stator_replicas::snapshots::outgoing::{self, Order};
+use stator_replicas::supervisor::Supervisor;
 use stator_replicas::transactions::Transactions;
 use stator_replicas::upkeep::Upkeep;
 use stator_replicas::upkeep::changes::ChangeRetention;
@@ -13,6 +14,7 @@ use stator_server_control::jobs::Task;
 use stator_server_control::membership::Membership;
 use stator_server_control::parts::NodeParts;
 use stator_server_control::upkeep;
+use stator_server_control::work::Accounting;
 use stator_server_data::runtime::fatal_on_panic;
 use stator_server_data::snapshots::send::SnapshotSender;
 use tokio::sync::mpsc::UnboundedReceiver;
@@ -46,9 +48,19 @@ impl Node {
         ));
         tasks.push(upkeep::reclaim::task(membership.clone(), damage_found.clone()));
         tasks.push(node.verify.clone().task());
-        tasks.extend(super::jobs::tasks(node));
+        let (job_tasks, jobs) = super::jobs::tasks(node);
+        tasks.extend(job_tasks);
         tasks.extend(upkeep::compression::task(membership, loops.applier.clone()));
-        tasks.extend(leader_tasks(node));
+        let supervisor = supervisor(node);
+        let accounting = Accounting {
+            account: node.status.account.clone(),
+            replicas: supervisor.observer(),
+            jobs,
+            resources: resources.clone(),
+            service: node.service.clone(),
+        };
+        tasks.extend(supervisor.into_tasks());
+        tasks.push(("the account of work", accounting.run().boxed()));
         #[cfg(feature = "server")]
         {
             tasks.push(node.limits.clone().task());
@@ -57,8 +69,9 @@ impl Node {
         if peers.is_some() {
             tasks.extend(upkeep::cluster_tasks(membership));
         }
+        let faults = node.service.faults.clone();
         for (name, task) in tasks {
-            self.until_stopped(name, task);
+            self.until_stopped(name, faults.stoppable(name, task));
         }
     }
 
@@ -104,7 +117,7 @@ pub(super) fn upkeep_of(node: &Membership) -> Upkeep {
 }
 
 /// The supervisor of the tasks for the partitions that this node leads.
-fn leader_tasks(node: &NodeParts) -> Vec<Task> {
+fn supervisor(node: &NodeParts) -> Supervisor {
     let NodeParts { service, status, resources, .. } = node;
     let upkeep = upkeep_of(&node.membership);
     let routes = FeedRoutes {
@@ -124,5 +137,7 @@ fn leader_tasks(node: &NodeParts) -> Vec<Task> {
         service.triggers.clone().add_to(supervisor, upkeep.clone(), service.clone(), transport)
     };
     let supervisor = status.archives.clone().add_to(supervisor, upkeep);
-    transactions.add_to(supervisor, resources.clone()).into_tasks()
+    let faults = service.faults.clone();
+    let wrapper = Box::new(move |kind, task| faults.stoppable(kind, task));
+    transactions.add_to(supervisor, resources.clone()).with_wrapper(wrapper)
 }

@@ -71,3 +71,17 @@ async fn children_backfill_an_index_that_their_parent_did_not_have() {
     add_index(&client).await;
     assert_eq!(index_keys(&client).await, written);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_index_gets_all_writes_up_to_its_limit_of_partitions() {
+    let cluster = start(1, steady).await;
+    cluster.create_table(TABLE).await;
+    let client = client_of(&cluster).await;
+    add_index(&client).await;
+    // Each split fails the feed to its parent. Joins of futures change their order above 30.
+    for (round, partitions) in [32, 34, 64].into_iter().enumerate() {
+        split_index(&cluster.any(), TABLE, INDEX, partitions).await;
+        let written = write_round(&cluster, round).await;
+        assert_eq!(index_keys(&client).await, written, "{partitions} partitions");
+    }
+}

@@ -263,7 +263,7 @@ impl User {
         self.api.call("RestoreTableToPointInTime", &request).await?;
         self.await_restore().await?;
         self.set_pitr(false).await?;
-        self.await_finding("repeated failures in the cleanup of backups", true).await?;
+        self.await_finding("the cleanup of backups is stuck", true).await?;
         self.store.refuse_deletions(None);
         self.await_finding("the cleanup", false).await?;
         self.await_deletion("/jobs/").await

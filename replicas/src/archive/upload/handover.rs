@@ -22,6 +22,7 @@ use stator_storage::partition::split::Split;
 use super::{Uploaded, Uploader};
 use crate::archive::{Failure, Leader};
 use crate::runtime::Instant;
+use crate::work::WorkKind;
 
 /// The mark in the end object of a parent that has lost changes.
 const LOST: Mark = Mark { index: 0, sum: 0 };
@@ -80,7 +81,7 @@ impl Leader {
         let read = |reader: &dyn Reader, spec: &PartitionSpec| Handover::read(reader, spec.group);
         let (Handover { index, closed_ms, .. }, is_whole) =
             self.read(read).await?.ok_or(Failure::Replica)?;
-        let _permit = self.archives.uploads.acquire().await;
+        let _permit = self.queue(WorkKind::Archive, self.archives.uploads.acquire()).await;
         self.check_store(&archive).await?;
         let (store, folder, end) =
             (self.store()?, self.folder(&archive), End::new(index, closed_ms));

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use super::Feeder;
+use super::{Feeder, Target};
 use crate::runtime::{Instant, Runtime};
+use crate::work::WorkKind;
 
 /// After an index backfill step, all backfills on the node pause for this multiple of the step's
 /// duration, to leave capacity for clients.
@@ -21,11 +22,13 @@ pub(super) struct BackfillPermit<'a> {
 impl<'a> BackfillPermit<'a> {
     /// Waits for the backfill permit. Returns `None` for a feed to a region, which needs no permit
     /// because it mostly waits for the network.
-    pub(super) async fn take(feeder: &'a Feeder) -> Option<Self> {
+    pub(super) async fn take(feeder: &'a Feeder, target: &Target) -> Option<Self> {
         if !feeder.is_index() {
             return None;
         }
-        let held = feeder.feeds.backfill.lock().await;
+        let worker = (WorkKind::Index, feeder.replica.spec.group, target.group);
+        let held =
+            feeder.node.replicas.work.queues.wait(worker, feeder.feeds.backfill.lock()).await;
         Some(Self { begun: feeder.node.runtime.now(), held })
     }
 

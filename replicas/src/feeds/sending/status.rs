@@ -1,8 +1,10 @@
 //! The progress of a feed, for the node's overview and metrics.
 
+use stator_model::Error;
 use stator_storage::partition::{ChangePosition, FeedPlace, Source, change_log};
 
 use super::{Feeder, Target};
+use crate::feeds::observation::FeedHistory;
 use crate::feeds::progress::FeedStatus;
 
 impl Feeder {
@@ -19,10 +21,11 @@ impl Feeder {
         }
     }
 
-    /// Updates the lag after a feed fails, by recording the time of the oldest change that the
-    /// receiver lacks.
-    pub(super) fn record_failure(&self) {
+    /// Records the error of one target or of all, and the time of the oldest change that they lack.
+    pub(super) fn record_failure(&self, target: Option<u64>, error: &Error) {
         let (engine, group) = (self.node.engine.as_ref(), self.replica.spec.group);
+        let to = &self.to.name;
+        tracing::debug!(group = group.0, ?to, target, %error, "cannot replicate to another region or an index: will retry");
         let mut feeds = self.feeds.progress.lock();
         let feed = feeds.entry((group, self.to.name.clone())).or_default();
         if feed.is_empty() {
@@ -30,7 +33,11 @@ impl Feeder {
             // reported.
             feed.insert(0, self.status(None, None));
         }
-        for status in feed.values_mut().filter(|status| status.oldest_ms.is_none()) {
+        for (failed, status) in feed.iter_mut().filter(|it| target.is_none_or(|id| id == *it.0)) {
+            self.update_history(*failed, |it| it.error = Some(error.message().to_owned()));
+            if status.oldest_ms.is_some() {
+                continue;
+            }
             status.is_all = false;
             // The lag of a partition that never reported its position counts from now.
             status.oldest_ms = match status.next_entry {
@@ -78,5 +85,14 @@ impl Feeder {
             status.delivered = complete.map_or(0, |place| place.next.index.saturating_sub(1));
         }
         self.replica.feeds.advanced.notify_waiters();
+        if let Some(place) = place {
+            self.update_history(target.group, |history| history.record_place(place));
+        }
+    }
+
+    pub(super) fn update_history(&self, target: u64, update: impl FnOnce(&mut FeedHistory)) {
+        let mut all = self.feeds.histories.lock();
+        let feed = all.entry((self.replica.spec.group, self.to.name.clone())).or_default();
+        update(feed.entry(target).or_default());
     }
 }

@@ -3,12 +3,14 @@
 use std::sync::Arc;
 
 use stator_catalog::indexes::ITEMS;
+use stator_consensus::GroupId;
 use stator_storage::item::Region;
 use stator_storage::partition::{Follower, Settings};
 
 use super::Feeder;
 use crate::feeds::{FeedProgress, FeedTransport, Receiver};
 use crate::supervisor::{Duty, LedPartitions, TaskName, Tasks};
+use crate::work::Work;
 use crate::{Replica, Resources};
 
 /// The duty of leaders to feed indexes and other regions.
@@ -35,11 +37,18 @@ impl Duty for FeedDuty {
         }
     }
 
+    fn observe(&self, replica: &Replica, settings: &Settings, all: &mut Vec<Work>) {
+        if !replica.spec.is_index() && !replica.data.is_released() {
+            self.feeds.observe(replica, settings, &self.node.replicas.work.queues, all);
+        }
+    }
+
     fn after_poll(&self, led: &LedPartitions) {
-        self.feeds
-            .progress
-            .lock()
-            .retain(|(group, to), _| led.get(group).is_some_and(|it| it.runs(task_name(to))));
+        let runs = |(group, to): &(GroupId, Receiver)| {
+            led.get(group).is_some_and(|it| it.runs(task_name(to)))
+        };
+        self.feeds.progress.lock().retain(|feed, _| runs(feed));
+        self.feeds.histories.lock().retain(|feed, _| runs(feed));
     }
 }
 

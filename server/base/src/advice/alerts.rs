@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use stator_proto::v1::{
     DescribeClusterResponse, Liveness, NodeSecurity, RecentRequests, RegionLag, TableBackups,
-    TriggerHealth,
+    TriggerHealth, WorkReport, WorkState,
 };
 
 use super::testing::{Fault, copies, health, healthy, lose_copy, with};
@@ -87,8 +87,12 @@ const RULES: &[(&str, &str, Fault)] = &[
         health(it).index_lags_ms = [("music:year".into(), 60_001)].into();
     }),
     ("TriggerLags", "of music lags by 60 s", |it| trigger(it).lag_ms = Some(60_001)),
-    ("TriggerMissesChanges", "has missed changes", |it| trigger(it).missed_ms = Some(0)),
-    ("TriggerAbandonsBatches", "has abandoned", |it| trigger(it).abandoned_ms = Some(0)),
+    ("TriggerMissesChanges", "have expired", |it| trigger(it).has_missed_changes = true),
+    ("TriggerAbandonsBatches", "2 batches abandoned", |it| trigger(it).stored_failures = 2),
+    ("WorkNeedsAttention", "the cleanup is stuck", |it| {
+        let (name, state) = ("the cleanup".into(), WorkState::Stuck.into());
+        it.work.push(WorkReport { name, state, ..Default::default() });
+    }),
     ("ClocksDisagree", "clocks", |it| it.clocks_disagree = true),
     ("CertificateExpires", "expires", |it| security(it).first_expiry_ms = 1000),
     ("SecurityProblem", "node 3: why", |it| security(it).problems = vec!["why".into()]),

@@ -17,6 +17,7 @@ mod tables;
 mod testing;
 mod triggers;
 mod vectors;
+mod work;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -34,7 +35,9 @@ pub use self::splits::{split_text, splits_of};
 pub use self::stop::{StopCheck, StopVerdict};
 pub use self::tables::unavailable_tables;
 #[doc(hidden)]
-pub use self::triggers::{TRIGGER_LAG_MS, trigger_problems};
+pub use self::triggers::{TRIGGER_LAG_MS, trigger_problems, trigger_report};
+#[doc(hidden)]
+pub use self::work::work_state_name;
 
 /// How urgent a finding is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -88,6 +91,7 @@ pub fn findings(cluster: &DescribeClusterResponse, now_ms: u64) -> Vec<Finding> 
     let counted = cluster.copies.iter().flat_map(|it| it.catalog.iter().chain(&it.tables));
     let mut all = tables::findings(cluster);
     all.extend(missing_copies(counted));
+    all.extend(work::findings(cluster));
     all.extend(placement::findings(cluster));
     all.extend(upgrade_advice(cluster).map(|text| Level::Note.of(text)));
     all.extend(compression::pending(cluster));
@@ -97,7 +101,7 @@ pub fn findings(cluster: &DescribeClusterResponse, now_ms: u64) -> Vec<Finding> 
     all.extend(cluster.nodes.iter().flat_map(vectors::over_budget));
     all.extend(drains(cluster));
     all.extend(cluster.splits.iter().flat_map(splits::findings));
-    all.extend(triggers::findings(cluster, now_ms));
+    all.extend(triggers::findings(cluster));
     all.extend(clocks(cluster));
     all.extend(security::findings(cluster, now_ms));
     all.extend(unencrypted(cluster));
@@ -114,6 +118,7 @@ pub fn counted(count: impl fmt::Display, noun: &str) -> String {
     match (count.to_string(), noun.strip_suffix('y').filter(|stem| !stem.ends_with(['a', 'e']))) {
         (count, _) if count == "1" => format!("1 {noun}"),
         (count, Some(stem)) => format!("{count} {stem}ies"),
+        (count, None) if noun.ends_with("ch") => format!("{count} {noun}es"),
         (count, None) => format!("{count} {noun}s"),
     }
 }

@@ -6,6 +6,7 @@ use stator_proto::v1::{
     DescribeClusterResponse, PartitionDescription, ReplicaDescription, TableCopies,
 };
 
+use super::work::has_alarm;
 use super::{ADD_NODE, Finding, Level, region_lags};
 
 /// An index or a region that lags by this much is a problem.
@@ -98,12 +99,13 @@ pub(super) fn findings(cluster: &DescribeClusterResponse) -> Vec<Finding> {
 fn of_feeds(cluster: &DescribeClusterResponse) -> impl Iterator<Item = String> {
     let nodes = || cluster.nodes.iter().filter_map(|node| node.health.as_ref());
     let indexes = highest(nodes().flat_map(|it| &it.index_lags_ms)).filter(|(_, ms)| *ms >= LAG_MS);
-    let indexes = indexes.map(|(name, ms)| {
-        let ((table, index), seconds) = (name.split_once(':').unwrap_or_default(), ms / 1000);
-        format!(
+    let indexes =
+        indexes.filter_map(|(name, ms)| {
+            let ((table, index), seconds) = (name.split_once(':').unwrap_or_default(), ms / 1000);
+            (!has_alarm(cluster, ["index", table, index])).then(|| format!(
             "the index {index} of {table} lags by {seconds} s: reduce the writes, or {ADD_NODE}"
-        )
-    });
+        ))
+        });
     let regions = region_lags(cluster).into_iter().filter(|(_, ms)| *ms >= LAG_MS);
     let regions = regions.map(|((table, region), ms)| {
         format!("region {region} lags behind {table} by {} s: run `stator status` there", ms / 1000)

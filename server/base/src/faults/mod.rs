@@ -11,6 +11,8 @@
 //! page_delay_ms = 5                 # each page of a query or scan takes this much longer
 //! disk_full = true                  # the log cannot create files, and the disk reports no free space
 //! wall_clock_offset_ms = -7200000   # the wall clock is two hours behind
+//! stopped_task = "index"            # background tasks of this name or kind hang, without an error
+//! patience_divisor = 30             # background work counts as stuck this many times sooner
 //! ```
 //!
 //! Faults that the file omits are off. A missing or invalid file stops the node, so that a test
@@ -23,8 +25,10 @@ mod slow_reads;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use serde::Deserialize;
 use stator_model::sync::{Mutex, RwLock};
 use stator_replicas::Fatal;
@@ -48,7 +52,7 @@ struct InjectedFaults {
 }
 
 /// The contents of the fault file.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 struct FaultSettings {
     sync_delay_ms: u64,
@@ -56,6 +60,8 @@ struct FaultSettings {
     page_delay_ms: u64,
     disk_full: bool,
     wall_clock_offset_ms: i64,
+    stopped_task: Option<String>,
+    patience_divisor: u32,
 }
 
 impl Faults {
@@ -125,6 +131,29 @@ impl Faults {
         self.now().disk_full
     }
 
+    pub fn patience_divisor(&self) -> u32 {
+        self.now().patience_divisor.max(1)
+    }
+
+    /// Wraps a background task, so that it can be stopped and continued.
+    pub fn stoppable(
+        &self,
+        name: &'static str,
+        mut task: BoxFuture<'static, ()>,
+    ) -> BoxFuture<'static, ()> {
+        let Some(injected) = self.0.clone() else { return task };
+        Box::pin(async move {
+            let is_stopped = || injected.now.read().stopped_task.as_deref() == Some(name);
+            let mut poll = |cx: &mut Context<'_>| match is_stopped() {
+                true => Poll::Ready(false),
+                false => task.as_mut().poll(cx).map(|()| true),
+            };
+            while !std::future::poll_fn(&mut poll).await {
+                tokio::time::sleep(READ_EVERY).await;
+            }
+        })
+    }
+
     fn now(&self) -> FaultSettings {
         self.0.as_ref().map(|injected| injected.now()).unwrap_or_default()
     }
@@ -132,7 +161,7 @@ impl Faults {
 
 impl InjectedFaults {
     fn now(&self) -> FaultSettings {
-        *self.now.read()
+        self.now.read().clone()
     }
 
     fn change(&self, settings: FaultSettings) {

@@ -5,6 +5,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use stator_replicas::Fatal;
 use stator_storage::engine::Engine;
 
@@ -47,6 +48,18 @@ impl Faults {
     }
 
     pub const fn after_finish(&self) {}
+
+    pub const fn patience_divisor(&self) -> u32 {
+        1
+    }
+
+    pub fn stoppable(
+        &self,
+        _: &'static str,
+        task: BoxFuture<'static, ()>,
+    ) -> BoxFuture<'static, ()> {
+        task
+    }
 
     pub const fn is_disk_full(&self) -> bool {
         false

@@ -1,10 +1,15 @@
 //! Gauges about the whole cluster, as this node sees it.
 
+use std::sync::atomic::AtomicU64;
+
 use prometheus_client::metrics::family::Family;
+use prometheus_client::metrics::gauge::Gauge;
 use stator_catalog::records::TableRecord;
 use stator_catalog::splits::SplitReason;
+use stator_proto::v1::WorkReport;
 
 use super::{Level, Registration};
+use crate::advice::work_state_name;
 
 type Levels = Family<[(&'static str, String); 1], Level>;
 
@@ -17,6 +22,7 @@ pub struct ClusterMetrics {
     splits_in_progress: Level,
     placement: Levels,
     regions: Levels,
+    work: Family<[(&'static str, String); 4], Gauge<f64, AtomicU64>>,
 }
 
 impl ClusterMetrics {
@@ -38,6 +44,10 @@ impl ClusterMetrics {
             regions: t.plain(
                 "region_reachable",
                 "Whether this node reaches a region that it sends writes to",
+            ),
+            work: t.in_seconds(
+                "work_lag",
+                "Lag of each trigger, and of other pending background work in the cluster, with its state",
             ),
         }
     }
@@ -69,6 +79,20 @@ impl ClusterMetrics {
     /// Sets the number of problems of each kind.
     pub fn placement<'a>(&self, counts: impl IntoIterator<Item = (&'a str, u64)>) {
         replace(&self.placement, "kind", counts);
+    }
+
+    /// Replaces the series of the account of work.
+    pub fn work(&self, reports: &[WorkReport]) {
+        self.work.clear();
+        for it in reports {
+            let labels = [
+                ("kind", it.kind.clone()),
+                ("table", it.table_name.clone()),
+                ("name", it.name.replace(['"', '\\', '\n'], "_")),
+                ("state", work_state_name(it.state()).to_owned()),
+            ];
+            self.work.get_or_create(&labels).set(it.lag_ms as f64 / 1000.0);
+        }
     }
 
     pub fn regions<'a>(&self, reachable: impl Iterator<Item = (&'a str, bool)>) {

@@ -68,6 +68,11 @@ impl Job for BackupJob {
         }
         result
     }
+
+    /// A backup waits for the uploads, which the leaders report.
+    fn pending(&self, _: &jobs::TableMirror) -> Vec<jobs::Work> {
+        Vec::new()
+    }
 }
 
 /// One step for the archive of a table.

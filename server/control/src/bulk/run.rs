@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
+use stator_model::sync::Mutex;
 use stator_model::{Error, Result};
 use stator_replicas::archive::ArchiveEvent;
 use stator_replicas::upkeep::UpkeepService as _;
@@ -31,6 +32,8 @@ pub struct BulkJob {
     backups: Arc<Backups>,
     worker: Worker,
     permits: Arc<Semaphore>,
+    /// The unfinished jobs at the last pass.
+    listed: Mutex<Vec<jobs::Work>>,
 }
 
 #[derive(Default)]
@@ -42,7 +45,12 @@ pub struct BulkMemory {
 
 impl BulkJob {
     pub fn new(backups: Arc<Backups>, worker: Worker) -> Self {
-        Self { backups, worker, permits: Arc::new(Semaphore::new(AT_ONCE)) }
+        Self {
+            backups,
+            worker,
+            permits: Arc::new(Semaphore::new(AT_ONCE)),
+            listed: Mutex::default(),
+        }
     }
 }
 
@@ -68,8 +76,14 @@ impl Job for BulkJob {
         for stored in plan::forgotten(&all, backups.service.older_than(LIFE)) {
             backups.remove(stored, &cx).await?;
         }
-        let unfinished = all.into_iter().filter(|it| it.0.ended_ms.is_none());
-        Ok(unfinished.map(|it| (it.0.arn(), it.0)).collect())
+        let unfinished = Vec::from_iter(all.into_iter().filter(|it| it.0.ended_ms.is_none()));
+        // Each saved progress is a new revision.
+        let work = |Stored(it, revision): &Stored<BulkRecord>| {
+            let name = format!("{} {}", it.work.name(), it.id);
+            jobs::Work::new(jobs::WorkKind::Transfer, &it.table_name, &name, *revision)
+        };
+        *self.listed.lock() = unfinished.iter().map(work).collect();
+        Ok(unfinished.into_iter().map(|it| (it.0.arn(), it.0)).collect())
     }
 
     async fn step(&self, listed: BulkRecord, memory: &mut BulkMemory) -> Result<bool> {
@@ -92,6 +106,18 @@ impl Job for BulkJob {
             worked.map_err(|_| Error::internal("the job has panicked"))?
         };
         attempt.finish(result).await.map(|()| true)
+    }
+
+    fn pending(&self, _: &jobs::TableMirror) -> Vec<jobs::Work> {
+        let (listed, is_full) = (self.listed.lock(), self.permits.available_permits() == 0);
+        // Jobs take turns, the oldest first.
+        let queued =
+            |(at, work): (usize, &jobs::Work)| work.clone().queued_if(is_full && at >= AT_ONCE);
+        listed.iter().enumerate().map(queued).collect()
+    }
+
+    fn resign(&self) {
+        self.listed.lock().clear();
     }
 }
 

@@ -42,6 +42,8 @@ impl Job for CleanupJob {
     const INTERVAL: Duration = Duration::from_secs(2);
     const RECHECK_INTERVAL: Duration = Duration::from_secs(60);
     const RETRY_PAUSE_MAX: Duration = Self::RECHECK_INTERVAL;
+    /// One step sweeps all archives.
+    const STEP_TIME_MAX: Duration = Duration::from_secs(6 * 3600);
 
     async fn list(&self) -> Result<Vec<(String, ())>> {
         Ok(jobs::whole_cluster())
@@ -108,6 +110,11 @@ impl Job for CleanupJob {
             backups.remove(archive, &self.0.context()).await?;
         }
         failures.outage.map_or(Ok(true), Err)
+    }
+
+    /// A step waits for nothing.
+    fn pending(&self, _: &jobs::TableMirror) -> Vec<jobs::Work> {
+        Vec::new()
     }
 }
 

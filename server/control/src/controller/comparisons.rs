@@ -1,9 +1,11 @@
 //! Compares the replicas of partitions in the background before they are copied (R32).
 
 use std::collections::BTreeMap;
+use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use futures::FutureExt as _;
 use stator_catalog::moves::ComparisonState;
 use stator_consensus::{GroupId, NodeId};
 use stator_model::sync::Mutex;
@@ -79,7 +81,9 @@ impl Comparisons {
             }
             let (verify, service) = (self.verify.clone(), self.service.clone());
             self.executor.spawn(Box::pin(async move {
-                let state = compare(&verify, &service, leader, group).await;
+                // Without an outcome, moves would wait forever.
+                let compared = AssertUnwindSafe(compare(&verify, &service, leader, group));
+                let state = compared.catch_unwind().await.unwrap_or(ComparisonState::Failed);
                 outcome.get_or_init(|| (state, Instant::now()));
             }));
         }

@@ -8,4 +8,3 @@ pub mod moves;
 pub mod records;
 pub mod replicas;
 pub mod splits;
-pub mod truncations;

@@ -42,6 +42,8 @@ const SETTLED_PAUSE_MAX: Duration = Duration::from_secs(30);
 /// So the cost of passes over many tables stays small while tables are created one after another.
 const REST_FACTOR: u32 = 20;
 const REST_MAX: Duration = Duration::from_secs(3);
+/// A step makes passes for this long, so that a long move does not look like a step that hangs.
+const STEP_TIME: Duration = Duration::from_secs(60);
 
 /// What this node can observe without a call. A change of it causes a pass.
 #[derive(Default, PartialEq, Eq)]
@@ -100,7 +102,7 @@ impl Job for MoveJob {
                     if is_urgent { begun } else { memory.next_pass.min(memory.rested) };
                 (memory.observed, memory.changed) = (observed, begun);
             }
-            if begun < memory.next_pass {
+            if begun < memory.next_pass || now.elapsed() >= STEP_TIME {
                 break;
             }
             self.replicas.retry_skipped().await;
@@ -121,6 +123,11 @@ impl Job for MoveJob {
             }
         }
         Ok(true)
+    }
+
+    /// The leader of a partition reports its move.
+    fn pending(&self, _: &jobs::TableMirror) -> Vec<jobs::Work> {
+        Vec::new()
     }
 
     fn resign(&self) {

@@ -9,7 +9,7 @@ use stator_catalog::records::TableRecord;
 use stator_catalog::splits::store_state;
 use stator_model::Result;
 use stator_server_data::catalog::state::Catalog;
-use stator_server_data::formats::WITH_SPLITS;
+use stator_server_data::formats::{WITH_SPLITS, WITH_WORK_REPORTS};
 use stator_server_data::serve::Service;
 use tokio::time::Instant;
 
@@ -17,6 +17,8 @@ use crate::jobs::{self, CATALOG_TIMEOUT, Job};
 
 /// The pause between two sweeps over all records.
 const SWEEP_PAUSE: Duration = Duration::from_secs(300);
+/// Before format 8, a failing job has a line in `stator status` whose id begins with this.
+const JOB_LINES: &str = "job/";
 
 /// Upgrades and deletes records.
 pub struct RecordJob {
@@ -50,6 +52,12 @@ impl Job for RecordJob {
         }
         let service = &*self.service;
         let records = move || service.records(&service.background_context(CATALOG_TIMEOUT));
+        if self.catalog.written_format() >= WITH_WORK_REPORTS {
+            let lines = records().failures(usize::MAX).await?;
+            for line in lines.iter().filter(|it| it.id.starts_with(JOB_LINES)) {
+                records().delete_failure(&line.id).await?;
+            }
+        }
         let old = jobs::list_tables(service, if_without_state).await?;
         let mut are_upgraded = true;
         for (_, mut table) in old {
@@ -58,6 +66,11 @@ impl Job for RecordJob {
         memory.after = sweep(records, memory.after.as_deref()).await?;
         memory.ended = (are_upgraded && memory.after.is_none()).then(Instant::now);
         Ok(memory.ended.is_some())
+    }
+
+    /// A step waits for nothing.
+    fn pending(&self, _: &jobs::TableMirror) -> Vec<jobs::Work> {
+        Vec::new()
     }
 }
 

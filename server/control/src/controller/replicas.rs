@@ -18,6 +18,7 @@ use stator_catalog::reconcile::{Cluster, Records, reconcile};
 use stator_catalog::records::{CATALOG_GROUP, PartitionRecord, TableRecord};
 use stator_consensus::{GroupId, NodeId};
 use stator_model::Result;
+use stator_model::schema::TableStatus;
 use stator_model::sync::Mutex;
 use stator_proto::peer::v1 as wire;
 use stator_replicas::Resources;
@@ -31,7 +32,7 @@ use stator_server_data::serve::Service;
 use tokio::time::{Instant, timeout};
 
 use super::closing::Closing;
-use crate::jobs::{self, CATALOG_TIMEOUT, Job};
+use crate::jobs::{self, CATALOG_TIMEOUT, Job, Work, WorkKind};
 use crate::status::StatusReader;
 use crate::tables::TableOperations;
 
@@ -45,6 +46,8 @@ const SKIP_AFTER: Duration = Duration::from_secs(1);
 const RETRY_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long a pass waits for the new groups whose only voter is on this node.
 const ALONE_TIMEOUT: Duration = Duration::from_millis(5);
+/// A change of a large table takes longer.
+const PATIENCE_PER_PARTITION: Duration = Duration::from_millis(250);
 
 /// Creates and removes the replicas of all tables.
 pub struct ReplicaJob {
@@ -75,6 +78,27 @@ impl Job for ReplicaJob {
         self.retry_skipped().await;
         reconcile(self).await
     }
+
+    fn pending(&self, tables: &TableMirror) -> Vec<Work> {
+        tables.all().filter_map(|table| pending_change(table)).collect()
+    }
+}
+
+/// The change of a table that its replicas have yet to follow.
+fn pending_change(table: &TableRecord) -> Option<Work> {
+    let what = match table.status {
+        TableStatus::Creating => "creation",
+        TableStatus::Deleting if table.is_being_replaced() => "truncation",
+        TableStatus::Deleting => "deletion",
+        _ if table.settings.is_pending() => "change",
+        _ => return None,
+    };
+    // A table that keeps changing is pending at many times, but each time with later settings.
+    let position = (u64::from(table.id) << 32) + table.settings.version;
+    let mut work = Work::new(WorkKind::Table, &table.name, what, position);
+    work.patience += PATIENCE_PER_PARTITION * u32::try_from(table.partitions.len()).unwrap_or(0);
+    // The upload of its last backup reports itself.
+    Some(work.queued_if(table.status == TableStatus::Deleting && table.settings.archive.is_some()))
 }
 
 impl ReplicaJob {

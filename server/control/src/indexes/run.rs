@@ -45,6 +45,11 @@ impl Job for IndexJob {
             None => self.update_indexes_of(table, &tables).await,
         }
     }
+
+    /// The feeds report a backfill, and the replicas' job the creation and deletion of the entries.
+    fn pending(&self, _: &TableMirror) -> Vec<jobs::Work> {
+        Vec::new()
+    }
 }
 
 impl IndexJob {

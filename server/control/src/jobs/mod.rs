@@ -4,7 +4,7 @@
 //! A feature implements [`Job`] in its `run.rs`, and decides without IO in its `plan.rs`. The
 //! [`Runner`] makes *passes*: it lists the job's records, and does one step for each.
 //!
-//! - `runner`: when a pass runs, and the line in `stator status` about a job that keeps failing.
+//! - `runner`: when a pass runs. `observer`: reports a job to the account of work.
 //! - `steps`: starts and retries the steps.
 //! - [`records`]: the stored progress that several features read.
 //!
@@ -12,6 +12,7 @@
 //! - Every step can be repeated. It is cancelled at any point when the node stops.
 //! - Two nodes may do the same step at once while the catalog gets a new leader.
 
+mod observer;
 pub mod records;
 mod runner;
 mod steps;
@@ -19,8 +20,10 @@ mod steps;
 use std::sync::Arc;
 use std::time::Duration;
 
+pub(crate) use stator_catalog::mirror::TableMirror;
 use stator_catalog::records::TableRecord;
 use stator_model::Result;
+pub(crate) use stator_replicas::work::{Work, WorkKind};
 pub use stator_server_data::runtime::Task;
 use stator_server_data::serve::Service;
 
@@ -48,6 +51,8 @@ pub trait Job: Send + Sync + 'static {
     /// Whether a client may be waiting for the job. If so, a write to the catalog wakes it, and
     /// the pauses after that write are short until nothing is left to do.
     const IS_URGENT: bool = false;
+    /// A step that runs for longer is stuck, unless it runs [`Concurrency::AcrossPasses`].
+    const STEP_TIME_MAX: Duration = Duration::from_secs(300);
     const CONCURRENCY: Concurrency = Concurrency::AtMost(16);
 
     /// Lists the records, each with a unique name that users understand.
@@ -59,6 +64,10 @@ pub trait Job: Send + Sync + 'static {
         record: Self::Record,
         memory: &mut Self::Memory,
     ) -> impl Future<Output = Result<bool>> + Send;
+
+    /// Lists the work that steps leave pending without an error, because they wait for something.
+    /// The account calls this each second, also while the job's task hangs.
+    fn pending(&self, tables: &TableMirror) -> Vec<Work>;
 
     /// Called when this node has lost the leadership.
     fn resign(&self) {}

@@ -1,4 +1,4 @@
-//! Runs the passes of a job while this node leads the catalog, and reports lasting failures.
+//! Runs the passes of a job while this node leads the catalog.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -6,6 +6,7 @@ use std::time::Duration;
 use futures::FutureExt as _;
 use stator_catalog::archives::Failure;
 use stator_model::Result;
+use stator_model::sync::Mutex;
 use stator_server_data::catalog::state::Catalog;
 use stator_server_data::clock::Clock;
 use stator_server_data::context::CallContext;
@@ -15,31 +16,34 @@ use stator_server_data::serve::records::poll_pause;
 use tokio::sync::futures::Notified;
 use tokio::time::{Instant, sleep};
 
-use super::steps::{REPORT_AFTER, Steps};
-use super::{CATALOG_TIMEOUT, Job, Task};
-
-/// How often a line in `stator status` is written again, because the cleanup deletes old ones.
-const RENEW_INTERVAL: Duration = Duration::from_secs(3600);
+use super::observer::ObservedJob;
+use super::steps::Steps;
+use super::{Job, Task};
+use crate::work::JobObserver;
 
 /// Turns jobs into tasks of a node.
 #[derive(Clone)]
 pub struct Runner {
     pub catalog: Arc<Catalog>,
-    pub clock: Arc<dyn Clock>,
     pub metrics: Arc<Metrics>,
     pub service: Arc<Service>,
+    /// Gets an observer for each job. The account of work takes them.
+    pub observers: Arc<Mutex<Vec<Arc<dyn JobObserver>>>>,
 }
 
 impl Runner {
     /// The task that runs `job`. Dropping it cancels all steps.
     pub fn task<J: Job>(&self, name: &'static str, job: J) -> Task {
+        let job = ObservedJob::new(name, job);
+        self.observers.lock().push(job.clone());
         let runner = self.clone();
         let run = async move {
             loop {
                 let changed = runner.catalog.changed.notified();
                 if runner.service.leads_catalog() {
-                    runner.lead(name, &job).await;
-                    job.resign();
+                    runner.lead(&job).await;
+                    job.job.resign();
+                    job.state.lock().failing.clear();
                 }
                 wait::<J>(changed, J::INTERVAL).await;
             }
@@ -49,44 +53,28 @@ impl Runner {
 
     /// Makes passes until this node loses the leadership. The last pass runs to its end, because no
     /// other node repeats the work that follows a step's write to the catalog.
-    async fn lead<J: Job>(&self, name: &'static str, job: &J) {
-        let mut steps = Steps::new(name, job, &self.metrics.job_failures);
+    async fn lead<J: Job>(&self, job: &ObservedJob<J>) {
+        let mut steps = Steps::new(job, &self.metrics.job_failures);
         // The catalog's applied index when nothing was left to do.
         let mut done_at = None;
         let (mut checked, mut woken) = (Instant::now(), Instant::now());
-        // The line of an earlier leader stays until this one can know whether the failure lasts.
-        let (mut is_shown, mut line_due) = (false, Instant::now() + REPORT_AFTER);
         while self.service.leads_catalog() {
+            job.state.lock().beats += 1;
             let changed = self.catalog.changed.notified();
             let (applied, mut pause) = (self.service.catalog_applied(), J::INTERVAL);
             if applied != done_at || checked.elapsed() >= J::RECHECK_INTERVAL {
                 checked = Instant::now();
+                job.state.lock().is_in_pass = true;
                 let is_done = steps.pass().await;
+                job.state.lock().is_in_pass = false;
                 done_at = applied.filter(|_| is_done);
                 if !is_done && J::IS_URGENT {
                     pause = poll_pause(woken.elapsed(), J::INTERVAL);
                 }
             }
-            let line = steps.lasting_failure();
-            if line.is_some() != is_shown || line_due <= Instant::now() {
-                is_shown = line.is_some();
-                let shown = steps.run_during(self.show(name, line)).await;
-                line_due = Instant::now() + shown.map_or(REPORT_AFTER, |()| RENEW_INTERVAL);
-            }
             if steps.run_during(wait::<J>(changed, pause)).await {
                 woken = Instant::now();
             }
-        }
-    }
-
-    /// Writes or deletes the line of a job in `stator status`.
-    async fn show(&self, name: &str, line: Option<String>) -> Result<()> {
-        let (id, cx) = (format!("job/{name}"), self.service.background_context(CATALOG_TIMEOUT));
-        let records = self.service.records(&cx);
-        match line {
-            Some(text) => report(&self.service, &*self.clock, &id, text, &cx).await,
-            None if records.failure(&id).await?.is_some() => records.delete_failure(&id).await,
-            None => Ok(()),
         }
     }
 }

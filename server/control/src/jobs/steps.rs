@@ -6,7 +6,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;
 use std::pin::pin;
 use std::task::{Context, Poll};
-use std::time::Duration;
 
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
@@ -15,68 +14,44 @@ use stator_model::error::ErrorCode;
 use stator_model::{Error, Result};
 use tokio::time::Instant;
 
+use super::observer::{Failing, ObservedJob, WHOLE_JOB};
 use super::{Concurrency, Job};
 
-/// `stator status` shows a step that has failed for this long.
-pub(super) const REPORT_AFTER: Duration = Duration::from_secs(60);
-/// It must also have been retried this often, because a long step can work between two failures.
-const REPORT_RETRIES_MIN: u32 = 3;
-/// Unfinished work has recovered if it runs this long without a failure. One success shows nothing,
-/// because it may only prepare the step that fails.
-const RECOVERED_AFTER: Duration = Duration::from_secs(30);
 /// A pause that grows is the duration of the failures, divided by this.
 const RETRY_PAUSE_DIVISOR: u32 = 16;
-/// The name under which a failure of the whole job is kept.
-const WHOLE_JOB: &str = "";
 
 /// The memory of a record, and the result of its step.
 type Stepped<J> = (<J as Job>::Memory, Result<bool>);
 
 /// The steps of a job, by the names of their records.
 pub(super) struct Steps<'a, J: Job> {
-    name: &'static str,
-    job: &'a J,
+    job: &'a ObservedJob<J>,
     failures: &'a Counter,
     running: BTreeMap<String, BoxFuture<'a, Stepped<J>>>,
     memories: BTreeMap<String, J::Memory>,
-    failing: BTreeMap<String, Failing>,
     /// Whether a step of this pass has left something to do.
     has_work: bool,
 }
 
-/// The failures of a step since it last recovered.
-struct Failing {
-    first: Instant,
-    last: Instant,
-    error: Error,
-    retries: u32,
-}
-
-impl Failing {
-    fn is_old(&self) -> bool {
-        self.last.elapsed() >= RECOVERED_AFTER
-    }
-}
-
 impl<'a, J: Job> Steps<'a, J> {
-    pub(super) fn new(name: &'static str, job: &'a J, failures: &'a Counter) -> Self {
-        let (running, memories, failing) = Default::default();
-        Self { name, job, failures, running, memories, failing, has_work: false }
+    pub(super) fn new(job: &'a ObservedJob<J>, failures: &'a Counter) -> Self {
+        let (running, memories) = Default::default();
+        Self { job, failures, running, memories, has_work: false }
     }
 
     /// Starts the next step for each record. Returns whether nothing is left to do.
     pub(super) async fn pass(&mut self) -> bool {
-        let job = self.job;
+        let ObservedJob { job, state, .. } = self.job;
         let records = match self.run_during(job.list()).await {
             Ok(records) => records,
             Err(error) => {
-                self.record_failure(WHOLE_JOB, error);
+                self.record_failure(WHOLE_JOB, &error);
                 return false;
             }
         };
         let listed: BTreeSet<_> = records.iter().map(|(name, _)| name).collect();
         self.memories.retain(|name, _| listed.contains(name));
-        self.failing.retain(|name, it| {
+        state.lock().failing.retain(|name, it| {
             let has_recovered = self.running.contains_key(name) && it.is_old();
             listed.contains(name) && !has_recovered
         });
@@ -90,8 +65,13 @@ impl<'a, J: Job> Steps<'a, J> {
             it.last.elapsed() < grown.max(J::RETRY_PAUSE)
         };
         for (name, record) in records {
-            if self.running.contains_key(&name) || self.failing.get(&name).is_some_and(must_wait) {
+            if self.running.contains_key(&name) {
                 continue;
+            }
+            match state.lock().failing.get_mut(&name) {
+                Some(failing) if must_wait(failing) => continue,
+                Some(failing) => failing.is_running = true,
+                None => {}
             }
             let mut memory = self.memories.remove(&name).unwrap_or_default();
             let step = async move {
@@ -102,7 +82,7 @@ impl<'a, J: Job> Steps<'a, J> {
             self.run_until_at_most(at_once - 1).await;
         }
         self.run_until_at_most(left_running).await;
-        !self.has_work && self.running.is_empty() && self.failing.is_empty()
+        !self.has_work && self.running.is_empty() && state.lock().failing.is_empty()
     }
 
     /// Waits for `other`, and lets the steps continue meanwhile.
@@ -130,47 +110,49 @@ impl<'a, J: Job> Steps<'a, J> {
         });
         for (name, (memory, result)) in ended {
             self.has_work |= result != Ok(true);
+            self.job.state.lock().beats += 1;
             match result {
-                Ok(false) if !self.failing.get(&name).is_some_and(Failing::is_old) => {}
-                Ok(_) => _ = self.failing.remove(&name),
-                Err(error) => self.record_failure(&name, error),
+                Ok(is_done) => self.record_success(&name, is_done),
+                Err(error) => self.record_failure(&name, &error),
             }
             self.memories.insert(name, memory);
         }
     }
 
-    fn record_failure(&mut self, record: &str, error: Error) {
-        self.failures.inc();
-        let last = Instant::now();
-        let (first, retries) = self
-            .failing
-            .get(record)
-            .map_or((last, 0), |it| (it.first, it.retries.saturating_add(1)));
-        let is_store = error.code() == Some(ErrorCode::BackupStoreUnavailable);
-        if retries == 0 && record == WHOLE_JOB && !is_store {
-            tracing::warn!(task = self.name, %error, "cannot read the catalog");
-        } else {
-            tracing::debug!(task = self.name, record, %error, "a step has failed: will retry");
+    fn record_success(&self, record: &str, is_done: bool) {
+        let failing = &mut self.job.state.lock().failing;
+        match failing.get_mut(record) {
+            Some(it) if !is_done && !it.is_old() => it.is_running = false,
+            _ => drop(failing.remove(record)),
         }
-        self.failing.insert(record.to_owned(), Failing { first, last, error, retries });
     }
 
-    /// Describes a step that keeps failing.
-    pub(super) fn lasting_failure(&self) -> Option<String> {
-        let (record, Failing { error, .. }) = self.failing.iter().find(|(_, it)| {
-            it.last - it.first >= REPORT_AFTER && it.retries >= REPORT_RETRIES_MIN
-        })?;
-        let place = if record == WHOLE_JOB { String::new() } else { format!(", for {record}") };
-        Some(format!("repeated failures in {}{place}: {}", self.name, error.message()))
+    fn record_failure(&self, record: &str, error: &Error) {
+        self.failures.inc();
+        let (task, last, mut state) = (self.job.name, Instant::now(), self.job.state.lock());
+        let first = state.failing.get(record).map(|it| it.first);
+        let is_store = error.code() == Some(ErrorCode::BackupStoreUnavailable);
+        if first.is_none() && record == WHOLE_JOB && !is_store {
+            tracing::warn!(task, %error, "cannot read the catalog");
+        } else {
+            tracing::debug!(task, record, %error, "a step has failed: will retry");
+        }
+        let (first, error) = (first.unwrap_or(last), error.message().to_owned());
+        state.failing.insert(record.to_owned(), Failing { first, last, error, is_running: false });
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
+    use stator_replicas::work::WorkState;
     use tokio::sync::watch;
     use tokio::time::sleep;
 
     use super::*;
+    use crate::jobs::{TableMirror, Work};
+    use crate::work::JobObserver as _;
 
     /// Each record names what its step does. The memory counts the steps.
     struct Scripted<const IS_LONG: bool>(watch::Sender<Vec<&'static str>>);
@@ -199,33 +181,46 @@ mod tests {
             }
             Ok(true)
         }
+
+        fn pending(&self, _: &TableMirror) -> Vec<Work> {
+            Vec::new()
+        }
+    }
+
+    fn scripted<const IS_LONG: bool>(records: &[&'static str]) -> ObservedJob<Scripted<IS_LONG>> {
+        let job = Scripted(watch::Sender::new(records.to_vec()));
+        ObservedJob { name: "the test", job, state: Default::default() }
+    }
+
+    /// The failing steps whose stall grows.
+    fn failing(job: &ObservedJob<impl Job>) -> Vec<String> {
+        let mut all = Vec::new();
+        job.observe_steps(&mut all);
+        all.retain(|it| it.state == WorkState::Running);
+        all.into_iter().filter_map(|it| Some(format!("{}: {}", it.id.name, it.error?))).collect()
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_failing_step_is_retried_after_a_pause_and_reported_until_it_succeeds() {
-        let (job, failures) =
-            (Scripted::<false>(watch::Sender::new(vec!["fail", "end"])), Counter::default());
-        let mut steps = Steps::new("the test", &job, &failures);
+        let (job, failures) = (scripted::<false>(&["fail", "end"]), Counter::default());
+        let mut steps = Steps::new(&job, &failures);
         for _ in 0..64 {
-            assert_eq!(steps.lasting_failure(), None);
             assert!(!steps.pass().await);
             sleep(Duration::from_secs(1)).await;
         }
         // It has failed every nine seconds.
         assert_eq!((failures.get(), steps.memories["#2"]), (8, 64));
-        let line = "repeated failures in the test, for #1: broken";
-        assert_eq!(steps.lasting_failure().as_deref(), Some(line));
-        job.0.send_replace(vec!["end"]);
+        assert_eq!(failing(&job), ["a step of the test for #1: broken"]);
+        job.job.0.send_replace(vec!["end"]);
         sleep(Duration::from_secs(16)).await;
         assert!(steps.pass().await);
-        assert_eq!((steps.lasting_failure(), steps.memories.len()), (None, 1));
+        assert_eq!((failing(&job).len(), steps.memories.len()), (0, 1));
     }
 
     #[tokio::test(start_paused = true)]
     async fn the_pause_grows_up_to_its_limit_while_a_step_keeps_failing() {
-        let (job, failures) =
-            (Scripted::<false>(watch::Sender::new(vec!["fail"])), Counter::default());
-        let mut steps = Steps::new("the test", &job, &failures);
+        let (job, failures) = (scripted::<false>(&["fail"]), Counter::default());
+        let mut steps = Steps::new(&job, &failures);
         for (seconds, count) in [(0, 1), (240, 2), (14, 2), (1, 3), (3600, 4), (19, 4), (1, 5)] {
             sleep(Duration::from_secs(seconds)).await;
             steps.pass().await;
@@ -234,48 +229,49 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn two_distant_failures_are_not_reported() {
-        let (job, failures) =
-            (Scripted::<false>(watch::Sender::new(vec!["fail"])), Counter::default());
-        let mut steps = Steps::new("the test", &job, &failures);
-        for _ in 0..2 {
-            steps.pass().await;
-            sleep(REPORT_AFTER * 2).await;
-        }
-        assert_eq!((failures.get(), steps.lasting_failure()), (2, None));
+    async fn a_long_retry_does_not_count_as_failing() {
+        let (job, failures) = (scripted::<false>(&["fail"]), Counter::default());
+        let mut steps = Steps::new(&job, &failures);
+        steps.pass().await;
+        sleep(Duration::from_secs(25)).await;
+        job.job.0.send_replace(vec!["sleep"]);
+        let counts = async {
+            let before = failing(&job).len();
+            sleep(Duration::from_secs(8)).await;
+            [before, failing(&job).len()]
+        };
+        assert_eq!(tokio::join!(steps.pass(), counts), (true, [1, 0]));
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_success_between_failures_does_not_hide_them() {
-        let (job, failures) = (Scripted::<false>(watch::Sender::new(vec![])), Counter::default());
-        let mut steps = Steps::new("the test", &job, &failures);
+        let (job, failures) = (scripted::<false>(&[]), Counter::default());
+        let mut steps = Steps::new(&job, &failures);
         for (record, is_reported) in [("alternate", true), ("continue", false)] {
-            job.0.send_replace(vec![record]);
+            job.job.0.send_replace(vec![record]);
             for _ in 0..90 {
                 steps.pass().await;
                 sleep(Duration::from_secs(1)).await;
             }
-            assert_eq!(steps.lasting_failure().is_some(), is_reported);
+            assert_eq!(!failing(&job).is_empty(), is_reported);
         }
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_pass_runs_a_limited_number_of_steps_at_once() {
-        let (job, begun) =
-            (Scripted::<false>(watch::Sender::new(vec!["sleep"; 5])), Instant::now());
-        assert!(Steps::new("the test", &job, &Counter::default()).pass().await);
+        let (job, begun) = (scripted::<false>(&["sleep"; 5]), Instant::now());
+        assert!(Steps::new(&job, &Counter::default()).pass().await);
         assert_eq!(begun.elapsed().as_secs(), 30);
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_long_step_continues_across_passes_even_without_its_record() {
-        let (job, failures) =
-            (Scripted::<true>(watch::Sender::new(vec!["sleep"; 2])), Counter::default());
-        let mut steps = Steps::new("the test", &job, &failures);
+        let (job, failures) = (scripted::<true>(&["sleep"; 2]), Counter::default());
+        let mut steps = Steps::new(&job, &failures);
         for _ in 0..2 {
             assert!(!steps.pass().await);
             steps.run_during(sleep(Duration::from_secs(6))).await;
-            job.0.send_replace(vec!["sleep"]);
+            job.job.0.send_replace(vec!["sleep"]);
         }
         assert_eq!(steps.memories, [("#1".to_owned(), 1), ("#2".to_owned(), 1)].into());
     }

@@ -25,6 +25,7 @@ use crate::status::placement::describe_problems;
 use crate::status::splits::describe_splits;
 use crate::status::state::ClusterState;
 use crate::status::triggers::describe_triggers;
+use crate::status::work::describe_work;
 
 /// A description has at most so many failures of backups and restores.
 const FAILURES_MAX: usize = 20;
@@ -146,6 +147,7 @@ pub async fn describe_state(
         let now_ms = membership.resources.runtime.clock.wall_ms();
         backup_risks = read_risks(&membership.service, &mut failures, now_ms, cx).await;
     }
+    let triggers = describe_triggers(cluster);
     let is_upgrading = (FIRST..NEWEST).contains(&written);
     v1::DescribeClusterResponse {
         cluster_id: cluster_id.unwrap_or_default(),
@@ -166,7 +168,8 @@ pub async fn describe_state(
             .status
             .describe_backups(cluster, ignored_clock_jump.map_or(0, |it| it.ahead_ms)),
         splits: membership.table_splits(cluster),
-        triggers: describe_triggers(cluster, membership.resources.runtime.clock.wall_ms()),
+        work: describe_work(cluster, &triggers),
+        triggers,
         backup_risks,
         backup_store_warnings: cluster.store_warnings(),
         ignored_clock_jump,

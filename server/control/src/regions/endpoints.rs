@@ -14,7 +14,7 @@ use stator_proto::v1;
 use super::Regions;
 use super::links::RemoteNode;
 use super::operations::{ENDPOINTS_MAX, record_of};
-use crate::jobs::Job;
+use crate::jobs::{self, Job};
 
 const TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -51,6 +51,11 @@ impl Job for EndpointJob {
         let region = RegionRecord { endpoints: kept.chain(current).collect(), ..region.clone() };
         let records = self.0.service.records(&self.0.service.background_context(TIMEOUT));
         held(records.0.put(requests::replace_region(&region)).await).map(|_| true)
+    }
+
+    /// The feeds report a region that does not answer.
+    fn pending(&self, _: &jobs::TableMirror) -> Vec<jobs::Work> {
+        Vec::new()
     }
 }
 

@@ -102,6 +102,11 @@ impl Job for RegionJob {
         jobs::change(&self.regions.service, table, changed).await?;
         Ok(false)
     }
+
+    /// A change of regions waits for the feeds, which the leaders report.
+    fn pending(&self, _: &jobs::TableMirror) -> Vec<jobs::Work> {
+        Vec::new()
+    }
 }
 
 impl RegionJob {

@@ -19,6 +19,9 @@ use crate::backups::{Backups, MomentObjects};
 use crate::jobs::records::restore::RestoreRecord;
 use crate::jobs::{self, CATALOG_TIMEOUT, Job};
 
+/// A restore may wait for the first copy of its source.
+const FIRST_COPY_TIME_MAX: Duration = Duration::from_secs(6 * 3600);
+
 pub struct RestoreJob(pub Arc<Backups>);
 
 impl Job for RestoreJob {
@@ -44,6 +47,20 @@ impl Job for RestoreJob {
             Step::DeleteManifest => drop(backups.store()?.delete(&run.manifest).await),
         }
         Ok(step == Step::DeleteManifest)
+    }
+
+    /// The partitions report their loads, once the objects are chosen.
+    fn pending(&self, tables: &jobs::TableMirror) -> Vec<jobs::Work> {
+        let choosing = tables.all().filter(|table| {
+            table.settings.filling.as_ref().is_some_and(|it| it.manifest.is_none())
+                && RestoreRecord::of(table).is_some()
+        });
+        let work = |table: &Arc<TableRecord>| {
+            let mut work = jobs::Work::new(jobs::WorkKind::Restore, &table.name, "", 0);
+            work.patience = FIRST_COPY_TIME_MAX;
+            work.with_error(Some("the store lacks its moment".to_owned()))
+        };
+        choosing.map(work).collect()
     }
 }
 

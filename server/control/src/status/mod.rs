@@ -18,7 +18,8 @@ pub mod state;
 pub mod stored_logs;
 #[cfg(test)]
 pub(crate) mod testing;
-pub(crate) mod triggers;
+pub mod triggers;
+pub mod work;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
@@ -88,6 +89,7 @@ pub struct StatusReader {
     /// This node's last report to the controller.
     pub reporter: stator_model::sync::Mutex<Option<Reporter>>,
     pub health: OnceLock<HealthSource>,
+    pub account: Arc<stator_model::sync::Mutex<crate::work::Account>>,
     /// The newest format that this node supports.
     pub newest_format: u32,
 }
@@ -145,6 +147,7 @@ impl StatusReader {
             store_check: Some(self.last_store_check()),
             refuses_entries: self.resources.disk_space.full().is_some(),
             health: self.health.get().filter(|_| wanted.is_empty()).and_then(|report| report()),
+            work: if wanted.is_empty() { self.work_here() } else { Vec::new() },
             is_rebuilding: self.lifecycle.is_rebuilding(),
             transactions: Some(self.metrics.transactions.counts()),
             security: self.security.as_ref().map(|security| security.report(&self.metrics)),

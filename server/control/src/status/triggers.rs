@@ -99,7 +99,7 @@ pub(crate) fn combined(table: &TableRecord, id: u64, leaders: &Leaders<'_>) -> T
 }
 
 /// Omits receivers and errors, because the caller may not be allowed to read the tables.
-pub(crate) fn describe_triggers(cluster: &ClusterState, now_ms: u64) -> Vec<TriggerHealth> {
+pub fn describe_triggers(cluster: &ClusterState) -> Vec<TriggerHealth> {
     let leaders = leaders(cluster.reports.values().flat_map(|report| &report.groups));
     let mut all = Vec::new();
     for table in cluster.tables().filter(|table| !table.settings.triggers.is_empty()) {
@@ -114,10 +114,12 @@ pub(crate) fn describe_triggers(cluster: &ClusterState, now_ms: u64) -> Vec<Trig
                 has_ended: has_ended(table, trigger),
                 missed_ms: state.missed_ms,
                 abandoned_ms: state.abandoned_ms,
+                stored_failures: 0,
+                has_missed_changes: state.missed_ms.is_some(),
             });
         }
     }
-    all.sort_by_cached_key(|it| (trigger_problems(it, now_ms).is_empty(), Reverse(it.lag_ms)));
+    all.sort_by_cached_key(|it| (trigger_problems(it).is_empty(), Reverse(it.lag_ms)));
     all.truncate(DESCRIBED_MAX);
     all
 }

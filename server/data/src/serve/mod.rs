@@ -93,7 +93,7 @@ pub struct Service {
     pub(crate) admission: Arc<Admission>,
     pub metrics: Arc<Metrics>,
     events: Arc<Events>,
-    faults: Faults,
+    pub faults: Faults,
     /// Notified when a read finds damaged data.
     damage_found: Arc<Notify>,
     /// How many requests this node has made itself.

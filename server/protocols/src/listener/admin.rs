@@ -10,6 +10,8 @@ use stator_server_control::entry::Entry;
 use stator_server_control::parts::NodeParts;
 use stator_server_control::status::copies::count_copies;
 use stator_server_control::status::placement::count_problems;
+use stator_server_control::status::triggers::describe_triggers;
+use stator_server_control::status::work::describe_work;
 use tokio::net::TcpListener;
 use tokio::sync::Notify;
 
@@ -47,6 +49,7 @@ impl Source {
                 let all: Vec<_> = records.tables.values().collect();
                 metrics.cluster.splits(&all);
                 metrics.cluster.placement(count_problems(&cluster));
+                metrics.cluster.work(&describe_work(&cluster, &describe_triggers(&cluster)));
             }
             metrics.copies(count_copies(&cluster), clock.wall_ms());
             // Every node reports all its replicas for a count, so large clusters count less often.

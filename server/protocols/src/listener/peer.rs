@@ -387,6 +387,9 @@ impl Peer for PeerService {
             report.health = report.health.map(stator_server_control::health::during_upgrade);
             (report.store_check, report.backup_bytes) = (None, 0);
         }
+        if self.node.catalog.written_format() < stator_server_data::formats::WITH_WORK_REPORTS {
+            report.work.clear();
+        }
         Ok(Response::new(report))
     }
 

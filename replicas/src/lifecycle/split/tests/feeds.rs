@@ -6,9 +6,9 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use stator_consensus::GroupId;
-use stator_model::Result;
 use stator_model::schema::{GlobalIndex, KeyType};
 use stator_model::sync::Mutex;
+use stator_model::{Error, Result};
 use stator_storage::item::Region;
 use stator_storage::partition::split::{SplitAnswer, SplitOrder, SplitRefusal};
 use stator_storage::partition::{
@@ -31,6 +31,10 @@ struct Receiver {
     versions: Mutex<BTreeSet<(u64, Vec<u8>)>>,
     /// The parent's deliveries wait while a test holds this.
     outage: tokio::sync::Mutex<()>,
+    /// The number of further partitions that get nothing, each with the hash 0.
+    idle_targets: usize,
+    /// This receiving group refuses all calls.
+    dead: Mutex<Option<u64>>,
 }
 
 impl FeedTransport for Receiver {
@@ -39,11 +43,12 @@ impl FeedTransport for Receiver {
         from: &'a PartitionSpec,
         to: &'a Follower,
     ) -> BoxFuture<'a, Result<Vec<Target>>> {
-        let ranges = match to {
+        let mut ranges = match to {
             // The first partition gets no items, so its feed defers its positions.
             Follower::Index(_) => vec![0..=0, 1..=u64::MAX],
             Follower::Region(_) => vec![from.hash_start..=from.hash_end],
         };
+        ranges.splice(0..0, vec![0..=0; self.idle_targets]);
         let target = |(group, hashes)| Target { group, hashes, endpoints: Vec::new() };
         Box::pin(ready(Ok((0..).zip(ranges).map(target).collect::<Vec<_>>())))
     }
@@ -66,6 +71,9 @@ impl FeedTransport for Receiver {
         Box::pin(async move {
             if from.group == PARENT {
                 drop(self.outage.lock().await);
+            }
+            if *self.dead.lock() == Some(target.group) {
+                return Err(Error::internal("it is dead"));
             }
             let mut sources = self.sources.lock();
             let known = sources.entry((target.group, merge.from.group)).or_default();
@@ -177,4 +185,31 @@ async fn children_do_not_continue_from_a_parent_that_skipped_its_split() {
 async fn a_joining_region_prevents_the_split() {
     let (_cluster, upkeep, _) = start(with_region(true)).await;
     assert_eq!(split(&upkeep, FIRST).await, Err(SplitAnswer::Refused(SplitRefusal::RegionJoining)));
+}
+
+#[tokio::test]
+async fn one_failing_target_among_many_is_reported_and_retried() {
+    for (settings, targets) in [(with_index(), 64), (with_region(false), 1024)] {
+        let idle_targets = targets - if settings.indexes.is_empty() { 1 } else { 2 };
+        let receiver = Arc::new(Receiver { idle_targets, ..Receiver::default() });
+        let cluster = Cluster::filled(1).await;
+        let (upkeep, parent) = cluster.leader(PARENT).await;
+        assert!(Service.write(&parent, PartitionRequest::Configure(settings)).await);
+        let supervisor = upkeep.supervisor(receiver.clone());
+        let observer = Mutex::new(supervisor.observer());
+        let pending = || {
+            let all = observer.lock().observe().into_iter();
+            Vec::from_iter(all.filter_map(|it| Some((it.id.target?, it.error))))
+        };
+        tokio::spawn(supervisor.run());
+        receiver.expect_versions(&[PARENT], ITEMS).await;
+
+        let last = targets as u64 - 1;
+        *receiver.dead.lock() = Some(last);
+        cluster.write(ITEMS..2 * ITEMS).await;
+        wait_for("the report", || pending() == [(last, Some("it is dead".to_owned()))]).await;
+        *receiver.dead.lock() = None;
+        receiver.expect_versions(&[PARENT], 2 * ITEMS).await;
+        wait_for("the end of the report", || pending().is_empty()).await;
+    }
 }

@@ -60,6 +60,8 @@ impl Job for RoundJob {
     /// When the next round is due.
     type Memory = Option<Instant>;
     const INTERVAL: Duration = Duration::from_secs(1);
+    /// A scan reads the whole store at a limited rate.
+    const STEP_TIME_MAX: Duration = Duration::from_secs(30 * 24 * 3600);
 
     async fn list(&self) -> Result<Vec<(String, ())>> {
         Ok(jobs::whole_cluster())
@@ -91,6 +93,11 @@ impl Job for RoundJob {
         *due = Instant::now() + (begun.elapsed() * PAUSE_FACTOR).clamp(pause_min, pause_max);
         Ok(false)
     }
+
+    /// A step waits for nothing.
+    fn pending(&self, _: &jobs::TableMirror) -> Vec<jobs::Work> {
+        Vec::new()
+    }
 }
 
 /// Runs the checks that the records of damage request, and counts the damaged archives.
@@ -119,6 +126,7 @@ impl Job for DamageJob {
     const INTERVAL: Duration = Duration::from_millis(200);
     const RECHECK_INTERVAL: Duration = Duration::from_secs(60);
     const CONCURRENCY: Concurrency = Concurrency::AtMost(1);
+    const STEP_TIME_MAX: Duration = RoundJob::STEP_TIME_MAX;
 
     async fn list(&self) -> Result<Vec<(String, Self::Record)>> {
         let backups = &self.0;
@@ -139,6 +147,11 @@ impl Job for DamageJob {
             result?;
         }
         Ok(false)
+    }
+
+    /// Damage has an alarm until its check ends.
+    fn pending(&self, _: &jobs::TableMirror) -> Vec<jobs::Work> {
+        Vec::new()
     }
 
     fn resign(&self) {
@@ -174,5 +187,10 @@ impl Job for JumpJob {
             *settled = (recorded == Ok(true) && !is_pending).then(Instant::now);
         }
         Ok(false)
+    }
+
+    /// A pending jump has a warning until it is accepted.
+    fn pending(&self, _: &jobs::TableMirror) -> Vec<jobs::Work> {
+        Vec::new()
     }
 }

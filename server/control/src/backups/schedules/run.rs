@@ -144,6 +144,11 @@ impl Job for ScheduleJob {
         Ok(true)
     }
 
+    /// TODO
+    fn pending(&self, _: &jobs::TableMirror) -> Vec<jobs::Work> {
+        Vec::new()
+    }
+
     fn resign(&self) {
         *self.cached.lock() = None;
         self.backups.metrics.backups.overdue_schedules.set(0);

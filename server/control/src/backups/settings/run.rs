@@ -60,6 +60,11 @@ impl Job for SettingsJob {
         }
         Ok(handled.is_some())
     }
+
+    /// A step waits for nothing.
+    fn pending(&self, _: &jobs::TableMirror) -> Vec<jobs::Work> {
+        Vec::new()
+    }
 }
 
 fn entry_of(table: &TableRecord) -> Option<TableEntry> {

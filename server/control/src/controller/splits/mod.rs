@@ -22,6 +22,7 @@ use stator_catalog::splits::{
 };
 use stator_consensus::{GroupId, NodeId};
 use stator_model::Result;
+use stator_model::schema::IndexStatus;
 use stator_model::sync::Mutex;
 use stator_proto::peer::v1 as wire;
 use stator_replicas::triggers::TriggerCluster as _;
@@ -33,7 +34,7 @@ use stator_storage::partition::split::{SplitAnswer, SplitOrder};
 
 pub use self::leader::SplitLeader;
 use super::replicas::ReplicaJob;
-use crate::jobs::{self, CATALOG_TIMEOUT, Job};
+use crate::jobs::{self, CATALOG_TIMEOUT, Job, Work, WorkKind};
 use crate::status::changes::from_report;
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
@@ -93,6 +94,21 @@ impl Job for SplitJob {
             self.show_problems(memory).await?;
         }
         Ok(is_done)
+    }
+
+    fn pending(&self, tables: &TableMirror) -> Vec<Work> {
+        let ReplicaJob { service, resources, .. } = &self.replicas;
+        let now_ms = resources.runtime.clock.wall_ms();
+        let timing = SplitTiming::new(now_ms, service.stream_retention_ms());
+        let chooser = self.chooser.lock();
+        let work = |table: &Arc<TableRecord>| {
+            let (problem, indexes) = (chooser.problem(table, &timing), &table.settings.indexes);
+            let has_begun = problem.is_some() || !table.lineage.state.reservations.is_empty();
+            let is_filling = indexes.iter().any(|it| it.status == IndexStatus::Creating);
+            let work = Work::new(WorkKind::Split, &table.name, "", table.partitions.len() as u64);
+            work.with_error(problem).queued_if(!has_begun || is_filling)
+        };
+        tables.all().filter(|table| chooser.is_due(table, &timing)).map(work).collect()
     }
 
     fn resign(&self) {

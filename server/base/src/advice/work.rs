@@ -1,0 +1,165 @@
+//! The alarms about background work that is stuck, nears a loss, or has lost changes.
+
+use stator_consensus::GroupId;
+use stator_proto::v1::{DescribeClusterResponse, WorkReport, WorkState};
+
+use super::{Finding, Level, counted};
+
+/// So many problems get a line each.
+const LINES_MAX: usize = 20;
+
+/// The name of a state in metrics and JSON.
+#[doc(hidden)]
+#[must_use]
+pub const fn work_state_name(state: WorkState) -> &'static str {
+    match state {
+        WorkState::Unspecified => "unknown",
+        WorkState::Idle => "idle",
+        WorkState::Queued => "queued",
+        WorkState::Running => "running",
+        WorkState::Paused => "paused",
+        WorkState::NearLoss => "near_loss",
+        WorkState::Stuck => "stuck",
+        WorkState::Ended => "ended",
+        WorkState::Lost => "lost",
+    }
+}
+
+/// A state of a later version is worse than the known ones, too.
+pub(super) fn is_problem(report: &WorkReport) -> bool {
+    report.state >= WorkState::NearLoss as i32
+}
+
+/// Whether this work has an alarm, so that advice about its lag would mislead.
+pub(super) fn has_alarm(cluster: &DescribeClusterResponse, subject: [&str; 3]) -> bool {
+    cluster.work.iter().any(|it| is_problem(it) && [&it.kind, &it.table_name, &it.name] == subject)
+}
+
+pub(super) fn findings(cluster: &DescribeClusterResponse) -> Vec<Finding> {
+    let mut problems = cluster.work.iter().filter(|it| is_problem(it));
+    let mut all: Vec<_> = problems.by_ref().take(LINES_MAX).map(alarm).collect();
+    let others = problems.count();
+    if others > 0 {
+        all.push(Level::Alarm.of(format!(
+            "background work has {}: `stator status --output json` lists them",
+            counted(others, "more problem")
+        )));
+    }
+    all
+}
+
+pub(super) fn alarm(report: &WorkReport) -> Finding {
+    let (subject, remedy) = subject_and_remedy(report);
+    let error = report.error.as_ref().map(|error| format!(" ({error})")).unwrap_or_default();
+    let (table, name) = (&report.table_name, &report.name);
+    let command = |verb: &str| format!("`stator trigger {verb} {table} {name}`");
+    let lag = report.lag_ms / 1000;
+    Level::Alarm.of(match report.state() {
+        WorkState::Lost => format!(
+            "{subject} has lost changes{error}: run {}, and then {} or {}",
+            command("failures"),
+            command("resend"),
+            command("dismiss")
+        ),
+        WorkState::Ended => format!(
+            "{subject} gets no changes, because its stream was disabled: run {}, and create it again",
+            command("delete")
+        ),
+        WorkState::NearLoss if report.kind == "trigger" => format!(
+            "{subject} lags by {lag} s, and its changes expire soon: resume it, or speed its receiver up"
+        ),
+        WorkState::NearLoss => {
+            format!("{subject} lags by {lag} s, and its changes expire soon{error}: {remedy}")
+        }
+        _ => format!(
+            "{subject} is stuck: no advance for {} s {}{error}. To mend it, {remedy}",
+            report.stalled_ms / 1000,
+            place(report)
+        ),
+    })
+}
+
+fn subject_and_remedy(report: &WorkReport) -> (String, String) {
+    const STORE: &str = "check the backup store";
+    const LOG: &str = "read that node's log, and restart the node if it names no cause";
+    const QUORUM: &str =
+        "give each partition a quorum: start the stopped nodes, or remove the lost ones";
+    let (table, name) = (&report.table_name, &report.name);
+    let (subject, remedy) = match report.kind.as_str() {
+        "trigger" => {
+            let remedy =
+                format!("repair the cause that `stator trigger show {table} {name}` names");
+            return (format!("the trigger {name} of {table}"), remedy);
+        }
+        "index" => (format!("the index {name} of {table}"), LOG),
+        "region" => (format!("the replication of {table} to region {name}"), "check that region"),
+        "archive" => (format!("the upload of {table}"), STORE),
+        "restore" => (format!("the restore of {table}"), STORE),
+        "transfer" => (format!("the {name} of {table}"), "check its bucket"),
+        "schedule" => (format!("the backup schedule of {table}"), STORE),
+        "graph" => {
+            (format!("the graph of {table}"), "raise --vector-memory, or read that node's log")
+        }
+        "snapshot" => (format!("a snapshot of {table}"), "check the network and the nodes' disks"),
+        "move" => (format!("a move of a replica of {table}"), "check the node that gets it"),
+        "split" => {
+            let remedy = format!("remove the obstacle that `stator table splits {table}` names");
+            return (format!("the split of {table}"), remedy);
+        }
+        "table" => (format!("the {name} of the table {table}"), QUORUM),
+        _ if table.is_empty() => (name.clone(), LOG),
+        _ => (format!("{name} in {table}"), LOG),
+    };
+    (subject, remedy.to_owned())
+}
+
+/// Names the worst worker, as in `on node 2, from partition music/0 to music:year/31`.
+fn place(report: &WorkReport) -> String {
+    let table = &report.table_name;
+    let mut text = format!("on node {}", report.node_id);
+    let source = report.group.map(|group| GroupId(group).name_in(table));
+    match (source, report.target_group.filter(|group| *group > 0)) {
+        (Some(source), Some(target)) if report.kind == "index" => {
+            let target = GroupId(target).name_in(&format!("{table}:{}", report.name));
+            text += &format!(", from partition {source} to {target}");
+        }
+        (Some(source), _) => text += &format!(", in partition {source}"),
+        (None, _) => {}
+    }
+    if report.workers > 1 {
+        text += &format!(", like {} more", report.workers - 1);
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::advice::testing::{health, healthy};
+
+    #[test]
+    fn a_stuck_index_has_an_alarm_in_place_of_the_advice_about_its_lag() {
+        let mut cluster = healthy();
+        health(&mut cluster).index_lags_ms = [("music:year".into(), 99_000)].into();
+        cluster.work.push(WorkReport {
+            kind: "index".into(),
+            table_name: "music".into(),
+            name: "year".into(),
+            state: WorkState::Running.into(),
+            workers: 2,
+            node_id: 3,
+            group: Some(1 << 32),
+            target_group: Some((2 << 32) + 31),
+            stalled_ms: 61_000,
+            error: Some("no leader".into()),
+            ..WorkReport::default()
+        });
+        let all = crate::advice::findings(&cluster, 0);
+        assert_eq!(Vec::from_iter(all.iter().map(|it| it.level)), [Level::Warning]);
+        cluster.work[0].set_state(WorkState::Stuck);
+        let [alarm] = &crate::advice::findings(&cluster, 0)[..] else { panic!("one finding") };
+        let wanted = "ALARM: the index year of music is stuck: no advance for 61 s on node 3, from \
+                      partition music/0 to music:year/31, like 1 more (no leader).";
+        assert!(alarm.to_string().starts_with(wanted), "{alarm}");
+    }
+}

@@ -1,0 +1,36 @@
+//! Combines the accounts of all nodes with the stored losses of triggers.
+
+use stator_proto::v1::{TriggerHealth, WorkReport};
+use stator_replicas::work::WorkKind;
+use stator_server_data::advice::trigger_report;
+
+use super::StatusReader;
+use super::state::ClusterState;
+use crate::work::combine;
+
+impl StatusReader {
+    pub(super) fn work_here(&self) -> Vec<WorkReport> {
+        let now = std::time::Duration::from_nanos(self.now_ns());
+        let now_ms = self.resources.runtime.clock.wall_ms();
+        self.account.lock().reports(self.resources.own.0, now, now_ms)
+    }
+}
+
+/// The work of the nodes that answer. A partition without a leader has an alarm of its own.
+pub fn describe_work(cluster: &ClusterState, triggers: &[TriggerHealth]) -> Vec<WorkReport> {
+    let of_nodes = cluster.reports.values().flat_map(|report| report.work.iter().cloned());
+    let named = of_nodes.filter_map(|report| with_trigger_name(cluster, report));
+    combine(named.chain(triggers.iter().map(trigger_report)))
+}
+
+/// Partitions know only the id of a trigger. Returns `None` for a trigger that was deleted.
+fn with_trigger_name(cluster: &ClusterState, report: WorkReport) -> Option<WorkReport> {
+    let Some(records) =
+        cluster.records.as_ref().ok().filter(|_| report.kind == WorkKind::Trigger.name())
+    else {
+        return Some(report);
+    };
+    let triggers = &records.tables.get(&report.table_name)?.settings.triggers;
+    let trigger = triggers.iter().find(|it| it.id.to_string() == report.name)?;
+    Some(WorkReport { name: trigger.name.clone(), ..report })
+}

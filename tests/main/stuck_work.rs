@@ -1,0 +1,242 @@
+//! Each kind of background worker hangs without an error, and `stator status --check` names it.
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+use serde_json::json;
+use stator_test_support::cluster::cluster;
+use stator_test_support::process::{Database, Running, directory, eventually, serve, texts};
+use tempfile::TempDir;
+
+use crate::console::Port;
+use crate::logs::three_nodes;
+use crate::triggers::Endpoint;
+
+/// The faults of all nodes of a test. Each minute of patience lasts a second.
+struct Faults(TempDir);
+
+impl Faults {
+    fn new() -> Self {
+        let faults = Self(directory());
+        faults.stop("");
+        faults
+    }
+
+    fn dir(&self) -> &Path {
+        self.0.path()
+    }
+
+    fn add_to(&self, command: &mut Command) {
+        command.env("STATOR_FAULTS", self.dir().join("faults.toml"));
+    }
+
+    fn serve(&self, flags: &[&str]) -> (Running, Database) {
+        let mut command = serve(self.dir(), "data");
+        self.add_to(command.args(flags));
+        let node = Running::start(command);
+        let database = node.database();
+        run(&database, "table create music --key id:S --partitions 1 --wait");
+        (node, database)
+    }
+
+    /// Stops the tasks of this name, and lets all others continue.
+    fn stop(&self, task: &str) {
+        let (file, new) = (self.dir().join("faults.toml"), self.dir().join("faults.new"));
+        let text = format!("patience_divisor = 60\nstopped_task = '{task}'");
+        fs::write(&new, text).and_then(|()| fs::rename(new, file)).expect("written");
+    }
+
+    /// Stops a task, and repeats `cause` until the check names the work. Then the work must recover.
+    #[track_caller]
+    fn check(&self, database: &Database, task: &str, mut cause: impl FnMut(usize), work: &str) {
+        self.stop(task);
+        let mut attempts = 0..;
+        let is_named = eventually(|| {
+            cause(attempts.next().expect("endless"));
+            has_alarm(database, &format!("{work} is stuck"))
+        });
+        assert!(is_named, "{work}: {:?}", database.run(&["status"]));
+        self.stop("");
+        database.wait_until_healthy();
+    }
+}
+
+#[track_caller]
+fn run(database: &Database, line: &str) -> String {
+    database.run(&Vec::from_iter(line.split_whitespace())).ok()
+}
+
+fn put(database: &Database, number: usize) {
+    let item = json!({"id": number.to_string(), "year": number, "v": [number, 1]});
+    database.run(&["item", "put", "music", "--item", &item.to_string()]).ok();
+}
+
+fn has_alarm(database: &Database, text: &str) -> bool {
+    let checked = database.run(&["status", "--check"]);
+    let is_alarm = |line: &str| line.starts_with("ALARM: ") && line.contains(text);
+    checked.code == Some(5) && checked.out.lines().any(is_alarm)
+}
+
+#[test]
+fn a_stuck_index_shows_everywhere_but_stops_no_upgrade() {
+    let faults = Faults::new();
+    let (node, database) = faults.serve(&[]);
+    run(&database, "table update music --add-global-index by-year=year:N --wait");
+    faults.stop("index");
+    let (admin, mut numbers) = (Port::of(&node, "admin"), 0..);
+    let stuck = "the index by-year of music is stuck";
+    assert!(eventually(|| {
+        put(&database, numbers.next().expect("endless"));
+        has_alarm(&database, stuck)
+    }));
+    admin.wait_for("/", &[stuck]);
+    let series =
+        r#"stator_work_lag_seconds{kind="index",table="music",name="by-year",state="stuck"}"#;
+    assert!(eventually(|| admin.get("/metrics").body.contains(series)));
+    let status = database.run(&["status", "--output", "json"]).json();
+    let work = status["work"].as_array().expect("a list");
+    assert!(work.iter().any(|it| it["name"] == "by-year" && it["state"] == "stuck"), "{status}");
+    assert_eq!(admin.get("/readyz").status, 200);
+    assert!(!admin.get("/may-stop").body.contains("stuck"));
+    faults.stop("");
+    database.wait_until_healthy();
+    assert!(node.has_printed("background work is stuck"));
+}
+
+#[test]
+fn stopped_rounds_and_a_stopped_supervisor_are_named() {
+    let faults = Faults::new();
+    let (node, database) = faults.serve(&[]);
+    for round in ["the expiry of items", "the removal of tombstones", "the release of old locks"] {
+        faults.check(&database, round, |_| (), round);
+    }
+    faults.stop("the supervisor of leaders");
+    assert!(eventually(|| node.has_printed("the supervisor of leaders")));
+    run(&database, "table update music --add-global-index late=year:N");
+    faults.check(&database, "the supervisor of leaders", |_| (), "the index late of music");
+}
+
+#[test]
+fn stopped_jobs_and_their_tables_are_named() {
+    let faults = Faults::new();
+    let (_node, database) = faults.serve(&[]);
+    for job in ["the moves of replicas", "the control of splits", "the schedules of backups"] {
+        faults.check(&database, job, |_| (), job);
+    }
+    let job = "the control of replicas";
+    faults.stop(job);
+    assert!(eventually(|| has_alarm(&database, job)));
+    let mut deletion = database.start(&["table", "delete", "music", "--yes"]);
+    faults.check(&database, job, |_| (), "the deletion of the table music");
+    deletion.wait().expect("it ends");
+}
+
+#[test]
+fn a_stopped_graph_is_named() {
+    let faults = Faults::new();
+    let (_node, database) = faults.serve(&[]);
+    run(&database, "table update music --add-vector-index near=v:2,EUCLIDEAN --wait");
+    let write = |number| put(&database, number);
+    faults.check(&database, "the building of graphs", write, "the graph of music:near");
+}
+
+#[test]
+fn stopped_uploads_restores_and_exports_are_named() {
+    let faults = Faults::new();
+    let (_node, database) = faults.serve(&["--backup-store=store", "--backup-interval=1s"]);
+    put(&database, 0);
+    run(&database, "table update music --recovery 7");
+    run(&database, "backup create music --name first");
+    faults.stop("archive");
+    assert!(eventually(|| has_alarm(&database, "the upload of music is stuck")));
+    let mut restore = database.start(&["restore", "--backup", "first", "--as", "copy"]);
+    faults.check(&database, "archive", |_| (), "the restore of copy");
+    assert!(restore.wait().expect("it ends").success());
+    let job = "the control of exports and imports";
+    faults.check(&database, job, |_| (), job);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_stopped_trigger_is_named_and_a_paused_one_only_near_its_loss() {
+    let (faults, endpoint) = (Faults::new(), Endpoint::start().await);
+    let (_node, database) = faults.serve(&["--trigger-hosts=127.0.0.1", "--stream-retention=24s"]);
+    let url = &endpoint.url;
+    run(&database, &format!("trigger create music ship --url {url}/ship --call-timeout 1s"));
+    faults.check(
+        &database,
+        "trigger",
+        |number| put(&database, number),
+        "the trigger ship of music",
+    );
+
+    run(&database, "trigger pause music ship");
+    put(&database, 0);
+    let mut states = Vec::new();
+    assert!(eventually(|| {
+        let status = database.run(&["status", "--output", "json"]).json();
+        let work = status["work"].as_array().expect("a list");
+        states.extend(work.iter().filter(|it| it["name"] == "ship").map(|it| it["state"].clone()));
+        ["near_loss", "lost"].iter().any(|state| states.last().is_some_and(|it| it == state))
+    }));
+    assert!(states.iter().all(|it| it != "stuck"), "{states:?}");
+    assert!(eventually(|| has_alarm(&database, "the trigger ship of music has lost changes")));
+}
+
+#[test]
+fn a_stopped_feed_to_a_region_is_named() {
+    let faults = Faults::new();
+    let mut command = cluster(faults.dir(), &["--base-port=0", "--nodes=1", "--regions=eu,us"]);
+    faults.add_to(&mut command);
+    let running = Running::start(command);
+    let eu = Database::at(texts(&running.ready["regions"][0]["endpoints"]).join(","));
+    run(&eu, "table create music --key id:S --partitions 1 --wait");
+    run(&eu, "table update music --add-region us --wait");
+    faults.check(&eu, "region", |number| put(&eu, number), "the replication of music to region us");
+}
+
+#[test]
+fn a_stopped_snapshot_is_named() {
+    let faults = Faults::new();
+    let (first, database) = faults.serve(&[]);
+    faults.stop("the sending of snapshots");
+    assert!(eventually(|| first.has_printed("the sending of snapshots")));
+    let _others = ["second", "third"].map(|data| {
+        let mut command = serve(faults.dir(), data);
+        command.arg(format!("--join={}", Port::of(&first, "endpoint").0));
+        Running::start(command)
+    });
+    faults.check(&database, "the sending of snapshots", |_| (), "a snapshot of music");
+}
+
+#[test]
+fn a_new_leader_continues_the_stall() {
+    let faults = Faults::new();
+    let (mut nodes, database) = three_nodes(faults.dir(), |_, command| faults.add_to(command));
+    run(
+        &database,
+        "table create music --key id:S --partitions 1 --global-index by-year=year:N --wait",
+    );
+    faults.stop("index");
+    let all = Database::at(Vec::from_iter(nodes.iter().map(Running::endpoint)).join(","));
+    let stall = || {
+        let status = all.run(&["status", "--output", "json"]);
+        let status = (status.code == Some(0)).then(|| status.json())?;
+        let feed = status["work"].as_array()?.iter().find(|it| it["name"] == "by-year")?;
+        Some((feed["node"].as_u64()?, feed["stalled_ms"].as_u64()?))
+    };
+    let (mut numbers, mut old) = (0.., None);
+    // The record is written every ten seconds.
+    assert!(eventually(|| {
+        put(&database, numbers.next().expect("endless"));
+        old = stall().filter(|(_, ms)| *ms > 14_000);
+        old.is_some()
+    }));
+    let (leader, _) = old.expect("a stall");
+    nodes[leader as usize - 1].kill();
+    let killed = std::time::Instant::now();
+    let is_continued = eventually(|| {
+        stall().is_some_and(|(_, ms)| u128::from(ms) > killed.elapsed().as_millis() + 2000)
+    });
+    assert!(is_continued, "{:?}", stall());
+}
