@@ -60,6 +60,12 @@ pub struct TriggerRecord {
     pub age_max_ms: Option<u64>,
     /// The name of the secret that signs requests. Only the nodes have its value.
     pub secret: Option<String>,
+    /// Whether a Kinesis destination may reorder the changes of a key. Needs format 8.
+    pub is_unordered: bool,
+    /// When an abandoned batch last expired, or 0. Needs format 8.
+    pub expired_ms: u64,
+    /// The operator has dismissed the losses up to this time. Needs format 8.
+    pub dismissed_ms: u64,
 }
 
 impl TriggerRecord {
@@ -87,7 +93,15 @@ impl TriggerRecord {
             retries_max: None,
             age_max_ms: None,
             secret: None,
+            is_unordered: false,
+            expired_ms: 0,
+            dismissed_ms: 0,
         }
+    }
+
+    /// Whether an older program would drop a field of the record.
+    pub const fn needs_format_8(&self) -> bool {
+        self.is_unordered || self.expired_ms > 0 || self.dismissed_ms > 0
     }
 
     pub fn for_partitions(&self) -> TableTrigger {
@@ -124,6 +138,9 @@ impl TriggerRecord {
             ("retries_max", self.retries_max.map(|it| number(it.into()))),
             ("age_max_ms", self.age_max_ms.map(number)),
             ("secret", self.secret.as_ref().map(text)),
+            ("is_unordered", flag(self.is_unordered)),
+            ("expired_ms", (self.expired_ms > 0).then(|| number(self.expired_ms))),
+            ("dismissed_ms", (self.dismissed_ms > 0).then(|| number(self.dismissed_ms))),
         ];
         let set = fields.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?)));
         AttributeValue::M(set.collect())
@@ -163,6 +180,9 @@ impl TriggerRecord {
             retries_max: fields.optional("retries_max", Fields::number)?.map(count),
             age_max_ms: fields.optional("age_max_ms", Fields::number)?,
             secret: fields.optional("secret", Fields::text)?.map(ToOwned::to_owned),
+            is_unordered: flag("is_unordered"),
+            expired_ms: fields.optional("expired_ms", Fields::number)?.unwrap_or(0),
+            dismissed_ms: fields.optional("dismissed_ms", Fields::number)?.unwrap_or(0),
         })
     }
 }
@@ -225,6 +245,9 @@ mod tests {
             retries_max: Some(0),
             age_max_ms: Some(9),
             secret: Some("key".to_owned()),
+            is_unordered: true,
+            expired_ms: 11,
+            dismissed_ms: 12,
             ..TriggerRecord::new("b".to_owned(), target, None, 8)
         };
         let settings = SettingsRecord::default().with_trigger(plain("a")).with_trigger(full);

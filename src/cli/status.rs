@@ -184,6 +184,7 @@ fn trigger(it: &stator_proto::v1::TriggerHealth) -> serde_json::Value {
         "table": it.table_name, "name": it.trigger_name, "lag_ms": it.lag_ms,
         "paused": it.is_paused, "failing": it.is_failing, "ended": it.has_ended,
         "missed_ms": it.missed_ms, "abandoned_ms": it.abandoned_ms,
+        "stored_failures": it.stored_failures, "has_missed_changes": it.has_missed_changes,
     })
 }
 

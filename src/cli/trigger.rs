@@ -31,6 +31,10 @@ pub(super) enum Command {
     /// List the batches that a trigger has abandoned
     Failures(Shown),
     Resend(failures::Resend),
+    /// Stop reporting the changes that a trigger has missed so far
+    ///
+    /// Update its receiver from a scan of the table first. Abandoned batches stay.
+    Dismiss(Shown),
 }
 
 // The arguments that select a trigger.
@@ -104,6 +108,11 @@ pub(super) struct Update {
     #[arg(long, conflicts_with = "secret")]
     no_secret: bool,
 
+    /// Let a Kinesis destination reorder the changes of a key, so that it needs fewer calls
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true)]
+    #[arg(default_missing_value = "true")]
+    unordered: Option<bool>,
+
     #[command(flatten)]
     shown: Shown,
 }
@@ -132,6 +141,7 @@ pub(super) async fn run(command: Command) -> Result<(), Failure> {
         Command::Delete(delete) => delete.run().await,
         Command::Failures(shown) => failures::list(&shown).await,
         Command::Resend(resend) => resend.run().await,
+        Command::Dismiss(shown) => shown.dismiss().await,
     }
 }
 
@@ -150,6 +160,20 @@ impl Shown {
         let mut options = TriggerOptions::default();
         options.is_paused = Some(is_paused);
         self.update(options).await
+    }
+
+    async fn dismiss(&self) -> Result<(), Failure> {
+        let Self { trigger, output } = self;
+        let connection = trigger.endpoints.connect()?;
+        let request = connection.client.update_trigger().table_name(&trigger.table);
+        let request = request.trigger_name(&trigger.name).dismisses_missed_changes(true);
+        request.send().await.map_err(|it| trigger.change_failure(&connection, it))?;
+        let found = show::find(&connection, trigger).await?;
+        if found.missed_ms.is_some() {
+            let why = "It keeps missing changes, or the node runs a version before 0.1.4.";
+            return Err(Failure::refused("the trigger still reports missed changes").and(why));
+        }
+        show::print_one(&found, *output)
     }
 
     async fn update(&self, options: TriggerOptions) -> Result<(), Failure> {
@@ -204,6 +228,7 @@ impl Update {
         if self.no_secret {
             options.secret = Some(String::new());
         }
+        options.is_unordered = self.unordered;
         if options == TriggerOptions::default() {
             return Err(Failure::usage("nothing to change: give an option, such as --batch-size"));
         }
@@ -224,8 +249,11 @@ impl Delete {
                 .ask()?;
         }
         let deleted = connection.client.execute(DeleteTrigger::new(table, name)).await;
-        deleted.map_err(|error| self.trigger.change_failure(&connection, error))?;
+        let deleted = deleted.map_err(|error| self.trigger.change_failure(&connection, error))?;
         note(format_args!("deleted the trigger {name} of {table}"));
+        for text in &deleted.warnings {
+            note(format_args!("{text}"));
+        }
         Ok(())
     }
 }

@@ -201,6 +201,10 @@ impl Registry {
     /// Starts the node of a database, or the empty one.
     async fn start(&self, name: Option<&DatabaseName>) -> Result<Running, OpenError> {
         let mut config = self.options.config.clone();
+        // The events of its triggers have the ARNs that its clients see.
+        if let Some(region) = name.and_then(DatabaseName::aws_region) {
+            region.clone_into(&mut config.region);
+        }
         let folder = name.filter(|_| !self.options.in_memory);
         if let Some(name) = folder {
             config.data_dir.set_file_name(name.encoded());

@@ -1,6 +1,9 @@
 //! `stator trigger` and the triggers of `stator local --init`, with a receiver on loopback.
 //! `tests/nodes` adds crashes, splits and moves.
 
+mod events;
+mod losses;
+
 use std::fs;
 use std::sync::Arc;
 

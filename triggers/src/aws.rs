@@ -9,9 +9,10 @@ use object_store::aws::{AwsAuthorizer, AwsCredential, AwsCredentialProvider};
 use object_store::client::HttpRequestBody;
 use url::Url;
 
-use crate::{is_word, parse_url};
+use crate::{DEFAULT_REGION, is_word, parse_url};
 
 const CREDENTIALS_TIMEOUT: Duration = Duration::from_secs(10);
+const INVALID_STREAM: &str = "invalid stream: expected arn:aws:kinesis:REGION:ACCOUNT:stream/NAME";
 
 /// How a node reaches Lambda and Kinesis.
 #[derive(Default)]
@@ -43,7 +44,7 @@ impl AwsSettings {
         let region = match function.split(':').collect::<Vec<_>>()[..] {
             ["arn", _, "lambda", region, _, "function", _, ..] => region,
             ["arn", _, _, ..] => return Err(invalid()),
-            _ => self.region.as_deref().unwrap_or("us-east-1"),
+            _ => self.region.as_deref().unwrap_or(DEFAULT_REGION),
         };
         let mut operation = self.operation("lambda", region, self.lambda_endpoint.as_ref())?;
         let name = function.replace(':', "%3A").replace('$', "%24");
@@ -61,7 +62,7 @@ impl AwsSettings {
             {
                 self.operation("kinesis", region, self.kinesis_endpoint.as_ref())
             }
-            _ => Err("invalid stream: expected arn:aws:kinesis:REGION:ACCOUNT:stream/NAME".into()),
+            _ => Err(INVALID_STREAM.to_owned()),
         }
     }
 
@@ -72,7 +73,7 @@ impl AwsSettings {
         endpoint: Option<&Url>,
     ) -> Result<AwsOperation, String> {
         // The region becomes part of a host name, and lambda.s3.amazonaws.com would be a bucket.
-        if !is_word(region, 32, "-") || (endpoint.is_none() && !is_aws_region(region)) {
+        if !is_word(region, 32, "-") || (endpoint.is_none() && !has_endpoints(region)) {
             return Err("invalid region: expected a name such as us-east-1".to_owned());
         }
         let url = match endpoint {
@@ -127,8 +128,24 @@ impl AwsSettings {
     }
 }
 
-/// Whether a name starts with two letters and a dash, and ends with a digit.
-fn is_aws_region(name: &str) -> bool {
+/// Checks the parts of a stream's ARN that no endpoint depends on, but that Kinesis validates.
+///
+/// # Errors
+/// Kinesis would refuse every request with this ARN.
+pub fn check_kinesis_arn(arn: &str) -> Result<(), String> {
+    let is_account = |it: &str| it.len() == 12 && it.bytes().all(|byte| byte.is_ascii_digit());
+    match arn.split(':').collect::<Vec<_>>()[..] {
+        ["arn", partition, "kinesis", _, account, _]
+            if partition.starts_with("aws") && is_account(account) =>
+        {
+            Ok(())
+        }
+        _ => Err(format!("{INVALID_STREAM}, with an account of 12 digits")),
+    }
+}
+
+/// Whether a region's name starts with two letters and a dash, and ends with a digit.
+fn has_endpoints(name: &str) -> bool {
     matches!(name.as_bytes(), [b'a'..=b'z', b'a'..=b'z', b'-', .., b'0'..=b'9'])
 }
 

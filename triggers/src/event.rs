@@ -5,6 +5,8 @@ use stator_model::api::Record;
 use stator_model::schema::StreamView;
 use stator_proto::json::{Stored, write_answer};
 
+use crate::region_partition;
+
 /// The stream from which changes come.
 #[derive(Clone, Debug)]
 pub struct Source {
@@ -16,6 +18,16 @@ pub struct Source {
     pub region: String,
     /// The images that the records contain.
     pub view: StreamView,
+}
+
+impl Source {
+    /// The same stream, as DescribeTable names it to a client in `region`.
+    #[must_use]
+    pub fn in_region(&self, region: &str) -> Self {
+        let resource = self.stream_arn.splitn(5, ':').last().unwrap_or_default();
+        let stream_arn = format!("arn:{}:dynamodb:{region}:{resource}", region_partition(region));
+        Self { stream_arn, region: region.to_owned(), ..self.clone() }
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -2,11 +2,13 @@
 //!
 //! A pattern has the shape of a record in the event, with a list of alternatives at each leaf.
 //! `field` walks the stored record without writing its JSON, and `condition` tests the leaves.
+//! `warnings` finds the parts that no record can match, or that AWS refuses.
 
 mod condition;
 mod field;
 #[cfg(test)]
 mod tests;
+mod warnings;
 
 use serde_json::Value;
 use stator_model::api::Record;
@@ -86,7 +88,7 @@ impl Pattern {
             Value::Array(list) => {
                 // Such a filter would silently drop every change.
                 let is_text = matches!(name.rsplit('.').next(), Some("N" | "NS"));
-                if is_text && list.iter().any(|it| it.is_number() || it.get("numeric").is_some()) {
+                if is_text && list.iter().all(|it| it.is_number() || it.get("numeric").is_some()) {
                     return Err(format!(
                         "{name:?} is a text in the event, so no number matches it"
                     ));

@@ -7,7 +7,7 @@ use stator_model::schema::StreamView;
 use stator_proto::json::item_from_dynamodb_json;
 
 use crate::answer::Answer;
-use crate::{AllowedHosts, AwsSettings, Filter, Source, kinesis, parse_url};
+use crate::{AcceptedRecords, AllowedHosts, AwsSettings, Filter, Source, kinesis, parse_url};
 
 /// Reads bytes as an answer, a filter pattern, a host, a URL and an ARN. It does no IO.
 #[doc(hidden)]
@@ -16,7 +16,7 @@ pub fn fuzz_trigger(data: &[u8]) {
     let results = [
         answer.check_handler(true),
         answer.check_items(&records),
-        kinesis::check_answer(&answer, records.len()),
+        kinesis::check_answer(&answer, "", &records.each_ref(), &AcceptedRecords::default()),
     ];
     for failure in results.into_iter().filter_map(Result::err) {
         assert!(failure.delivered < records.len() && failure.message.len() < 256);
@@ -34,6 +34,7 @@ pub fn fuzz_trigger(data: &[u8]) {
     _ = aws.put_records(&text);
     if let Ok(filter) = Filter::parse(&[text]) {
         _ = filter.matches(&sample_source(), &records[0]);
+        _ = filter.warnings(&sample_source(), &["id"]);
     }
 }
 

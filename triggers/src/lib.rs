@@ -19,15 +19,20 @@ mod fuzz;
 mod hosts;
 mod kinesis;
 mod outbound;
+mod region;
 mod secrets;
 
-pub use self::aws::AwsSettings;
+use std::time::Duration;
+
+pub use self::aws::{AwsSettings, check_kinesis_arn};
 pub use self::client::ClusterPorts;
 pub use self::event::{Source, lambda_event, stream_record, view_name};
 pub use self::filter::Filter;
 pub use self::fuzz::fuzz_trigger;
 pub use self::hosts::{AllowedHosts, parse_url};
+pub use self::kinesis::{AcceptedRecords, KinesisStream};
 pub use self::outbound::{Outbound, Settings, Target};
+pub use self::region::{DEFAULT_REGION, is_aws_region, region_partition};
 
 /// Why a batch was not delivered completely.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -38,6 +43,8 @@ pub struct Failure {
     pub kind: FailureKind,
     /// One line for the user.
     pub message: String,
+    /// How long the next attempt must wait.
+    pub pause: Duration,
 }
 
 /// Whether a failure counts as an attempt.
@@ -50,12 +57,12 @@ pub enum FailureKind {
 }
 
 impl Failure {
-    fn rejected(message: String) -> Self {
-        Self { delivered: 0, kind: FailureKind::Rejected, message }
+    const fn rejected(message: String) -> Self {
+        Self { delivered: 0, kind: FailureKind::Rejected, message, pause: Duration::ZERO }
     }
 
     fn unavailable(message: String) -> Self {
-        Self { delivered: 0, kind: FailureKind::Unavailable, message }
+        Self { kind: FailureKind::Unavailable, ..Self::rejected(message) }
     }
 }
 

@@ -15,13 +15,18 @@ use crate::answer::Answer;
 use crate::client::Client;
 use crate::event::bounded_event;
 use crate::secrets::Secrets;
-use crate::{AllowedHosts, AwsSettings, ClusterPorts, Failure, Source, kinesis, parse_url};
+use crate::{
+    AcceptedRecords, AllowedHosts, AwsSettings, ClusterPorts, Failure, KinesisStream, Source,
+    kinesis, parse_url,
+};
 
 #[cfg(test)]
 mod tests;
 
 /// Lambda accepts events up to 6 MiB.
 const EVENT_BYTES_MAX: usize = 6_000_000;
+/// The pauses after the calls of one attempt in which Kinesis stores only some records.
+const THROTTLED_PAUSES_MS: [u64; 4] = [25, 50, 100, 200];
 
 /// The receiver of a trigger.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -39,12 +44,18 @@ pub enum Target {
         name: String,
     },
     /// A stream behind Kinesis' PutRecords.
-    Kinesis {
-        /// The ARN of the stream.
-        stream_arn: String,
-        /// Whether times are in microseconds instead of milliseconds.
-        in_microseconds: bool,
-    },
+    Kinesis(KinesisStream),
+}
+
+impl Target {
+    /// Whether it has Lambda's API. AWS's emulator is often called by its URL.
+    fn is_invoke(&self) -> bool {
+        match self {
+            Self::Url { url, .. } => url.contains("/2015-03-31/functions/"),
+            Self::Function { .. } => true,
+            Self::Kinesis(_) => false,
+        }
+    }
 }
 
 /// The operator's settings.
@@ -89,7 +100,7 @@ impl Outbound {
         let url = match target {
             Target::Url { url, .. } => receiver_url(url)?,
             Target::Function { name } => sender.aws.invoke(name)?.url,
-            Target::Kinesis { stream_arn, .. } => sender.aws.put_records(stream_arn)?.url,
+            Target::Kinesis(stream) => sender.aws.put_records(&stream.arn)?.url,
         };
         _ = sender.client.allowed_addresses(&url).await?;
         if let Target::Url { secret: Some(name), .. } = target {
@@ -98,7 +109,8 @@ impl Outbound {
         Ok(())
     }
 
-    /// Sends records in order. `timeout` limits the wait for each answer.
+    /// Sends records in order. `timeout` limits the wait for each answer. All attempts of a
+    /// partition share `accepted`.
     ///
     /// # Errors
     /// The first failure. No further call follows it.
@@ -107,10 +119,16 @@ impl Outbound {
         target: &Target,
         source: &Source,
         records: &[Record],
+        accepted: &AcceptedRecords,
         reports_item_failures: bool,
         timeout: Duration,
     ) -> Result<(), Failure> {
         let sender = self.sender.lock().clone();
+        if let Target::Kinesis(stream) = target {
+            let sent = sender.put_all(stream, source, records, accepted, timeout).await;
+            let delivered = accepted.missing(records).first().copied().unwrap_or(0);
+            return sent.map_err(|failure| Failure { delivered, ..failure });
+        }
         let mut done = 0;
         while done < records.len() {
             let rest = &records[done..];
@@ -126,6 +144,35 @@ impl Outbound {
 }
 
 impl Sender {
+    /// Sends the records that Kinesis has not accepted yet.
+    async fn put_all(
+        &self,
+        stream: &KinesisStream,
+        source: &Source,
+        records: &[Record],
+        accepted: &AcceptedRecords,
+        timeout: Duration,
+    ) -> Result<(), Failure> {
+        let (target, mut pauses) = (Target::Kinesis(stream.clone()), THROTTLED_PAUSES_MS.iter());
+        accepted.begin(records);
+        let mut missing = accepted.missing(records);
+        while !missing.is_empty() {
+            let request =
+                kinesis::put_records(stream, source, missing.iter().map(|at| &records[*at]));
+            let (body, sent) = request.map_err(Failure::rejected)?;
+            // Kinesis runs no handler, so the records are not the cause of a timeout.
+            let answer = self.call(&target, body.into(), timeout).await;
+            let answer = answer.map_err(|it| Failure::unavailable(it.message))?;
+            let checked = kinesis::check_answer(&answer, &stream.arn, &sent, accepted);
+            let before = std::mem::replace(&mut missing, accepted.missing(records)).len();
+            if let Err(failure) = checked {
+                let ms = pauses.next().filter(|_| missing.len() < before).ok_or(failure)?;
+                tokio::time::sleep(Duration::from_millis(*ms)).await;
+            }
+        }
+        Ok(())
+    }
+
     /// Sends the records that fit into one call, and returns their number.
     async fn send_prefix(
         &self,
@@ -135,18 +182,10 @@ impl Sender {
         reports_item_failures: bool,
         timeout: Duration,
     ) -> Result<usize, Failure> {
-        if let Target::Kinesis { stream_arn, in_microseconds } = target {
-            let request = kinesis::put_records(stream_arn, *in_microseconds, source, records);
-            let (body, count) = request.map_err(Failure::rejected)?;
-            // Kinesis runs no handler, so the records are not the cause of a timeout.
-            let answer = self.call(target, body.into(), timeout).await;
-            kinesis::check_answer(&answer.map_err(|it| Failure::unavailable(it.message))?, count)?;
-            return Ok(count);
-        }
         let (body, count) =
             bounded_event(source, records, EVENT_BYTES_MAX).map_err(Failure::rejected)?;
         let answer = self.call(target, body.into(), timeout).await?;
-        answer.check_handler(matches!(target, Target::Function { .. }))?;
+        answer.check_handler(target.is_invoke())?;
         if reports_item_failures {
             answer.check_items(&records[..count])?;
         }
@@ -178,14 +217,14 @@ impl Sender {
                     .insert("x-amz-invocation-type", HeaderValue::from_static("RequestResponse"));
                 self.aws.invoke(name)?
             }
-            Target::Kinesis { stream_arn, .. } => {
+            Target::Kinesis(stream) => {
                 headers
                     .insert(CONTENT_TYPE, HeaderValue::from_static("application/x-amz-json-1.1"));
                 headers.insert(
                     "x-amz-target",
                     HeaderValue::from_static("Kinesis_20131202.PutRecords"),
                 );
-                self.aws.put_records(stream_arn)?
+                self.aws.put_records(&stream.arn)?
             }
         };
         self.aws.sign(&operation, &mut headers, body).await?;

@@ -24,6 +24,8 @@ operations! {
         trigger_name: impl Into<String> => String,
         /// The options to change.
         options: TriggerOptions,
+        /// Stops reporting the changes that the trigger has missed so far.
+        dismisses_missed_changes: bool,
     }
     /// Deletes a trigger.
     fn delete_trigger() -> DeleteTriggerBuilder of DeleteTrigger {

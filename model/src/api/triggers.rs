@@ -33,6 +33,8 @@ pub struct TriggerOptions {
     pub age_max_s: Option<i32>,
     /// Whether the delivery is paused.
     pub is_paused: Option<bool>,
+    /// Whether a Kinesis destination may reorder the changes of a key, and so needs fewer calls.
+    pub is_unordered: Option<bool>,
 }
 
 /// Creates a trigger, which sends the records of a table's stream to a receiver.
@@ -76,6 +78,8 @@ pub struct UpdateTrigger {
     pub trigger_name: String,
     /// The options to change.
     pub options: TriggerOptions,
+    /// Stops reporting the changes that the trigger has missed so far.
+    pub dismisses_missed_changes: bool,
 }
 
 impl UpdateTrigger {
@@ -86,7 +90,12 @@ impl UpdateTrigger {
         trigger_name: impl Into<String>,
         options: TriggerOptions,
     ) -> Self {
-        Self { table_name: table_name.into(), trigger_name: trigger_name.into(), options }
+        Self {
+            table_name: table_name.into(),
+            trigger_name: trigger_name.into(),
+            options,
+            ..Self::default()
+        }
     }
 }
 
@@ -152,12 +161,21 @@ pub struct TriggerDescription {
     pub has_ended: bool,
     /// The age of its oldest undelivered change. Absent unless every partition reports it.
     pub lag_ms: Option<u64>,
-    /// Why a batch is failing.
+    /// Why a batch is failing, or why the last one was abandoned.
     pub last_error: Option<String>,
-    /// When changes last expired before their delivery.
+    /// When changes or abandoned batches last expired before their delivery, unless that is
+    /// dismissed.
     pub missed_ms: Option<u64>,
     /// The number of its batches in the table of failures, counted up to 1,000.
     pub abandoned: u64,
+    /// Whether a partition may still lack the trigger.
+    pub is_starting: bool,
+    /// Why the trigger may not work as intended, and what its deletion leaves behind.
+    pub warnings: Vec<String>,
+    /// The changes that the current leaders of its partitions have delivered.
+    pub delivered: u64,
+    /// The changes that they have dropped, because they match no filter.
+    pub filtered: u64,
 }
 
 impl TriggerDescription {
@@ -168,11 +186,12 @@ impl TriggerDescription {
         all.into_iter().find_map(|it| it.as_deref()).unwrap_or_default()
     }
 
-    /// One word for people: `paused`, `failing`, `ended` or `active`.
+    /// One word for people: `paused`, `starting`, `failing`, `ended` or `active`.
     #[must_use]
     pub const fn state(&self) -> &'static str {
         match self.options.is_paused {
             Some(true) => "paused",
+            _ if self.is_starting => "starting",
             _ if self.last_error.is_some() => "failing",
             _ if self.has_ended => "ended",
             _ => "active",

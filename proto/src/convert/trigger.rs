@@ -18,20 +18,22 @@ without_capacity! {
 convert_growing! {
     TriggerOptions <-> TriggerOptions {
         url, function, secret, batch_size, window_ms, timeout_ms, reports_item_failures, bisects,
-        retries_max, age_max_s, is_paused, filters: filters_to_wire / filters_from_wire
+        retries_max, age_max_s, is_paused, is_unordered,
+        filters: filters_to_wire / filters_from_wire
     }
     CreateTrigger <-> CreateTriggerRequest {
         table_name, trigger_name, starts_at_oldest, options: present / options_from_wire
     }
     UpdateTrigger <-> UpdateTriggerRequest {
-        table_name, trigger_name, options: present / options_from_wire
+        table_name, trigger_name, dismisses_missed_changes, options: present / options_from_wire
     }
     DeleteTrigger <-> DeleteTriggerRequest { table_name, trigger_name }
     ListTriggers <-> ListTriggersRequest { table_name }
     ListTriggersAnswer <-> ListTriggersResponse {} [triggers]
     TriggerDescription <-> TriggerDescription {
         table_name, trigger_name, starts_at_oldest, kinesis_stream_arn, created_ms, has_ended,
-        lag_ms, last_error, missed_ms, abandoned, options: present / options_from_wire
+        lag_ms, last_error, missed_ms, abandoned, is_starting, warnings, delivered, filtered,
+        options: present / options_from_wire
     }
     ListTriggerFailures <-> ListTriggerFailuresRequest { table_name, trigger_name, next_token }
     ListTriggerFailuresAnswer <-> ListTriggerFailuresResponse { next_token } [failures]

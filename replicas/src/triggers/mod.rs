@@ -80,6 +80,11 @@ pub struct TriggerStatus {
     pub missed_ms: Option<u64>,
     /// When this leader last abandoned a batch.
     pub abandoned_ms: Option<u64>,
+    /// When this leader last delivered a change.
+    pub delivered_ms: Option<u64>,
+    /// The changes that this leader has delivered, and those that have matched no filter.
+    pub delivered: u64,
+    pub filtered: u64,
 }
 
 /// What the tasks of a node share with each other and with its requests.

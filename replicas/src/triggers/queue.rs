@@ -6,7 +6,7 @@ use stator_storage::Result;
 use stator_storage::engine::Reader;
 use stator_storage::partition::{ChangeLog, ChangePosition, PartitionSpec, change_log};
 
-use crate::stream_record::record;
+use crate::stream_record::{EventIds, record};
 
 /// The most bytes of a page and of a batch, unless it has only one record.
 const BYTES_MAX: usize = 1 << 20;
@@ -37,6 +37,7 @@ impl Shard {
         self,
         reader: &dyn Reader,
         spec: &PartitionSpec,
+        ids: EventIds,
         from: ChangePosition,
         changes_max: usize,
     ) -> Result<Page> {
@@ -49,7 +50,7 @@ impl Shard {
         let (has_changes, mut records) = (!read.changes.is_empty(), Vec::new());
         for (at, change) in read.changes {
             if at >= oldest && !change.is_silent && !change.is_conflict {
-                records.push((at, record(spec, self.view, None, at, change)?));
+                records.push((at, record(spec, ids, self.view, None, at, change)?));
             }
         }
         let has_gap = from != ChangePosition::default() && from < oldest;

@@ -37,6 +37,8 @@ pub(super) struct Sender {
     backoff: Backoff,
     /// The start and the length of the last pause.
     pause: Option<(Instant, Duration)>,
+    /// The pause that the receiver's last answer asks for.
+    pause_min: Duration,
 }
 
 impl Sender {
@@ -51,6 +53,7 @@ impl Sender {
             error: String::new(),
             backoff: Backoff::new(PAUSE_MIN, PAUSE_MAX),
             pause: None,
+            pause_min: Duration::ZERO,
         }
     }
 
@@ -110,9 +113,9 @@ impl Sender {
         if self.receiver.is_err() {
             self.receiver = task.duty.transport.open(&self.source);
         }
-        let pause = self.backoff.next_pause();
-        let was_shorter = self.pause.is_none_or(|(_, last)| last < pause);
-        if pause == PAUSE_MAX && was_shorter {
+        let pause = self.backoff.next_pause().max(std::mem::take(&mut self.pause_min));
+        let was_short = self.pause.is_none_or(|(_, last)| last < PAUSE_MAX);
+        if pause >= PAUSE_MAX && was_short {
             let (table, trigger) = (&self.source.table_name, &self.source.trigger.name);
             tracing::warn!(table, trigger, %problem, "a trigger keeps failing: will retry");
         }
@@ -135,28 +138,34 @@ impl Sender {
             return Ok(());
         }
         let outcome = receiver.send(&task.queue.records[..len]).await;
-        self.error = match outcome {
+        (self.error, self.pause_min) = match outcome {
             SendOutcome::Delivered => {
                 self.delivered(task, len);
                 return Ok(());
             }
-            SendOutcome::Failed { delivered, error } => {
+            SendOutcome::Failed { delivered, error, pause } => {
                 let delivered = delivered.min(len - 1);
-                if delivered > 0 {
-                    self.delivered(task, delivered);
-                }
+                self.delivered(task, delivered);
                 let failed = &task.queue.positions[..len - delivered];
                 if self.retries.fail(failed, self.source.trigger.bisects) || self.is_exhausted() {
                     self.backoff.reset();
                 }
-                error
+                (error, pause)
             }
-            SendOutcome::Unavailable(error) => error,
+            SendOutcome::Unavailable { delivered, error, pause } => {
+                self.delivered(task, delivered.min(len - 1));
+                (error, pause)
+            }
         };
         Err(self.error.clone())
     }
 
     fn delivered(&mut self, task: &mut TriggerTask, count: usize) {
+        if count == 0 {
+            return;
+        }
+        task.status.delivered += count as u64;
+        task.status.delivered_ms = Some(task.runtime().clock.wall_ms());
         task.record(TriggerEvent::Delivered(count as u64));
         task.advance(count);
         self.retries.attempts = 0;

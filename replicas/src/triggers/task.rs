@@ -54,6 +54,8 @@ pub(super) struct TriggerTask {
     counted: ChangePosition,
     /// The version of the partition's settings when the definition was read.
     version: Option<u64>,
+    /// The trigger's name, once the definition was read.
+    name: Option<String>,
     pub(super) status: TriggerStatus,
 }
 
@@ -67,6 +69,7 @@ impl TriggerTask {
             queue: Queue::at(progress.next),
             counted: progress.next,
             version: None,
+            name: None,
             status: TriggerStatus { id: progress.of.id, ..TriggerStatus::default() },
         }
     }
@@ -170,6 +173,7 @@ impl TriggerTask {
         }
         let trigger = read.ok()?;
         self.version = Some(version);
+        self.name = trigger.as_ref().map(|it| it.name.clone());
         if trigger.as_ref() != sender.as_ref().map(|it| &it.source.trigger) {
             let (table_name, table_id, group) =
                 (spec.table_name.clone(), spec.table_id, spec.group);
@@ -249,7 +253,8 @@ impl TriggerTask {
         let changes_max = if has_filters { wanted.max(FILTERED_PAGE_MIN) } else { wanted };
         let (ticket, from) = (self.replica.data.note()?, self.queue.unread);
         let (engine, spec) = (self.duty.upkeep.node.engine.clone(), self.replica.spec.clone());
-        let read = move || shard.read(engine.as_ref(), &spec, from, changes_max);
+        let ids = self.duty.cluster.event_ids()?;
+        let read = move || shard.read(engine.as_ref(), &spec, ids, from, changes_max);
         let page = self.runtime().run_blocking(read).await;
         let page = page.ok().filter(|_| self.replica.data.holds(ticket))?;
         if let Err(error) = &page {
@@ -268,6 +273,7 @@ impl TriggerTask {
             }
         }
         if filtered > 0 {
+            self.status.filtered += filtered;
             self.record(TriggerEvent::Filtered(filtered));
         }
         self.queue.unread = page.next;
@@ -333,8 +339,13 @@ impl TriggerTask {
         let (spec, now_ms) = (&self.replica.spec, self.runtime().clock.wall_ms());
         let last_ms = std::mem::replace(&mut self.progress.losses.missed_ms, now_ms);
         if now_ms.abs_diff(last_ms) >= WARNING_INTERVAL_MS {
-            let (table, group) = (&spec.table_name, spec.group.0);
-            tracing::warn!(table, group, "a trigger has missed changes, because they have expired");
+            let (table, trigger, group) = (&spec.table_name, self.name.as_deref(), spec.group.0);
+            tracing::warn!(
+                table,
+                trigger,
+                group,
+                "a trigger has missed changes, because they have expired"
+            );
         }
         self.record(TriggerEvent::Missed);
     }

@@ -1,5 +1,7 @@
 //! The interfaces through which a trigger's task reaches its receiver, the catalog and its parent.
 
+use std::time::Duration;
+
 use futures::future::BoxFuture;
 use stator_catalog::triggers::TriggerRecord;
 use stator_consensus::GroupId;
@@ -7,6 +9,8 @@ use stator_model::api::Record;
 use stator_model::schema::StreamView;
 use stator_storage::partition::PartitionSpec;
 use stator_storage::partition::trigger::TriggerLosses;
+
+use crate::stream_record::EventIds;
 
 /// A trigger in one partition.
 #[derive(Clone, Debug)]
@@ -35,7 +39,7 @@ pub trait TriggerReceiver: Send + Sync {
     fn abandon<'a>(&'a self, batch: AbandonedBatch<'a>) -> BoxFuture<'a, Result<(), String>>;
 }
 
-/// The result of one attempt to deliver a batch.
+/// The result of one attempt to deliver a batch. The next one waits at least for `pause`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SendOutcome {
     Delivered,
@@ -43,9 +47,14 @@ pub enum SendOutcome {
     Failed {
         delivered: usize,
         error: String,
+        pause: Duration,
     },
-    /// The handler was not invoked, so the attempt does not count.
-    Unavailable(String),
+    /// No handler has got the records after the first `delivered`, so the attempt does not count.
+    Unavailable {
+        delivered: usize,
+        error: String,
+        pause: Duration,
+    },
 }
 
 /// Records that a trigger stops sending.
@@ -67,6 +76,11 @@ pub enum AbandonReason {
 
 /// The calls of a trigger's task within its cluster. Each must limit its time.
 pub trait TriggerCluster: Send + Sync + 'static {
+    /// The ids of the cluster's changes. `None` until the node has read the catalog.
+    fn event_ids(&self) -> Option<EventIds> {
+        Some(EventIds::default())
+    }
+
     /// Reads a trigger from settings of at least this version. `None` if it is deleted.
     fn trigger_definition<'a>(
         &'a self,

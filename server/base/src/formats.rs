@@ -6,6 +6,11 @@ pub const NEWEST: u32 = WITH_WORK_REPORTS;
 
 /// The format from which nodes report their background work, and its losses are stored.
 pub const WITH_WORK_REPORTS: u32 = 8;
+/// The format from which nodes check each other's receivers of triggers, and the record of a
+/// trigger has its losses and its order.
+pub const WITH_TRIGGER_LOSSES: u32 = 8;
+/// The format from which the ids of changes differ between clusters.
+pub const WITH_UNIQUE_EVENT_IDS: u32 = 8;
 /// The format from which the cluster records damage in its backups, and backs up its settings.
 pub const WITH_CHECKED_BACKUPS: u32 = 7;
 /// The format from which tables may have backup schedules.

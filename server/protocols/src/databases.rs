@@ -49,6 +49,11 @@ impl DatabaseName {
         &self.0
     }
 
+    /// The database's region, if that has the form of AWS's.
+    pub fn aws_region(&self) -> Option<&str> {
+        self.0.rsplit('_').next().filter(|it| stator_triggers::is_aws_region(it))
+    }
+
     pub fn is_default(&self) -> bool {
         self.0 == DEFAULT
     }

@@ -46,6 +46,9 @@ pub(super) fn tasks(node: &NodeParts) -> (Vec<Task>, Vec<Arc<dyn JobObserver>>) 
     {
         let bulk = BulkJob::new(backups.clone(), |attempt| Box::pin(move_items(attempt)));
         tasks.push(jobs.task("the control of exports and imports", bulk));
+        let failures =
+            stator_server_control::triggers::cleanup::FailureCleanupJob(node.triggers.clone());
+        tasks.push(jobs.task("the cleanup of abandoned batches", failures));
         if peers.is_some() && node.dir.is_some() {
             let settings =
                 stator_server_control::backups::settings::run::SettingsJob(backups.clone());

@@ -1,6 +1,7 @@
 //! Connects the tasks of triggers to their parents, and to a receiver that fails at random.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::future::BoxFuture;
 use stator_catalog::triggers::TriggerRecord;
@@ -102,12 +103,14 @@ impl TriggerReceiver for Receiver {
     }
 
     fn send<'a>(&'a self, records: &'a [Record]) -> BoxFuture<'a, SendOutcome> {
-        let len = records.len();
+        let (len, pause) = (records.len(), Duration::ZERO);
         let draw = move |world: &mut World| match world.rng.below(10) {
-            0 if world.has_faults() => (0, SendOutcome::Unavailable("down".to_owned())),
+            0 if world.has_faults() => {
+                (0, SendOutcome::Unavailable { delivered: 0, error: "down".to_owned(), pause })
+            }
             1 | 2 if world.has_faults() => {
                 let delivered = world.rng.index(len);
-                (delivered, SendOutcome::Failed { delivered, error: "failed".to_owned() })
+                (delivered, SendOutcome::Failed { delivered, error: "failed".to_owned(), pause })
             }
             _ => (len, SendOutcome::Delivered),
         };

@@ -40,11 +40,7 @@ impl List {
             if let Some(why) = &trigger.last_error {
                 note(format_args!("WARNING: {trigger_name} of {table_name}: {why:?}"));
             }
-            if let Some(at) = trigger.missed_ms.map(time) {
-                note(format_args!(
-                    "WARNING: {trigger_name} of {table_name} missed expired changes at {at}"
-                ));
-            }
+            warn(trigger);
             let lag = trigger.lag_ms.map(|ms| format!("{:.1} s", ms as f64 / 1e3));
             rows.push([
                 table_name.clone(),
@@ -93,13 +89,27 @@ pub(super) async fn find(
     })
 }
 
+fn warn(trigger: &TriggerDescription) {
+    let TriggerDescription { table_name: table, trigger_name: name, .. } = trigger;
+    for why in &trigger.warnings {
+        note(format_args!("WARNING: {name} of {table}: {}", why.replace(char::is_control, " ")));
+    }
+    if let Some(at) = trigger.missed_ms.map(time) {
+        note(format_args!(
+            "WARNING: {name} of {table} missed expired changes at {at}: update its receiver from a \
+             scan, then run `stator trigger dismiss {table} {name}`"
+        ));
+    }
+}
+
 pub(super) fn print_one(trigger: &TriggerDescription, output: Output) -> Result<(), Failure> {
+    warn(trigger);
     let mut fields = fields(trigger);
     if output.json(Format::Text) {
         return print(fields);
     }
     if let Some(fields) = fields.as_object_mut() {
-        fields.retain(|_, value| !value.is_null());
+        fields.retain(|name, value| !value.is_null() && name != "warnings");
     }
     print_fields(&fields)
 }
@@ -132,5 +142,9 @@ fn fields(trigger: &TriggerDescription) -> Value {
         "last_error": trigger.last_error,
         "missed_changes_at": trigger.missed_ms.map(time),
         "abandoned_batches": trigger.abandoned,
+        "delivered_changes": trigger.delivered,
+        "filtered_changes": trigger.filtered,
+        "unordered": options.is_unordered,
+        "warnings": trigger.warnings,
     })
 }

@@ -26,6 +26,8 @@ pub enum Reply {
     FailedAt(usize),
     /// Status 500.
     Error,
+    /// Status 503, with `Retry-After: 2`.
+    Busy,
     /// The connection closes without an answer.
     Close,
     /// The connection stays open without an answer.
@@ -60,6 +62,7 @@ async fn serve(mut stream: BufReader<TcpStream>, handler: Handler) -> io::Result
                 ("200 OK", json!({"batchItemFailures": [{"itemIdentifier": id}]}).to_string())
             }
             Reply::Error => ("500 Internal Server Error", String::new()),
+            Reply::Busy => ("503 Service Unavailable\r\nretry-after: 2", String::new()),
             Reply::Close => return Ok(()),
             Reply::Silence => continue,
         };

@@ -4,6 +4,7 @@ use proptest::collection::{btree_map, vec};
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 use serde_json::json;
+use stator_model::schema::StreamView;
 
 use super::*;
 use crate::fuzz::{encode_item, sample_record, sample_source};
@@ -60,6 +61,52 @@ fn invalid_patterns_are_refused() {
     assert!(Filter::parse(&vec![r#"{"a":[1]}"#.to_owned(); PATTERNS_MAX + 1]).is_err());
 }
 
+#[test]
+fn a_list_on_a_number_is_accepted_if_a_part_can_match() {
+    let pattern = |id: u32| json!({"dynamodb": {"Keys": {"id": {"N": [{"numeric": [">", 0]}, {"anything-but": id.to_string()}]}}}});
+    assert_eq!(
+        [1, 2].map(|id| selects(&pattern(id).to_string(), &sample_record(1))),
+        [false, true]
+    );
+}
+
+fn warnings(pattern: &str, source: &Source) -> Vec<String> {
+    Filter::parse(&[pattern.to_owned()]).expect(pattern).warnings(source, &["id"])
+}
+
+#[test]
+fn a_pattern_that_cannot_match_or_that_aws_refuses_has_a_warning() {
+    let source = Source { view: StreamView::NewImage, ..sample_source() };
+    let image = |inner: &str| format!(r#"{{"dynamodb":{{"NewImage":{{"a":{inner}}}}}}}"#);
+    for (pattern, part) in [
+        (image(r#"["open"]"#), "dynamodb.NewImage.a is an object that names its type"),
+        (image(r#"[{"exists":true}]"#), "never matches"),
+        (image(r#"[{"exists":false}]"#), "always matches"),
+        (image(r#"{"s":["open"]}"#), "dynamodb.NewImage.a.s is in no event"),
+        (image(r#"{"M":{"b":["x"]}}"#), "names its type"),
+        (image(r#"{"L":["x"]}"#), "names its type"),
+        (image(r#"{"S":[1]}"#), "is a text"),
+        (image(r#"{"S":[null]}"#), "is a text"),
+        (image(r#"{"N":["1",2]}"#), "is a text"),
+        (image(r#"{"BOOL":["true"]}"#), "is true or false"),
+        (image(r#"{"S":[{"anything-but":null}]}"#), "AWS refuses"),
+        (image(r#"{"S":[{"anything-but":["a",1]}]}"#), "AWS refuses"),
+        (image(r#"{"S":[{"wildcard":"a**b"}]}"#), "AWS refuses"),
+        (image(r#"{"S":[{"anything-but":{"wildcard":"**"}}]}"#), "AWS refuses"),
+        (r#"{"NewImage":{"a":{"S":["x"]}}}"#.to_owned(), "is in no event"),
+        (r#"{"dynamodb.OldImage.a.S":["x"]}"#.to_owned(), "is in no event"),
+        (r#"{"dynamodb":{"OldImage":{"a":{"S":["x"]}}}}"#.to_owned(), "the view NEW_IMAGE"),
+        (r#"{"dynamodb":{"Keys":{"pk":{"S":["x"]}}}}"#.to_owned(), "an object with id"),
+        (r#"{"$or":[{"eventName":["INSERT"]},{"eventName":["DELETE"]}]}"#.to_owned(), "REMOVE"),
+    ] {
+        let found = warnings(&pattern, &source);
+        assert!(found.len() == 1 && found[0].contains(part), "{pattern}: {found:?}");
+    }
+    for inner in [r#"{"S":[{"wildcard":"*a*"},{"exists":false}]}"#, r#"{"M.b.L.N":["1"]}"#] {
+        assert_eq!(warnings(&image(inner), &source), [""; 0]);
+    }
+}
+
 fn any_value() -> impl Strategy<Value = Value> {
     let leaf = (any::<String>(), any::<i32>(), 0..8_usize).prop_map(|(text, number, kind)| {
         let all = json!([
@@ -102,6 +149,8 @@ proptest! {
         for other in [None, Some(json!({"exists": false})), Some(json!("another text"))] {
             for pattern in leaf_patterns(&event["Records"], other.as_ref()) {
                 prop_assert_eq!(selects(&pattern.to_string(), &record), other.is_none(), "{}", pattern);
+                let found = warnings(&pattern.to_string(), &sample_source());
+                prop_assert!(other.is_some() || found.is_empty(), "{:?}", found);
             }
         }
     }

@@ -12,6 +12,7 @@ struct Fixture {
     url: String,
     /// The head of each request, after the number of its connection.
     heads: Arc<Mutex<Vec<String>>>,
+    accepted: AcceptedRecords,
 }
 
 impl Fixture {
@@ -29,7 +30,7 @@ impl Fixture {
         };
         let outbound = Outbound::default();
         outbound.configure(Settings { aws, ..loopback() }, Box::new(Vec::new));
-        Self { outbound, url, heads }
+        Self { outbound, url, heads, accepted: AcceptedRecords::default() }
     }
 
     fn hook(&self) -> Target {
@@ -37,11 +38,18 @@ impl Fixture {
     }
 
     async fn send(&self, target: &Target) -> Result<(), (FailureKind, usize)> {
-        let (source, records) = (sample_source(), [1, 1, 2].map(sample_record));
-        let sent =
-            self.outbound.send(target, &source, &records, true, Duration::from_secs(60)).await;
+        // The first two records have the same key.
+        let (source, mut records) = (sample_source(), [1, 1, 2].map(sample_record));
+        records[0].sequence_number = "0".to_owned();
+        let limit = Duration::from_secs(60);
+        let sent = self.outbound.send(target, &source, &records, &self.accepted, true, limit).await;
         sent.map_err(|it| (it.kind, it.delivered))
     }
+}
+
+fn kinesis_stream() -> Target {
+    let arn = "arn:aws:kinesis:eu-west-1:1:stream/s".to_owned();
+    Target::Kinesis(KinesisStream { arn, in_microseconds: false, is_unordered: false })
 }
 
 fn loopback() -> Settings {
@@ -107,20 +115,15 @@ async fn each_batch_is_subject_to_the_current_settings() {
 
 #[tokio::test]
 async fn calls_of_lambda_and_kinesis_are_signed() {
-    let first = r#"{"Records":[{"SequenceNumber":"1"}]}"#;
-    let second = r#"{"Records":[{"SequenceNumber":"2"},{"ErrorCode":"InternalFailure"}]}"#;
-    let test =
-        Fixture::start(vec![("200 OK", "null"), ("200 OK", first), ("200 OK", second)]).await;
+    let test = Fixture::start(vec![("200 OK", "null"), ("500 Error", "")]).await;
     assert_eq!(test.send(&Target::Function { name: "f".to_owned() }).await, Ok(()));
-    let stream_arn = "arn:aws:kinesis:eu-west-1:1:stream/s".to_owned();
-    let stream = Target::Kinesis { stream_arn, in_microseconds: false };
-    assert_eq!(test.send(&stream).await, Err((FailureKind::Unavailable, 2)));
+    assert_eq!(test.send(&kinesis_stream()).await, Err((FailureKind::Unavailable, 0)));
     let heads = test.heads.lock();
     for (at, part) in [
         (0, "POST /2015-03-31/functions/f/invocations "),
         (0, "/us-east-1/lambda/aws4_request"),
         (1, "x-amz-target: Kinesis_20131202.PutRecords"),
-        (2, "/eu-west-1/kinesis/aws4_request"),
+        (1, "/eu-west-1/kinesis/aws4_request"),
     ] {
         assert!(heads[at].contains(part), "{}", heads[at]);
     }
@@ -129,13 +132,39 @@ async fn calls_of_lambda_and_kinesis_are_signed() {
 #[tokio::test]
 async fn a_timeout_counts_as_an_attempt_only_for_a_handler() {
     let test = Fixture::start(Vec::new()).await;
-    let stream_arn = "arn:aws:kinesis:eu-west-1:1:stream/silent".to_owned();
-    let stream = Target::Kinesis { stream_arn, in_microseconds: false };
+    let stream = kinesis_stream();
     let (source, records, limit) = (sample_source(), [sample_record(1)], Duration::from_millis(1));
     for (target, kind) in [(test.hook(), FailureKind::Rejected), (stream, FailureKind::Unavailable)]
     {
-        let sent = test.outbound.send(&target, &source, &records, false, limit).await;
+        let sent =
+            test.outbound.send(&target, &source, &records, &test.accepted, false, limit).await;
         let message = format!("{} did not answer within 1ms", test.url);
-        assert_eq!(sent, Err(Failure { delivered: 0, kind, message }));
+        assert_eq!(sent, Err(Failure { delivered: 0, kind, message, pause: Duration::ZERO }));
     }
+}
+
+/// An answer is invalid unless it has a result for each record of its request.
+#[tokio::test]
+async fn kinesis_gets_only_failed_records_again_and_a_key_in_order() {
+    let throttled = r#"{"Records":[{"ErrorCode":"Throttled"},{"SequenceNumber":"1"}]}"#;
+    let refused = r#"{"Records":[{"ErrorCode":"Throttled"}]}"#;
+    let stored = r#"{"Records":[{"SequenceNumber":"1"}]}"#;
+    let answers = [throttled, refused, stored, refused, stored].map(|body| ("200 OK", body));
+    let test = Fixture::start(answers.into()).await;
+    for expected in [Err((FailureKind::Unavailable, 0)), Err((FailureKind::Unavailable, 1)), Ok(())]
+    {
+        assert_eq!(test.send(&kinesis_stream()).await, expected);
+    }
+    assert_eq!(test.heads.lock().len(), answers.len());
+}
+
+#[tokio::test]
+async fn an_emulator_is_recognized_by_its_url() {
+    let test = Fixture::start(vec![("200 OK", r#"{"errorMessage":"no"}"#); 2]).await;
+    let url = format!("{}/2015-03-31/functions/function/invocations", test.url);
+    assert_eq!(
+        test.send(&Target::Url { url, secret: None }).await,
+        Err((FailureKind::Rejected, 0))
+    );
+    assert_eq!(test.send(&test.hook()).await, Ok(()));
 }

@@ -147,7 +147,7 @@ pub async fn describe_state(
         let now_ms = membership.resources.runtime.clock.wall_ms();
         backup_risks = read_risks(&membership.service, &mut failures, now_ms, cx).await;
     }
-    let triggers = describe_triggers(cluster);
+    let triggers = describe_triggers(cluster, &membership.service, cx).await;
     let is_upgrading = (FIRST..NEWEST).contains(&written);
     v1::DescribeClusterResponse {
         cluster_id: cluster_id.unwrap_or_default(),

@@ -36,7 +36,7 @@ use stator_server_data::formats::{
     FIRST, WITH_CHECKED_BACKUPS, WITH_TRANSACTIONS, WITH_WORK_REPORTS,
 };
 
-use super::Membership;
+use super::{Membership, event_ids};
 
 /// How often a node reads the cluster's format.
 const READ_EVERY: Duration = Duration::from_secs(3);
@@ -84,7 +84,10 @@ impl Membership {
             return Ok(false);
         }
         let is_required = number(&cluster, "format_version") == Some(next);
-        let change = if is_required { write_format(written) } else { raise_format(written) };
+        let change = match is_required {
+            true => self.with_unique_ids(write_format(written), next),
+            false => raise_format(written),
+        };
         let has_stepped = held(Box::pin(self.service.write(&change, &cx.to_catalog())).await)?;
         if has_stepped && is_required {
             tracing::info!(
@@ -111,6 +114,7 @@ impl Membership {
         {
             tracing::warn!(%error, "cannot store the format of the data directory");
         }
+        self.catalog.set_event_ids(event_ids::of_cluster(cluster));
         self.catalog.set_formats(written, format);
         // Nodes without certificates read the record only here.
         self.catalog.set_enforces_throughput(AccessSettings::of(cluster).enforces_throughput);
@@ -141,7 +145,7 @@ impl Membership {
     }
 
     /// The newest format that the program on a node knows, if it answers.
-    async fn newest_on(&self, other: NodeId) -> Option<u32> {
+    pub(super) async fn newest_on(&self, other: NodeId) -> Option<u32> {
         let request = wire::ReplicaStatusRequest { groups: vec![CATALOG_GROUP.0] };
         let answer = self.peers.as_ref()?.replica_status(other, request, POLL_TIMEOUT).await;
         answer.ok().map(|answer| answer.newest_format.max(FIRST))

@@ -7,12 +7,13 @@
 //! roster       tracks all nodes and the catalog     addresses     finds nodes that have moved
 //! format       raises the cluster's format          clocks        warns about wrong clocks
 //! description  describes the cluster and its routes
-//! leaders      finds the leaders for routes
+//! leaders      finds the leaders for routes         event_ids     makes the ids of changes unique
 //! ```
 
 mod addresses;
 mod clocks;
 pub mod description;
+mod event_ids;
 mod format;
 pub mod founding;
 pub mod join_check;

@@ -5,6 +5,7 @@
 //! [`moves`] finds out why replicas cannot move. [`backups`] combines the uploads of a table.
 //! [`lag`] knows which followers on this node are catching up.
 
+pub(crate) mod abandoned;
 pub(crate) mod backups;
 pub(crate) mod changes;
 pub mod copies;

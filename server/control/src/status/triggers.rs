@@ -2,20 +2,29 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
+use futures::future::join_all;
 use stator_catalog::records::TableRecord;
 use stator_catalog::triggers::TriggerRecord;
 use stator_consensus::GroupId;
+use stator_model::api::TRIGGER_FAILURES_TABLE;
 use stator_proto::peer::v1::{GroupStatus, ReplicaRole, TriggerDelivery};
 use stator_proto::v1::TriggerHealth;
 use stator_server_data::advice::{TRIGGER_LAG_MS, trigger_problems};
+use stator_server_data::context::CallContext;
+use stator_server_data::serve::Service;
 use stator_storage::partition::Settings;
 
+use super::abandoned::{AbandonedBatches, source_key};
 use super::state::ClusterState;
 use super::{StatusReader, has_split};
 
 /// The description of a cluster has at most so many triggers.
 const DESCRIBED_MAX: usize = 100;
+/// The state of triggers is useful even if the table of failures is unavailable.
+pub(crate) const COUNT_TIMEOUT: Duration = Duration::from_secs(2);
+const COUNTS_AT_ONCE: usize = 32;
 
 /// The report of each group's newest leader.
 pub(crate) type Leaders<'a> = BTreeMap<u64, &'a GroupStatus>;
@@ -39,6 +48,9 @@ impl StatusReader {
                 problem: task.problem.clone(),
                 missed_ms: task.missed_ms.max(missed_ms),
                 abandoned_ms: task.abandoned_ms,
+                delivered_ms: task.delivered_ms,
+                delivered: task.delivered,
+                filtered: task.filtered,
             }
         });
         all.collect()
@@ -95,39 +107,115 @@ pub(crate) fn combined(table: &TableRecord, id: u64, leaders: &Leaders<'_>) -> T
         problem: own().find_map(|it| it.problem.clone()),
         missed_ms: own().filter_map(|it| it.missed_ms).max(),
         abandoned_ms: own().filter_map(|it| it.abandoned_ms).max(),
+        delivered_ms: own().filter_map(|it| it.delivered_ms).max(),
+        delivered: own().map(|it| it.delivered).fold(0, u64::saturating_add),
+        filtered: own().map(|it| it.filtered).fold(0, u64::saturating_add),
     }
 }
 
+/// When a trigger last lost changes for good, unless the operator has dismissed that.
+pub(crate) fn missed_ms(trigger: &TriggerRecord, state: &TriggerDelivery) -> Option<u64> {
+    Some(trigger.expired_ms).max(state.missed_ms).filter(|ms| *ms > trigger.dismissed_ms)
+}
+
+/// Why a trigger counts as failing: a batch fails, or no delivery has followed an abandoned one.
+pub(crate) fn last_error(
+    state: &TriggerDelivery,
+    batches: &AbandonedBatches,
+    has_ended: bool,
+) -> Option<String> {
+    let abandoned = batches.failure(state.delivered_ms).filter(|_| !has_ended);
+    state.problem.clone().or_else(|| Some(format!("the last batch was abandoned: {}", abandoned?)))
+}
+
 /// Omits receivers and errors, because the caller may not be allowed to read the tables.
-pub fn describe_triggers(cluster: &ClusterState) -> Vec<TriggerHealth> {
+pub async fn describe_triggers(
+    cluster: &ClusterState,
+    service: &Service,
+    cx: &CallContext,
+) -> Vec<TriggerHealth> {
     let leaders = leaders(cluster.reports.values().flat_map(|report| &report.groups));
+    let is_readable = cluster.tables().any(|it| {
+        it.name == TRIGGER_FAILURES_TABLE
+            && it.partitions.iter().any(|partition| leaders.contains_key(&partition.group.0))
+    });
+    let limit = COUNT_TIMEOUT.min(cx.left(service.clock.monotonic_ns()) / 2);
+    let brief = is_readable.then(|| service.background_context(limit));
+    let mut triggers = Vec::new();
+    for table in cluster.tables() {
+        triggers.extend(table.settings.triggers.iter().map(|trigger| (table, trigger)));
+    }
     let mut all = Vec::new();
-    for table in cluster.tables().filter(|table| !table.settings.triggers.is_empty()) {
-        for trigger in &table.settings.triggers {
-            let state = combined(table, trigger.id, &leaders);
-            all.push(TriggerHealth {
-                table_name: table.name.clone(),
-                trigger_name: trigger.name.clone(),
-                lag_ms: state.lag_ms,
-                is_paused: trigger.is_paused,
-                is_failing: state.problem.is_some(),
-                has_ended: has_ended(table, trigger),
-                missed_ms: state.missed_ms,
-                abandoned_ms: state.abandoned_ms,
-                stored_failures: 0,
-                has_missed_changes: state.missed_ms.is_some(),
-            });
+    for some in triggers.chunks(COUNTS_AT_ONCE) {
+        let mut reads = Vec::new();
+        for (table, trigger) in some {
+            reads.push(health(table, trigger, &leaders, service, brief.as_ref()));
         }
+        all.extend(join_all(reads).await);
     }
     all.sort_by_cached_key(|it| (trigger_problems(it).is_empty(), Reverse(it.lag_ms)));
     all.truncate(DESCRIBED_MAX);
     all
 }
 
+/// Reads the table of failures only with a context.
+async fn health(
+    table: &TableRecord,
+    trigger: &TriggerRecord,
+    leaders: &Leaders<'_>,
+    service: &Service,
+    cx: Option<&CallContext>,
+) -> TriggerHealth {
+    let (state, has_ended) = (combined(table, trigger.id, leaders), has_ended(table, trigger));
+    let mut batches = AbandonedBatches::default();
+    if let Some(cx) = cx {
+        let source = source_key(&table.name, table.id, trigger);
+        // If the count fails, the leaders may still remember a batch.
+        let remembered = || AbandonedBatches {
+            count: state.abandoned_ms.is_some().into(),
+            last: state.abandoned_ms.map(|ms| (ms, String::new())),
+            recovered_ms: None,
+        };
+        let read = Box::pin(AbandonedBatches::read(service, &source, cx));
+        batches = read.await.unwrap_or_else(|_| remembered());
+    }
+    let missed_ms = missed_ms(trigger, &state);
+    TriggerHealth {
+        table_name: table.name.clone(),
+        trigger_name: trigger.name.clone(),
+        lag_ms: state.lag_ms,
+        is_paused: trigger.is_paused,
+        is_failing: last_error(&state, &batches, has_ended).is_some(),
+        has_ended,
+        missed_ms,
+        abandoned_ms: batches.last.map(|it| it.0),
+        stored_failures: batches.count.into(),
+        has_missed_changes: missed_ms.is_some(),
+    }
+}
+
 #[cfg(test)]
 mod tests {
+    use stator_catalog::triggers::TriggerTarget;
+
     use super::*;
     use crate::status::testing::table;
+
+    #[test]
+    fn a_loss_is_reported_until_it_is_dismissed() {
+        let mut trigger = TriggerRecord::new("a".into(), TriggerTarget::Url("u".into()), None, 0);
+        for (gap_ms, expired_ms, dismissed_ms, expected) in [
+            (None, 0, 0, None),
+            (Some(5), 0, 0, Some(5)),
+            (Some(5), 0, 5, None),
+            (Some(5), 7, 5, Some(7)),
+            (Some(9), 7, 7, Some(9)),
+        ] {
+            (trigger.expired_ms, trigger.dismissed_ms) = (expired_ms, dismissed_ms);
+            let state = TriggerDelivery { missed_ms: gap_ms, ..TriggerDelivery::default() };
+            assert_eq!(missed_ms(&trigger, &state), expected);
+        }
+    }
 
     #[test]
     fn the_lag_is_known_only_if_every_leader_reports_it() {

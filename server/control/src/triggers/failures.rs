@@ -7,20 +7,22 @@
 //! | the table and the trigger | the batch's id | its summary |
 //! | the same, and the batch's id | a number | a part of a `GetRecordsResponse` |
 //!
-//! The summary is written last and deleted first, and expiry deletes whatever remains. The id
-//! depends only on the records, so storing a batch twice is harmless.
+//! The summary is written last and deleted first, and expiry deletes the parts that remain. A
+//! summary does not expire by itself: `cleanup` records the loss first. The id depends only on the
+//! records, so storing a batch twice is harmless.
 
 use std::time::Duration;
 
 use bytes::Bytes;
 use prost::Message as _;
 use stator_catalog::records::{Fields, TableRecord, number};
+use stator_catalog::requests::held;
 use stator_catalog::rules::{Rule, TablePlacement};
 use stator_catalog::settings::SettingsRecord;
 use stator_catalog::triggers::TriggerRecord;
 use stator_model::api::{
     CreateTable, DeleteItem, GetItem, GetRecordsAnswer, ListTriggerFailuresAnswer, PutItem, Query,
-    QueryAnswer, Record, Select, TRIGGER_FAILURES_TABLE as TABLE, TriggerFailure,
+    QueryAnswer, Record, Select, TRIGGER_FAILURES_TABLE as TABLE, TriggerFailure, UpdateItem,
 };
 use stator_model::schema::{KeyAttribute, KeySchema, KeyType, StreamView};
 use stator_model::{AttributeValue, EncodedItem, Error, ErrorKind, Item, Result};
@@ -30,9 +32,13 @@ use stator_server_data::audit::detail::shortened;
 use stator_server_data::context::CallContext;
 use stator_server_data::serve::Service;
 
+use crate::status::abandoned::{AbandonedBatches, or_empty, source_key, summaries};
 use crate::tables::TableOperations;
 
-const KEPT_SECONDS: u64 = 14 * 86_400;
+/// How long a batch can be sent again.
+pub(super) const KEPT: Duration = Duration::from_secs(14 * 86_400);
+/// The parts outlast their summary.
+const PARTS_KEPT_SECONDS: u64 = KEPT.as_secs() + 86_400;
 /// Above this size of the table, a trigger may have only `RESERVED_BATCHES`. So one trigger can
 /// neither fill the disks nor block the others.
 const FAILURES_BYTES_MAX: u64 = 1 << 30;
@@ -40,8 +46,8 @@ const RESERVED_BATCHES: u32 = 100;
 const PART_BYTES: usize = 256 << 10;
 const PARTS_MAX: u64 = 256;
 const ERROR_BYTES_MAX: usize = 400;
-const PAGE_BATCHES: u32 = 1000;
 const STORE_TIMEOUT: Duration = Duration::from_secs(30);
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl TableOperations {
     /// Stores a batch in the table of failures, and creates that table if needed.
@@ -62,7 +68,26 @@ impl TableOperations {
             let what = format!("The table {TABLE} is full: run `{command}`");
             return Err(Error::new(ErrorKind::LimitExceeded, what));
         }
-        stored.add(batch, *view, self.clock.wall_ms()).await
+        stored.add(batch, *view, self.clock.wall_ms()).await?;
+        let (table, trigger, changes) = (table_name, &trigger.name, batch.records.len());
+        let reason = reason(&batch);
+        tracing::warn!(
+            table,
+            trigger,
+            changes,
+            reason,
+            "a trigger has abandoned a batch: see `stator trigger failures`"
+        );
+        Ok(())
+    }
+
+    /// Stores that a delivery has succeeded, so that the trigger does not count as failing again
+    /// when its leaders change. That is worth no retry.
+    pub async fn store_recovery(&self, source: &TriggerSource) {
+        let TriggerSource { table_name, table_id, trigger, .. } = source;
+        let cx = &self.service.background_context(RECOVERY_TIMEOUT);
+        let stored = StoredFailures::new(&self.service, table_name, *table_id, trigger, cx);
+        _ = stored.mark_recovered(self.clock.wall_ms()).await;
     }
 
     /// The items of a table with a label may reach only nodes that an operator has chosen (R82).
@@ -139,7 +164,6 @@ impl BatchSummary {
 pub(super) struct StoredFailures<'a> {
     service: &'a Service,
     cx: &'a CallContext,
-    /// A later table or trigger with the same name has another source, even in a restored cluster.
     source: String,
 }
 
@@ -151,8 +175,7 @@ impl<'a> StoredFailures<'a> {
         trigger: &TriggerRecord,
         cx: &'a CallContext,
     ) -> Self {
-        let TriggerRecord { name, id, created_ms, .. } = trigger;
-        Self { service, cx, source: format!("{table_name}/{name}/{table_id}-{id}-{created_ms}") }
+        Self { service, cx, source: source_key(table_name, table_id, trigger) }
     }
 
     async fn add(&self, batch: AbandonedBatch<'_>, view: StreamView, now_ms: u64) -> Result<()> {
@@ -160,32 +183,43 @@ impl<'a> StoredFailures<'a> {
         let all = GetRecordsAnswer { records: batch.records.to_vec(), next_shard_iterator: None };
         let bytes = Bytes::from(GetRecordsResponse::from(all).encode_to_vec());
         let id = format!("{:013}-{}-{}", first.created_ms, first.sequence_number, checksum(&bytes));
-        let (mut parts, expires) = (0, now_ms / 1000 + KEPT_SECONDS);
+        let (mut parts, expires) = (0, now_ms / 1000 + PARTS_KEPT_SECONDS);
         for part in bytes.chunks(PART_BYTES) {
             let mut item = self.part_key(&id, parts);
             item.insert("data".to_owned(), bytes.slice_ref(part).into());
-            self.put(item, expires).await?;
+            item.insert("expires".to_owned(), number(expires));
+            self.put(&item).await?;
             parts += 1;
         }
-        let limit = match batch.reason {
-            AbandonReason::Retries => "too many retries",
-            AbandonReason::Age => "too old",
-        };
-        let reason = format!("{limit}: {}", shortened(batch.error, ERROR_BYTES_MAX));
         let mut summary = key(&self.source, &id);
         summary.extend([
             ("failed_ms".to_owned(), number(now_ms)),
             ("records".to_owned(), number(batch.records.len() as u64)),
             ("attempts".to_owned(), number(batch.attempts.into())),
-            ("reason".to_owned(), reason.trim_end_matches(": ").into()),
+            ("reason".to_owned(), reason(&batch).as_str().into()),
             ("view".to_owned(), view.name().into()),
             ("parts".to_owned(), number(parts)),
         ]);
-        self.put(summary, expires).await
+        self.put(&summary).await
+    }
+
+    /// Stores the time of a successful delivery in the last batch, if there is one.
+    pub(super) async fn mark_recovered(&self, now_ms: u64) -> Result<()> {
+        let last = Query { scan_index_forward: false, limit: Some(1), ..summaries(&self.source) };
+        let page = or_empty(self.service.query(&last, self.cx).await)?;
+        let Some(item) = page.items.first() else { return Ok(()) };
+        let key = key(&self.source, Fields(&item.decode()?).text("id")?);
+        let mut update = summary_update(key, "SET recovered_ms = :ms");
+        update.expression_attribute_values.insert(":ms".to_owned(), number(now_ms));
+        held(self.service.write(&update, self.cx).await).map(drop)
+    }
+
+    pub(super) async fn overview(&self) -> Result<AbandonedBatches> {
+        AbandonedBatches::read(self.service, &self.source, self.cx).await
     }
 
     /// Counts the batches of the first page.
-    pub(super) async fn count(&self) -> Result<u32> {
+    async fn count(&self) -> Result<u32> {
         Ok(self.page(Some(Select::Count), None).await?.count)
     }
 
@@ -226,8 +260,17 @@ impl<'a> StoredFailures<'a> {
         let mut keys = vec![key(&self.source, &batch.failure.id)];
         keys.extend((0..batch.parts).map(|part| self.part_key(&batch.failure.id, part)));
         for key in keys {
-            let delete = DeleteItem { table_name: TABLE.to_owned(), key, ..DeleteItem::default() };
-            self.service.write(&delete, self.cx).await?;
+            self.service.write(&deletion(key), self.cx).await?;
+        }
+        Ok(())
+    }
+
+    /// Deletes the batches of the first page.
+    pub(super) async fn delete_page(&self) -> Result<()> {
+        for item in self.page(None, None).await?.items {
+            if let Some(batch) = BatchSummary::from_item(&item.decode()?) {
+                self.delete(&batch).await?;
+            }
         }
         Ok(())
     }
@@ -236,9 +279,8 @@ impl<'a> StoredFailures<'a> {
         key(&format!("{}/{id}", self.source), &part.to_string())
     }
 
-    async fn put(&self, mut item: Item, expires: u64) -> Result<()> {
-        item.insert("expires".to_owned(), number(expires));
-        let item = EncodedItem::encode(&item);
+    async fn put(&self, item: &Item) -> Result<()> {
+        let item = EncodedItem::encode(item);
         let put = PutItem { table_name: TABLE.to_owned(), item, ..PutItem::default() };
         self.service.write(&put, self.cx).await.map(drop)
     }
@@ -252,33 +294,40 @@ impl<'a> StoredFailures<'a> {
     }
 
     async fn page(&self, select: Option<Select>, after: Option<&str>) -> Result<QueryAnswer> {
-        let query = Query {
-            table_name: TABLE.to_owned(),
-            key_condition_expression: "#s = :s".to_owned(),
-            expression_attribute_names: [("#s".to_owned(), "source".to_owned())].into(),
-            expression_attribute_values: [(":s".to_owned(), self.source.as_str().into())].into(),
-            exclusive_start_key: after.map(|id| key(&self.source, id)),
-            limit: Some(PAGE_BATCHES),
-            consistent_read: Some(true),
-            select,
-            ..Query::default()
-        };
+        let exclusive_start_key = after.map(|id| key(&self.source, id));
+        let query = Query { exclusive_start_key, select, ..summaries(&self.source) };
         or_empty(self.service.query(&query, self.cx).await)
     }
 }
 
-fn key(source: &str, id: &str) -> Item {
+/// Changes a summary, unless it is deleted.
+pub(super) fn summary_update(key: Item, expression: &str) -> UpdateItem {
+    UpdateItem {
+        table_name: TABLE.to_owned(),
+        key,
+        update_expression: Some(expression.to_owned()),
+        condition_expression: Some("attribute_exists(failed_ms)".to_owned()),
+        ..UpdateItem::default()
+    }
+}
+
+pub(super) fn deletion(key: Item) -> DeleteItem {
+    DeleteItem { table_name: TABLE.to_owned(), key, ..DeleteItem::default() }
+}
+
+fn reason(batch: &AbandonedBatch<'_>) -> String {
+    let limit = match batch.reason {
+        AbandonReason::Retries => "too many retries",
+        AbandonReason::Age => "too old",
+    };
+    let reason = format!("{limit}: {}", shortened(batch.error, ERROR_BYTES_MAX));
+    reason.trim_end_matches(": ").to_owned()
+}
+
+pub(super) fn key(source: &str, id: &str) -> Item {
     [("source".to_owned(), source.into()), ("id".to_owned(), id.into())].into()
 }
 
 fn checksum(bytes: &[u8]) -> String {
     format!("{:08x}", crc32fast::hash(bytes))
-}
-
-/// The table does not exist before the first failure.
-fn or_empty<T: Default>(read: Result<T>) -> Result<T> {
-    match read {
-        Err(error) if error.kind() == ErrorKind::ResourceNotFound => Ok(T::default()),
-        read => read,
-    }
 }

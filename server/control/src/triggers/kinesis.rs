@@ -93,6 +93,8 @@ impl TriggerOperations {
             if table.settings.trigger(KINESIS_TRIGGER).is_some() {
                 return Err(wrong_state("DISABLED or ENABLE_FAILED", "ENABLE"));
             }
+            // Kinesis would accept no change, and only a new destination can correct the ARN.
+            stator_triggers::check_kinesis_arn(&to.stream_arn).map_err(Error::validation)?;
             let now_ms = self.tables.clock.wall_ms();
             let new = TriggerRecord::new(KINESIS_TRIGGER.to_owned(), to.target(), None, now_ms);
             // Only an invalid record counts as an attempt, and it must not block its partition.
@@ -122,6 +124,10 @@ impl TriggerOperations {
         let settings = |table: &TableRecord| {
             to.find(table, "DISABLE").map(|old| table.settings.without_trigger(&old.name))
         };
-        self.change(table_name, cx, settings).await.map(drop)
+        let table = self.tables.existing_table(table_name, cx).await?;
+        let trigger = to.find(&table, "DISABLE")?;
+        self.change(table_name, cx, settings).await?;
+        self.delete_failures(&table, trigger, cx).await;
+        Ok(())
     }
 }

@@ -13,15 +13,17 @@ use stator_model::api::{
 };
 use stator_model::{Error, Result};
 use stator_server_data::context::CallContext;
+use stator_triggers::{AcceptedRecords, Filter};
 
 use super::failures::StoredFailures;
 use super::{TriggerOperations, plan};
-use crate::outbound::{source_of, target_of};
-use crate::status::triggers::{combined, leaders};
+use crate::outbound::{former_source_of, source_of, target_of};
+use crate::status::abandoned::AbandonedBatches;
+use crate::status::triggers::{COUNT_TIMEOUT, combined, last_error, leaders, missed_ms};
 use crate::tables::check_updatable;
 
-/// A list of triggers is useful even if the table of failures is unavailable.
-const COUNT_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long the deletion of a trigger deletes its batches. The job deletes the rest.
+const DELETION_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl TriggerOperations {
     pub(crate) async fn create_trigger(
@@ -38,7 +40,16 @@ impl TriggerOperations {
         request: &UpdateTrigger,
         cx: &CallContext,
     ) -> Result<TriggerDescription> {
-        self.store(&request.table_name, cx, |table| plan::updated(table, request)).await
+        // A loss that no leader reports yet stays visible, if it is newer than these.
+        let mut seen_ms = 0;
+        if request.dismisses_missed_changes {
+            let table = self.tables.existing_table(&request.table_name, cx).await?;
+            let trigger = plan::find(&table, &request.trigger_name)?;
+            let statuses = self.tables.status.trigger_statuses(&table).await;
+            let state = combined(&table, trigger.id, &leaders(&statuses));
+            seen_ms = missed_ms(trigger, &state).unwrap_or(0);
+        }
+        self.store(&request.table_name, cx, |table| plan::updated(table, request, seen_ms)).await
     }
 
     pub(crate) async fn delete_trigger(
@@ -48,8 +59,23 @@ impl TriggerOperations {
     ) -> Result<TriggerDescription> {
         let table = self.tables.existing_table(&request.table_name, cx).await?;
         let trigger = plan::find(&table, &request.trigger_name)?;
-        self.change(&table.name, cx, |it| Ok(it.settings.without_trigger(&trigger.name))).await?;
-        Ok(plan::describe(&table, trigger))
+        let settings = |it: &TableRecord| Ok(it.settings.without_trigger(&trigger.name));
+        let changed = self.change(&table.name, cx, settings).await?;
+        self.delete_failures(&table, trigger, cx).await;
+        let mut description = plan::describe(&table, trigger);
+        description.warnings.extend(plan::unused_stream(&changed, trigger));
+        Ok(description)
+    }
+
+    pub(super) async fn delete_failures(
+        &self,
+        table: &TableRecord,
+        trigger: &TriggerRecord,
+        cx: &CallContext,
+    ) {
+        let now_ns = self.tables.clock.monotonic_ns();
+        let brief = &cx.for_at_most(DELETION_TIMEOUT.min(cx.left(now_ns) / 2), now_ns);
+        _ = Box::pin(self.failures(table, trigger, brief).delete_page()).await;
     }
 
     /// Stores the trigger that `define` returns for the table's current record.
@@ -63,17 +89,51 @@ impl TriggerOperations {
         let new = define(&table)?;
         // A trigger can still be paused after its host was removed from the list.
         let old = table.settings.trigger(&new.name);
-        if old.is_none_or(|old| old.target != new.target || old.secret != new.secret) {
+        let has_new_receiver =
+            old.is_none_or(|old| old.target != new.target || old.secret != new.secret);
+        let has_new_filters = old.is_none_or(|old| old.filters != new.filters);
+        if has_new_receiver {
             let target = target_of(&new);
             self.outbound.check(&target).await.map_err(Error::validation)?;
         }
         self.tables.service.await_trigger_format(cx).await?;
+        if new.needs_format_8() {
+            self.tables.service.await_trigger_loss_format(cx).await?;
+        }
         let mut table = self.change(table_name, cx, |it| plan::settings(it, define(it)?)).await?;
         self.tables.await_answered_changes(Some(vec![table_name]), cx).await;
         if let Ok(current) = self.tables.existing_table(table_name, cx).await {
             table.settings.taken_up = current.settings.taken_up;
         }
-        Ok(plan::describe(&table, plan::find(&table, &new.name)?))
+        let trigger = plan::find(&table, &new.name)?;
+        let mut description = self.describe(&table, trigger);
+        if has_new_receiver {
+            description.warnings.extend(Box::pin(self.check_other_nodes(trigger, cx)).await);
+        }
+        // Neither `--init` nor DynamoDB's API can return a warning.
+        for warning in description.warnings.iter().filter(|_| has_new_receiver || has_new_filters) {
+            tracing::warn!("the trigger {} of {table_name}: {warning}", new.name);
+        }
+        Ok(description)
+    }
+
+    /// Describes a trigger with the warnings about its definition.
+    fn describe(&self, table: &TableRecord, trigger: &TriggerRecord) -> TriggerDescription {
+        let mut it = plan::describe(table, trigger);
+        if it.is_starting {
+            let why = "it has not started in every partition yet, and can miss changes until then";
+            it.warnings.push(why.to_owned());
+        }
+        let Ok(filter) = Filter::parse(&trigger.filters) else { return it };
+        let (config, view) = (&self.tables.config, plan::view(table, trigger));
+        let keys: Vec<_> = table.key_schema.own_keys().map(|key| key.name.as_str()).collect();
+        let mut warnings = filter.warnings(&source_of(config, &table.name, trigger, view), &keys);
+        if let Some(former) = former_source_of(config, &table.name, trigger, view) {
+            let also_former = filter.warnings(&former, &keys);
+            warnings.retain(|warning| also_former.contains(warning));
+        }
+        it.warnings.extend(warnings);
+        it
     }
 
     /// Changes the settings of a table, and waits until its partitions have them.
@@ -104,17 +164,21 @@ impl TriggerOperations {
         }
         let brief = &cx.for_at_most(COUNT_TIMEOUT, self.tables.clock.monotonic_ns());
         let stored: Vec<_> = triggers.iter().map(|it| self.failures(table, it, brief)).collect();
-        let counts: Vec<_> = stored.iter().map(|it| it.count()).collect();
+        let counts: Vec<_> = stored.iter().map(|it| it.overview()).collect();
         let statuses = self.tables.status.trigger_statuses(table);
         let (statuses, counts) = join(statuses, join_all(counts)).await;
         let leaders = leaders(&statuses);
         for (trigger, count) in triggers.iter().zip(counts) {
             let (mut it, state) =
-                (plan::describe(table, trigger), combined(table, trigger.id, &leaders));
-            (it.lag_ms, it.missed_ms) = (state.lag_ms, state.missed_ms);
-            let uncounted = count.as_ref().err().map(|why| format!("cannot count failures: {why}"));
-            it.last_error = it.last_error.or(state.problem).or(uncounted);
-            it.abandoned = count.unwrap_or(0).into();
+                (self.describe(table, trigger), combined(table, trigger.id, &leaders));
+            let batches = count.unwrap_or_else(|why| {
+                it.warnings.push(format!("cannot count its abandoned batches: {why}"));
+                AbandonedBatches::default()
+            });
+            (it.lag_ms, it.missed_ms) = (state.lag_ms, missed_ms(trigger, &state));
+            (it.delivered, it.filtered) = (state.delivered, state.filtered);
+            it.last_error = last_error(&state, &batches, it.has_ended);
+            it.abandoned = batches.count.into();
             answer.triggers.push(it);
         }
         answer.triggers.sort_by(|a, b| a.trigger_name.cmp(&b.trigger_name));
@@ -145,10 +209,12 @@ impl TriggerOperations {
             let records = stored.records(&summary).await?;
             let source = source_of(&self.tables.config, &table.name, trigger, summary.view);
             let (target, timeout) = (target_of(trigger), Duration::from_millis(trigger.timeout_ms));
+            let accepted = AcceptedRecords::default();
             let send = self.outbound.send(
                 &target,
                 &source,
                 &records,
+                &accepted,
                 trigger.reports_item_failures,
                 timeout,
             );
@@ -161,6 +227,9 @@ impl TriggerOperations {
         }
         if answer.error.is_none() {
             stored.delete(&summary).await?;
+            if !request.discards {
+                _ = stored.mark_recovered(self.tables.clock.wall_ms()).await;
+            }
         }
         Ok(answer)
     }

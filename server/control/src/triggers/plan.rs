@@ -8,6 +8,7 @@ use stator_model::api::{
     UpdateTrigger,
 };
 use stator_model::error::ErrorCode;
+use stator_model::schema::StreamView;
 use stator_model::{Error, ErrorKind, Result};
 
 use crate::status::triggers::has_ended;
@@ -38,9 +39,15 @@ pub(super) fn created(
     with_options(new, options)
 }
 
-pub(super) fn updated(table: &TableRecord, request: &UpdateTrigger) -> Result<TriggerRecord> {
+/// Also dismisses the losses up to `dismissed_ms`.
+pub(super) fn updated(
+    table: &TableRecord,
+    request: &UpdateTrigger,
+    dismissed_ms: u64,
+) -> Result<TriggerRecord> {
     let old = find(table, &request.trigger_name)?;
-    let new = with_options(old.clone(), &request.options)?;
+    let mut new = with_options(old.clone(), &request.options)?;
+    new.dismissed_ms = old.dismissed_ms.max(dismissed_ms);
     // The caller's permission covers only the records of the enabled stream.
     let is_fixed = old.stream.is_none() || has_ended(table, old);
     if is_fixed && (new.target != old.target || new.filters != old.filters) {
@@ -94,10 +101,14 @@ fn with_options(old: TriggerRecord, options: &TriggerOptions) -> Result<TriggerR
         retries_max: options.retries_max.map_or(old.retries_max, |it| u32::try_from(it).ok()),
         age_max_ms: options.age_max_s.map_or(old.age_max_ms, age_ms),
         is_paused: options.is_paused.unwrap_or(old.is_paused),
+        is_unordered: options.is_unordered.unwrap_or(old.is_unordered),
         ..old
     };
     if new.secret.is_some() && !matches!(new.target, TriggerTarget::Url(_)) {
         return Err(Error::validation("Only a trigger with a URL can have a secret"));
+    }
+    if new.is_unordered && !matches!(new.target, TriggerTarget::Kinesis { .. }) {
+        return Err(Error::validation("Only a Kinesis destination can be unordered"));
     }
     stator_triggers::Filter::parse(&new.filters).map_err(Error::validation)?;
     Ok(new)
@@ -113,7 +124,10 @@ pub(super) fn describe(table: &TableRecord, trigger: &TriggerRecord) -> TriggerD
     match trigger.target.clone() {
         TriggerTarget::Url(url) => it.options.url = Some(url),
         TriggerTarget::Function(name) => it.options.function = Some(name),
-        TriggerTarget::Kinesis { stream_arn, .. } => it.kinesis_stream_arn = Some(stream_arn),
+        TriggerTarget::Kinesis { stream_arn, .. } => {
+            it.kinesis_stream_arn = Some(stream_arn);
+            it.options.is_unordered = Some(trigger.is_unordered);
+        }
     }
     it.options.secret.clone_from(&trigger.secret);
     it.options.batch_size = Some(trigger.batch_size);
@@ -125,10 +139,26 @@ pub(super) fn describe(table: &TableRecord, trigger: &TriggerRecord) -> TriggerD
     it.options.retries_max = limit(trigger.retries_max.map(u64::from));
     it.options.age_max_s = limit(trigger.age_max_ms.map(|ms| ms / 1000));
     it.options.is_paused = Some(trigger.is_paused);
-    it.last_error = is_starting(table, trigger).then(|| {
-        "it has not started in every partition yet, and can miss changes until then".to_owned()
-    });
+    it.is_starting = is_starting(table, trigger);
     it
+}
+
+/// The images in the records of a trigger.
+pub(super) fn view(table: &TableRecord, trigger: &TriggerRecord) -> StreamView {
+    let stream = table.settings.streams.iter().find(|it| Some(it.begun_ms) == trigger.stream);
+    stream.map_or(StreamView::NewAndOldImages, |it| it.view)
+}
+
+/// A note if the last trigger of the enabled stream was deleted.
+pub(super) fn unused_stream(table: &TableRecord, deleted: &TriggerRecord) -> Option<String> {
+    let stream = table.settings.stream().filter(|it| Some(it.begun_ms) == deleted.stream)?;
+    table.settings.triggers.iter().all(|it| it.stream != deleted.stream).then(|| {
+        let (name, view) = (&table.name, stream.view.name());
+        format!(
+            "The stream of {name} stays, and records each write with {view}. If nothing else reads \
+             it, run `stator table update {name} --stream off`."
+        )
+    })
 }
 
 /// Whether a partition may still lack the trigger. Its creation waits only briefly for them.
@@ -147,7 +177,7 @@ mod tests {
         let new = TriggerRecord::new("a".to_owned(), TriggerTarget::Function("f".into()), None, 0);
         songs.settings = songs.settings.with_trigger(new);
         let state = |it: &TableRecord| describe(it, &it.settings.triggers[0]).state();
-        assert_eq!(state(&songs), "failing");
+        assert_eq!(state(&songs), "starting");
         songs.settings.taken_up = songs.settings.version;
         assert_eq!(state(&songs), "active");
     }

@@ -74,6 +74,11 @@ pub fn of_request(request: &Request) -> String {
             json!({"S3BucketSource": {"S3Bucket": it.bucket, "S3KeyPrefix": it.prefix}})
         }
         Request::CreateTrigger(it) => of_trigger(&it.trigger_name, &it.options),
+        Request::UpdateTrigger(it) if it.dismisses_missed_changes => {
+            let mut detail = of_trigger(&it.trigger_name, &it.options);
+            detail["DismissesMissedChanges"] = true.into();
+            detail
+        }
         Request::UpdateTrigger(it) => of_trigger(&it.trigger_name, &it.options),
         Request::DeleteTrigger(it) => json!({"TriggerName": it.trigger_name}),
         Request::ResendTriggerFailure(it) => {

@@ -7,12 +7,15 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use stator_consensus::{Configuration, NodeId};
 use stator_model::Result;
 use stator_model::sync::RwLock;
+use stator_replicas::stream_record::EventIds;
 use stator_storage::compression::BlockCompression;
 use tokio::sync::Notify;
 
 use super::table::Table;
 use super::table_cache::TableCache;
 use crate::errors::unavailable;
+
+const STARTING: &str = "The cluster is still starting: try again in a few seconds";
 
 /// The catalog, as this node knows it.
 pub struct Catalog {
@@ -31,6 +34,7 @@ pub struct Catalog {
     enforces_throughput: AtomicBool,
     written_format: AtomicU32,
     required_format: AtomicU32,
+    event_ids: RwLock<Option<EventIds>>,
 }
 
 impl Catalog {
@@ -48,6 +52,7 @@ impl Catalog {
             enforces_throughput: AtomicBool::new(false),
             written_format: AtomicU32::new(0),
             required_format: AtomicU32::new(0),
+            event_ids: RwLock::new(None),
         }
     }
 
@@ -107,6 +112,18 @@ impl Catalog {
         self.enforces_throughput.store(is_enforced, Ordering::Relaxed);
     }
 
+    /// The ids of the cluster's changes.
+    ///
+    /// # Errors
+    /// `Unavailable` if this node has not read the catalog yet.
+    pub fn event_ids(&self) -> Result<EventIds> {
+        self.event_ids.read().ok_or_else(|| unavailable(STARTING))
+    }
+
+    pub fn set_event_ids(&self, ids: EventIds) {
+        *self.event_ids.write() = Some(ids);
+    }
+
     pub fn set_formats(&self, written: u32, required: u32) {
         self.written_format.store(written, Ordering::Relaxed);
         self.required_format.store(required, Ordering::Relaxed);
@@ -119,7 +136,7 @@ impl Catalog {
     /// catalog yet.
     pub fn check_format(&self, format: u32) -> Result<()> {
         if self.written_format() < format {
-            return Err(unavailable("The cluster is still starting: try again in a few seconds"));
+            return Err(unavailable(STARTING));
         }
         Ok(())
     }

@@ -75,6 +75,8 @@ methods! {
     pub fn split_partition(SplitPartitionRequest) -> SplitPartitionResponse;
     /// Asks a node for its load, and for the partitions that may need a split.
     pub fn survey_splits(SurveySplitsRequest) -> SurveySplitsResponse;
+    /// Asks a node whether its settings allow the receiver of a trigger. Needs format 8.
+    pub fn check_receiver(CheckReceiverRequest) -> CheckReceiverResponse;
     /// Makes a node remove replicas.
     pub fn remove_replicas(RemoveReplicasRequest) -> RemoveReplicasResponse;
     /// Reads the states of a node's replicas.

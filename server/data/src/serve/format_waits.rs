@@ -81,6 +81,13 @@ impl Service {
         self.require_format(WITH_TRIGGERS, "Triggers", "0.1.3", SPLIT_TIMEOUT, cx).await
     }
 
+    /// Waits briefly until no node would drop the losses or the order of a trigger from its record.
+    pub async fn await_trigger_loss_format(&self, cx: &CallContext) -> Result<()> {
+        let (wanted, features) =
+            (crate::formats::WITH_TRIGGER_LOSSES, "Dismissals and unordered destinations");
+        self.require_format(wanted, features, "0.1.4", SPLIT_TIMEOUT, cx).await
+    }
+
     /// Waits briefly for the format of splits, because an earlier stream would be fixed (R72).
     /// Returns whether the cluster can split partitions.
     pub async fn await_stream_format(&self, cx: &CallContext) -> bool {

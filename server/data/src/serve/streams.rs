@@ -201,7 +201,7 @@ impl Service {
     ) -> BoxFuture<'a, Result<GetRecordsAnswer>> {
         let now_ms = self.clock.wall_ms();
         let (from, shard, given_ms) = (position(place.next), place.shard, place.given_ms);
-        let own = Region::new(&self.config.region);
+        let (own, ids) = (Region::new(&self.config.region), self.catalog.event_ids());
         let read = move |stream: &StreamArn, spec: &PartitionSpec, of: &StreamShard<'_>| {
             // Check the iterator's expiry here on the leader, because the leader's clock gave the
             // iterator its timestamp.
@@ -212,9 +212,11 @@ impl Service {
             let read = of.read(from, limit, GET_RECORDS_BYTES_MAX)?.ok_or_else(trimmed)?;
             // Fall back to the configured region name, in case the table has stopped being
             // replicated to other regions.
-            let (view, own) = (of.stream().view, of.own_region().or(own));
-            let records =
-                read.changes.into_iter().map(|(at, change)| record(spec, view, own, at, change));
+            let (view, own, ids) = (of.stream().view, of.own_region().or(own), ids.clone()?);
+            let records = read
+                .changes
+                .into_iter()
+                .map(|(at, change)| record(spec, ids, view, own, at, change));
             let next = (!of.is_over(read.next)).then(|| {
                 let next = if of.has_reached_split(read.next) { END } else { number(read.next) };
                 ShardIterator { stream: stream.clone(), shard, next, given_ms: now_ms }.to_string()

@@ -12,6 +12,7 @@ use stator_model::Result;
 use stator_proto::operation::Effect;
 use stator_proto::peer::v1::{JoinTriggerRequest, JoinTriggerResponse, Operation};
 use stator_replicas::Replica;
+use stator_replicas::stream_record::EventIds;
 use stator_replicas::triggers::TriggerCluster;
 use stator_storage::partition::trigger::{Trigger, TriggerLosses, TriggerStep};
 use stator_storage::partition::{PartitionRequest, PartitionSpec, Settings};
@@ -26,6 +27,10 @@ use crate::serve::Service;
 const TIMEOUT: Duration = Duration::from_secs(2);
 
 impl TriggerCluster for Service {
+    fn event_ids(&self) -> Option<EventIds> {
+        self.catalog.event_ids().ok()
+    }
+
     fn trigger_definition<'a>(
         &'a self,
         spec: &'a PartitionSpec,

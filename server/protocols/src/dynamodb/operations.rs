@@ -92,7 +92,10 @@ fn manual() -> String {
             "UpdateContributorInsights",
             "switches the sample of [hot keys](../operations/console.md#hot-keys)",
         ),
-        ("DescribeKinesisStreamingDestination", "omits disabled destinations"),
+        (
+            "DescribeKinesisStreamingDestination",
+            "of the disabled destinations, it lists the last one",
+        ),
         ("DescribeTableReplicaAutoScaling", "replicas without scaling policies"),
         ("ListContributorInsights", "lists the enabled ones"),
         ("ListGlobalTables", "an empty list"),

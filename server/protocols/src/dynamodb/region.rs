@@ -10,9 +10,7 @@ use stator_model::Error;
 use stator_model::api::{Answer, Request};
 use stator_model::error::ErrorCode;
 use stator_model::stream::{split_arn, table_arn};
-
-/// The region of a request that is not signed for one of AWS's.
-const FALLBACK: &str = "us-east-1";
+use stator_triggers::{DEFAULT_REGION, is_aws_region, region_partition};
 
 /// The region that a client believes it uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,12 +20,7 @@ impl<'a> Region<'a> {
     /// Uses the region from the request's signature, if it has the form of AWS's, such as
     /// `eu-west-1`.
     pub fn new(signed: Option<&'a str>) -> Self {
-        let is_of_aws = |name: &&str| {
-            let mut parts = name.rsplit('-');
-            let has_number = parts.next().is_some_and(|last| last.parse::<u8>().is_ok());
-            has_number && parts.count() >= 2 && stator_server_data::config::is_name(name)
-        };
-        Self(signed.filter(is_of_aws).unwrap_or(FALLBACK))
+        Self(signed.filter(|name| is_aws_region(name)).unwrap_or(DEFAULT_REGION))
     }
 
     /// The region of a table's replica, whatever its name.
@@ -41,11 +34,7 @@ impl<'a> Region<'a> {
 
     /// The group of regions that an ARN names first.
     pub(crate) fn partition(self) -> &'static str {
-        match self.0 {
-            name if name.starts_with("cn-") => "aws-cn",
-            name if name.starts_with("us-gov-") => "aws-us-gov",
-            _ => "aws",
-        }
+        region_partition(self.0)
     }
 
     /// The start of the ARNs of a service, up to the account.

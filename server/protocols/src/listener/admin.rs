@@ -49,7 +49,8 @@ impl Source {
                 let all: Vec<_> = records.tables.values().collect();
                 metrics.cluster.splits(&all);
                 metrics.cluster.placement(count_problems(&cluster));
-                metrics.cluster.work(&describe_work(&cluster, &describe_triggers(&cluster)));
+                let triggers = describe_triggers(&cluster, service, &cx).await;
+                metrics.cluster.work(&describe_work(&cluster, &triggers));
             }
             metrics.copies(count_copies(&cluster), clock.wall_ms());
             // Every node reports all its replicas for a count, so large clusters count less often.

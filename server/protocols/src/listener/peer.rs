@@ -292,6 +292,13 @@ impl Peer for PeerService {
         Ok(Response::new(self.node.splits.survey(request.into_inner().split_bytes).await))
     }
 
+    async fn check_receiver(
+        &self,
+        request: tonic::Request<wire::CheckReceiverRequest>,
+    ) -> Result<Response<wire::CheckReceiverResponse>, Status> {
+        Ok(Response::new(self.node.triggers.check_receiver(request.into_inner()).await))
+    }
+
     async fn change_members(
         &self,
         request: tonic::Request<wire::ChangeMembersRequest>,

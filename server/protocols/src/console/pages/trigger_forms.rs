@@ -99,7 +99,7 @@ pub(super) fn fields_of(trigger: &TriggerDescription) -> Form {
 
 /// Leads to the trigger's page, which reports the change.
 fn changed(visit: &Visit<'_>, trigger: &TriggerDescription, change: &str) -> Reply {
-    let text = html! { "The trigger " (trigger.trigger_name) " is " (change) "." };
+    let text = html! { "The trigger " (trigger.trigger_name) " is " (change) "." @for why in &trigger.warnings { " Warning: " (why) "." } };
     visit.done(&path_of(&trigger.table_name, &trigger.trigger_name, ""), text)
 }
 
@@ -189,9 +189,11 @@ pub(in crate::console) async fn delete(visit: &Visit<'_>, table: &str) -> Result
         true => visit.call(DeleteTrigger::new(table, name)).await,
         false => Err(Error::validation("The typed name differs from the trigger's")),
     };
-    let text = html! { "The trigger " (name) " is deleted." };
     Ok(match deleted {
-        Ok(_) => visit.done(&format!("/tables/{table}{TAB}"), text),
+        Ok(trigger) => {
+            let text = html! { "The trigger " (name) " is deleted." @for note in &trigger.warnings { " " (note) } };
+            visit.done(&format!("/tables/{table}{TAB}"), text)
+        }
         Err(error) => deletion_form(&visit.form, table).refused(table, TAB, &error),
     })
 }

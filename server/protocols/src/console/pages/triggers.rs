@@ -51,7 +51,13 @@ fn overview(visit: &Visit<'_>, triggers: &[TriggerDescription]) -> Markup {
             }
             @for trigger in triggers {
                 @if let Some(why) = &trigger.last_error { p .finding.warning.wrap { (trigger.trigger_name) ": " (why) } }
-                @if let Some(ms) = trigger.missed_ms { p .finding.alarm { (trigger.trigger_name) " missed expired changes at " (moment(ms)) "." } }
+                @for why in &trigger.warnings { p .finding.warning.wrap { (trigger.trigger_name) ": " (why) } }
+                @if let Some(ms) = trigger.missed_ms {
+                    p .finding.alarm {
+                        (trigger.trigger_name) " missed expired changes at " (moment(ms)) ". Update its receiver from a scan, then run "
+                        code { "stator trigger dismiss " (trigger.table_name) " " (trigger.trigger_name) } "."
+                    }
+                }
             }
         }
     }
@@ -61,7 +67,7 @@ fn row(visit: &Visit<'_>, trigger: &TriggerDescription) -> Markup {
     let (table, name) = (trigger.table_name.as_str(), trigger.trigger_name.as_str());
     let is_paused = trigger.options.is_paused == Some(true);
     let tone = match &trigger.last_error {
-        _ if is_paused || trigger.has_ended => "plain",
+        _ if is_paused || trigger.has_ended || trigger.is_starting => "plain",
         Some(_) => "warning",
         None => "good",
     };

@@ -1,0 +1,51 @@
+//! Decides from when the ids of changes differ between clusters, and stores that time in the
+//! catalog's `cluster` record.
+//!
+//! A repeated change must keep its id. So the time never changes, and an upgraded cluster chooses
+//! one at which all its nodes know it.
+
+use std::time::Duration;
+
+use futures::future::join_all;
+use stator_catalog::records::number;
+use stator_model::api::UpdateItem;
+use stator_model::{AttributeValue, Item};
+use stator_replicas::stream_record::EventIds;
+use stator_server_data::formats::WITH_UNIQUE_EVENT_IDS;
+
+use super::Membership;
+
+const ATTRIBUTE: &str = "unique_ids_ms";
+/// The time for all nodes to read the record. They have just answered, and read it twice a second.
+const NOTICE_MS: u64 = 10_000;
+/// How long the founding waits for the version of a founder.
+const FOUNDER_TIMEOUT: Duration = Duration::from_millis(500);
+
+pub(super) fn of_cluster(cluster: &Item) -> EventIds {
+    let id = cluster.get("cluster_id").and_then(AttributeValue::as_s).unwrap_or_default();
+    EventIds::new(id, cluster.get(ATTRIBUTE).and_then(|it| it.as_n()?.to_u64()))
+}
+
+impl Membership {
+    /// Gives a new cluster unique ids from its first change on, unless a founder is older. It cannot
+    /// wait for the format, because it takes writes before that.
+    pub(super) async fn found_with_unique_ids(&self, cluster: &mut Item) {
+        let others = self.catalog.founders.iter().filter(|it| **it != self.record.id);
+        let asked = others.map(|it| tokio::time::timeout(FOUNDER_TIMEOUT, self.newest_on(*it)));
+        let formats = join_all(asked).await.into_iter().flatten().flatten();
+        if formats.fold(self.config.newest_format, u32::min) >= WITH_UNIQUE_EVENT_IDS {
+            cluster.insert(ATTRIBUTE.to_owned(), number(0));
+        }
+    }
+
+    /// Adds the time to the change that makes the cluster write a format, if that one needs it.
+    pub(super) fn with_unique_ids(&self, mut change: UpdateItem, format: u32) -> UpdateItem {
+        if format == WITH_UNIQUE_EVENT_IDS {
+            let from_ms = self.resources.runtime.clock.wall_ms().saturating_add(NOTICE_MS);
+            let clause = format!(", {ATTRIBUTE} = if_not_exists({ATTRIBUTE}, :unique)");
+            change.update_expression.get_or_insert_default().push_str(&clause);
+            change.expression_attribute_values.insert(":unique".to_owned(), number(from_ms));
+        }
+        change
+    }
+}

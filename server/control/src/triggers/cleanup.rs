@@ -1,0 +1,236 @@
+//! The job that sweeps the table of failures. It deletes the batches of deleted triggers and tables,
+//! and expired ones after it has recorded their loss.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use stator_catalog::mirror::TableMirror;
+use stator_catalog::records::{Fields, TableRecord};
+use stator_catalog::requests::held;
+use stator_catalog::triggers::TriggerRecord;
+use stator_model::api::{Scan, TRIGGER_FAILURES_TABLE as TABLE};
+use stator_model::schema::TableStatus;
+use stator_model::{Item, Result};
+use stator_replicas::upkeep::UpkeepService as _;
+use stator_server_data::context::CallContext;
+use stator_server_data::formats::WITH_TRIGGER_LOSSES;
+use tokio::time::Instant;
+
+use super::TriggerOperations;
+use super::failures::{KEPT, deletion, key, summary_update};
+use crate::jobs::{self, CATALOG_TIMEOUT, Job};
+use crate::status::abandoned::source_key;
+
+/// The pause between two sweeps, unless a trigger is deleted.
+const SWEEP_PAUSE: Duration = Duration::from_secs(3600);
+/// A step reads no further page after this time.
+const STEP_TIME: Duration = Duration::from_secs(2);
+const PAGE_ITEMS: u32 = 100;
+
+pub struct FailureCleanupJob(pub TriggerOperations);
+
+/// The progress of the sweep.
+#[derive(Default)]
+pub struct CleanupMemory {
+    /// The sources of all triggers at the last step.
+    sources: Vec<String>,
+    /// The key of the last checked item.
+    after: Option<Item>,
+    /// When the last sweep ended.
+    ended: Option<Instant>,
+}
+
+/// The owners of the items in the table of failures.
+struct Owners {
+    /// Each trigger by its source, with its table.
+    triggers: BTreeMap<String, (Arc<TableRecord>, usize)>,
+    /// The batches of triggers from before this time have come with a restore of the table. They
+    /// stay until they expire, although their triggers do not exist here.
+    restored_ms: u64,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+enum Action {
+    Keep,
+    Delete,
+    /// Record the loss in the trigger, then delete the summary.
+    Expire,
+    /// Version 0.1.3 has given the summary a time at which it would vanish without a record.
+    Retain,
+}
+
+impl Owners {
+    /// `None` without a table of failures.
+    fn of(tables: &TableMirror) -> Option<Self> {
+        let own = tables.get(TABLE).filter(|it| it.status == TableStatus::Active)?;
+        let mut triggers = BTreeMap::new();
+        for table in tables.all().filter(|it| it.status != TableStatus::Deleting) {
+            for (at, trigger) in table.settings.triggers.iter().enumerate() {
+                triggers.insert(source_key(&table.name, table.id, trigger), (table.clone(), at));
+            }
+        }
+        let restored_ms = if own.settings.restored.is_some() { own.created_ms } else { 0 };
+        Some(Self { triggers, restored_ms })
+    }
+
+    /// Batches from before `expired_ms` are too old. Items of another form are not ours.
+    fn decide(&self, item: &Item, expired_ms: u64) -> Action {
+        let fields = Fields(item);
+        let Some((source, created_ms)) = fields.text("source").ok().and_then(owner) else {
+            return Action::Keep;
+        };
+        let failed_ms = fields.number("failed_ms").ok();
+        let is_expired = failed_ms.is_some_and(|ms| ms < expired_ms);
+        match self.triggers.contains_key(source) {
+            true if is_expired => Action::Expire,
+            true if failed_ms.is_some() && item.contains_key("expires") => Action::Retain,
+            false if is_expired || created_ms >= self.restored_ms => Action::Delete,
+            _ => Action::Keep,
+        }
+    }
+}
+
+/// Reads the source of a summary or a part. Returns that of its trigger, and its time of creation.
+fn owner(source: &str) -> Option<(&str, u64)> {
+    let end = source.match_indices('/').nth(2).map_or(source.len(), |it| it.0);
+    let own = &source[..end];
+    let created_ms = own.split('/').nth(2)?.splitn(3, '-').nth(2)?.parse().ok()?;
+    Some((own, created_ms))
+}
+
+impl Job for FailureCleanupJob {
+    type Record = ();
+    type Memory = CleanupMemory;
+    const INTERVAL: Duration = Duration::from_secs(2);
+    const RECHECK_INTERVAL: Duration = Duration::from_secs(60);
+    const RETRY_PAUSE_MAX: Duration = Self::RECHECK_INTERVAL;
+
+    async fn list(&self) -> Result<Vec<(String, ())>> {
+        Ok(jobs::whole_cluster())
+    }
+
+    async fn step(&self, (): (), memory: &mut CleanupMemory) -> Result<bool> {
+        let Some(owners) = self.owners().await? else { return Ok(true) };
+        if memory.sources.iter().any(|it| !owners.triggers.contains_key(it)) {
+            *memory = CleanupMemory::default();
+        }
+        memory.sources = owners.triggers.into_keys().collect();
+        let began = Instant::now();
+        while memory.ended.is_none_or(|ended| ended.elapsed() >= SWEEP_PAUSE) {
+            if began.elapsed() >= STEP_TIME {
+                return Ok(false);
+            }
+            memory.after = Box::pin(self.sweep_page(memory.after.clone())).await?;
+            memory.ended = memory.after.is_none().then(Instant::now);
+        }
+        Ok(true)
+    }
+}
+
+impl FailureCleanupJob {
+    fn context(&self) -> CallContext {
+        self.0.tables.service.background_context(CATALOG_TIMEOUT)
+    }
+
+    async fn owners(&self) -> Result<Option<Owners>> {
+        self.0.tables.service.read_tables(&self.context(), Owners::of).await
+    }
+
+    /// Returns the start of the next page.
+    async fn sweep_page(&self, after: Option<Item>) -> Result<Option<Item>> {
+        let service = &self.0.tables.service;
+        let names = [("#s", "source"), ("#i", "id")].map(|(a, b)| (a.to_owned(), b.to_owned()));
+        let scan = Scan {
+            table_name: TABLE.to_owned(),
+            projection_expression: Some("#s, #i, failed_ms, expires".to_owned()),
+            expression_attribute_names: names.into(),
+            limit: Some(PAGE_ITEMS),
+            exclusive_start_key: after,
+            consistent_read: Some(true),
+            ..Scan::default()
+        };
+        let page = service.scan(&scan, &self.context()).await?;
+        // Read them after the page, so that they include the trigger of each item in it.
+        let Some(owners) = self.owners().await? else { return Ok(None) };
+        // Nothing expires while the clocks disagree, or while the loss cannot be recorded.
+        let can_record = service.catalog.written_format() >= WITH_TRIGGER_LOSSES;
+        let expired_ms = service.older_than(KEPT).filter(|_| can_record).unwrap_or(0);
+        let mut recorded = String::new();
+        for item in &page.items {
+            let item = item.decode()?;
+            let (Ok(source), Ok(id)) = (Fields(&item).text("source"), Fields(&item).text("id"))
+            else {
+                continue;
+            };
+            match owners.decide(&item, expired_ms) {
+                Action::Keep => continue,
+                Action::Retain => {
+                    let update = summary_update(key(source, id), "REMOVE expires");
+                    held(service.write(&update, &self.context()).await)?;
+                    continue;
+                }
+                Action::Expire if recorded != source => {
+                    let Some((table, at)) = owners.triggers.get(source) else { continue };
+                    self.record_expiry(table, &table.settings.triggers[*at]).await?;
+                    source.clone_into(&mut recorded);
+                }
+                Action::Expire | Action::Delete => {}
+            }
+            service.write(&deletion(key(source, id)), &self.context()).await?;
+        }
+        Ok(page.last_evaluated_key)
+    }
+
+    async fn record_expiry(&self, table: &TableRecord, trigger: &TriggerRecord) -> Result<()> {
+        let now_ms = self.0.tables.clock.wall_ms();
+        let settings = |current: &TableRecord| {
+            let mut same = current.settings.triggers.iter().filter(|_| current.id == table.id);
+            Ok(match same.find(|it| it.id == trigger.id) {
+                Some(old) => {
+                    let expired_ms = now_ms.max(old.dismissed_ms.saturating_add(1));
+                    current.settings.with_trigger(TriggerRecord { expired_ms, ..old.clone() })
+                }
+                None => current.settings.clone(),
+            })
+        };
+        self.0.change(&table.name, &self.context(), settings).await?;
+        let (table, trigger) = (&table.name, &trigger.name);
+        tracing::warn!(
+            table,
+            trigger,
+            "a trigger has missed changes, because its abandoned batches have expired"
+        );
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use stator_catalog::records::number;
+
+    use super::*;
+    use crate::status::testing::table;
+
+    #[test]
+    fn only_a_batch_without_a_trigger_is_deleted_without_a_record() {
+        let live = ("songs/a-1/1-2-70".to_owned(), (Arc::new(table("songs", 1, 3)), 0));
+        let owners = Owners { triggers: [live].into(), restored_ms: 50 };
+        for (source, failed_ms, expires, expected) in [
+            ("songs/a-1/1-2-70", Some(100), false, Action::Keep),
+            ("songs/a-1/1-2-70", Some(100), true, Action::Retain),
+            ("songs/a-1/1-2-70", Some(99), false, Action::Expire),
+            ("songs/a-1/1-2-70/5-6-7", None, true, Action::Keep),
+            ("songs/a-1/1-1-60", Some(100), false, Action::Delete),
+            ("songs/a-1/1-1-60/5-6-7", None, true, Action::Delete),
+            ("songs/restored/1-1-40", Some(100), false, Action::Keep),
+            ("songs/restored/1-1-40", Some(99), false, Action::Delete),
+            ("my/own/item", Some(99), false, Action::Keep),
+        ] {
+            let mut item = key(source, "id");
+            item.extend(failed_ms.map(|ms| ("failed_ms".to_owned(), number(ms))));
+            item.extend(expires.then(|| ("expires".to_owned(), number(1))));
+            assert_eq!(owners.decide(&item, 100), expected, "{item:?}");
+        }
+    }
+}

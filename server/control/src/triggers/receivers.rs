@@ -1,0 +1,79 @@
+//! Checks that every node can call the receiver of a trigger, because any node can lead a partition.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures::future::join_all;
+use stator_catalog::triggers::{TriggerRecord, TriggerTarget};
+use stator_proto::peer::v1::check_receiver_request::Receiver;
+use stator_proto::peer::v1::{CheckReceiverRequest, CheckReceiverResponse};
+use stator_server_data::context::CallContext;
+use stator_server_data::formats::WITH_TRIGGER_LOSSES;
+use stator_triggers::{KinesisStream, Target};
+
+use super::TriggerOperations;
+
+/// A new cluster takes a moment to reach its format.
+const FORMAT_TIMEOUT: Duration = Duration::from_secs(1);
+const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
+
+impl TriggerOperations {
+    /// Checks a receiver against the settings of this node, for another one.
+    pub async fn check_receiver(&self, request: CheckReceiverRequest) -> CheckReceiverResponse {
+        let target = match request.receiver {
+            Some(Receiver::Url(url)) => Target::Url { url, secret: request.secret },
+            Some(Receiver::Function(name)) => Target::Function { name },
+            Some(Receiver::KinesisStreamArn(arn)) => {
+                Target::Kinesis(KinesisStream { arn, in_microseconds: false, is_unordered: false })
+            }
+            None => return CheckReceiverResponse { problem: Some("unknown receiver".to_owned()) },
+        };
+        CheckReceiverResponse { problem: self.outbound.check(&target).await.err() }
+    }
+
+    /// Returns warnings about the other nodes that cannot call a receiver, or were not checked.
+    pub(super) async fn check_other_nodes(
+        &self,
+        trigger: &TriggerRecord,
+        cx: &CallContext,
+    ) -> Vec<String> {
+        let (service, clock) = (&self.tables.service, &self.tables.clock);
+        let Some(peers) = self.tables.status.peers.as_ref() else { return Vec::new() };
+        let mut nodes = Vec::from_iter(peers.nodes());
+        nodes.retain(|node| *node != self.tables.status.resources.own && !peers.is_removed(*node));
+        if nodes.is_empty() {
+            return Vec::new();
+        }
+        let limit = |most: Duration| most.min(cx.left(clock.monotonic_ns()) / 2);
+        let wait = cx.for_at_most(limit(FORMAT_TIMEOUT), clock.monotonic_ns());
+        if !service.reaches_format(WITH_TRIGGER_LOSSES, &wait).await {
+            let why = "the settings of the other nodes were not checked, because that needs version 0.1.4 on all nodes";
+            return vec![why.to_owned()];
+        }
+        let receiver = match trigger.target.clone() {
+            TriggerTarget::Url(url) => Receiver::Url(url),
+            TriggerTarget::Function(name) => Receiver::Function(name),
+            TriggerTarget::Kinesis { stream_arn, .. } => Receiver::KinesisStreamArn(stream_arn),
+        };
+        let request =
+            CheckReceiverRequest { receiver: Some(receiver), secret: trigger.secret.clone() };
+        let mut calls = Vec::new();
+        for node in &nodes {
+            calls.push(peers.check_receiver(*node, request.clone(), limit(CHECK_TIMEOUT)));
+        }
+        let mut by_problem: BTreeMap<String, Vec<String>> = BTreeMap::new();
+        for (answer, node) in join_all(calls).await.into_iter().zip(&nodes) {
+            let problem = match answer.map(|it| it.problem) {
+                Ok(None) => continue,
+                Ok(Some(why)) => format!("cannot deliver its changes: {why}"),
+                Err(_) => "did not answer: check --trigger-hosts and the secret there".to_owned(),
+            };
+            by_problem.entry(problem).or_default().push(node.0.to_string());
+        }
+        let warning = |(problem, ids): (String, Vec<String>)| {
+            let noun = if ids.len() == 1 { "node" } else { "nodes" };
+            format!("{noun} {} {problem}", ids.join(", "))
+        };
+        by_problem.into_iter().map(warning).collect()
+    }
+}
