@@ -10,6 +10,7 @@
 //! - `options`: the billing, capacity, tags and other options in a table's record.
 //! - [`security`]: the records of access keys and of revoked certificates.
 //! - [`archives`]: the settings and records for backups.
+//! - `saved`: which kinds of records, and which parts of a table, the backup store has.
 //! - `schedules`: decides when scheduled backups start and expire.
 //! - [`requests`]: the conditional writes that change records. [`client`]: sends them.
 //! - [`mirror`]: a copy of the table records in memory, which is updated record by record.
@@ -45,6 +46,8 @@ pub mod regions;
 pub mod requests;
 #[doc(hidden)]
 pub mod rules;
+#[doc(hidden)]
+pub mod saved;
 #[doc(hidden)]
 pub mod schedules;
 pub mod security;

@@ -18,6 +18,8 @@
 //! | `archive`, `backup`, `transfer`, `failure` | a folder, an id | a [`Document`](crate::archives::Document) | the operations on backups, the controller |
 //! | `stalls` | a node's id | its background work that has not advanced for long, from format 8 | the node |
 //! | `region` | the region's name | [`RegionRecord`](crate::regions::RegionRecord) | the node that connects its cluster to another |
+//!
+//! `saved::RecordKind` lists all kinds, and says which of them the backup store has.
 
 mod schema;
 

@@ -218,6 +218,13 @@ impl SettingsRecord {
         new
     }
 
+    /// The triggers that still get new changes. The others read a disabled stream.
+    #[doc(hidden)]
+    pub fn live_triggers(&self) -> impl Iterator<Item = &TriggerRecord> {
+        let label = self.stream().map(|stream| stream.begun_ms);
+        self.triggers.iter().filter(move |it| it.stream.is_none() || it.stream == label)
+    }
+
     fn next_for_triggers(&self) -> Self {
         let version = self.version + 1;
         Self { version, triggers_version: version, ..self.clone() }

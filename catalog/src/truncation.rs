@@ -124,8 +124,7 @@ fn successor_settings(table: &TableRecord) -> SettingsRecord {
     if let Some(stream) = old.stream() {
         new = new.with_stream(stream.view, stream.begun_ms, 0);
     }
-    let label = old.stream().map(|stream| stream.begun_ms);
-    for trigger in old.triggers.iter().filter(|it| it.stream.is_none() || it.stream == label) {
+    for trigger in old.live_triggers() {
         new = new.with_trigger(trigger.clone());
     }
     if old.expires_by.is_some() {

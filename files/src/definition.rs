@@ -6,7 +6,7 @@ use stator_model::schema::{
 };
 use stator_model::vector::{DistanceFunction, VectorIndex};
 
-use crate::dump::Header;
+use crate::dump::{Header, TableLayout};
 use crate::message::quoted;
 
 /// The definition of a table in a dump, a model of NoSQL Workbench or a backup of dynamodump.
@@ -21,6 +21,8 @@ pub struct Definition {
     pub vector_indexes: Vec<VectorIndex>,
     /// The number of partitions, if the file has it.
     pub partitions: Option<u32>,
+    /// The label and the splits, as far as the file has them.
+    pub layout: TableLayout,
 }
 
 /// The answer of DescribeTable.
@@ -99,7 +101,8 @@ impl Definition {
     pub(crate) fn of_dump(header: &Header) -> Result<Self, String> {
         let (schema, global_indexes) = (header.schema()?, header.global_indexes()?);
         let vector_indexes = header.vector_indexes()?;
-        Ok(Self { schema, global_indexes, vector_indexes, partitions: Some(header.partitions) })
+        let (partitions, layout) = (Some(header.partitions), header.layout.clone());
+        Ok(Self { schema, global_indexes, vector_indexes, partitions, layout })
     }
 
     /// Parses the answer of DescribeTable.
@@ -125,6 +128,7 @@ impl Definition {
             global_indexes: global.collect::<Result<_, String>>()?,
             vector_indexes: vector.collect::<Result<_, String>>()?,
             partitions: None,
+            layout: TableLayout::default(),
         })
     }
 }

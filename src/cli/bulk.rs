@@ -13,7 +13,7 @@ use super::dump::read_schema;
 use super::endpoints::{Connection, Endpoints};
 use super::output::{self, Failure, Format, Output, counted, print, print_fields, time};
 use super::restore::moment;
-use super::table::{PrimaryKey, global_index, primary_key, vectors};
+use super::table::{PlacementFlags, PrimaryKey, global_index, primary_key, vectors};
 
 /// The flags that start no job.
 const READS: [&str; 2] = ["list", "describe"];
@@ -77,6 +77,8 @@ pub(crate) struct Import {
     /// Name the columns of CSV, as in id,title [default: the first row of each file]
     #[arg(long, value_name = "NAMES", value_delimiter = ',')]
     header: Vec<String>,
+    #[command(flatten)]
+    placement: PlacementFlags,
     #[command(flatten)]
     job: JobArgs,
     #[command(flatten)]
@@ -146,6 +148,13 @@ impl Import {
         for index in self.vector_index {
             table = table.vector_index(index);
         }
+        let PlacementFlags { label, leader_zone } = self.placement;
+        if let Some(label) = &label {
+            table = table.label(label);
+        }
+        if let Some(zone) = leader_zone {
+            table = table.leader_zone(zone);
+        }
         let format = if self.format == "csv" { ImportFormat::Csv } else { ImportFormat::Json };
         let compression = match self.compression.as_str() {
             "gzip" => ImportCompression::Gzip,
@@ -158,7 +167,17 @@ impl Import {
         if let Some(delimiter) = self.delimiter {
             request = request.csv_delimiter(delimiter);
         }
-        self.job.follow(Kind::Import, &connection, request.send().await).await
+        let started = request.send().await;
+        if started.is_ok() && label.is_some() {
+            let placement = connection.client.describe_placement().table_name(name).send().await;
+            if placement.is_ok_and(|it| it.label != label) {
+                return Err(Failure::refused(format!(
+                    "the import has begun without the label, which needs nodes of version 0.1.4: \
+                     delete the table {name}"
+                )));
+            }
+        }
+        self.job.follow(Kind::Import, &connection, started).await
     }
 }
 

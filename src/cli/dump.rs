@@ -32,6 +32,7 @@ mod chain;
 mod csv;
 mod exports;
 mod extension;
+mod layout;
 mod load;
 mod marks;
 mod parquet;

@@ -44,7 +44,7 @@ pub(crate) struct Restore {
 
 #[derive(Debug, clap::Args)]
 struct Options {
-    /// Restore a lost cluster: its settings, revocations, keys and tables
+    /// Restore a lost cluster: its settings, revocations, keys, tables and triggers
     #[arg(long, group = "source", conflicts_with = "names")]
     all: bool,
 
@@ -73,7 +73,7 @@ struct Options {
     #[arg(long, conflicts_with_all = ["tables", "backup"])]
     no_settings: bool,
 
-    /// With --all: accept settings and keys that were not signed with the nodes' cluster.secret
+    /// With --all: accept settings, keys, policies and triggers that were not signed with the nodes' cluster.secret
     #[arg(long, conflicts_with_all = ["tables", "backup", "no_settings"])]
     trust_store: bool,
 }

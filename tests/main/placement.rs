@@ -44,7 +44,7 @@ fn a_table_follows_its_label_and_its_leader_zone() {
     assert!(eventually(|| place(&status()) == Some((vec![1, 2, 4], 2))), "{}", status());
     assert_eq!(run("table describe music -o json").json()["leader_zone"], "b");
 
-    let dumped = run("dump music");
+    let dumped = run("dump music --format json");
     assert!(dumped.code == Some(0) && dumped.err.contains("--label eu"), "{dumped:?}");
 
     run("table placement music --label=").refused(2);

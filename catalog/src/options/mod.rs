@@ -1,6 +1,8 @@
 //! The settings of a table that Stator stores and returns: billing, capacity, table class,
 //! encryption, tags, insights and policies. Only provisioned capacity, insights, policies and
-//! [`index_tags`](stator_model::index_tags) can have an effect. The schedule of backups is here, too.
+//! [`index_tags`](stator_model::index_tags) can have an effect. The schedule of backups is here, too,
+//! and what a restore needs to know about the table's past. `inheritance` decides which options a
+//! restored table gets.
 //!
 //! [`TableRecord::options`] has them as JSON, which only this module reads and writes. Unknown
 //! fields are kept in `rest`, and missing ones get defaults, so that nodes of different versions
@@ -9,6 +11,9 @@
 pub mod capacity;
 mod change;
 pub mod encryption;
+pub mod expiry;
+pub mod index_splits;
+mod inheritance;
 pub mod insights;
 pub mod policies;
 pub mod restore;
@@ -24,6 +29,9 @@ use stator_model::{Error, ErrorKind, Result};
 
 use self::capacity::{Capacity, CapacityChange, CapacityOwner};
 pub use self::change::OptionsChange;
+use self::expiry::EarlierExpiry;
+use self::index_splits::IndexSplits;
+pub use self::inheritance::Heir;
 use self::insights::Switches;
 use self::policies::Policies;
 use crate::records::TableRecord;
@@ -56,6 +64,15 @@ pub struct TableOptions {
     pub policies: Policies,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub backup_schedule: Option<BackupSchedule>,
+    /// The splits of the global indexes that differ from a new one. Needs format 8.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub index_splits: BTreeMap<String, IndexSplits>,
+    /// The earlier settings of expiry in the period of recovery, oldest first. Needs format 8.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub earlier_expiry: Vec<EarlierExpiry>,
+    /// Why a restore has left out triggers, or statements of policies. Needs format 8.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub withheld: Option<String>,
     /// Unknown JSON fields from newer versions of Stator, kept so that rewriting the record does
     /// not lose them.
     #[serde(flatten)]

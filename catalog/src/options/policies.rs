@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
 use stator_model::{Error, Result};
 
 use crate::records::TableRecord;
@@ -48,6 +49,28 @@ pub fn check_size(policies: &Policies) -> Result<()> {
         )));
     }
     Ok(())
+}
+
+/// Removes all statements that can allow access. Returns whether there was one.
+pub fn keep_denials(policies: &mut Policies) -> bool {
+    let mut has_removed = false;
+    policies.retain(|_, policy| {
+        let mut json: Map<_, _> = serde_json::from_str(&policy.text).unwrap_or_default();
+        let mut statements = match json.remove("Statement") {
+            Some(Value::Array(statements)) => statements,
+            other => vec![other.unwrap_or_default()],
+        };
+        let count = statements.len();
+        statements.retain(|it| it["Effect"] == "Deny");
+        let is_left = !statements.is_empty();
+        if statements.len() < count {
+            has_removed = true;
+            json.insert("Statement".to_owned(), statements.into());
+            policy.text = Value::Object(json).to_string();
+        }
+        is_left
+    });
+    has_removed
 }
 
 /// A request to put or delete a policy.
@@ -111,6 +134,22 @@ mod tests {
             let [text, expected_revision] = [text, expected].map(|it| it.map(str::to_owned));
             let change = PolicyChange { resource: OF_TABLE.into(), text, expected_revision };
             assert_eq!(change.apply(&mut policies, 7), outcome, "{change:?}");
+        }
+    }
+
+    #[test]
+    fn only_denials_are_kept() {
+        let denial = r#"{"Statement":[{"Effect":"Deny"}]}"#;
+        for (text, left, has_removed) in [
+            (r#"{"Statement": [{"Effect": "Allow"}, 7, {"Effect": "Deny"}]}"#, Some(denial), true),
+            (r#"{"Statement": {"Effect": "Allow"}}"#, None, true),
+            (r#"["invalid"]"#, None, true),
+            (denial, Some(denial), false),
+        ] {
+            let policy = ResourcePolicy { text: text.to_owned(), revision: 1 };
+            let mut policies = Policies::from([(OF_TABLE.to_owned(), policy)]);
+            assert_eq!(keep_denials(&mut policies), has_removed, "{text}");
+            assert_eq!(policies.get(OF_TABLE).map(|it| it.text.as_str()), left);
         }
     }
 

@@ -67,13 +67,11 @@ fn comparable(mut index: VectorIndex) -> VectorIndex {
     index
 }
 
-/// Returns the old vector index that matches `wanted`, under its new name.
-fn find_vector_index(old: &[IndexRecord], wanted: &VectorIndex) -> Result<IndexRecord> {
+/// Returns the old vector index that matches `wanted`.
+fn find_vector_index<'a>(old: &'a [IndexRecord], wanted: &VectorIndex) -> Result<&'a IndexRecord> {
     let sought = Some(comparable(wanted.clone()));
     let found = old.iter().find(|it| it.index.to_vector().map(comparable) == sought);
-    let mut found = found.ok_or_else(|| mismatch(&wanted.name))?.clone();
-    found.index.name.clone_from(&wanted.name);
-    Ok(found)
+    found.ok_or_else(|| mismatch(&wanted.name))
 }
 
 impl Overrides {
@@ -100,7 +98,7 @@ impl Overrides {
             };
             table.key_schema.local_indexes = wanted.iter().map(find).collect::<Result<_>>()?;
         }
-        let (mut vector, old): (Vec<_>, Vec<_>) =
+        let (vector, old): (Vec<_>, Vec<_>) =
             table.settings.indexes.drain(..).partition(|it| it.index.is_vector());
         let mut capacities = Vec::new();
         for wanted in self.global.iter().flatten() {
@@ -122,13 +120,24 @@ impl Overrides {
             );
             table.settings.indexes.clone_from(&old);
         }
-        if let Some(wanted) = &self.vector {
-            vector =
-                wanted.iter().map(|it| find_vector_index(&vector, it)).collect::<Result<_>>()?;
+        let (old_options, mut names) = (TableOptions::of(table)?, Vec::new());
+        let mut options = old_options.restored(&self.options, &capacities)?;
+        names.extend(capacities.iter().map(|(name, old_name, _)| (*name, *old_name)));
+        if self.vector.is_none() {
+            names.extend(vector.iter().map(|it| (&*it.index.name, &*it.index.name)));
+            table.settings.indexes.extend_from_slice(&vector);
         }
-        table.settings.indexes.extend(vector);
-        table.options =
-            Some(TableOptions::of(table)?.restored(&self.options, &capacities)?.to_json()?);
+        for wanted in self.vector.iter().flatten() {
+            let found = find_vector_index(&vector, wanted)?;
+            names.push((&wanted.name, &found.index.name));
+            let index = GlobalIndex { name: wanted.name.clone(), ..found.index.clone() };
+            table.settings.indexes.push(IndexRecord { index, ..found.clone() });
+        }
+        for (name, old_name) in names {
+            let splits = old_options.index_splits.get(old_name);
+            options.index_splits.extend(splits.map(|it| (name.to_owned(), *it)));
+        }
+        table.options = Some(options.to_json()?);
         Ok(())
     }
 }

@@ -19,7 +19,7 @@ pub fn describe(table: &TableRecord, timing: &SplitTiming) -> SplitsDescription 
     described.partitions_max = count(partitions_max(table));
     described.wanted_partitions = state.wanted_partitions.filter(|it| *it > partitions);
     described.splitting = count(state.reservations.len());
-    described.is_automatic = !state.is_manual;
+    (described.is_automatic, described.is_manual) = (!state.is_manual, state.is_manual);
     described.has_fixed_stream = found == Some(Obstacle::FixedStream);
     described.obstacle = found.filter(|it| !is_progress(it)).map(|it| it.to_string());
     described

@@ -26,7 +26,7 @@ pub use self::choice::{Choice, Chooser};
 pub use self::description::describe;
 pub use self::heat::{HotPartition, NodeSurvey};
 pub use self::pass::{Parents, SplitPass, has_work};
-pub(crate) use self::plan::are_descendants_safe;
+pub(crate) use self::plan::{INDEX_PARTITIONS_MAX, are_descendants_safe};
 pub use self::plan::{Obstacle, SplitTiming, obstacle, partitions_max};
 pub use self::recovery::expire_reservation;
 pub use self::state::{Reservation, SplitReason, SplitState, store_state};

@@ -13,7 +13,7 @@ use crate::records::{CATALOG_TABLE, PartitionRecord, TableRecord};
 use crate::settings::StreamRecord;
 
 /// Each partition of a table has a feed to each partition of its index (R70).
-const INDEX_PARTITIONS_MAX: usize = 64;
+pub(crate) const INDEX_PARTITIONS_MAX: usize = 64;
 /// Bounds the size of a table's record.
 const RESERVATIONS_MAX: usize = 16;
 

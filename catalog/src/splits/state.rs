@@ -80,6 +80,12 @@ impl TableRecord {
         state.revision == 0 || state.fixed_streams.contains(&begun_ms)
     }
 
+    /// The number of partitions once the splits that an operator has requested are done.
+    pub fn planned_partitions(&self) -> u32 {
+        let current = u32::try_from(self.partitions.len()).unwrap_or(u32::MAX);
+        current.max(self.lineage.state.wanted_partitions.unwrap_or(0))
+    }
+
     /// The reservation for a split of `parent`.
     pub fn reservation(&self, parent: GroupId) -> Option<&Reservation> {
         self.lineage.state.reservations.iter().find(|it| it.parent == parent)

@@ -146,6 +146,8 @@ operations! {
         omits_expiry: bool,
         /// Whether to leave recovery off.
         omits_recovery: bool,
+        /// Whether to accept policies and triggers that were not signed with this cluster's secret.
+        trusts_store: bool,
     }
     /// Lists the other clusters that have a folder in a store.
     fn list_stored_clusters() -> ListStoredClustersBuilder of ListStoredClusters {

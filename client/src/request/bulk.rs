@@ -71,12 +71,10 @@ impl Client {
             Some(_) => {
                 Err(stator_model::Error::validation("An import cannot set the number of copies"))
             }
-            None if create.label.is_some() || create.leader_zone.is_some() => Err(
-                stator_model::Error::validation("An import cannot set a label or a leader zone"),
-            ),
             None => {
                 let mut import = ImportTable::new(*create.table, "");
                 import.vector_indexes = create.vector_indexes;
+                (import.label, import.leader_zone) = (create.label, create.leader_zone);
                 Ok(import)
             }
         });

@@ -1,6 +1,8 @@
 //! Files of `stator dump`: a line with the table's schema, a line for each item in DynamoDB JSON,
 //! and a line with the number of items. If the last line is missing, the file is incomplete.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use stator_model::schema::{
@@ -33,6 +35,33 @@ pub struct Header {
     vector_indexes: Vec<Vector>,
     /// The number of partitions.
     pub partitions: u32,
+    /// The table's label and splits.
+    #[serde(flatten)]
+    pub layout: TableLayout,
+}
+
+/// The choices of an operator about where a table is stored, and how it splits.
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Eq, Serialize)]
+#[serde(default)]
+pub struct TableLayout {
+    /// Only nodes with this label store the table.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub label: Option<String>,
+    /// Whether automatic splits of the table are disabled.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub manual_splits: bool,
+    /// The global and vector indexes whose splits differ from those of a new index.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub index_splits: BTreeMap<String, IndexSplits>,
+}
+
+/// The splits of a global or vector index.
+#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq, Serialize)]
+pub struct IndexSplits {
+    /// The number of partitions.
+    pub partitions: u32,
+    /// Whether automatic splits are disabled.
+    pub manual: bool,
 }
 
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
@@ -137,6 +166,7 @@ impl Header {
             global_indexes: all.clone().filter(|it| !it.index.is_vector()).map(global).collect(),
             vector_indexes: all.filter_map(|it| it.index.to_vector()).map(vector).collect(),
             partitions: table.partitions,
+            layout: TableLayout::default(),
         }
     }
 

@@ -123,6 +123,7 @@ pub(crate) fn definition(text: &str, name: &str) -> Result<Definition, String> {
         global_indexes,
         vector_indexes: Vec::new(),
         partitions: None,
+        layout: Default::default(),
     })
 }
 

@@ -306,6 +306,14 @@ pub struct RestoreDescription {
     pub source_ms: u64,
     /// Which partitions lack items after a partial restore, and why.
     pub loss: Option<String>,
+    /// Which settings may be out of date, or need a further step. Only the answers of
+    /// [`RestoreStoredTable`] have them.
+    pub notes: Vec<String>,
+    /// Why the table lacks triggers, or statements of policies that allow access. Repeating
+    /// [`RestoreStoredTable`] adds them once they can be authenticated, or with `trusts_store`.
+    pub withheld: Option<String>,
+    /// The attribute by which the table's items expire.
+    pub expires_by: Option<String>,
 }
 
 /// Lists the tables that another cluster has left in the store.
@@ -352,7 +360,8 @@ pub struct ListStoredTablesAnswer {
     pub last_evaluated_table_name: Option<String>,
 }
 
-/// Creates a table that another cluster has left in the store, with all its settings.
+/// Creates a table that another cluster has left in the store, with its last settings. Its expiry
+/// is that of the restored moment, and its triggers are paused.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct RestoreStoredTable {
@@ -375,6 +384,9 @@ pub struct RestoreStoredTable {
     pub omits_expiry: bool,
     /// Whether to leave recovery off.
     pub omits_recovery: bool,
+    /// Whether to accept policies and triggers that were not signed with this cluster's secret.
+    /// This needs the permissions of `RestoreStoredSettings`.
+    pub trusts_store: bool,
 }
 
 impl RestoreStoredTable {

@@ -78,6 +78,11 @@ pub struct ImportTable {
     pub table: Box<CreateTable>,
     /// The table's vector indexes.
     pub vector_indexes: Vec<VectorIndex>,
+    /// Only nodes with this label store the table. By default, it gets the label of the table whose
+    /// export it reads. Nodes before version 0.1.4 ignore this.
+    pub label: Option<String>,
+    /// The zone that leads the table. Nodes before version 0.1.4 ignore this.
+    pub leader_zone: Option<String>,
     /// A bucket that the nodes may use, or a subfolder of their backup store.
     pub bucket: String,
     /// The start of the keys of the files.
@@ -101,6 +106,8 @@ impl ImportTable {
         Self {
             table: Box::new(table),
             vector_indexes: Vec::new(),
+            label: None,
+            leader_zone: None,
             bucket: bucket.into(),
             prefix: String::new(),
             format: ImportFormat::default(),

@@ -80,4 +80,7 @@ pub struct SplitsDescription {
     pub has_fixed_stream: bool,
     /// Why no further split can begin at the moment, even on request.
     pub obstacle: Option<String>,
+    /// Whether an operator has disabled automatic splits. A database that never splits has neither
+    /// this nor `is_automatic`.
+    pub is_manual: bool,
 }

@@ -40,6 +40,11 @@ pub struct StoredCluster {
     pub has_other_secret: bool,
     /// Its tables at that time, including those without a backup.
     pub tables: Vec<RecordedTable>,
+    /// Whether its settings include those of its tables, and its regions. Version 0.1.3 omits them.
+    pub has_table_settings: bool,
+    /// The other regions that it was connected to, each as its name and endpoints with spaces
+    /// between them.
+    pub regions: Vec<String>,
 }
 
 /// A page of stored clusters.
@@ -126,4 +131,6 @@ pub struct RestoreStoredSettingsAnswer {
     pub keeps_secrets: bool,
     /// What is not restored, and why. Empty if everything is.
     pub problems: Vec<String>,
+    /// Whether one of the problems is that the nodes do not allow strict zones.
+    pub lacks_strict_zones: bool,
 }

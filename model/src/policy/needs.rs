@@ -112,7 +112,10 @@ impl Request {
             Self::Watch(it) => [whole].into_iter().chain(scan_need(it)).collect(),
             Self::RestoreTableFromBackup(it) => restore_needs(whole, &it.target_table_name),
             Self::RestoreTableToPointInTime(it) => restore_needs(whole, &it.target_table_name),
-            Self::ImportTable(_) => vec![whole, Need::new(Action::READ_STORE, Resource::Cluster)],
+            Self::ImportTable(it) => {
+                let needs = [whole, Need::new(Action::READ_STORE, Resource::Cluster)];
+                needs.into_iter().chain(it.label.is_some().then_some(Need::LABEL)).collect()
+            }
             // Even the lists show what the receiver has answered about records.
             Self::CreateTrigger(_)
             | Self::UpdateTrigger(_)
@@ -125,6 +128,10 @@ impl Request {
                 vec![whole, Need { action: action!(CreateBackup), ..whole }]
             }
             Self::RestoreStoredSettings(_) => settings_needs(whole),
+            Self::RestoreStoredTable(it) if it.trusts_store => {
+                let settings = settings_needs(OperationKind::RestoreStoredSettings.need(None));
+                [whole].into_iter().chain(settings).collect()
+            }
             _ => {
                 let others = self.table_names().into_iter().skip(1);
                 [whole].into_iter().chain(others.map(|name| self.kind().need(Some(name)))).collect()

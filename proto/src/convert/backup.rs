@@ -68,7 +68,7 @@ convert_growing! {
     DescribeRestore <-> DescribeRestoreRequest { table_name }
     RestoreDescription <-> RestoreDescription {
         table_name, is_complete, failure, moment_ms, item_count, expected_item_count,
-        source, source_ms, loss, warning
+        source, source_ms, loss, warning, notes, withheld, expires_by
     }
     ListStoredTables <-> ListStoredTablesRequest {
         store_url, exclusive_start_table_name,
@@ -83,7 +83,7 @@ convert_growing! {
     } [tables]
     RestoreStoredTable <-> RestoreStoredTableRequest {
         store_url, source_table_name, target_table_name, moment_ms,
-        allows_partial, backup_arn, omits_settings, omits_expiry, omits_recovery
+        allows_partial, backup_arn, omits_settings, omits_expiry, omits_recovery, trusts_store
     }
     ListStoredClusters <-> ListStoredClustersRequest {
         store_url, exclusive_start_cluster_id
@@ -92,7 +92,7 @@ convert_growing! {
         table_name, has_recovery, restored_from
     }
     StoredCluster <-> StoredCluster {
-        cluster_id, url, settings_ms, problem, has_other_secret
+        cluster_id, url, settings_ms, problem, has_other_secret, has_table_settings, regions
     } [tables]
     ListStoredClustersAnswer <-> ListStoredClustersResponse {
         last_evaluated_cluster_id
@@ -113,6 +113,6 @@ convert_growing! {
         store_url, trusts_store
     }
     RestoreStoredSettingsAnswer <-> RestoreStoredSettingsResponse {
-        keys, revocations, keeps_secrets, problems
+        keys, revocations, keeps_secrets, problems, lacks_strict_zones
     }
 }

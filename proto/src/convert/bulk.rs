@@ -80,6 +80,8 @@ impl From<api::ImportTable> for v1::ImportTableRequest {
         Self {
             table: Some((*request.table).into()),
             vector_indexes: list_to_wire(request.vector_indexes),
+            label: request.label,
+            leader_zone: request.leader_zone,
             bucket: request.bucket,
             prefix: request.prefix,
             format: format.into(),
@@ -98,6 +100,7 @@ impl TryFrom<v1::ImportTableRequest> for api::ImportTable {
         let table = message.table.ok_or_else(|| missing("table"))?.try_into()?;
         let mut typed = Self::new(table, message.bucket);
         typed.vector_indexes = list_from_wire(message.vector_indexes)?;
+        (typed.label, typed.leader_zone) = (message.label, message.leader_zone);
         typed.format = match v1::ImportFormat::try_from(message.format) {
             Ok(v1::ImportFormat::Json) => api::ImportFormat::Json,
             Ok(v1::ImportFormat::Csv) => api::ImportFormat::Csv,

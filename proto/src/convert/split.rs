@@ -19,6 +19,6 @@ convert_growing! {
     DescribeSplits <-> DescribeSplitsRequest { table_name, index_name }
     SplitsDescription <-> SplitsDescription {
         partitions, partitions_max, wanted_partitions, splitting, is_automatic, has_fixed_stream,
-        obstacle
+        obstacle, is_manual
     }
 }

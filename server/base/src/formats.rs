@@ -11,6 +11,9 @@ pub const WITH_WORK_REPORTS: u32 = 8;
 pub const WITH_TRIGGER_LOSSES: u32 = 8;
 /// The format from which the ids of changes differ between clusters.
 pub const WITH_UNIQUE_EVENT_IDS: u32 = 8;
+/// The format from which the store has the last settings of tables, a table's options record its
+/// earlier expiry and the splits of its indexes, and a starting restore holds its backup.
+pub const WITH_TABLE_SETTINGS: u32 = 8;
 /// The format from which the cluster records damage in its backups, and backs up its settings.
 pub const WITH_CHECKED_BACKUPS: u32 = 7;
 /// The format from which tables may have backup schedules.

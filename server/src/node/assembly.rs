@@ -330,6 +330,7 @@ fn table_operations(node: &Membership, listens: bool) -> Arc<TableOperations> {
         // Only a server for tests listens without a data directory.
         answered: (listens && dir.is_none()).then(Default::default),
         is_for_tests: listens && node.peers.is_none(),
+        store_labels: Default::default(),
     })
 }
 

@@ -9,7 +9,7 @@ use stator_server_control::controller::moves::MoveJob;
 use stator_server_control::controller::records::RecordJob;
 use stator_server_control::controller::replicas::ReplicaJob;
 use stator_server_control::controller::splits::SplitJob;
-use stator_server_control::indexes::IndexJob;
+use stator_server_control::indexes::{IndexJob, IndexSplitJob};
 use stator_server_control::jobs::{Runner, Task};
 use stator_server_control::parts::NodeParts;
 use stator_server_control::restores::RestoreJob;
@@ -64,6 +64,7 @@ pub(super) fn tasks(node: &NodeParts) -> (Vec<Task>, Vec<Arc<dyn JobObserver>>) 
         let (own, chooser) = (node.splits.clone(), Default::default());
         let splits = SplitJob { replicas: replicas(), own, chooser };
         tasks.push(jobs.task("the control of splits", splits));
+        tasks.push(jobs.task("the splits of indexes", IndexSplitJob(node.tables.clone())));
         let records = RecordJob { catalog: node.catalog.clone(), service: service.clone() };
         tasks.push(jobs.task("the upkeep of records", records));
     }

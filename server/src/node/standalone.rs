@@ -92,7 +92,8 @@ impl Node {
             catalog: vec![own],
             members: Default::default(),
         };
-        let network = Network { sockets, listens, has_peers: false, security: None };
+        let network =
+            Network { sockets, listens, has_peers: false, security: None, store_labels: None };
         Self::start(config, (storage, dir), (false, None), identity, address, network).await
     }
 }

@@ -1,5 +1,6 @@
 //! Starts a node. The settings and the data directory are checked before anything is changed.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
@@ -26,6 +27,8 @@ pub(super) struct Network {
     pub(super) listens: bool,
     pub(super) has_peers: bool,
     pub(super) security: Option<Arc<Security>>,
+    /// The labels of the backup store, if it accepts only some tables.
+    pub(super) store_labels: Option<BTreeSet<String>>,
 }
 
 impl Node {
@@ -76,6 +79,7 @@ impl Node {
             config.validate().map_err(refused)?;
             extra.files.validate(&config).map_err(refused)?;
             let labels = extra.node_labels().map_err(refused)?;
+            let store_labels = extra.store_labels().map_err(refused)?;
             let listening = sockets.address()?;
             let address = config.advertised(listening);
             let dir =
@@ -92,8 +96,13 @@ impl Node {
             if config.lacks_address() && identity.has_other_nodes() {
                 return Err(refused(config.needs_advertise()));
             }
-            let network =
-                Network { sockets: Some(sockets), listens: true, has_peers: true, security };
+            let network = Network {
+                sockets: Some(sockets),
+                listens: true,
+                has_peers: true,
+                security,
+                store_labels,
+            };
             let data = (storage, Some(dir));
             Self::start(config, data, (is_rebuilt, accepted_loss), identity, address, network).await
         })
@@ -105,7 +114,7 @@ impl Node {
         (is_rebuilt, accepted_loss): (bool, Option<StaleMarker>),
         identity: NodeIdentity,
         address: String,
-        Network { mut sockets, listens, has_peers, security }: Network,
+        Network { mut sockets, listens, has_peers, security, store_labels }: Network,
     ) -> BoxFuture<'static, Result<Self, StartError>> {
         Box::pin(async move {
             let (mut storage, mut inventory) =
@@ -116,6 +125,9 @@ impl Node {
             let is_engine_damaged = replication.is_engine_damaged;
             let recovery = std::mem::take(&mut storage.stores.recovery);
             let mut node = assemble_node(storage, replication, &identity, address, listens);
+            if let Some(labels) = store_labels {
+                node.inner.tables.store_labels.get_or_init(|| labels);
+            }
             if let Some(peers) = &node.inner.peers {
                 peers.listeners.write().insert(peers.identity().node, listeners);
             }

@@ -202,7 +202,7 @@ pub(crate) async fn load(load: LoadArgs) -> Result<(), Failure> {
     let rounds = Rounds::new(&connection, &table, skipped);
     let written = write_all(rounds, (files, first, columns), progress, &tracker);
     let written = match written.await {
-        Ok(()) if is_new => add_indexes(&connection, &load.table, plan.indexes).await,
+        Ok(()) if is_new => add_indexes(&connection, &load.table, plan).await,
         written => written,
     };
     let written = match (written, position) {

@@ -40,7 +40,7 @@ pub(crate) fn read_schema(
 pub(super) async fn write_table(
     connection: &Connection,
     dump: &Dump,
-    table: &TableDescription,
+    (table, header): (&TableDescription, &Header),
     schema: Option<Schema>,
     lines: &mut Lines,
     tracker: &Tracker<DumpProgress>,
@@ -75,7 +75,7 @@ pub(super) async fn write_table(
         }
         writer
     };
-    writer.set_table(serde_json::to_string(&Header::of(table)).map_err(Failure::refused)?);
+    writer.set_table(serde_json::to_string(header).map_err(Failure::refused)?);
     let with_rest = writer.rows_with_rest();
     writer.finish().map_err(failed)?;
     lines.flush()?;

@@ -2,11 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use stator_client::{GlobalIndex, TableDescription, TableStatus};
+use stator_client::{ErrorKind, GlobalIndex, TableDescription, TableStatus};
+use stator_files::dump::TableLayout;
 use stator_files::{Columns, Definition};
+use stator_model::error::ErrorCode;
 use stator_model::schema::{GlobalIndexDescription, KeyAttribute, KeySchema};
 use stator_model::value::AttributeType;
 
+use super::layout::{disable_splits, split_indexes};
 use crate::cli::endpoints::Connection;
 use crate::cli::output::{Failure, note};
 use crate::cli::table::{describe, wait_until_deleted};
@@ -68,9 +71,33 @@ pub(super) async fn table_for(
         let (sort, projection) = (index.sort, index.projection);
         request = request.local_index(index.name, sort.name, sort.key_type, projection);
     }
-    request.send().await.map_err(|error| connection.table_failure(error, name))?;
+    let created = match &plan.layout.label {
+        None => request.send().await,
+        Some(label) => match request.clone().label(label).send().await {
+            Err(error) if lacks_label(&error) => {
+                note(format_args!(
+                    "WARNING: any node may store {name}, because it cannot get the dump's label \
+                     {label}: {}",
+                    error.message()
+                ));
+                request.send().await
+            }
+            created => created,
+        },
+    };
+    created.map_err(|error| connection.table_failure(error, name))?;
     client.wait_until_active(name).await.map_err(|error| connection.failure(error))?;
+    if plan.layout.manual_splits {
+        disable_splits(connection, name, None).await;
+    }
     Ok((describe(connection, name).await?, true))
+}
+
+/// Whether the cluster or the caller may still be able to create the table without its label.
+fn lacks_label(error: &stator_client::Error) -> bool {
+    error.code() == Some(ErrorCode::TooFewNodes)
+        || error.is_access_denied()
+        || matches!(error.kind(), ErrorKind::UnknownOperation | ErrorKind::Validation)
 }
 
 /// Fails if the name of a table has passed to a table with another id.
@@ -85,12 +112,14 @@ pub(super) fn check_same(table: &TableDescription, id: u32) -> Result<(), Failur
 }
 
 /// The definition of the table to load into, from the files or from `--key`.
+#[derive(Default)]
 pub(super) struct Plan {
     /// The primary key and the local indexes, if they are known.
     schema: Option<KeySchema>,
     /// The global indexes, and the stored forms of the vector indexes.
-    pub(super) indexes: Vec<GlobalIndex>,
+    indexes: Vec<GlobalIndex>,
     partitions: Option<u32>,
+    layout: TableLayout,
     is_from_file: bool,
 }
 
@@ -100,12 +129,11 @@ impl Plan {
         found: Option<(String, Definition)>,
         key: Option<&KeySchema>,
     ) -> Result<Self, Failure> {
-        let Some((name, Definition { schema, mut global_indexes, vector_indexes, partitions, .. })) =
-            found
-        else {
-            let schema = key.cloned();
-            return Ok(Self { schema, indexes: Vec::new(), partitions: None, is_from_file: false });
+        let Some((name, definition)) = found else {
+            return Ok(Self { schema: key.cloned(), ..Self::default() });
         };
+        let Definition { schema, mut global_indexes, vector_indexes, partitions, layout } =
+            definition;
         if key.is_some_and(|key| *key != schema.ordered_by(None)) {
             return Err(Failure::usage(format!(
                 "--key differs from the primary key in {name}. Leave out --key"
@@ -117,7 +145,8 @@ impl Plan {
                 .map_err(|why| Failure::refused(format!("{name}: {}", why.message())))?;
             global_indexes.push(index.to_global(&schema));
         }
-        Ok(Self { schema: Some(schema), indexes: global_indexes, partitions, is_from_file: true })
+        let (schema, indexes) = (Some(schema), global_indexes);
+        Ok(Self { schema, indexes, partitions, layout, is_from_file: true })
     }
 }
 
@@ -147,7 +176,7 @@ pub(super) fn columns(
 pub(super) async fn add_indexes(
     connection: &Connection,
     table: &str,
-    indexes: Vec<GlobalIndex>,
+    Plan { indexes, layout, .. }: Plan,
 ) -> Result<(), Failure> {
     let client = &connection.client;
     for index in indexes {
@@ -168,5 +197,6 @@ pub(super) async fn add_indexes(
         let indexed = client.wait_until_indexed(table, &name).await;
         indexed.map_err(|error| connection.failure(error))?;
     }
+    split_indexes(connection, table, &layout).await;
     Ok(())
 }

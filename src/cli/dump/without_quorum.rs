@@ -2,22 +2,23 @@
 //! cluster that has lost its quorum.
 
 use stator_client::{TableDescription, TableStatus};
+use stator_files::dump::TableLayout;
 
 use crate::cli::endpoints::Connection;
 use crate::cli::output::{Failure, note};
 
-/// Describes a table with all its indexes. If the catalog does not answer and the dump
+/// Describes a table with all its indexes and its layout. If the catalog does not answer and the dump
 /// `is_eventual`, uses what a single node knows about the table.
 pub(super) async fn describe(
     connection: &Connection,
     table: &str,
     is_eventual: bool,
-) -> Result<TableDescription, Failure> {
+) -> Result<(TableDescription, TableLayout), Failure> {
     let error = match connection.client.describe_table().table_name(table).send().await {
         Ok(described) => match connection.client.with_stored_indexes(described.table).await {
             Ok(described) => {
-                warn_of_label(connection, table).await;
-                return Ok(described);
+                let layout = super::layout::read(connection, &described).await;
+                return Ok((described, layout));
             }
             Err(error) => error,
         },
@@ -30,20 +31,9 @@ pub(super) async fn describe(
         note(
             "The catalog does not answer, so the dump does not describe the table's global indexes and vector indexes.",
         );
-        return Ok(described);
+        return Ok((described, TableLayout::default()));
     }
     Err(connection.failure(error))
-}
-
-/// Ignores errors: older nodes lack the operation, and a dump needs no permission for it.
-async fn warn_of_label(connection: &Connection, table: &str) {
-    let placement = connection.client.describe_placement().table_name(table).send().await;
-    if let Some(label) = placement.unwrap_or_default().label {
-        note(format_args!(
-            "WARNING: the dump omits the label of {table}. To keep the items confined, create the \
-             target table with `--label {label}` before `stator load`."
-        ));
-    }
 }
 
 async fn describe_by_routes(connection: &Connection, table: &str) -> Option<TableDescription> {

@@ -155,7 +155,18 @@ pub(crate) async fn dump(dump: Dump) -> Result<(), Failure> {
     if is_parquet && dump.out.is_none() && io::stdout().is_terminal() {
         return Err(Failure::usage("Parquet is binary: give --out, or redirect the output"));
     }
-    let table = super::without_quorum::describe(&connection, &dump.table, dump.eventual).await?;
+    let (table, layout) =
+        super::without_quorum::describe(&connection, &dump.table, dump.eventual).await?;
+    if let Some(label) =
+        layout.label.as_ref().filter(|_| !is_parquet && format != DumpFormat::Stator)
+    {
+        note(format_args!(
+            "WARNING: this format omits the label of {}. To keep the items confined, create the \
+             target table with `--label {label}` before `stator load`.",
+            dump.table
+        ));
+    }
+    let header = super::layout::header(&table, layout);
     let schema =
         dump.schema.as_deref().map(|it| parquet::read_schema(it, Some(&table))).transpose()?;
     let file = dump.out.as_deref().map(ProgressFile::of_dump);
@@ -182,11 +193,13 @@ pub(crate) async fn dump(dump: Dump) -> Result<(), Failure> {
     let file = file.filter(|_| !format.is_table());
     let tracker = Tracker::start(progress, file, None)?;
     let written = if is_parquet {
-        parquet::write_table(&connection, &dump, &table, schema, &mut lines, &tracker).await
+        parquet::write_table(&connection, &dump, (&table, &header), schema, &mut lines, &tracker)
+            .await
     } else if format.is_table() {
         csv::write_table(&connection, &dump, &table, &mut lines, &tracker).await
     } else {
-        let written = write_table(&connection, &dump, &table, start_key, &mut lines, &tracker);
+        let written =
+            write_table(&connection, &dump, (&table, &header), start_key, &mut lines, &tracker);
         written.await.map(|()| Vec::new())
     };
     let notes = match written {
@@ -209,14 +222,14 @@ pub(crate) async fn dump(dump: Dump) -> Result<(), Failure> {
 async fn write_table(
     connection: &Connection,
     dump: &Dump,
-    table: &TableDescription,
+    (table, header): (&TableDescription, &Header),
     start_key: Value,
     lines: &mut Lines,
     tracker: &Tracker<DumpProgress>,
 ) -> Result<(), Failure> {
     let has_schema = lines.format == DumpFormat::Stator;
     if lines.to.length() == 0 && has_schema {
-        lines.write(&Header::of(table))?;
+        lines.write(header)?;
         lines.flush()?;
         tracker.advance(lines.progress(table.table_id, Value::Null), true)?;
     }

@@ -9,21 +9,28 @@ use super::stored::StoredRestore;
 use crate::cli::backup;
 use crate::cli::output::{Failure, counted, note, print_error, time};
 
-/// The start of the problem that a node reports if it cannot enable strict zones.
-const ZONES_PROBLEM: &str = "zones are not strict:";
+/// Why the settings are not all restored.
+enum SettingsFailure {
+    /// Only the strict zones are missing.
+    Zones(Failure),
+    /// Revocations may be missing, too.
+    Other(Failure),
+}
 
 impl StoredRestore<'_> {
     pub(super) async fn all(&self) -> Result<(), Failure> {
         // Revoked certificates must be out before the first item is in.
-        let settings = self.settings().await.map_err(|failure| {
-            if failure.to_string().lines().all(|problem| problem.starts_with(ZONES_PROBLEM)) {
-                return failure.and("Once the nodes allow it, run `stator admin zones strict`.");
+        let settings = self.settings().await.map_err(|failure| match failure {
+            SettingsFailure::Zones(failure) => {
+                failure.and("Once the nodes allow it, run `stator admin zones strict`.")
             }
-            failure.report();
-            Failure::refused(
-                "the settings, revocations and keys are not all restored, so revoked certificates \
-                 may be valid. --no-settings leaves them out",
-            )
+            SettingsFailure::Other(failure) => {
+                failure.report();
+                Failure::refused(
+                    "the settings, revocations and keys are not all restored, so revoked \
+                     certificates may be valid. --no-settings leaves them out",
+                )
+            }
         });
         match (self.all_tables().await, settings) {
             (Err(tables), Err(settings)) => Err(settings.and(&tables.to_string())),
@@ -31,7 +38,7 @@ impl StoredRestore<'_> {
         }
     }
 
-    async fn settings(&self) -> Result<(), Failure> {
+    async fn settings(&self) -> Result<(), SettingsFailure> {
         let Self { connection, options, cluster, .. } = self;
         let warn = |why: &str| {
             note(format_args!(
@@ -58,7 +65,8 @@ impl StoredRestore<'_> {
                 note(format_args!("WARNING: cannot apply other folders' revocations: {error}"));
                 return Ok(());
             }
-            restored => restored.map_err(|error| connection.backup_failure(error))?,
+            Err(error) => return Err(SettingsFailure::Other(connection.backup_failure(error))),
+            Ok(restored) => restored,
         };
         if let Some(saved_ms) = cluster.settings_ms {
             self.note_settings(&restored, saved_ms);
@@ -66,9 +74,11 @@ impl StoredRestore<'_> {
             let revocations = counted(restored.revocations, "revocation");
             note(format_args!("restored {revocations} from other folders"));
         }
-        match restored.problems.is_empty() {
-            true => Ok(()),
-            false => Err(Failure::refused(restored.problems.join("\n"))),
+        let failure = Failure::refused(restored.problems.join("\n"));
+        match restored.problems.len() {
+            0 => Ok(()),
+            1 if restored.lacks_strict_zones => Err(SettingsFailure::Zones(failure)),
+            _ => Err(SettingsFailure::Other(failure)),
         }
     }
 
@@ -117,9 +127,51 @@ impl StoredRestore<'_> {
         });
         let result = for_each_table(self.bars, restores).await;
         let restored = std::mem::take(&mut *lock());
+        let mut has_policies = Ok(());
+        for table in &restored {
+            if let Err(why) = self.add_withheld(&table.table_name).await {
+                print_error(&why.to_string());
+                has_policies = Err(Failure::refused(
+                    "not all policies and triggers are restored. --no-settings accepts that",
+                ));
+            }
+        }
         let is_protected = self.protect_all(&restored).await;
-        note("If the cluster had triggers, Kinesis destinations or other regions, add them again.");
-        result.and(is_complete).and(is_protected)
+        self.note_regions();
+        result.and(is_complete).and(has_policies).and(is_protected)
+    }
+
+    /// Adds the policies and triggers that the restore of a table could not authenticate.
+    async fn add_withheld(&self, name: &str) -> Result<(), Failure> {
+        if self.existing(name).await.is_none_or(|it| it.withheld.is_none()) {
+            return Ok(());
+        }
+        let request = (self.connection.client.restore_stored_table())
+            .store_url(&self.cluster.url)
+            .allows_partial(self.options.partial)
+            .trusts_store(self.options.trust_store);
+        let answer = request.source_table_name(name).target_table_name(name).send().await;
+        let answer = answer.map_err(|error| self.connection.backup_failure(error))?;
+        answer.notes.iter().for_each(note);
+        let Some(why) = answer.withheld else { return Ok(()) };
+        let text = format!("{name} lacks its triggers, and its policies allow nothing: {why}");
+        if !self.options.no_settings {
+            return Err(Failure::refused(text));
+        }
+        note(format_args!("WARNING: {text}"));
+        Ok(())
+    }
+
+    fn note_regions(&self) {
+        if !self.cluster.has_table_settings {
+            note(
+                "WARNING: the store does not list triggers, Kinesis destinations or other regions. \
+                 If the cluster had any, add them again.",
+            );
+        }
+        for region in &self.cluster.regions {
+            note(format_args!("To connect another region again: stator region add {region}"));
+        }
     }
 
     /// Names the tables of the lost cluster that the folder lacks. Fails if an older folder has one.
@@ -151,11 +203,9 @@ impl StoredRestore<'_> {
             note(format_args!(
                 "To turn expiry on again: stator table ttl {name} --by {by:?}{hide}"
             ));
-        } else if self.options.to.is_some() {
-            note(format_args!(
-                "WARNING: {name} deletes the items that have expired since that moment. A restore \
-                 with --no-expiry keeps them."
-            ));
+        } else if !self.cluster.has_table_settings {
+            // Otherwise the nodes know the expiry of the restored moment.
+            self.warn_of_expiry(name);
         }
     }
 

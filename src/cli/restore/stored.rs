@@ -115,6 +115,10 @@ impl<'a> StoredRestore<'a> {
                 failure.and(&format!("{name} is not restored."))
             })?,
         };
+        started.notes.iter().for_each(|text| self.note(text));
+        if started.expires_by.is_some() && self.cluster.has_table_settings {
+            self.warn_of_expiry(target);
+        }
         let own_ms = started.moment_ms.or(started.source.as_ref().map(|_| started.source_ms));
         let moments = own_ms.zip(options.to.or(common_ms)).map(|(a, b)| (time(a), time(b), a != b));
         if let Some((own, wanted, true)) = moments {
@@ -125,6 +129,16 @@ impl<'a> StoredRestore<'a> {
             return Ok(());
         }
         follow(self.connection, Ok(started), self.bars).await
+    }
+
+    /// Warns that a table with expiry will not keep all items of the requested moment.
+    pub(super) fn warn_of_expiry(&self, name: &str) {
+        if self.options.to.is_some() {
+            self.note(format_args!(
+                "WARNING: {name} deletes the items that have expired since that moment. A restore \
+                 with --no-expiry keeps them."
+            ));
+        }
     }
 
     async fn start(

@@ -9,14 +9,14 @@ use crate::cli::output::{Failure, Format, Output, note, print, print_columns};
 
 // An empty value is refused, so that an unset variable in a script cannot remove a label.
 #[derive(Debug, clap::Args)]
-pub(super) struct PlacementFlags {
+pub(in crate::cli) struct PlacementFlags {
     /// Keep the table and its indexes on nodes that have this label in their --labels
     #[arg(long, value_name = "LABEL", value_parser = NonEmptyStringValueParser::new())]
-    pub(super) label: Option<String>,
+    pub(in crate::cli) label: Option<String>,
 
     /// Prefer this zone for the leaders of the table and its indexes
     #[arg(long, value_name = "ZONE", value_parser = NonEmptyStringValueParser::new())]
-    pub(super) leader_zone: Option<String>,
+    pub(in crate::cli) leader_zone: Option<String>,
 }
 
 /// Show or change which nodes store a table, and which zone leads it

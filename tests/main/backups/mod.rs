@@ -8,6 +8,7 @@ mod disaster;
 mod exports_and_imports;
 mod failover;
 pub(crate) mod http;
+mod labels;
 mod loading;
 mod moments;
 mod other_clusters;

@@ -11,7 +11,7 @@ use super::bucket::Bucket;
 use super::{files, object_in};
 
 /// A cluster of one node.
-struct Cluster(Database, #[expect(dead_code, reason = "dropping it ends the node")] Running);
+struct Cluster(Database, Running);
 
 impl Cluster {
     fn start(dir: &Path, name: &str, flags: &str) -> Self {
@@ -34,6 +34,13 @@ impl Cluster {
     fn folder_in(&self, store: &Path) -> PathBuf {
         let id = self.run("status -o json").json()["cluster_id"].take();
         store.join("stator").join(id.as_str().expect("an id"))
+    }
+
+    /// Waits until the cluster has the format in which it saves the settings of its tables.
+    fn await_table_settings(&self, store: &Path) {
+        let object = self.folder_in(store).join("settings.json");
+        let read = || fs::read_to_string(&object).unwrap_or_default();
+        assert!(eventually(|| read().contains("table_settings")));
     }
 
     /// Creates a table with one partition and one item.
@@ -96,6 +103,7 @@ fn a_released_store_is_listed_verified_and_restored_without_a_write() {
     assert!(early.contains("its first backup (20") && !early.contains("table create"), "{early}");
     let all = new.run_from("restore --all", copy);
     has(&all.err, &["WARNING: the folder has no settings", "backed up blobs again"]);
+    has(&all.err, &["lacks the last settings of blobs", "may be out of date", "triggers, Kinesis"]);
     assert_eq!(all.ok().lines().count(), 5);
     is_dumped("music", "music.jsonl");
 
@@ -261,7 +269,7 @@ fn a_restore_of_all_tables_succeeds_if_nothing_is_missing() {
     let new = start("new");
     fs::write(new.folder_in(store), "no folder").expect("written");
     let restored = new.run("restore --all");
-    has(&restored.err, &["WARNING: notes has no backup in this cluster", "triggers, Kinesis"]);
+    has(&restored.err, &["WARNING: notes has no backup in this cluster"]);
     has(&restored.ok(), &["restored notes: 1 item"]);
 }
 
@@ -274,10 +282,11 @@ fn a_restore_to_a_moment_keeps_expired_items_on_request() {
     old.run(&format!(r#"item put sessions --item {{"id":2,"ends":{ends}}}"#)).ok();
     old.run("table update sessions --recovery 1").ok();
     old.run("backup create sessions").ok();
+    old.await_table_settings(&dir.path().join("store"));
     let moment = jiff::Timestamp::now();
     old.run("table ttl sessions --by ends --hide").ok();
     old.run("backup create sessions").ok();
-    drop(old);
+    old.1.terminate();
 
     let new = Cluster::start(dir.path(), "new", "--backup-store=store");
     new.run("restore --all --no-backups").ok();
@@ -289,6 +298,64 @@ fn a_restore_to_a_moment_keeps_expired_items_on_request() {
     has(&restored.err, &[r#"stator table ttl sessions --by "ends" --hide"#]);
     assert_eq!((restored.code, new.dump("sessions").len()), (Some(0), 2));
     assert!(new.run("table ttl sessions -o json").json()["attribute"].is_null());
+
+    // An expiry that was enabled later deletes no item of an earlier moment.
+    new.run("table delete sessions --yes --wait").ok();
+    let restored = new.run(&format!("restore --all --to {moment}"));
+    has(&restored.err, &["has the expiry of the restored moment", r#"--by "ends" --hide"#]);
+    assert!(!restored.err.contains("--no-expiry"), "{restored:?}");
+    assert!(new.run("table ttl sessions -o json").json()["attribute"].is_null());
+    assert_eq!((restored.code, new.dump("sessions").len()), (Some(0), 2));
+}
+
+#[test]
+fn each_way_to_build_a_table_again_keeps_its_splits() {
+    let dir = directory();
+    let cluster = Cluster::start(dir.path(), "data", "--backup-store=store");
+    let dump = dir.path().join("log.dump");
+    for line in [
+        "table create log --key id:N --global-index by-n=n:N --partitions 1 --wait",
+        "table update log --recovery 1",
+        "backup create log --name early",
+    ] {
+        cluster.run(line).ok();
+    }
+    cluster.await_table_settings(&dir.path().join("store"));
+    for line in [
+        "table splits log --automatic false",
+        "table splits log --index by-n --automatic false",
+        "table split log --index by-n --partitions 3 --wait",
+        "backup create log --name last",
+        "restore --backup last --as from-backup",
+        "restore log --as from-moment",
+        &format!("dump log --out {}", dump.display()),
+        &format!("load from-dump {}", dump.display()),
+        "table update log --recovery off",
+        "table truncate log --yes",
+    ] {
+        cluster.run(line).ok();
+    }
+    for table in ["from-backup", "from-moment", "from-dump", "log"] {
+        let splits = |flags| cluster.run(&format!("table splits {table}{flags} -o json"));
+        assert_eq!(splits("").json()["automatic"], false, "{table}");
+        let index = || splits(" --index by-n").out.parse::<serde_json::Value>().unwrap_or_default();
+        assert!(eventually(|| index()["partitions"] == 3), "{table}: {}", index());
+        assert_eq!(index()["automatic"], false, "{table}");
+    }
+}
+
+#[test]
+fn an_overdue_schedule_names_its_cause() {
+    let dir = directory();
+    let cluster = Cluster::start(dir.path(), "data", "--backup-store=store");
+    cluster.table("notes");
+    let folder = cluster.folder_in(&dir.path().join("store"));
+    fs::create_dir_all(folder.with_file_name("")).expect("created");
+    fs::write(folder, "no folder").expect("written");
+    cluster.run("backup schedule notes --every 10s --keep 1m").ok();
+    let line =
+        || cluster.run("status").out.lines().find(|it| it.contains("overdue")).map(str::to_owned);
+    assert!(eventually(|| line().is_some_and(|it| it.contains("Not a directory"))), "{:?}", line());
 }
 
 #[test]

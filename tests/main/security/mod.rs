@@ -15,6 +15,7 @@ mod regions;
 mod resource_policies;
 mod restores;
 mod revocation;
+mod table_settings;
 mod triggers;
 
 use std::path::{Path, PathBuf};

@@ -1,6 +1,7 @@
 //! More settings of a node. They are separate, because programs build [`NodeConfig`](super::NodeConfig)
 //! and [`PartialConfig`](super::PartialConfig) by literals, which a new field would break.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use stator_catalog::rules::NodeLabels;
@@ -38,6 +39,13 @@ pub struct ExtraSettings {
         default_missing_value = "true", value_parser = <bool as Value>::parse))]
     pub dedicated: Option<bool>,
 
+    /// Give the backup store labels, and refuse to back up tables with other ones [default: accept
+    /// all tables]
+    ///
+    /// Give all nodes the same value. An empty one accepts only tables without a label.
+    #[cfg_attr(feature = "cli", arg(long, value_name = "LABEL,...", value_delimiter = ','))]
+    pub backup_labels: Option<Vec<String>>,
+
     /// The container's memory limit, which sets the defaults of `memory` and `vector_memory`.
     #[cfg_attr(feature = "cli", arg(skip))]
     pub memory_limit: Option<ByteSize>,
@@ -58,13 +66,28 @@ impl ExtraSettings {
     /// Checks `labels` and `dedicated`, and returns them for the node's record.
     #[doc(hidden)]
     pub fn node_labels(&self) -> Result<NodeLabels, ConfigError> {
-        let names = self.labels.iter().flatten().map(|it| it.trim()).filter(|it| !it.is_empty());
-        let names = names.map(str::to_owned).collect();
-        let labels = NodeLabels { names, is_dedicated: self.dedicated.unwrap_or(false) };
-        match labels.validate() {
-            Ok(()) => Ok(labels),
-            Err(error) => Err(ConfigError::text(format!("{} (from --labels)", error.message()))),
-        }
+        let names = self.labels.as_deref().unwrap_or_default();
+        checked_labels(names, self.dedicated.unwrap_or(false), "--labels")
+    }
+
+    /// Checks `backup_labels`, and returns them.
+    #[doc(hidden)]
+    pub fn store_labels(&self) -> Result<Option<BTreeSet<String>>, ConfigError> {
+        let check = |names| checked_labels(names, false, "--backup-labels").map(|it| it.names);
+        self.backup_labels.as_deref().map(check).transpose()
+    }
+}
+
+fn checked_labels(
+    names: &[String],
+    is_dedicated: bool,
+    flag: &str,
+) -> Result<NodeLabels, ConfigError> {
+    let names = names.iter().map(|it| it.trim()).filter(|it| !it.is_empty());
+    let labels = NodeLabels { names: names.map(str::to_owned).collect(), is_dedicated };
+    match labels.validate() {
+        Ok(()) => Ok(labels),
+        Err(error) => Err(ConfigError::text(format!("{} (from {flag})", error.message()))),
     }
 }
 

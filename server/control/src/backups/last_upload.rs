@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::join_all;
+use futures::future::{join, join_all};
 use stator_catalog::records::TableRecord;
 use stator_consensus::{GroupId, NodeId};
 use stator_replicas::runtime::until;
@@ -25,7 +25,8 @@ const ASK_EVERY: Duration = Duration::from_millis(500);
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 impl Backups {
-    /// Waits a few seconds at most until the store has all writes that were answered before.
+    /// Waits a few seconds at most until the store has all writes and settings that were
+    /// answered before.
     pub async fn upload_last_changes(&self) {
         if self.store.is_none() {
             return;
@@ -34,7 +35,12 @@ impl Backups {
             self.latest_here().await.is_empty()
                 || until(self.quorum_lost(), self.upload_present()).await.is_some()
         };
-        if timeout(UPLOAD_TIMEOUT, upload).await != Ok(true) {
+        let settings = async {
+            if self.service.leads_catalog() {
+                until(self.quorum_lost(), self.tables.await_table_upload(&self.context())).await;
+            }
+        };
+        if join(timeout(UPLOAD_TIMEOUT, upload), settings).await.0 != Ok(true) {
             tracing::warn!(
                 "the backup store may lack the last changes: it has not confirmed them in time, or \
                  the other nodes have stopped earlier"

@@ -7,13 +7,14 @@
 //! - [`sources`]: finds the folders of other clusters. `stored_backups`, `stored_deletion`: list and
 //!   delete their contents. [`settings`]: the object with settings and keys.
 //! - `checks`: finds damage. [`space`]: protects the node's disk. `shifts`: warns of wrong times.
-//!   `last_upload`: runs when the node stops.
+//!   `last_upload`: runs when the node stops. `holds`: keeps a backup while its restore starts.
 //! - [`record`]: what the catalog and the store say about them. [`store`], `bucket`: where the
 //!   objects are.
 
 #[cfg(feature = "server")]
 pub(crate) mod bucket;
 mod checks;
+mod holds;
 mod last_upload;
 pub(crate) mod moments;
 mod operations;
@@ -42,6 +43,7 @@ use jiff::Timestamp;
 use stator_backup::{Store as _, document, names};
 use stator_catalog::archives::ArchiveSetting;
 use stator_catalog::records::{Fields, TableRecord, record_key};
+use stator_catalog::rules::TablePlacement;
 use stator_machine::random;
 use stator_model::error::{ErrorCode, Retry};
 use stator_model::schema::TableStatus;
@@ -239,6 +241,7 @@ impl Backups {
         table: &TableRecord,
         cx: &CallContext,
     ) -> Result<ArchiveSetting> {
+        self.tables.check_store_label(&table.name, &TablePlacement::of(table)?)?;
         let (store, cluster) = (self.store()?, self.cluster_folder(cx).await?);
         let folder = names::archive(&cluster, &table.name, self.clock.wall_ms(), random() as u32);
         let table = Definition::of(table);
@@ -271,6 +274,7 @@ impl Backups {
                 if record.status != TableStatus::Active || record.id != table.id {
                     return Err(busy(record, "deleted"));
                 }
+                self.tables.check_store_label(name, &TablePlacement::of(record)?)?;
                 let archive = record.settings.archive.as_ref().or(begun.as_ref());
                 let Some(mut archive) = archive.cloned() else { return Ok(record.clone()) };
                 change(&mut archive)?;

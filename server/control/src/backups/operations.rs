@@ -141,6 +141,7 @@ impl Backups {
             item_count,
             size_bytes,
             state: BackupState::Creating,
+            holds_ms: Vec::new(),
         }
     }
 

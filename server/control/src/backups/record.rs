@@ -6,8 +6,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use stator_catalog::archives::Document;
 use stator_catalog::records::{TableRecord, record_key};
+use stator_catalog::saved::{self, RecordKind};
 use stator_catalog::schedules::ScheduleMark;
-use stator_catalog::settings::SettingsRecord;
 use stator_model::api::{BackupDescription, backup_arn};
 use stator_model::{Error, Result};
 use stator_proto::json::{item_from_dynamodb_json, item_to_dynamodb_json};
@@ -40,18 +40,9 @@ pub struct Definition {
 
 impl Definition {
     pub(crate) fn of(table: &TableRecord) -> Self {
-        let SettingsRecord { expires_by, hides_expired, indexes, .. } = table.settings.clone();
-        let streams = table.settings.stream().into_iter().copied().collect();
-        let settings =
-            SettingsRecord { expires_by, hides_expired, indexes, streams, ..Default::default() };
-        // A record is invalid without any partition.
-        let first = table.partitions.iter().take(1).cloned().collect();
-        let record = TableRecord {
-            settings,
-            partitions: first,
-            lineage: Default::default(),
-            ..table.clone()
-        };
+        let mut record = saved::definition(table);
+        // Nothing authenticates a backup, so only the signed settings have the triggers.
+        (record.settings.triggers, record.settings.triggers_version) = (Vec::new(), 0);
         let partitions = partition_count(table);
         Self {
             name: table.name.clone(),
@@ -109,6 +100,9 @@ pub struct BackupRecord {
     pub item_count: u64,
     pub size_bytes: u64,
     pub state: BackupState,
+    /// For each restore that is starting: when its request ends at the latest. Needs format 8.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) holds_ms: Vec<u64>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -201,6 +195,7 @@ impl<T: Record> Stored<T> {
     }
 
     fn document(&self) -> Result<Document> {
+        const { assert!(RecordKind::named(T::KIND).is_some(), "add this kind to `RecordKind`") };
         let json = serde_json::to_string(&self.0).map_err(invalid_json)?;
         Ok(Document { kind: T::KIND, id: self.0.key(), revision: self.1, json })
     }

@@ -1,27 +1,26 @@
-//! The object with a cluster's settings, revocations, keys and policies. `run` uploads it, and
-//! `identity::restore` restores it.
+//! The object with a cluster's settings, revocations, keys and regions, and the last settings of its
+//! tables. `run` uploads it. `identity::restore` and `restores::last_settings` restore it.
 //!
 //! It has no secret: that of a key follows from its id and from `cluster.secret`, which only signs
 //! the object.
 
 #[cfg(feature = "server")]
 pub mod run;
+pub(crate) mod tables;
 
-use std::time::Duration;
+use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use stator_backup::{Error as StoreError, Store, document, names};
 use stator_model::api::RecordedTable;
-use stator_server_data::context::CallContext;
 #[cfg(feature = "server")]
 use stator_tls::ClusterSecret;
 
+use self::tables::SavedTable;
 use super::Backups;
-use super::record::{Record, Stored};
-
-/// How long the answer to a change waits for its upload.
-const UPLOAD_WAIT: Duration = Duration::from_secs(2);
+use super::record::Record;
+use crate::jobs::records::settings_upload::SettingsUpload;
 
 /// The state of a cluster besides the contents of its tables.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -38,6 +37,12 @@ pub(crate) struct ClusterSettings {
     pub(crate) keys: Vec<Value>,
     /// All tables, so that a restore notices those that the store lacks.
     pub(crate) tables: Vec<TableEntry>,
+    /// The last settings of all tables, and of the deleted ones that have backups. Needs format 8.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) table_settings: Option<Vec<SavedTable>>,
+    /// The endpoints of the other regions. Needs format 8.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) regions: BTreeMap<String, Vec<String>>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -134,14 +139,6 @@ impl SignedSettings {
     }
 }
 
-/// The catalog's record of the last upload. It exists for as long as the object may.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct SettingsUpload {
-    /// The version of the access settings that was last uploaded, or has failed to.
-    pub(crate) access_version: Option<u64>,
-    pub(crate) problem: Option<String>,
-}
-
 impl Record for SettingsUpload {
     const KIND: &'static str = stator_catalog::archives::SETTINGS_UPLOAD;
 
@@ -173,24 +170,5 @@ impl Backups {
             signature => signature == Signature::Own,
         };
         Ok((settings, is_own))
-    }
-
-    /// Waits briefly until the store has the last change of a key or a revocation, so that a loss of
-    /// the cluster after the answer does not undo it. A failing store delays no change.
-    pub(crate) async fn await_settings_upload(&self, cx: &CallContext) {
-        let wait = async {
-            self.store.as_ref()?;
-            let version = self.service.records(cx).access_settings().await.ok()?.version;
-            loop {
-                let upload = self.read::<SettingsUpload>(SettingsUpload::KIND, cx).await;
-                let Stored(upload, _) = upload.ok()??;
-                if upload.problem.is_some() || upload.access_version >= Some(version) {
-                    return Some(());
-                }
-                tokio::time::sleep(Duration::from_millis(10)).await;
-            }
-        };
-        let limit = UPLOAD_WAIT.min(cx.left(self.clock.monotonic_ns()) / 2);
-        _ = tokio::time::timeout(limit, wait).await;
     }
 }

@@ -116,6 +116,10 @@ impl ClusterFolder {
                 let url_of = |id: &str| self.source.url_of(&names::cluster(id));
                 cluster.tables = settings.tables.iter().map(|it| it.describe(url_of)).collect();
                 cluster.settings_ms = Some(settings.saved_ms);
+                cluster.has_table_settings = settings.table_settings.is_some();
+                let regions = settings.regions.iter();
+                cluster.regions =
+                    regions.map(|(name, at)| format!("{name} {}", at.join(" "))).collect();
             }
             Err(StoreError::Missing(_)) => {}
             Err(error) if error.is_temporary() => return Err(error),
@@ -131,11 +135,16 @@ impl Backups {
         self.tables.catalog.written_format() >= WITH_CHECKED_BACKUPS
     }
 
-    /// Waits briefly for that. Otherwise the node answers as an older one does.
-    pub(crate) async fn await_sources(&self, cx: &CallContext) -> Result<()> {
+    /// Waits briefly for a format. Returns whether the cluster writes it.
+    pub(crate) async fn reaches_format(&self, format: u32, cx: &CallContext) -> bool {
         let now_ns = self.clock.monotonic_ns();
         let wait = cx.for_at_most(FORMAT_TIMEOUT.min(cx.left(now_ns) * 4 / 5), now_ns);
-        if !self.service.reaches_format(WITH_CHECKED_BACKUPS, &wait).await {
+        self.service.reaches_format(format, &wait).await
+    }
+
+    /// Waits briefly until [`Self::knows_sources`]. Otherwise the node answers as an older one does.
+    pub(crate) async fn await_sources(&self, cx: &CallContext) -> Result<()> {
+        if !self.reaches_format(WITH_CHECKED_BACKUPS, cx).await {
             let text = "This request needs all nodes to run version 0.1.3 or later: `stator \
                         status` names the nodes that the upgrade waits for";
             return Err(Error::new(ErrorKind::UnknownOperation, text));

@@ -28,5 +28,6 @@ pub(crate) fn backup(state: BackupState) -> BackupRecord {
         item_count: 0,
         size_bytes: 0,
         state,
+        holds_ms: Vec::new(),
     }
 }

@@ -38,6 +38,8 @@ pub struct Needs {
 
 #[derive(Debug, PartialEq)]
 pub(super) enum BackupEnd {
+    /// Mark it as deleted.
+    Expire,
     /// Delete the manifest, and then the record.
     Delete,
     Fail,
@@ -48,10 +50,12 @@ impl Users {
     pub(super) fn end_of(&self, backup: &BackupRecord) -> Option<BackupEnd> {
         let has_expired = backup.expires_ms.is_some_and(|expires_ms| expires_ms < self.now_ms)
             && !self.restored.contains(&backup.archive);
-        if has_expired || backup.state == BackupState::Deleted {
-            return Some(BackupEnd::Delete);
+        match backup.state {
+            BackupState::Deleted => Some(BackupEnd::Delete),
+            _ if has_expired => Some(BackupEnd::Expire),
+            BackupState::Creating => Some(BackupEnd::Fail),
+            _ => None,
         }
-        (backup.state == BackupState::Creating).then_some(BackupEnd::Fail)
     }
 
     /// Returns `None` if a job uses the archive, or if it is clean. `last` has the age of its last
@@ -238,7 +242,7 @@ mod tests {
             (last(Creating, 40), setting(None, &["0-2"]), false, None),
             (last(Creating, 40), newer, false, Some(BackupEnd::Fail)),
             (last(Available, 29), setting(None, &[]), true, None),
-            (last(Available, 29), setting(None, &[]), false, Some(BackupEnd::Delete)),
+            (last(Available, 29), setting(None, &[]), false, Some(BackupEnd::Expire)),
         ] {
             let users = on_day_30(|it| it.restored.extend(is_restored.then(|| FOLDER.to_owned())));
             let found = users.end_of(&backup).filter(|_| !holds(&table, &backup));

@@ -14,7 +14,7 @@ use tokio::time::Instant;
 
 use super::plan::{self, BackupEnd, CLEAN_EVERY, Needs, Sweep, Users};
 use crate::backups::Backups;
-use crate::backups::record::{ArchiveRecord, BackupRecord};
+use crate::backups::record::{ArchiveRecord, BackupRecord, BackupState, Stored};
 use crate::backups::store::BackupStore;
 use crate::jobs::records::bulk::BulkRecord;
 use crate::jobs::records::restore::RestoreRecord;
@@ -109,7 +109,10 @@ impl Job for CleanupJob {
         for archive in emptied {
             backups.remove(archive, &self.0.context()).await?;
         }
-        failures.outage.map_or(Ok(true), Err)
+        // A hold can end without a change of the catalog.
+        let is_waiting =
+            |it: &BackupRecord| it.state == BackupState::Deleted && !it.holds_ms.is_empty();
+        failures.outage.map_or(Ok(!users.backups.iter().any(is_waiting)), Err)
     }
 
     /// A step waits for nothing.
@@ -170,7 +173,16 @@ impl CleanupJob {
         failures: &mut Failures,
     ) -> Result<Vec<BackupRecord>> {
         let (backups, mut left) = (&self.0, Vec::new());
-        for stored in backups.all::<BackupRecord>(&self.0.context()).await? {
+        for mut stored in backups.all::<BackupRecord>(&self.0.context()).await? {
+            // An expired backup is deleted first, so that no further restore of it can start.
+            if users.end_of(&stored.0) == Some(BackupEnd::Expire)
+                && !self.is_held(&stored.0).await?
+            {
+                let deleted = BackupRecord { state: BackupState::Deleted, ..stored.0.clone() };
+                if backups.write(&Stored(deleted.clone(), stored.1), &self.0.context()).await? {
+                    stored = Stored(deleted, stored.1 + 1);
+                }
+            }
             let backup = &stored.0;
             if let Some(end) = users.end_of(backup)
                 && !self.is_held(backup).await?
@@ -179,7 +191,7 @@ impl CleanupJob {
                     let why = "its table was deleted without it, or the store has lost its objects"
                         .to_owned();
                     backups.fail_backup(stored.clone(), why, &self.0.context()).await?;
-                } else {
+                } else if end == BackupEnd::Delete && !self.is_restored(backup).await? {
                     let cluster = backups.cluster_folder(&self.0.context()).await?;
                     let manifest = names::backup(&cluster, &backup.table.name, &backup.id);
                     let error = store.delete(&manifest).await.err();
@@ -199,6 +211,16 @@ impl CleanupJob {
     async fn is_held(&self, backup: &BackupRecord) -> Result<bool> {
         let table = self.0.service.table_record(&backup.table.name, &self.0.context()).await?;
         Ok(table.and_then(|it| it.settings.archive).is_some_and(|it| plan::holds(&it, backup)))
+    }
+
+    /// Whether a restore of a deleted backup is starting or running. It reads the tables after the
+    /// backup, because a restore releases its hold after it has created its table.
+    async fn is_restored(&self, backup: &BackupRecord) -> Result<bool> {
+        if backup.is_held(self.0.clock.wall_ms()) {
+            return Ok(true);
+        }
+        let (running, arn) = (self.0.restores(&self.0.context()).await?, Some(backup.arn()));
+        Ok(running.iter().any(|job| job.backup_arn == arn))
     }
 
     /// Deletes the objects that nothing needs. Returns whether the archive's record is needless too.

@@ -107,9 +107,12 @@ fn authorize_anonymous(node: &NodeParts, action: &Action<'_>) -> Result<()> {
     let outlasts = |need: &Need<'_>| {
         need.action.changes_resource_policy() || need.action == policy::Action::MANAGE_TRIGGERS
     };
+    // A restore needs further permissions only if its caller vouches for the store.
+    let manages_keys = |need: &Need<'_>| need.action == CreateKey.need(None).action;
     let is_for_administrators =
         matches!(kind, CreateKey | ChangeKey | ListKeys | RevokeCertificate | RequireTls)
             || kind == OperationKind::RestoreStoredSettings
+            || kind == OperationKind::RestoreStoredTable && action.needs().iter().any(manages_keys)
             || action.access == Access::ChangeTables && action.needs().iter().any(outlasts);
     if security.is_required() || is_for_administrators {
         return Err(missing_key());

@@ -246,10 +246,11 @@ impl AccessControl {
             self.backups.tables.set_cluster_copies(request, cx).await?;
         }
         if settings.strict_zones && !restored.strict_zones {
-            // The keys are restored even with too few zones. The CLI matches this problem's prefix.
+            // The keys are restored even with too few zones. The CLI of 0.1.3 matches this prefix.
             match self.backups.tables.store_strict_zones(true, cx).await {
                 Ok(()) => restored.strict_zones = true,
                 Err(why) => {
+                    answer.lacks_strict_zones = true;
                     answer.problems.push(format!("zones are not strict: {}", why.message()));
                 }
             }

@@ -2,7 +2,9 @@
 
 use serde_json::{Value, json};
 use stator_catalog::archives::Filling;
+use stator_catalog::options::TableOptions;
 use stator_catalog::records::TableRecord;
+use stator_catalog::rules::TablePlacement;
 use stator_catalog::settings::SettingsRecord;
 use stator_model::Result;
 use stator_model::api::validate::csv_separator;
@@ -13,7 +15,7 @@ use stator_proto::json::definitions::table_parameters;
 use stator_server_data::context::CallContext;
 
 use crate::backups::Backups;
-use crate::backups::record::invalid_json;
+use crate::backups::record::{Stored, invalid_json};
 use crate::bulk::{BulkRecord, Csv, Input, JobKind, JobOrigin, JobPage, JobQuery, Location, Work};
 
 /// Puts the items of files into a table that is in use.
@@ -55,6 +57,7 @@ impl Backups {
             return Ok(earlier);
         }
         let from = Location { bucket: request.bucket.clone(), prefix: request.prefix.clone() };
+        let options = Box::pin(self.with_placement(options, request, &from, cx)).await?;
         let separator = csv_separator(request.csv_delimiter.as_deref())?;
         let csv = (request.format == ImportFormat::Csv)
             .then(|| Csv { separator, header: request.csv_header.clone() });
@@ -67,6 +70,47 @@ impl Backups {
         let TableRecord { id, .. } =
             self.tables.create_record(&table, settings, options, None, cx).await?;
         self.store_bulk_job(BulkRecord { table_id: id, ..record }, cx).await
+    }
+
+    /// Adds the placement of an imported table to its options.
+    async fn with_placement(
+        &self,
+        options: Option<String>,
+        request: &ImportTable,
+        from: &Location,
+        cx: &CallContext,
+    ) -> Result<Option<String>> {
+        let label = match &request.label {
+            Some(label) => Some(label.clone()),
+            None => self.label_of_export(from, cx).await?,
+        };
+        let placement = TablePlacement { label, leader_zone: request.leader_zone.clone() };
+        if placement.is_empty() {
+            return Ok(options);
+        }
+        let parsed = options.as_deref().map(serde_json::from_str).transpose();
+        let mut options: TableOptions = parsed.map_err(invalid_json)?.unwrap_or_default();
+        options.placement = placement;
+        options.to_json().map(Some)
+    }
+
+    /// The label of a table whose export an import from `from` reads, if the cluster still has both.
+    async fn label_of_export(&self, from: &Location, cx: &CallContext) -> Result<Option<String>> {
+        let is_read = |job: &BulkRecord| {
+            let Work::Export(export) = &job.work else { return false };
+            let data = export.data_prefix(&job.id);
+            export.to.bucket == from.bucket
+                && (data.starts_with(&from.prefix) || from.prefix.starts_with(&data))
+        };
+        for Stored(job, _) in self.find((None, usize::MAX), is_read, cx).await? {
+            let table = self.service.table_record(&job.table_name, cx).await?;
+            if let Some(table) = table.filter(|it| it.created_ms <= job.started_ms)
+                && let Some(label) = TablePlacement::of(&table)?.label
+            {
+                return Ok(Some(label));
+            }
+        }
+        Ok(None)
     }
 
     pub async fn start_bulk_put(
@@ -94,7 +138,7 @@ fn parameters(request: &ImportTable) -> Value {
         ImportCompression::Zstd => "ZSTD",
         _ => "NONE",
     };
-    json!({
+    let mut parameters = json!({
         "ClientToken": request.client_token,
         "S3BucketSource": {"S3Bucket": request.bucket, "S3KeyPrefix": request.prefix},
         "InputFormat": if is_csv { "CSV" } else { "DYNAMODB_JSON" },
@@ -103,5 +147,9 @@ fn parameters(request: &ImportTable) -> Value {
         "TableCreationParameters": table_parameters(request),
         // Only the comparison with a repeated request reads this.
         "Partitions": table.partitions,
-    })
+    });
+    if request.label.is_some() || request.leader_zone.is_some() {
+        parameters["Placement"] = json!([request.label, request.leader_zone]);
+    }
+    parameters
 }

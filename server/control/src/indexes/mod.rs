@@ -16,5 +16,7 @@
 
 mod plan;
 mod run;
+mod splits;
 
 pub use self::run::IndexJob;
+pub use self::splits::IndexSplitJob;

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use stator_catalog::indexes::{IndexRecord, entries_of};
 use stator_catalog::mirror::TableMirror;
+use stator_catalog::options::index_splits::{self, IndexSplits};
 use stator_catalog::records::TableRecord;
 use stator_catalog::settings::SettingsRecord;
 use stator_model::Result;
@@ -14,10 +15,6 @@ use stator_model::schema::{IndexStatus, TableStatus};
 use super::plan::{self, Step};
 use crate::jobs::{self, CATALOG_TIMEOUT, Concurrency, Job};
 use crate::tables::TableOperations;
-
-/// Maximum partitions of a global index. It is low because every partition of the table sends to
-/// every partition of the index.
-const PARTITIONS_MAX: usize = 16;
 
 /// Creates, backfills and deletes the global indexes of all tables.
 pub struct IndexJob(pub Arc<TableOperations>);
@@ -96,20 +93,21 @@ impl IndexJob {
         if indexes != table.settings.indexes {
             // The partitions do not need to know this change, so the version of the settings stays.
             let settings = SettingsRecord { indexes, ..table.settings.clone() };
-            jobs::change(&self.0.service, table, TableRecord { settings, ..table.clone() }).await?;
+            // A new index with the name of a deleted one must not get its splits.
+            let options = index_splits::updated(table, |_| None)?.or_else(|| table.options.clone());
+            let new = TableRecord { settings, options, ..table.clone() };
+            jobs::change(&self.0.service, table, new).await?;
             return Ok(false);
         }
         Ok(indexes.iter().all(|index| index.status == IndexStatus::Active))
     }
 
     async fn create_entries(&self, table: &TableRecord, index: &IndexRecord) -> Result<()> {
-        // A search may ask every partition, so a vector index gets further ones only by splits.
-        let max = if index.index.is_vector() { 1 } else { PARTITIONS_MAX };
-        let partitions = table.partitions.len().min(max);
+        let IndexSplits { partitions, is_manual } = IndexSplits::first(table, index)?;
         let create = CreateTable {
             table_name: entries_of(&table.name, &index.index.name),
             key_schema: index.index.key_schema(&table.key_schema),
-            partitions: u32::try_from(partitions).ok(),
+            partitions: Some(partitions),
             deletion_protection: false,
             stream: None,
             global_indexes: Vec::new(),
@@ -120,6 +118,10 @@ impl IndexJob {
             ..first
         };
         let cx = self.0.service.background_context(CATALOG_TIMEOUT);
-        self.0.create_record(&create, settings, None, None, &cx).await.map(|_| ())
+        let finish = |entries: &mut TableRecord| {
+            entries.lineage.state.is_manual = is_manual;
+            Ok(())
+        };
+        self.0.create_record_with(&create, settings, (None, None), finish, &cx).await.map(drop)
     }
 }

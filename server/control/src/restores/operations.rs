@@ -2,9 +2,10 @@
 
 use stator_backup::{Locator, StoreId, names};
 use stator_catalog::archives::Filling;
-use stator_catalog::options::TableOptions;
 use stator_catalog::options::restore::Overrides;
+use stator_catalog::options::{Heir, TableOptions, expiry};
 use stator_catalog::records::TableRecord;
+use stator_catalog::rules::TablePlacement;
 use stator_catalog::settings::SettingsRecord;
 use stator_model::api::{
     CreateTable, DescribeRestore, RestoreDescription, RestoreTableFromBackup,
@@ -17,6 +18,7 @@ use stator_model::{Error, ErrorKind, Result};
 use stator_server_data::context::CallContext;
 use stator_storage::partition::archive::TEXT_BYTES_MAX;
 
+use super::last_settings::add_paused_triggers;
 use crate::backups::record::{ArchiveRecord, BackupRecord, Definition, Stored, invalid_json};
 use crate::backups::{
     Backups, SMALL_ITEMS_MAX, in_use, pitr_not_enabled, show_time, table_not_found,
@@ -29,9 +31,11 @@ pub(crate) struct Source {
     /// The keys, indexes and settings of the new table.
     pub(super) table: TableRecord,
     pub(super) job: RestoreRecord,
-    partitions: u32,
+    pub(super) partitions: u32,
     /// The text of a [`Locator`]. Without one, the controller chooses the objects.
     manifest: Option<String>,
+    /// Why the table lacks triggers, or statements of its policies.
+    pub(super) withheld: Option<String>,
 }
 
 /// A restore that has begun.
@@ -67,7 +71,11 @@ impl Source {
         moment_ms: u64,
     ) -> Result<Self> {
         let mut table = definition.table()?;
-        table.settings.indexes.retain(|index| index.status != IndexStatus::Deleting);
+        let settings = &mut table.settings;
+        settings.indexes.retain(|index| index.status != IndexStatus::Deleting);
+        // Triggers come only from signed settings.
+        settings.triggers.clear();
+        (table.settings.expires_by, table.settings.hides_expired) = expiry::at(&table, moment_ms)?;
         let job = RestoreRecord {
             source_name: table.name.clone(),
             archive: folder.to_owned(),
@@ -78,7 +86,7 @@ impl Source {
             allows_partial: false,
             is_successor: false,
         };
-        Ok(Self { table, job, partitions: definition.partitions, manifest: None })
+        Ok(Self { table, job, partitions: definition.partitions, manifest: None, withheld: None })
     }
 
     /// Makes the partitions read a store directly.
@@ -99,12 +107,18 @@ impl Source {
         table.settings = SettingsRecord { indexes, ..SettingsRecord::default() };
         table.deletion_protection = false;
         let options = TableOptions::of(table).ok().filter(|_| table.options.is_some());
-        table.options = options.and_then(|mut options| {
-            (options.tags, options.class, options.policies) = Default::default();
-            options.backup_schedule = None;
-            options.to_json().ok()
-        });
+        table.options = options.and_then(|it| it.inherited_by(Heir::Copy).to_json().ok());
         self
+    }
+
+    /// Gives a copy the label that its source has now, because that also covers older backups.
+    pub(super) fn with_label_of(mut self, source: &TableRecord) -> Result<Self> {
+        if let Some(label) = TablePlacement::of(source)?.label {
+            let mut options = TableOptions::of(&self.table)?;
+            options.placement.label = Some(label);
+            self.table.options = Some(options.to_json()?);
+        }
+        Ok(self)
     }
 }
 
@@ -119,10 +133,15 @@ impl Backups {
         let manifest =
             names::backup(&self.cluster_folder(cx).await?, &backup.table.name, &backup.id);
         let mut source = Source::of_backup(&backup, manifest)?.without_settings();
+        let current = self.service.table_record(&backup.table.name, cx).await?;
+        if let Some(current) = current.filter(|it| it.created_ms == source.table.created_ms) {
+            source = source.with_label_of(&current)?;
+        }
         if let Some(overrides) = overrides {
             overrides.apply(&mut source.table)?;
         }
-        self.restore(source, &request.target_table_name, request.allows_partial, cx).await
+        let start = self.restore(source, &request.target_table_name, request.allows_partial, cx);
+        self.holding(&request.backup_arn, cx, Box::pin(start)).await
     }
 
     pub async fn restore_table_to_point_in_time(
@@ -192,7 +211,7 @@ impl Backups {
         allows_partial: bool,
         cx: &CallContext,
     ) -> Result<RestoreAnswer> {
-        let Source { table, mut job, partitions, manifest } = source;
+        let Source { table, mut job, partitions, manifest, withheld } = source;
         if allows_partial {
             self.await_sources(cx).await?;
             job.allows_partial = true;
@@ -206,7 +225,7 @@ impl Backups {
         let global = table.describe().global_indexes;
         let create = CreateTable {
             table_name: target.to_owned(),
-            key_schema: table.key_schema,
+            key_schema: table.key_schema.clone(),
             partitions: Some(partitions),
             deletion_protection: table.deletion_protection,
             stream: table.settings.stream().map(|stream| stream.view),
@@ -218,15 +237,24 @@ impl Backups {
             self.report_shift(&format!("the restored table {target}"), why, cx).await?;
         }
         let filling = Filling { job: serde_json::to_string(&job).map_err(invalid_json)?, manifest };
-        let SettingsRecord { expires_by, hides_expired, .. } = table.settings;
         let settings = |first: SettingsRecord| SettingsRecord {
-            expires_by,
-            hides_expired,
+            expires_by: table.settings.expires_by.clone(),
+            hides_expired: table.settings.hides_expired,
             ..first.with_filling(Some(filling))
         };
+        let finish = |new: &mut TableRecord| {
+            new.lineage.state.is_manual = table.lineage.state.is_manual;
+            add_paused_triggers(&table, new);
+            let mut options = TableOptions::of(&table)?.inherited_by(Heir::successor(&table, new));
+            options.withheld = withheld;
+            if table.options.is_some() || options.withheld.is_some() {
+                new.options = Some(options.to_json()?);
+            }
+            Ok(())
+        };
+        let placed = (table.options.clone(), table.copies);
         self.service.records(cx).delete_failure(&failure_id(target)).await?;
-        let created =
-            self.tables.create_record(&create, settings, table.options, table.copies, cx).await?;
+        let created = self.tables.create_record_with(&create, settings, placed, finish, cx).await?;
         if job.item_count <= SMALL_ITEMS_MAX {
             self.tables.complete(&created, cx).await;
         }
@@ -290,7 +318,7 @@ impl Backups {
     }
 }
 
-fn describe(table: &TableRecord) -> RestoreDescription {
+pub(super) fn describe(table: &TableRecord) -> RestoreDescription {
     let (mut description, job) = (RestoreDescription::default(), RestoreRecord::of(table));
     description.table_name.clone_from(&table.name);
     description.is_complete =
@@ -300,6 +328,8 @@ fn describe(table: &TableRecord) -> RestoreDescription {
         description.source = Some(format!("{}/{}", it.cluster_id, it.table_name));
         (description.source_ms, description.loss) = (it.moment_ms, it.loss);
     }
+    description.withheld = TableOptions::of(table).unwrap_or_default().withheld;
+    description.expires_by.clone_from(&table.settings.expires_by);
     description.expected_item_count = job.map_or(0, |job| job.item_count);
     description
 }

@@ -59,10 +59,12 @@ impl Backups {
         cx: &CallContext,
     ) -> Result<RestoreDescription> {
         let folder = self.folder_at(&request.store_url, cx).await?;
-        let mut source = self.stored_source(&folder, request, cx).await?;
-        if request.omits_settings {
-            source = source.without_settings();
+        if let Some(completed) = Box::pin(self.complete_withheld(&folder, request, cx)).await? {
+            return Ok(completed);
         }
+        let source = self.stored_source(&folder, request, cx).await?;
+        let (mut source, notes) =
+            Box::pin(self.with_last_settings(source, &folder, request, cx)).await?;
         if request.omits_settings || request.omits_recovery {
             source.job.recovery_days = None;
         }
@@ -77,13 +79,19 @@ impl Backups {
             source.job.is_successor = !request.omits_settings;
             source = source.located_in(folder.source.id)?;
         }
-        Ok(self
-            .restore(source, &request.target_table_name, request.allows_partial, cx)
-            .await?
-            .into())
+        let is_own = folder.source.id.is_none() && folder.name == self.cluster_folder(cx).await?;
+        let own_backup = source.job.backup_arn.clone().filter(|_| is_own);
+        let start =
+            Box::pin(self.restore(source, &request.target_table_name, request.allows_partial, cx));
+        let mut description = RestoreDescription::from(match own_backup {
+            Some(arn) => self.holding(&arn, cx, start).await?,
+            None => start.await?,
+        });
+        description.notes = notes;
+        Ok(description)
     }
 
-    async fn stored_source(
+    pub(super) async fn stored_source(
         &self,
         folder: &ClusterFolder,
         request: &RestoreStoredTable,

@@ -13,9 +13,11 @@ mod sharing;
 mod splits;
 mod time_to_live;
 mod truncation;
+mod uploads;
 mod vector_indexes;
 
-use std::sync::Arc;
+use std::collections::BTreeSet;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use stator_catalog::index_updates::{check_billing, update_global};
@@ -63,6 +65,8 @@ pub struct TableOperations {
     pub answered: Option<AnsweredChanges>,
     /// Whether the node is a database of `stator local`.
     pub is_for_tests: bool,
+    /// The labels of the backup store. Without this setting, it accepts all tables.
+    pub store_labels: OnceLock<BTreeSet<String>>,
 }
 
 impl TableOperations {
@@ -74,6 +78,18 @@ impl TableOperations {
         settings: impl FnOnce(SettingsRecord) -> SettingsRecord,
         options: Option<String>,
         copies: Option<u8>,
+        cx: &CallContext,
+    ) -> Result<TableRecord> {
+        self.create_record_with(request, settings, (options, copies), |_| Ok(()), cx).await
+    }
+
+    /// Like [`Self::create_record`]. `finish` can adjust the record, but not its placement.
+    pub(crate) async fn create_record_with(
+        &self,
+        request: &CreateTable,
+        settings: impl FnOnce(SettingsRecord) -> SettingsRecord,
+        (options, copies): (Option<String>, Option<u8>),
+        finish: impl FnOnce(&mut TableRecord) -> Result<()>,
         cx: &CallContext,
     ) -> Result<TableRecord> {
         let exists = || {
@@ -124,7 +140,7 @@ impl TableOperations {
             rule.check_leader_zone()?;
         }
         let id = self.service.new_table_id(cx).await?;
-        let record = TableRecord {
+        let mut record = TableRecord {
             name: request.table_name.clone(),
             id,
             status: TableStatus::Creating,
@@ -140,6 +156,7 @@ impl TableOperations {
                 false => Lineage::default(),
             },
         };
+        finish(&mut record)?;
         check_billing(&record)?;
         if !self.service.records(cx).create(&record.to_item()).await? {
             return Err(exists());
@@ -212,6 +229,7 @@ impl TableOperations {
         let update = UpdateTable { table_name: name.to_owned(), ..UpdateTable::default() };
         let record = self.change_table(&update, options, cx).await?;
         self.complete(&record, cx).await;
+        self.await_table_upload(cx).await;
         Ok(())
     }
 

@@ -38,6 +38,7 @@ impl TableOperations {
         let update = UpdateTable { table_name: table_name.to_owned(), ..UpdateTable::default() };
         let record = self.change_table(&update, options, cx).await?;
         self.complete(&record, cx).await;
+        self.await_table_upload(cx).await;
         Ok(outcome)
     }
 }

@@ -4,7 +4,9 @@ use stator_catalog::mirror::TableMirror;
 use stator_catalog::nodes::COPIES_DEFAULT;
 use stator_catalog::records::TableRecord;
 use stator_catalog::rules::{LabelledNode, Rule, TablePlacement};
-use stator_model::Result;
+use stator_catalog::schedules::BackupSchedule;
+use stator_model::error::{ErrorCode, Retry};
+use stator_model::{Error, Result};
 use stator_server_data::context::CallContext;
 
 use super::TableOperations;
@@ -33,8 +35,26 @@ impl TableOperations {
         if placement.is_empty() {
             return Ok(());
         }
+        if table.settings.archive.is_some() || BackupSchedule::of(table).is_some() {
+            self.check_store_label(&table.name, placement)?;
+        }
         let nodes = self.active_nodes(cx).await?;
         self.rule_for(&nodes, placement.clone(), table.copies, cx).await?.0.check_leader_zone()
+    }
+
+    /// Checks that the backup store may have the items of a table with this placement.
+    pub(crate) fn check_store_label(&self, name: &str, placement: &TablePlacement) -> Result<()> {
+        match placement.label.as_ref().zip(self.store_labels.get()) {
+            Some((label, labels)) if !labels.contains(label) => {
+                let error = Error::validation(format!(
+                    "The table {name} cannot have both backups and the label {label}, which the \
+                     backup store lacks. If the store may hold its items, add the label to the \
+                     nodes' --backup-labels"
+                ));
+                Err(error.with_code(ErrorCode::BackupStoreUnavailable).with_retry(Retry::Never))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Returns the rule and the number of replicas for a table with its own setting of `copies`.

@@ -2,6 +2,8 @@
 //! partitions.
 
 use stator_catalog::indexes::entries_of;
+use stator_catalog::mirror::TableMirror;
+use stator_catalog::options::index_splits;
 use stator_catalog::records::TableRecord;
 use stator_catalog::splits::{SplitState, SplitTiming, change_state, describe, partitions_max};
 use stator_model::api::{DescribeSplits, SplitTable, SplitsDescription, UpdateSplits};
@@ -9,6 +11,7 @@ use stator_model::error::ErrorCode;
 use stator_model::schema::TableStatus;
 use stator_model::{Error, Result};
 use stator_server_data::context::CallContext;
+use stator_server_data::formats::WITH_TABLE_SETTINGS;
 
 use super::{TableOperations, busy};
 
@@ -90,8 +93,29 @@ impl TableOperations {
         }
         let changed = change_state(&self.service.records(cx), table, change).await?;
         let changed = changed.ok_or_else(|| busy(table, "deleted"))?;
+        if let Some((name, _)) = table.name.split_once(':') {
+            // A truncation may follow at once. After a failure, `IndexSplitJob` does this.
+            _ = self.record_index_splits(name, cx).await;
+        }
         self.invalidate_everywhere(&table.name, cx).await;
         Ok(self.splits_of(&changed))
+    }
+
+    /// Copies the splits of a table's indexes into its options. Returns false if the table has
+    /// changed meanwhile.
+    pub(crate) async fn record_index_splits(&self, name: &str, cx: &CallContext) -> Result<bool> {
+        if self.catalog.written_format() < WITH_TABLE_SETTINGS {
+            return Ok(true);
+        }
+        let change = |tables: &TableMirror| {
+            let old = tables.get(name)?;
+            let options = index_splits::updated(old, |name| tables.get(name)).transpose()?;
+            Some(options.map(|it| (old.clone(), TableRecord { options: Some(it), ..old.clone() })))
+        };
+        match self.service.read_tables(cx, change).await?.transpose()? {
+            Some((old, new)) => self.service.records(cx).change(&old, &new).await,
+            None => Ok(true),
+        }
     }
 
     fn splits_of(&self, table: &TableRecord) -> SplitsDescription {

@@ -1,5 +1,6 @@
 //! UpdateTimeToLive and DescribeTimeToLive.
 
+use stator_catalog::options::expiry;
 use stator_catalog::records::TableRecord;
 use stator_model::api::{
     DescribeTimeToLive, DescribeTimeToLiveAnswer, TimeToLiveStatus, UpdateTimeToLive,
@@ -9,7 +10,7 @@ use stator_model::error::ErrorCode;
 use stator_model::schema::TableStatus;
 use stator_model::{Error, Result};
 use stator_server_data::context::CallContext;
-use stator_server_data::formats::WITH_CHANGES;
+use stator_server_data::formats::{WITH_CHANGES, WITH_TABLE_SETTINGS};
 
 use super::{TableOperations, busy};
 
@@ -57,7 +58,11 @@ impl TableOperations {
             request.enabled.then(|| attribute.clone()),
             request.enabled && request.hide_expired,
         );
-        Ok(TableRecord { settings, ..record.clone() })
+        let options = match self.catalog.written_format() >= WITH_TABLE_SETTINGS {
+            true => expiry::before_change(record, self.clock.wall_ms())?,
+            false => record.options.clone(),
+        };
+        Ok(TableRecord { settings, options, ..record.clone() })
     }
 
     pub(crate) async fn describe_time_to_live(

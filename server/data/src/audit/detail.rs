@@ -70,9 +70,9 @@ pub fn of_request(request: &Request) -> String {
             "S3Bucket": it.bucket, "S3Prefix": it.prefix, "ExportTime": it.moment_ms.map(time),
             "ExportFromTime": it.changes_from_ms.map(time),
         }),
-        Request::ImportTable(it) => {
-            json!({"S3BucketSource": {"S3Bucket": it.bucket, "S3KeyPrefix": it.prefix}})
-        }
+        Request::ImportTable(it) => json!({
+            "S3BucketSource": {"S3Bucket": it.bucket, "S3KeyPrefix": it.prefix}, "Label": it.label,
+        }),
         Request::CreateTrigger(it) => of_trigger(&it.trigger_name, &it.options),
         Request::UpdateTrigger(it) if it.dismisses_missed_changes => {
             let mut detail = of_trigger(&it.trigger_name, &it.options);
@@ -103,6 +103,7 @@ pub fn of_request(request: &Request) -> String {
             "RestoreDateTime": it.moment_ms.map(time),
             "AllowsPartial": it.allows_partial.then_some(true),
             "Store": without_secrets(&it.store_url), "BackupArn": it.backup_arn,
+            "TrustsStore": it.trusts_store.then_some(true),
         }),
         Request::RestoreStoredSettings(it) => {
             json!({"Store": without_secrets(&it.store_url), "TrustsStore": it.trusts_store})

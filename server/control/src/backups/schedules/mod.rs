@@ -4,6 +4,7 @@
 pub(super) mod run;
 
 use stator_catalog::records::TableRecord;
+use stator_catalog::rules::TablePlacement;
 use stator_catalog::schedules::{BackupHealth, BackupSchedule, ScheduledBackup, newest_ms};
 use stator_model::Result;
 use stator_model::api::{BackupScheduleAnswer, DescribeBackupSchedule, UpdateBackupSchedule};
@@ -36,10 +37,11 @@ impl Backups {
         cx: &CallContext,
     ) -> Result<BackupScheduleAnswer> {
         let (name, mut new) = (request.table_name.as_str(), None);
-        self.open_table(name, cx).await?;
+        let table = self.open_table(name, cx).await?;
         if let Some((interval_ms, retention_ms)) = request.interval_ms.zip(request.retention_ms) {
             let schedule = BackupSchedule::new(interval_ms, retention_ms, self.clock.wall_ms())?;
             self.store()?;
+            self.tables.check_store_label(name, &TablePlacement::of(&table)?)?;
             self.service.await_schedule_format(cx).await?;
             let checked = self.service.read_tables(cx, |tables| {
                 let others = tables.all().filter(|it| it.name != name);

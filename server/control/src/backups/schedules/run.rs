@@ -4,13 +4,13 @@
 //! scheduled backup, which acts as a lock. A leader adds or adopts that id, checks the period again,
 //! and then creates the record with that id, unless it exists.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use stator_catalog::archives::ArchiveSetting;
 use stator_catalog::schedules::{
-    BackupSchedule, SCHEDULED_MAX, ScheduleMark, ScheduledBackup, expired,
+    BackupHealth, BackupSchedule, SCHEDULED_MAX, ScheduleMark, ScheduledBackup, expired,
 };
 use stator_model::api::DeleteBackup;
 use stator_model::error::ErrorCode;
@@ -22,7 +22,7 @@ use stator_server_data::errors::unavailable;
 
 use super::{TableKey, scheduled};
 use crate::backups::plan::{ABANDONED_AFTER_MS, SCHEDULED};
-use crate::backups::record::{BackupRecord, Stored};
+use crate::backups::record::{BackupRecord, BackupState, Stored};
 use crate::backups::{Backups, show_time};
 use crate::jobs::{self, Job};
 use crate::status::damage::URGENT;
@@ -36,6 +36,8 @@ pub(crate) struct ScheduleJob {
     backups: Arc<Backups>,
     /// Passes read the catalog only after it has changed.
     cached: Mutex<Option<Arc<ScheduleRecords>>>,
+    /// Why the backup of a table does not start. Such an attempt leaves no record.
+    refusals: Mutex<BTreeMap<String, String>>,
 }
 
 struct ScheduleRecords {
@@ -54,6 +56,19 @@ struct ScheduledTable {
     schedule: Option<BackupSchedule>,
     is_active: bool,
     backups: Vec<ScheduledBackup>,
+    /// Why the newest backup that has ended is not available.
+    failure: Option<String>,
+}
+
+impl ScheduledTable {
+    /// Why the table has no recent backup, as far as the records show.
+    fn cause(&self) -> &str {
+        let is_running = self.backups.iter().any(|it| it.health == BackupHealth::InProgress);
+        self.failure.as_deref().unwrap_or(match is_running {
+            true => "it is still in progress. Check the backup store, or choose a longer interval",
+            false => "it has not started yet",
+        })
+    }
 }
 
 pub(crate) enum ScheduleStep {
@@ -75,14 +90,19 @@ fn listed_id(archive: &ArchiveSetting) -> Option<String> {
     archive.backups.iter().find(|id| id.ends_with(SCHEDULED)).cloned()
 }
 
-fn overdue_line(tables: &[&str]) -> Option<String> {
-    let (first, others) = tables.split_first()?;
+/// Each table comes with the cause.
+fn overdue_line(tables: &[(&str, String)]) -> Option<String> {
+    let ((first, cause), others) = tables.split_first()?;
     let more =
         if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
-    Some(format!(
-        "the scheduled backup of the table {first}{more} is overdue: check the backup store and \
-         `stator backup list {first}`"
-    ))
+    Some(format!("the scheduled backup of the table {first}{more} is overdue: {cause}"))
+}
+
+fn too_many() -> Error {
+    let text = format!(
+        "A cluster can have {BACKUPS_MAX} backups, {SCHEDULED_MAX} of them scheduled: delete some"
+    );
+    Error::new(ErrorKind::LimitExceeded, text)
 }
 
 impl Job for ScheduleJob {
@@ -95,7 +115,7 @@ impl Job for ScheduleJob {
     async fn list(&self) -> Result<Vec<(String, ScheduleStep)>> {
         let records = self.records().await?;
         let (now_ms, mut free) = (self.backups.clock.wall_ms(), records.free);
-        let (mut steps, mut overdue) = (Vec::new(), Vec::new());
+        let (mut steps, mut overdue, mut due) = (Vec::new(), Vec::new(), BTreeSet::new());
         for ((name, created_ms), table) in &records.tables {
             let older_than = |age_ms| self.backups.time.older_than(age_ms);
             let mut arns = expired(&table.backups, table.schedule.is_some(), now_ms, older_than);
@@ -105,8 +125,13 @@ impl Job for ScheduleJob {
                 steps.push((what, ScheduleStep::Delete(arns)));
             }
             let Some(schedule) = table.schedule.filter(|_| table.is_active) else { continue };
-            overdue.extend(schedule.is_overdue(&table.backups, now_ms).then_some(name.as_str()));
+            let mut refusal = None;
             if schedule.is_due(&table.backups, now_ms) {
+                refusal = match free {
+                    0 => Some(too_many().message().to_owned()),
+                    _ => self.refusals.lock().get(name).cloned(),
+                };
+                due.insert(name);
                 let step = if free == 0 {
                     ScheduleStep::Refuse
                 } else {
@@ -115,7 +140,11 @@ impl Job for ScheduleJob {
                 free = free.saturating_sub(1);
                 steps.push((format!("the table {name}"), step));
             }
+            if schedule.is_overdue(&table.backups, now_ms) {
+                overdue.push((name.as_str(), refusal.unwrap_or_else(|| table.cause().to_owned())));
+            }
         }
+        self.refusals.lock().retain(|name, _| due.contains(name));
         self.backups.metrics.backups.overdue_schedules.set(overdue.len() as u64);
         let line = overdue_line(&overdue);
         if line != records.shown {
@@ -127,14 +156,13 @@ impl Job for ScheduleJob {
     async fn step(&self, step: ScheduleStep, _: &mut ()) -> Result<bool> {
         let (backups, cx) = (&self.backups, &self.backups.context());
         match step {
-            ScheduleStep::Start(table) => self.start(&table).await?,
-            ScheduleStep::Refuse => {
-                let text = format!(
-                    "A cluster can have {BACKUPS_MAX} backups, {SCHEDULED_MAX} of them scheduled: \
-                     delete some"
-                );
-                return Err(Error::new(ErrorKind::LimitExceeded, text));
+            ScheduleStep::Start(table) => {
+                if let Err(error) = self.start(&table).await {
+                    self.refusals.lock().insert(table, error.message().to_owned());
+                    return Err(error);
+                }
             }
+            ScheduleStep::Refuse => return Err(too_many()),
             ScheduleStep::Delete(arns) => self.delete(arns).await?,
             ScheduleStep::Report(Some(text)) => backups.report(&failure_id(), text, cx).await?,
             ScheduleStep::Report(None) => {
@@ -151,13 +179,14 @@ impl Job for ScheduleJob {
 
     fn resign(&self) {
         *self.cached.lock() = None;
+        self.refusals.lock().clear();
         self.backups.metrics.backups.overdue_schedules.set(0);
     }
 }
 
 impl ScheduleJob {
     pub(crate) fn new(backups: Arc<Backups>) -> Self {
-        Self { backups, cached: Mutex::new(None) }
+        Self { backups, cached: Mutex::new(None), refusals: Mutex::new(BTreeMap::new()) }
     }
 
     async fn records(&self) -> Result<Arc<ScheduleRecords>> {
@@ -169,8 +198,17 @@ impl ScheduleJob {
         }
         let all = self.backups.all::<BackupRecord>(cx).await?;
         let (mut tables, mut count) = (BTreeMap::<TableKey, ScheduledTable>::new(), 0);
-        for (table, backup) in all.iter().filter_map(|it| scheduled(&it.0)) {
-            tables.entry(table).or_default().backups.push(backup);
+        for Stored(record, _) in &all {
+            let Some((key, backup)) = scheduled(record) else { continue };
+            let table = tables.entry(key).or_default();
+            table.backups.push(backup);
+            match &record.state {
+                BackupState::Failed(why) | BackupState::Damaged(why) => {
+                    table.failure = Some(why.clone());
+                }
+                BackupState::Available => table.failure = None,
+                BackupState::Creating | BackupState::Deleted => {}
+            }
             count += 1;
         }
         let listed = jobs::list_tables(service, |it| Some((BackupSchedule::of(it)?, it.clone())));

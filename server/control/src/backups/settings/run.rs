@@ -1,24 +1,28 @@
-//! Keeps the cluster's settings, revocations and keys in the backup store.
+//! Keeps the cluster's settings, revocations and keys, and the settings of its tables, in the backup
+//! store.
 //!
 //! Each change is uploaded at once. The object is also read again now and then, which repairs its
 //! loss, damage, and the late upload of a deposed leader. A cluster with nothing to restore has no
 //! object, so it leaves no folder in a shared store.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use stator_backup::{Error as StoreError, Store as _, document, names};
+use stator_catalog::mirror::TableMirror;
 use stator_catalog::records::TableRecord;
 use stator_model::Result;
 use stator_model::schema::TableStatus;
 use stator_proto::json::item_to_dynamodb_json;
+use stator_server_data::formats::WITH_TABLE_SETTINGS;
 use tokio::time::Instant;
 
 use crate::backups::Backups;
 use crate::backups::record::{ArchiveRecord, Record as _, Stored};
-use crate::backups::settings::{
-    ClusterSettings, SettingsUpload, Signature, SignedSettings, TableEntry,
-};
+use crate::backups::settings::tables::{self, SavedTable};
+use crate::backups::settings::{ClusterSettings, Signature, SignedSettings, TableEntry};
+use crate::jobs::records::settings_upload::SettingsUpload;
 use crate::jobs::{self, Job};
 
 const READ_AGAIN_AFTER: Duration = Duration::from_secs(30);
@@ -32,6 +36,8 @@ pub struct Summary {
     settings: ClusterSettings,
     access_version: u64,
     has_archives: bool,
+    /// `None` while an older node could lead the catalog, and let them go out of date.
+    tables: Option<Vec<SavedTable<TableRecord>>>,
 }
 
 impl Job for SettingsJob {
@@ -96,7 +102,19 @@ impl SettingsJob {
         settings.tables = service
             .read_tables(&cx, |tables| tables.all().filter_map(|it| entry_of(it)).collect())
             .await?;
-        Ok(Summary { settings, access_version: access.version, has_archives })
+        let mut summary =
+            Summary { settings, access_version: access.version, has_archives, tables: None };
+        if self.0.tables.catalog.written_format() >= WITH_TABLE_SETTINGS {
+            let saved = |tables: &TableMirror| {
+                let all = tables.all().filter(|it| it.settings.index_of.is_none());
+                all.map(|it| SavedTable::of(it)).collect()
+            };
+            summary.tables = Some(service.read_tables(&cx, saved).await?);
+            let regions = self.0.tables.regions.region_records(&cx).await?;
+            let others = regions.into_iter().filter(|it| !it.is_own);
+            summary.settings.regions = others.map(|it| (it.name, it.endpoints)).collect();
+        }
+        Ok(summary)
     }
 
     /// Makes the store match the catalog, and records the result. Returns false if the record has
@@ -121,6 +139,9 @@ impl SettingsJob {
                 Stored(SettingsUpload::default(), 1)
             }
         };
+        let table_settings =
+            summary.tables.as_ref().map(|all| all.iter().map(SavedTable::encode).collect());
+        let settings = ClusterSettings { table_settings, ..settings };
         let problem = self.upload(is_needed.then_some(settings)).await?;
         if problem.is_none() && !is_needed {
             return backups.remove(&last, &self.0.context()).await;
@@ -148,19 +169,62 @@ impl SettingsJob {
         };
         let secret = backups.status.security.as_ref().map(|security| &security.secret);
         let name = names::settings(&cluster);
-        let upload = async {
-            let Some(settings) = settings else { return store.delete(&name).await };
-            if let Ok((signed, stored)) = SignedSettings::read(store, &cluster).await
-                && signed.check(&cluster, secret) == Signature::Own
-                && (ClusterSettings { saved_ms: 0, ..stored }) == settings
-            {
-                return Ok(());
+        let Some(mut settings) = settings else {
+            let deleted = backups.in_time_at(store.url(), &cx, store.delete(&name)).await;
+            return Ok(deleted.err().map(|error| error.message().to_owned()));
+        };
+        let read = async {
+            match SignedSettings::read(store, &cluster).await {
+                Ok((signed, stored)) => {
+                    Ok((signed.check(&cluster, secret) == Signature::Own).then_some(stored))
+                }
+                // Only this object may have the settings of deleted tables.
+                Err(error) if error.is_temporary() => Err(error),
+                Err(_) => Ok(None),
             }
+        };
+        let stored = match backups.in_time_at(store.url(), &cx, read).await {
+            Ok(stored) => stored,
+            Err(error) => return Ok(Some(error.message().to_owned())),
+        };
+        let mut problem = None;
+        if let Some(all) = &mut settings.table_settings {
+            let old = stored.as_ref().and_then(|it| it.table_settings.as_deref());
+            self.add_deleted_tables(all, old.unwrap_or_default()).await?;
+            problem = tables::limit(all).map(|name| {
+                format!("the settings of all tables exceed 64 MiB, so those of {name} are left out")
+            });
+        }
+        if stored.is_some_and(|it| ClusterSettings { saved_ms: 0, ..it } == settings) {
+            return Ok(problem);
+        }
+        let upload = async {
             let settings = ClusterSettings { saved_ms: backups.clock.wall_ms(), ..settings };
             let signed = SignedSettings::new(&settings, &cluster, secret);
             document::put(store, &name, &signed.map_err(|it| StoreError::damaged(&name, it))?).await
         };
-        let uploaded = backups.in_time_at(store.url(), &cx, upload).await;
-        Ok(uploaded.err().map(|error| error.message().to_owned()))
+        let uploaded = backups.in_time_at(store.url(), &backups.context(), upload).await;
+        Ok(uploaded.err().map(|error| error.message().to_owned()).or(problem))
+    }
+
+    /// Keeps the stored settings of a deleted table for as long as it has an archive, and so backups.
+    async fn add_deleted_tables(
+        &self,
+        all: &mut Vec<SavedTable>,
+        old: &[SavedTable],
+    ) -> Result<()> {
+        let current = BTreeSet::from_iter(all.iter().map(|it| (it.name.clone(), it.created_ms)));
+        let mut deleted = Vec::from_iter(old);
+        deleted.retain(|it| !current.contains(&(it.name.clone(), it.created_ms)));
+        if deleted.is_empty() {
+            return Ok(());
+        }
+        let names = BTreeSet::from_iter(deleted.iter().map(|it| it.name.as_str()));
+        let has_name = |it: &ArchiveRecord| names.contains(it.table.name.as_str());
+        let archives = self.0.find((None, usize::MAX), has_name, &self.0.context()).await?;
+        let archived = Vec::from_iter(archives.iter().filter_map(|it| it.0.table.table().ok()));
+        deleted.retain(|saved| archived.iter().any(|table| saved.is_of(table)));
+        all.extend(deleted.into_iter().cloned());
+        Ok(())
     }
 }

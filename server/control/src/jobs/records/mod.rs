@@ -3,6 +3,7 @@
 
 pub(crate) mod bulk;
 pub mod restore;
+pub(crate) mod settings_upload;
 
 use stator_catalog::records::TableRecord;
 

@@ -1,0 +1,43 @@
+//! Copies the splits of global indexes into the options of their tables, so that an index which is
+//! built again gets the same ones.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use stator_catalog::mirror::TableMirror;
+use stator_catalog::options::index_splits;
+use stator_catalog::records::TableRecord;
+use stator_model::Result;
+use stator_server_data::formats::WITH_TABLE_SETTINGS;
+
+use crate::jobs::{self, CATALOG_TIMEOUT, Job};
+use crate::tables::TableOperations;
+
+pub struct IndexSplitJob(pub Arc<TableOperations>);
+
+impl Job for IndexSplitJob {
+    /// The name of a table.
+    type Record = String;
+    type Memory = ();
+    const INTERVAL: Duration = Duration::from_secs(1);
+    /// This node can learn of a new format after its last change of the catalog.
+    const RECHECK_INTERVAL: Duration = Duration::from_secs(10);
+
+    async fn list(&self) -> Result<Vec<(String, String)>> {
+        if self.0.catalog.written_format() < WITH_TABLE_SETTINGS {
+            return Ok(Vec::new());
+        }
+        let outdated = |tables: &TableMirror| {
+            let is_current =
+                |it: &TableRecord| index_splits::updated(it, |name| tables.get(name)) == Ok(None);
+            let outdated = tables.all().filter(|it| !is_current(it));
+            outdated.map(|it| (jobs::name_of(it), it.name.clone())).collect()
+        };
+        let cx = self.0.service.background_context(CATALOG_TIMEOUT);
+        self.0.service.read_tables(&cx, outdated).await
+    }
+
+    async fn step(&self, name: String, (): &mut ()) -> Result<bool> {
+        self.0.record_index_splits(&name, &self.0.service.background_context(CATALOG_TIMEOUT)).await
+    }
+}

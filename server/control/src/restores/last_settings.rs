@@ -1,0 +1,269 @@
+//! Gives a table from another cluster its last settings, instead of those in its backup.
+//!
+//! # Invariants
+//! - The expiry is that of the restored moment.
+//! - Triggers, and statements of policies that allow access, need this cluster's signature or a
+//!   caller who vouches for the store. Otherwise they are *withheld*, and a repeated request can add
+//!   them. A `Deny` grants nothing, so it always comes back.
+//! - Only the folder of an older version, which signs no policies, is exempt from that.
+
+use stator_backup::Error as StoreError;
+use stator_catalog::options::policies::keep_denials;
+use stator_catalog::options::{Heir, TableOptions};
+use stator_catalog::records::TableRecord;
+use stator_catalog::settings::SettingsRecord;
+use stator_catalog::triggers::{TRIGGERS_MAX, TriggerRecord};
+use stator_model::api::{RestoreDescription, RestoreStoredTable};
+use stator_model::limits::TABLE_PARTITIONS_MAX;
+use stator_model::{Error, Result};
+use stator_server_data::context::CallContext;
+use stator_server_data::formats::WITH_TABLE_SETTINGS;
+
+use super::operations::{Source, describe};
+use crate::backups::settings::tables::SavedTable;
+use crate::backups::sources::ClusterFolder;
+use crate::backups::{Backups, show_time};
+use crate::jobs::records::restore::RestoreRecord;
+
+/// What a folder has of a table's last settings.
+enum LastSettings {
+    Found {
+        saved: Box<SavedTable<TableRecord>>,
+        is_signed: bool,
+    },
+    /// The folder has those of other tables.
+    Missing,
+    /// The folder is from an older version, or has no settings.
+    NotSaved,
+    /// The settings are damaged or forged, as this text says.
+    Unreadable(String),
+}
+
+impl LastSettings {
+    /// Why policies and triggers may not come back, and what the operator can do.
+    fn distrust(&self, trusts_store: bool) -> Option<String> {
+        let why = match self {
+            Self::Found { is_signed: true, .. } | Self::NotSaved => return None,
+            Self::Unreadable(why) => return Some(format!("{why}. Repair it, and restore again")),
+            _ if trusts_store => return None,
+            Self::Found { .. } => "they are not signed with this cluster's cluster.secret",
+            Self::Missing => "only its backup has them, which is not signed",
+        };
+        Some(format!("{why}. To accept them, restore again with --trust-store"))
+    }
+}
+
+/// Gives `new` the triggers of `old` that it lacks, paused. Their receivers may have handled later
+/// changes than the restored ones, so the operator decides when they continue.
+pub(super) fn add_paused_triggers(old: &TableRecord, new: &mut TableRecord) {
+    let stream = new.settings.stream().map(|it| it.begun_ms);
+    for trigger in old.settings.live_triggers() {
+        let is_possible = trigger.stream.is_none() || stream.is_some();
+        let has_room = new.settings.triggers.len() < TRIGGERS_MAX;
+        if is_possible && has_room && new.settings.trigger(&trigger.name).is_none() {
+            new.settings = new.settings.with_trigger(TriggerRecord {
+                stream: trigger.stream.and(stream),
+                created_ms: new.created_ms,
+                is_paused: true,
+                ..trigger.clone()
+            });
+        }
+    }
+}
+
+/// Lists the triggers of `old`, as the table `name` with the settings `new` has them.
+fn trigger_notes(old: &TableRecord, name: &str, new: &SettingsRecord) -> Vec<String> {
+    let note = |TriggerRecord { name: trigger, .. }: &TriggerRecord| match new.trigger(trigger) {
+        Some(_) => format!(
+            "the trigger {trigger} of {name} is paused: `stator trigger resume {name} {trigger}`"
+        ),
+        None => format!("WARNING: {name} has no stream or no room for its trigger {trigger}"),
+    };
+    old.settings.live_triggers().map(note).collect()
+}
+
+impl Source {
+    /// Replaces all settings but the expiry. Returns notes for the operator.
+    fn adopt(&mut self, saved: SavedTable<TableRecord>, name: &str) -> Vec<String> {
+        let SavedTable { partitions, recovery_days, regions, record, .. } = saved;
+        let old = std::mem::replace(&mut self.table, record).settings;
+        let settings = &mut self.table.settings;
+        let last_by = std::mem::replace(&mut settings.expires_by, old.expires_by);
+        let last_hides = std::mem::replace(&mut settings.hides_expired, old.hides_expired);
+        self.partitions = partitions.clamp(1, TABLE_PARTITIONS_MAX);
+        // A deletion ends the recovery, but that is no choice of the operator.
+        self.job.recovery_days = recovery_days.or(self.job.recovery_days);
+        let mut notes = Vec::new();
+        if (&last_by, last_hides) != (&settings.expires_by, settings.hides_expired) {
+            let hide = if last_hides { " --hide" } else { "" };
+            let flags =
+                last_by.map_or_else(|| "--off".to_owned(), |by| format!("--by {by:?}{hide}"));
+            notes.push(format!(
+                "WARNING: {name} has the expiry of the restored moment. For its last one, run \
+                 `stator table ttl {name} {flags}`"
+            ));
+        }
+        notes.extend(regions.iter().map(|region| {
+            format!("{name} was also in the region {region}, and is not connected to it")
+        }));
+        notes
+    }
+
+    /// The warning for a table whose settings come from its backup or its recovery.
+    fn outdated_note(&self, name: &str) -> String {
+        let (moment, expiry) = match self.job.backup_arn {
+            Some(_) => (format!("its backup of {}", show_time(self.job.moment_ms)), ""),
+            None => {
+                ("its recovery".to_owned(), " Its expiry may be later than the restored moment.")
+            }
+        };
+        format!(
+            "WARNING: the store lacks the last settings of {name}, so they come from {moment}. \
+             These may be out of date: the policies of the table and its stream, tags, deletion \
+             protection, placement, copies, capacity, indexes, stream, splits and backup schedule.\
+             {expiry}"
+        )
+    }
+
+    /// Leaves out what could grant access or send items elsewhere. Returns whether there was any.
+    fn withhold(&mut self) -> Result<bool> {
+        let mut options = TableOptions::of(&self.table)?;
+        let has_allowed = keep_denials(&mut options.policies);
+        if has_allowed {
+            self.table.options = Some(options.to_json()?);
+        }
+        Ok(!std::mem::take(&mut self.table.settings.triggers).is_empty() || has_allowed)
+    }
+}
+
+impl Backups {
+    async fn last_settings(
+        &self,
+        folder: &ClusterFolder,
+        table: &TableRecord,
+        cx: &CallContext,
+    ) -> Result<LastSettings> {
+        let read = async {
+            match self.stored_settings(folder.store(), &folder.name).await {
+                Err(error) if error.is_temporary() => Err(error),
+                read => Ok(read),
+            }
+        };
+        let (all, is_signed) = match self.in_time_at(folder.store().url(), cx, read).await? {
+            Ok((settings, is_signed)) => (settings.table_settings, is_signed),
+            Err(StoreError::Missing(_)) => (None, false),
+            Err(error) => return Ok(LastSettings::Unreadable(error.to_string())),
+        };
+        let Some(all) = all else { return Ok(LastSettings::NotSaved) };
+        Ok(match all.iter().find(|it| it.is_of(table)).map(SavedTable::decode) {
+            Some(Ok(saved)) if saved.record.key_schema == table.key_schema => {
+                LastSettings::Found { saved: Box::new(saved), is_signed }
+            }
+            Some(_) => LastSettings::Unreadable("its stored settings do not fit its backup".into()),
+            None => LastSettings::Missing,
+        })
+    }
+
+    /// Returns the table to create, and notes for the operator.
+    pub(super) async fn with_last_settings(
+        &self,
+        mut source: Source,
+        folder: &ClusterFolder,
+        request: &RestoreStoredTable,
+        cx: &CallContext,
+    ) -> Result<(Source, Vec<String>)> {
+        let mut last = self.last_settings(folder, &source.table, cx).await?;
+        let name = &request.target_table_name;
+        if request.omits_settings {
+            if let LastSettings::Found { saved, .. } = &last {
+                source = source.with_label_of(&saved.record)?;
+            }
+            return Ok((source.without_settings(), Vec::new()));
+        }
+        if !matches!(last, LastSettings::NotSaved)
+            && !self.reaches_format(WITH_TABLE_SETTINGS, cx).await
+        {
+            if !matches!(last, LastSettings::Unreadable(_)) {
+                return Err(Error::validation(
+                    "The settings in this folder need all nodes to run version 0.1.4 or later: \
+                     `stator status` names the nodes that the upgrade waits for",
+                ));
+            }
+            // The cluster cannot record what it withholds, so it acts like its older nodes.
+            last = LastSettings::NotSaved;
+        }
+        let distrust = last.distrust(request.trusts_store);
+        // Unreadable settings may have further policies and triggers.
+        let is_unknown = matches!(last, LastSettings::Unreadable(_));
+        let mut notes = match last {
+            LastSettings::Found { saved, .. } => source.adopt(*saved, name),
+            _ => vec![source.outdated_note(name)],
+        };
+        if distrust.is_some() && (source.withhold()? || is_unknown) {
+            source.withheld = distrust;
+        }
+        notes.extend(trigger_notes(&source.table, name, &source.table.settings));
+        Ok((source, notes))
+    }
+
+    /// Adds the policies and triggers that an earlier restore of this table has withheld, if they
+    /// are trusted now. Returns `None` if there is no such table.
+    pub(super) async fn complete_withheld(
+        &self,
+        folder: &ClusterFolder,
+        request: &RestoreStoredTable,
+        cx: &CallContext,
+    ) -> Result<Option<RestoreDescription>> {
+        let name = &request.target_table_name;
+        let Some(table) = self.service.table_record(name, cx).await? else { return Ok(None) };
+        let origin =
+            RestoreRecord::of(&table).map(|it| it.origin()).or(table.settings.restored.clone());
+        let cluster_id = stator_backup::names::cluster_id(&folder.name);
+        let Some(origin) = origin
+            .filter(|it| it.cluster_id == cluster_id && it.table_name == request.source_table_name)
+        else {
+            return Ok(None);
+        };
+        if request.omits_settings || TableOptions::of(&table)?.withheld.is_none() {
+            return Ok(None);
+        }
+        // The restored moment identifies the source among the tables of its name.
+        let mut first = request.clone();
+        first.moment_ms = Some(origin.moment_ms);
+        let source = self.stored_source(folder, &first, cx).await?;
+        let last = self.last_settings(folder, &source.table, cx).await?;
+        let distrust = match last {
+            // The earlier restore has seen settings, so somebody has removed them.
+            LastSettings::NotSaved => LastSettings::Missing.distrust(request.trusts_store),
+            _ => last.distrust(request.trusts_store),
+        };
+        if distrust.is_some() {
+            let mut description = describe(&table);
+            description.withheld = distrust;
+            return Ok(Some(description));
+        }
+        let old = match last {
+            LastSettings::Found { saved, .. } => saved.record,
+            _ => source.table,
+        };
+        let complete = |current: &TableRecord| {
+            let (mut new, mut options) = (current.clone(), TableOptions::of(current)?);
+            if current.id == table.id && options.withheld.take().is_some() {
+                // A revision is a time, so it shows which policies were put in this cluster.
+                options.policies.retain(|_, it| it.revision >= current.created_ms);
+                let stored = TableOptions::of(&old)?.inherited_by(Heir::successor(&old, current));
+                for (resource, policy) in stored.policies {
+                    options.policies.entry(resource).or_insert(policy);
+                }
+                new.options = Some(options.to_json()?);
+                add_paused_triggers(&old, &mut new);
+            }
+            Ok(new)
+        };
+        let changed = self.tables.change_record(name, "updated", cx, complete).await?;
+        self.tables.complete(&changed, cx).await;
+        let mut description = describe(&changed);
+        description.notes = trigger_notes(&old, name, &changed.settings);
+        Ok(Some(description))
+    }
+}
