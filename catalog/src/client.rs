@@ -9,6 +9,7 @@ use stator_model::api::{DeleteItem, GetItem, PutItem, Query, QueryAnswer, Update
 use stator_model::schema::TableStatus;
 use stator_model::{EncodedItem, Error, Item, Result};
 
+use crate::indexes::kind_of;
 use crate::nodes::{self, NodeState};
 use crate::partitions::{self, StoredPartition};
 use crate::reconcile::Records;
@@ -268,6 +269,15 @@ impl<T: CatalogTransport> Records for CatalogClient<T> {
 
     async fn free_name(&self, table: &TableRecord) -> Result<()> {
         held(self.0.delete(requests::free_name(table)).await).map(drop)
+    }
+
+    async fn is_closed(&self, table: &TableRecord) -> Result<bool> {
+        let item = self.get(record_key(kind_of(&table.name), &table.name)).await?;
+        Ok(item.is_some_and(|item| item.get(requests::CLOSED_ID) == Some(&table.id_value())))
+    }
+
+    async fn set_closed(&self, table: &TableRecord) -> Result<bool> {
+        held(self.0.update(requests::set_closed(table)).await)
     }
 
     async fn store_successor(

@@ -4,9 +4,10 @@
 //! - A `CREATING` table: its replicas are created. When every partition has a leader that serves
 //!   and has applied the table's settings, the table becomes `ACTIVE`.
 //! - An `ACTIVE` table with new settings: all partitions apply them.
-//! - A `DELETING` table: its partitions are closed, and then its replicas are removed. When no
-//!   partition has a quorum left, the table's record is deleted, which frees its name. If replicas
-//!   are left, it is recorded as dropped first. A truncated table gets a `CREATING` successor.
+//! - A `DELETING` table: its partitions are closed, its record says so, and then its replicas are
+//!   removed. When no partition has a quorum left, the table's record is deleted, which frees its
+//!   name. If replicas are left, it is recorded as dropped first. A truncated table gets a
+//!   `CREATING` successor.
 //! - A dropped table: its replicas are removed from nodes that could not be reached before. Then
 //!   its record is deleted, too.
 //!
@@ -100,6 +101,17 @@ pub trait Records {
     ) -> impl Future<Output = Result<bool>> + Send {
         async { Ok(false) }
     }
+    /// Whether [`Records::set_closed`] has marked this table.
+    #[doc(hidden)]
+    fn is_closed(&self, _table: &TableRecord) -> impl Future<Output = Result<bool>> + Send {
+        async { Ok(false) }
+    }
+    /// Records that the replicas of a `DELETING` table may be removed. Returns false if the table
+    /// does not exist any more. Needs format 8.
+    #[doc(hidden)]
+    fn set_closed(&self, _table: &TableRecord) -> impl Future<Output = Result<bool>> + Send {
+        async { Ok(true) }
+    }
     /// Replaces a truncated table by an empty one. Returns false if `table` is outdated.
     #[doc(hidden)]
     fn store_successor(
@@ -142,6 +154,11 @@ pub trait Cluster {
     /// Whether the cluster's format allows records of single partitions.
     #[doc(hidden)]
     fn writes_partition_records(&self) -> bool {
+        false
+    }
+    /// Whether the cluster's format allows [`Records::set_closed`].
+    #[doc(hidden)]
+    fn records_closed_tables(&self) -> bool {
         false
     }
     /// Makes the partitions of a table finish their transactions and commit no more. Returns
@@ -291,7 +308,7 @@ async fn all_configured(cluster: &impl Cluster, table: &TableRecord) -> bool {
 /// Before that, a node that does not know of the deletion could send a request for a new table with
 /// this name to the old one.
 async fn delete(cluster: &impl Cluster, table: &TableRecord) -> Result<bool> {
-    if !cluster.close(table).await {
+    if !close(cluster, table).await? {
         return Ok(false);
     }
     let mut partitions = possible_groups(table);
@@ -315,6 +332,16 @@ async fn delete(cluster: &impl Cluster, table: &TableRecord) -> Result<bool> {
         }
     }
     Ok(false)
+}
+
+/// Returns whether the replicas of a table may be removed. That decision is stored first, because
+/// the next controller cannot ask partitions whose replicas are removed (R54).
+async fn close(cluster: &impl Cluster, table: &TableRecord) -> Result<bool> {
+    if !cluster.records_closed_tables() {
+        return Ok(cluster.close(table).await);
+    }
+    Ok(cluster.records().is_closed(table).await?
+        || cluster.close(table).await && cluster.records().set_closed(table).await?)
 }
 
 /// The groups of a table that may have replicas. A parent that has not closed can still create its
@@ -389,5 +416,7 @@ fn by_node(partitions: &[PartitionRecord]) -> BTreeMap<NodeId, Vec<&PartitionRec
     nodes
 }
 
+#[cfg(test)]
+mod closing_tests;
 #[cfg(test)]
 mod tests;

@@ -200,6 +200,22 @@ pub fn set_node_state(node: NodeId, state: NodeState) -> PutItem {
     }
 }
 
+/// The attribute of a table's record that has the id of a closed table. The successor of a
+/// truncated table keeps the attribute, but has another id.
+pub(crate) const CLOSED_ID: &str = "closed_id";
+
+/// Marks a table as closed. The condition fails if the name is free, or belongs to another table.
+pub(crate) fn set_closed(table: &TableRecord) -> UpdateItem {
+    UpdateItem {
+        table_name: name(),
+        key: record_key(kind_of(&table.name), &table.name),
+        update_expression: Some(format!("SET {CLOSED_ID} = :id")),
+        condition_expression: Some("table_id = :id".into()),
+        expression_attribute_values: [(":id".to_owned(), table.id_value())].into(),
+        ..UpdateItem::default()
+    }
+}
+
 /// Deletes a table's record, which frees its name. The condition fails if the name belongs to
 /// another table.
 pub fn free_name(table: &TableRecord) -> DeleteItem {

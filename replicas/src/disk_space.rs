@@ -206,10 +206,10 @@ impl DiskSpace {
         self.free().is_none_or(|free| free >= self.min_free)
     }
 
-    /// Whether there is enough free space to reopen a failed engine: an eighth of `min_free`, the
-    /// size of the spare file.
+    /// Whether there is enough free space to reopen a failed engine: half the size of the spare
+    /// file, because the node may have used a part of that.
     pub fn has_room_to_open(&self) -> bool {
-        self.free().is_none_or(|free| free >= self.min_free / 8)
+        self.free().is_none_or(|free| free >= self.min_free / 16)
     }
 
     /// Whether less than half of `min-free` is free, so that followers here refuse entries, too.

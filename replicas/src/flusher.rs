@@ -51,6 +51,16 @@ impl EngineLosses {
         self.reopened.fetch_add(1, Ordering::SeqCst);
     }
 
+    /// Call this before a replica reports an entry as applied that the engine lacks.
+    pub(crate) fn fall_behind(&self, group: GroupId) {
+        self.behind.lock().insert(group);
+    }
+
+    #[cfg(test)]
+    pub(crate) fn is_behind(&self, group: GroupId) -> bool {
+        self.behind.lock().contains(&group)
+    }
+
     pub fn has_reopened_within(&self, time: Duration, now_ns: u64) -> bool {
         let last_ns = *self.reopened_ns.lock();
         last_ns.is_some_and(|last_ns| Duration::from_nanos(now_ns.saturating_sub(last_ns)) < time)

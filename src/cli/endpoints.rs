@@ -303,7 +303,7 @@ impl Connection {
             let advice = "The node runs an older version. Upgrade it, or name an upgraded node in --endpoints.";
             return Failure::refused(format!("{error}\n{advice}"));
         }
-        if error.is_throttled() {
+        if passes_by_itself(&error) {
             let advice = "Nothing was changed. Try again in a moment.";
             return Failure::refused(format!("{error}\n{advice}"));
         }
@@ -346,6 +346,16 @@ impl Connection {
 /// Adds `http://` to an address without a scheme.
 pub(crate) fn with_scheme(address: &str) -> String {
     if address.contains("://") { address.to_owned() } else { format!("http://{address}") }
+}
+
+/// Whether a request was refused only for the moment. A limit of the cluster and a full disk stay
+/// until somebody acts, and their messages say how.
+fn passes_by_itself(error: &stator_client::Error) -> bool {
+    match error.code() {
+        Some(ErrorCode::IndexChangeInProgress) => true,
+        Some(ErrorCode::StorageFull) => false,
+        _ => error.is_throttled() && error.kind() != ErrorKind::LimitExceeded,
+    }
 }
 
 fn missing_table(error: &stator_client::Error, table: Option<&str>) -> Failure {

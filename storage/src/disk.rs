@@ -9,11 +9,14 @@ use std::io;
 use std::sync::Arc;
 
 mod crash;
+pub(crate) mod directories;
 mod memory;
 mod real;
 mod sparse;
 
 pub use self::crash::{Crash, CrashDisk, Fault, FaultOp};
+#[doc(hidden)]
+pub use self::directories::create_directories;
 pub use self::memory::MemoryDisk;
 pub use self::real::RealDisk;
 #[cfg(feature = "engine-fjall")]

@@ -14,7 +14,7 @@
 //! - `health`: which nodes are lost. `survey`: the state of each partition. `load`: its entries per
 //!   second.
 //! - `goal`: the voters that a partition should have. `plan`: its next step. `balance` and
-//!   `shares`: the moves that even out the nodes.
+//!   `shares`: the moves that even out the nodes. `overdue`: the copies that lose their slots.
 //! - `full_disks`: the moves off nodes that refuse writes. `recording`: the writes to the catalog.
 //! - `report_changes`: reports of only the changed replicas. `inputs`: whether anything has changed.
 
@@ -24,6 +24,7 @@ mod goal;
 mod health;
 mod inputs;
 mod load;
+mod overdue;
 mod plan;
 mod recording;
 mod report;
@@ -42,6 +43,7 @@ use stator_storage::mutation::{Mutation, planted};
 use self::health::Health;
 use self::inputs::Inputs;
 use self::load::Loads;
+use self::overdue::Learners;
 use self::plan::Plan;
 use self::recording::{confirm_steps, update_records};
 pub use self::report::{NodeReport, ReplicaReport, ReplicaState};
@@ -129,6 +131,7 @@ pub struct Controller {
     replace_after: Option<Duration>,
     moves: BTreeMap<GroupId, Move>,
     loads: Loads,
+    learners: Learners,
     /// The inputs of the last pass, if it found nothing to do.
     settled: Option<Inputs>,
     /// The lost nodes that have been logged.
@@ -197,7 +200,8 @@ impl Controller {
         let partitions = survey(&health, &tables, copies, &rule, &self.loads);
         let compare = |leader, record: &PartitionRecord| groups.compare_members(leader, record);
         let had_moves = !self.moves.is_empty();
-        let mut plan = plan::plan(&health, &partitions, &mut self.moves, &compare);
+        let overdue = self.learners.update(&partitions, now);
+        let mut plan = plan::plan(&health, &partitions, &mut self.moves, &overdue, &compare);
         self.log(&health, &plan);
         confirm_steps(cluster, &tables, &mut plan).await;
 

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use stator_consensus::{Change, GroupId, NodeId, Role};
 
 use super::health::Health;
+use super::overdue::Overdue;
 use super::shares::{Holding, Move, MoveLimit, Shares};
 use super::survey::{Leader, Partition};
 use super::{ComparisonState, Step};
@@ -71,6 +72,7 @@ pub(super) struct Planner<'a> {
     pub(super) busy: BTreeSet<NodeId>,
     pub(super) plan: Plan,
     compare: &'a dyn Fn(NodeId, &PartitionRecord) -> ComparisonState,
+    overdue: &'a Overdue,
     incoming: BTreeMap<NodeId, Incoming>,
     outgoing: BTreeMap<NodeId, Outgoing>,
 }
@@ -80,6 +82,7 @@ pub(super) fn plan<'a>(
     health: &'a Health<'a>,
     partitions: &'a [Partition<'a>],
     moves: &'a mut BTreeMap<GroupId, Move>,
+    overdue: &'a Overdue,
     compare: &'a dyn Fn(NodeId, &PartitionRecord) -> ComparisonState,
 ) -> Plan {
     let holdings = partitions.iter().map(|partition| Holding {
@@ -98,6 +101,7 @@ pub(super) fn plan<'a>(
         busy: BTreeSet::new(),
         plan: Plan::default(),
         compare,
+        overdue,
         incoming: BTreeMap::new(),
         outgoing: BTreeMap::new(),
     };
@@ -216,7 +220,11 @@ impl<'a> Planner<'a> {
 
     fn reserve(&mut self, node: NodeId, partition: &Partition<'a>) {
         let incoming = self.incoming.entry(node).or_default();
-        let slots = if partition.bytes >= LARGE_BYTES { 2 } else { 1 };
+        let slots = match partition.bytes {
+            _ if self.overdue.contains(&(partition.group(), node)) => 0,
+            LARGE_BYTES.. => 2,
+            _ => 1,
+        };
         if let Some(leader) = partition.leader {
             self.outgoing.entry(leader.node).or_default().slots += slots;
         }

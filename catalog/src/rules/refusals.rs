@@ -4,16 +4,18 @@
 use std::collections::BTreeMap;
 
 use stator_consensus::NodeId;
-use stator_model::error::ErrorCode;
+use stator_model::error::{ErrorCode, Retry};
 use stator_model::schema::TableStatus;
 use stator_model::{Error, ErrorKind, Result};
 
-use super::{Rule, TablePlacement, zone_limit};
+use super::{LabelledNode, Rule, TablePlacement, zone_limit};
 use crate::nodes::{COPIES_DEFAULT, NodeState, catalog_copies};
 use crate::records::{CATALOG_TABLE, TableRecord};
 
+/// Only an operator can end this refusal, so clients need not retry.
 fn too_few_nodes(what: String) -> Error {
-    Error::new(ErrorKind::LimitExceeded, what).with_code(ErrorCode::TooFewNodes)
+    let error = Error::new(ErrorKind::LimitExceeded, what);
+    error.with_code(ErrorCode::TooFewNodes).with_retry(Retry::Never)
 }
 
 impl Rule<'_> {
@@ -32,6 +34,18 @@ impl Rule<'_> {
     fn shortage(&self, setting: u8) -> Option<String> {
         if !self.restricts() {
             return None;
+        }
+        if let Some(label) = &self.placement.label
+            && !self.active().any(|node| self.matches_labels(node.id))
+        {
+            let is_draining = |node: &LabelledNode| {
+                node.state == NodeState::Draining && self.matches_labels(node.id)
+            };
+            let which = if self.nodes.iter().any(is_draining) { "active node" } else { "node" };
+            return Some(format!(
+                "cannot be placed, because no {which} has the label {label}: start nodes with \
+                 that label, or choose another one"
+            ));
         }
         let nodes = match &self.placement.label {
             Some(label) => format!("active nodes with the label {label}"),
@@ -53,10 +67,14 @@ impl Rule<'_> {
         zones.retain(|_, count| *count >= limit);
         let full = zones.into_keys().collect::<Vec<_>>().join(", ");
         let zone = if full.is_empty() { full } else { format!(" other than {full}") };
+        let cause = match found < self.admitted_count {
+            true => format!(", because strict zones allow {limit} per zone"),
+            false => String::new(),
+        };
         (found < copies).then(|| {
             format!(
-                "has {found} of the {copies} {nodes} that it needs, because strict zones allow \
-                 {limit} per zone: add such a node in a zone{zone}"
+                "has {found} of the {copies} {nodes} that it needs{cause}: add such a node in a \
+                 zone{zone}"
             )
         })
     }

@@ -66,6 +66,28 @@ fn the_last_nodes_with_a_label_are_not_drained() {
 }
 
 #[test]
+fn a_refusal_names_its_cause_and_asks_for_no_retry() {
+    let mut nodes = [1, 2, 3, 4].map(node_record).map(LabelledNode::without_labels);
+    let refusal = |nodes: &[LabelledNode], is_strict| {
+        let rule = Rule::new(nodes, is_strict).with(placement(Some("eu"), None));
+        let error = rule.initial_copies(3).expect_err("too few nodes");
+        assert_eq!(error.retry(), stator_model::error::Retry::Never);
+        error.message().to_owned()
+    };
+    for is_strict in [false, true] {
+        assert!(refusal(&nodes, is_strict).contains("because no node has the label eu:"));
+    }
+    nodes[0].labels.names.insert("eu".to_owned());
+    assert!(
+        refusal(&nodes, true).contains("1 of the 3 active nodes with the label eu that it needs:")
+    );
+    nodes[3].labels.names.insert("eu".to_owned());
+    assert!(refusal(&nodes, true).contains("because strict zones allow 1 per zone"));
+    (nodes[0].state, nodes[3].state) = (NodeState::Draining, NodeState::Draining);
+    assert!(refusal(&nodes, true).contains("no active node has the label eu"));
+}
+
+#[test]
 fn a_restore_keeps_the_placement() {
     let mut table = confined_table();
     Overrides::default().apply(&mut table).expect("nothing is overridden");

@@ -6,7 +6,9 @@ use std::time::Duration;
 use stator_consensus::{GroupId, NodeId};
 use stator_storage::partition::split::{SplitAnswer, SplitRefusal};
 
+use super::description::lack_of_space;
 use super::heat::{Heat, NodeSurvey};
+use super::turns::Turns;
 use super::{Obstacle, SplitReason, SplitTiming, obstacle, partitions_max};
 use crate::mirror::TableMirror;
 use crate::partitions::check_cluster_limit;
@@ -43,6 +45,13 @@ struct Refusals {
 pub struct Chooser {
     /// The partitions above the split size, by table id.
     large: BTreeMap<u32, Vec<GroupId>>,
+    /// The hashes that divide the bytes of large partitions evenly. The others are halved.
+    medians: BTreeMap<GroupId, u64>,
+    /// The partitions that are large because of one partition key, with its hash.
+    large_keys: BTreeMap<GroupId, u64>,
+    /// The nodes that refuse writes because of their disks.
+    full_disks: BTreeSet<NodeId>,
+    turns: Turns,
     heat: Heat,
     /// The hot partitions that a node with capacity may lead.
     relievable: BTreeSet<GroupId>,
@@ -60,10 +69,28 @@ impl Chooser {
     pub fn set_surveys(&mut self, surveys: &BTreeMap<NodeId, NodeSurvey>, now: Duration) {
         self.heat.update(surveys);
         self.refused.retain(|_, it| now < it.last + FORGET_AFTER);
+        self.turns.forget_old(now);
         self.large.clear();
         for group in surveys.values().flat_map(|it| &it.large) {
             self.large.entry((group.0 >> 32) as u32).or_default().push(*group);
         }
+    }
+
+    /// Records where the leaders would divide their large partitions, and which ones they cannot
+    /// divide because of one partition key. Both have a hash for each group.
+    #[doc(hidden)]
+    pub fn set_divisions(
+        &mut self,
+        medians: BTreeMap<GroupId, u64>,
+        large_keys: BTreeMap<GroupId, u64>,
+    ) {
+        (self.medians, self.large_keys) = (medians, large_keys);
+    }
+
+    /// Records which nodes refuse writes because of their disks.
+    #[doc(hidden)]
+    pub fn set_full_disks(&mut self, nodes: BTreeSet<NodeId>) {
+        self.full_disks = nodes;
     }
 
     /// Finds the hot partitions whose load another node may take. Only these split by load. `rule`
@@ -85,6 +112,35 @@ impl Chooser {
         self.heat.lasting().next().is_some()
     }
 
+    /// Records that a partition has its node's only slot for splits, whether it answers or not.
+    #[doc(hidden)]
+    pub fn record_order(&mut self, parent: GroupId, now: Duration) {
+        self.turns.record(parent, now);
+    }
+
+    /// Orders the tables for a pass: the one that has waited longest comes first. Returns the ids
+    /// of those that must begin no split, because they were just refused and others wait.
+    #[doc(hidden)]
+    pub fn take_turns(
+        &self,
+        tables: &mut [TableRecord],
+        timing: &SplitTiming,
+        now: Duration,
+    ) -> BTreeSet<u32> {
+        tables.sort_by_cached_key(|table| self.turns.of_table(table.id));
+        let is_refused = |table: &&TableRecord| {
+            let mut refusals = table.partitions.iter().filter_map(|it| self.refused.get(&it.group));
+            refusals.any(|it| now < it.last + AUTOMATIC_PAUSE)
+        };
+        let (refused, others): (Vec<_>, Vec<_>) = tables.iter().partition(is_refused);
+        // A table's next split is known only after its last one, so a reservation counts, too.
+        let do_others_wait = others.into_iter().any(|table| {
+            !table.lineage.state.reservations.is_empty()
+                || !self.choose(table, timing, now).is_empty()
+        });
+        refused.into_iter().filter(|_| do_others_wait).map(|table| table.id).collect()
+    }
+
     /// Records a leader's answer to an order.
     pub fn record_answer(&mut self, parent: GroupId, answer: &SplitAnswer, now: Duration) {
         if let SplitAnswer::Refused(why) = *answer {
@@ -95,10 +151,10 @@ impl Chooser {
 
     /// Whether the surveys have found no large or hot partition.
     pub fn is_idle(&self) -> bool {
-        self.large.is_empty() && !self.has_heat()
+        self.large.is_empty() && self.large_keys.is_empty() && !self.has_heat()
     }
 
-    /// The splits that a table can begin, most urgent first.
+    /// The splits that a table can begin, most urgent first. Those that have failed come last.
     pub fn choose(&self, table: &TableRecord, timing: &SplitTiming, now: Duration) -> Vec<Choice> {
         let mut choices = self.needed(table);
         choices.retain(|Choice { parent, reason, .. }| {
@@ -109,6 +165,7 @@ impl Chooser {
                 && table.reservation(*parent).is_none()
                 && obstacle(table, *reason, timing).is_none()
         });
+        choices.sort_by_key(|choice| self.turns.of_partition(choice.parent));
         choices
     }
 
@@ -134,7 +191,7 @@ impl Chooser {
         }
         let reserved = table.lineage.state.reservations.iter().map(|it| (it.parent, it.reason));
         let needed = self.needed(table).into_iter().map(|it| (it.parent, it.reason));
-        needed.chain(reserved).find_map(|(parent, reason)| {
+        let refused = needed.chain(reserved).find_map(|(parent, reason)| {
             let why = match obstacle(table, reason, timing) {
                 Some(it @ (Obstacle::FixedStream | Obstacle::PartitionLimit))
                     if reason != SplitReason::Command =>
@@ -146,11 +203,23 @@ impl Chooser {
                 }
                 _ => {
                     let refusals = self.refused.get(&parent)?;
+                    // A leader cannot tell why the steps of its split were not accepted.
+                    let lack =
+                        table.current(parent).and_then(|it| lack_of_space(it, &self.full_disks));
                     (refusals.last >= refusals.first + REPORT_AFTER)
-                        .then(|| refusals.why.to_string())?
+                        .then(|| lack.unwrap_or_else(|| refusals.why.to_string()))?
                 }
             };
             Some(format!("table {name} cannot split by {}: {why}", reason.name()))
+        });
+        refused.or_else(|| {
+            let hash = table.partitions.iter().find_map(|it| self.large_keys.get(&it.group))?;
+            (!table.lineage.state.is_manual).then(|| {
+                format!(
+                    "one partition key of table {name} (hash {hash:016x}) makes its partition too \
+                     large, and no split can divide it: spread its items over more keys"
+                )
+            })
         })
     }
 
@@ -173,7 +242,11 @@ impl Chooser {
             reason,
         }));
         let large = self.large.get(&table.id).into_iter().flatten();
-        choices.extend(large.filter_map(|it| halve(table.current(*it)?, SplitReason::Size)));
+        choices.extend(large.filter_map(|parent| {
+            let (partition, reason) = (table.current(*parent)?, SplitReason::Size);
+            let Some(&hash) = self.medians.get(parent) else { return halve(partition, reason) };
+            partition.can_divide_at(hash).then_some(Choice { parent: *parent, hash, reason })
+        }));
         choices
     }
 }
@@ -186,7 +259,7 @@ fn halve(partition: &PartitionRecord, reason: SplitReason) -> Option<Choice> {
 /// The current partitions that split if the widest range is halved until the table has the wanted
 /// number. So the result does not depend on which splits finish first. A request that doubles the
 /// number halves each of its partitions instead.
-fn wanted(table: &TableRecord) -> Vec<Choice> {
+pub(super) fn wanted(table: &TableRecord) -> Vec<Choice> {
     let Some(count) = table.lineage.state.wanted_partitions else { return Vec::new() };
     let mut ranges = BinaryHeap::new();
     for (at, partition) in table.partitions.iter().enumerate() {

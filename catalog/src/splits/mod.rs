@@ -4,7 +4,7 @@
 //! retires the parent. Each step can be repeated, and two controllers may run at once.
 //!
 //! - `state`: the reservations and switches in a table's record.
-//! - `choice`, `heat`: which partitions split.
+//! - `choice`, `heat`: which partitions split. `turns`: in which order.
 //! - `plan`: the decisions. `steps`: the writes to the catalog. `pass`: the calls to the nodes.
 //! - `recovery`: what the recovery from a loss reads and writes.
 //!
@@ -21,9 +21,12 @@ mod state;
 mod steps;
 #[cfg(test)]
 mod tests;
+mod turns;
 
 pub use self::choice::{Choice, Chooser};
 pub use self::description::describe;
+#[doc(hidden)]
+pub use self::description::disk_obstacle;
 pub use self::heat::{HotPartition, NodeSurvey};
 pub use self::pass::{Parents, SplitPass, has_work};
 pub(crate) use self::plan::{INDEX_PARTITIONS_MAX, are_descendants_safe};

@@ -54,8 +54,8 @@ pub fn has_work(table: &TableRecord, timing: &SplitTiming) -> bool {
 }
 
 impl<'a, C: Cluster, P: Parents> SplitPass<'a, C, P> {
-    /// Advances all tables, and then reserves a chosen split for each node that leads none. Returns
-    /// whether no split is in progress or chosen.
+    /// Advances all tables, and then reserves a chosen split for each node that leads none, in the
+    /// order of `tables`. Returns whether no split is in progress or chosen.
     pub async fn run(
         &self,
         tables: &mut [TableRecord],

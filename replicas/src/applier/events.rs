@@ -57,6 +57,10 @@ impl ApplyEvent {
     pub(super) const fn adds_or_removes(&self) -> bool {
         matches!(self, Self::Add { .. } | Self::Remove { .. })
     }
+
+    pub(super) const fn installs(&self) -> bool {
+        matches!(self, Self::Install(_) | Self::Restore { .. } | Self::InstallationEnded(_))
+    }
 }
 
 /// The applier's mailbox. The hosts limit the pending bytes of each group.

@@ -5,8 +5,8 @@
 //! data. A replica serves no reads until it has caught up.
 //!
 //! If the disk is full, the engine stays open and readable until there is enough free space.
-//! Replicas can be added and removed meanwhile. A compaction may be the only way to free space, so
-//! the engine is also reopened periodically if the space allows it.
+//! Replicas can be added and removed meanwhile, and new leaders begin to serve. A compaction may be
+//! the only way to free space, so the engine is also reopened periodically if the space allows it.
 //!
 //! If the engine fails again although there is free space, it may have a damaged file that every
 //! compaction reads. Reopening does not help then. If other nodes have the data, the node stops,
@@ -19,6 +19,7 @@
 //! its own failure timer, which runs until the replica gets past the point of failure, because an
 //! engine may fail only at one chunk of a snapshot.
 
+use std::collections::BTreeSet;
 use std::ops::Bound;
 use std::time::Duration;
 
@@ -165,6 +166,7 @@ impl ApplyLoop {
             let merge_ns = merge_ns.unwrap_or(self.now_ns + MERGE_PAUSE_NS);
             recovery.stage = Stage::Space { merge_ns: Some(merge_ns) };
             self.add_and_remove_replicas();
+            self.pass_empty_entries();
             return Some(self.now_ns + REOPEN_PAUSE_NS);
         }
         if merge_ns.is_some() {
@@ -192,6 +194,35 @@ impl ApplyLoop {
         for event in first {
             self.handle(event);
         }
+    }
+
+    /// Reports empty entries as applied without writing them, unless their replica waits for other
+    /// work. Each term begins with one, and its leader serves no strong read before that. They
+    /// change no data, and the replay after the reopening stores their position.
+    fn pass_empty_entries(&mut self) {
+        let mut waiting = BTreeSet::new();
+        let (replicas, links) = (&mut self.replicas, &self.links);
+        let mut is_installing = false;
+        self.queue.retain(|event| {
+            is_installing |= event.installs();
+            let ApplyEvent::Apply(job) = event else { return true };
+            let replica = replicas.get_mut(&job.group).filter(|replica| {
+                matches!(replica.phase, Phase::Serving)
+                    && !is_installing
+                    && !waiting.contains(&job.group)
+                    && job.entries.first().is_some_and(|first| first.index == replica.applied + 1)
+                    && job.entries.iter().all(|entry| entry.data.is_empty())
+            });
+            let Some((replica, last)) = replica.zip(job.entries.last()) else {
+                waiting.insert(job.group);
+                return true;
+            };
+            links.losses.fall_behind(job.group);
+            replica.applied = last.index;
+            links.report_applied(last.index, job);
+            false
+        });
+        self.links.host.ring();
     }
 
     fn suspend(&mut self, recovery: &mut Recovery) -> Option<u64> {

@@ -126,6 +126,7 @@ struct Fixture {
     thread: JoinHandle<()>,
     replicas: Arc<Replicas>,
     views: Arc<Views>,
+    losses: Arc<EngineLosses>,
     /// Why the node was stopped.
     ends: Arc<Mutex<Vec<String>>>,
 }
@@ -173,6 +174,7 @@ impl Fixture {
         let fatal: Fatal = Arc::new(move |why| reported.lock().push(why));
         let damage =
             Inspector::new(engine.clone(), replicas.clone(), room.clone(), fatal.clone(), None);
+        let losses = Arc::new(EngineLosses::default());
         let links = ApplyLinks {
             host,
             engine: engine.clone(),
@@ -181,7 +183,7 @@ impl Fixture {
             fatal,
             recorder: Arc::new(NoRecorder),
             snapshots,
-            losses: Arc::new(EngineLosses::default()),
+            losses: losses.clone(),
             disk_space: room,
             views: views.clone(),
             damage: Arc::new(damage),
@@ -191,7 +193,7 @@ impl Fixture {
         let view = Arc::new(ReplicaView::default());
         apply.push(ApplyEvent::Add { group: GROUP, applier, applied: 10, view });
         let mailbox = ApplyMailbox(apply);
-        Self { engine, log, disk, mailbox, inbox, thread, replicas, views, ends }
+        Self { engine, log, disk, mailbox, inbox, thread, replicas, views, losses, ends }
     }
 
     fn fail_next(&self, fails: Fails) {

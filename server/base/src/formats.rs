@@ -14,6 +14,10 @@ pub const WITH_UNIQUE_EVENT_IDS: u32 = 8;
 /// The format from which the store has the last settings of tables, a table's options record its
 /// earlier expiry and the splits of its indexes, and a starting restore holds its backup.
 pub const WITH_TABLE_SETTINGS: u32 = 8;
+/// The format from which a table's record says that its partitions are closed (R54).
+pub const WITH_CLOSED_TABLES: u32 = 8;
+/// The format from which leaders report the hash at which a large partition should split (R70).
+pub const WITH_MEDIAN_SPLITS: u32 = 8;
 /// The format from which the cluster records damage in its backups, and backs up its settings.
 pub const WITH_CHECKED_BACKUPS: u32 = 7;
 /// The format from which tables may have backup schedules.

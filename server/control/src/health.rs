@@ -41,6 +41,7 @@ impl NodeParts {
         }
         if !self.state.has_joined() {
             reasons.push("the node has not connected to the catalog yet".to_owned());
+            reasons.extend(self.resources.disk_space.reads_refusal().map(str::to_owned));
             reasons.extend(self.membership.missing_founders());
             reasons.extend(self.peers.iter().flat_map(|peers| peers.identity_errors()));
         }

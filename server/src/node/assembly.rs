@@ -101,6 +101,8 @@ pub(super) fn start_replication(
         if faults.is_disk_full() { Ok(0) } else { disks.free_bytes(dir) }
     });
     let disk_space = Arc::new(disk_space.for_merges_of(stores.engine.clone()));
+    // The disk may fill before the first flush, which also renews the file.
+    disk_space.keep_spare();
     let peers = has_peers.then(|| {
         let own = OwnIdentity::new(identity.own, *incarnation, &identity.founders(config));
         let on_drop = replicas.clone();

@@ -5,18 +5,21 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures::future::{join, join_all};
+use stator_catalog::reconcile::Records as _;
 use stator_model::api::{
     BatchWriteItem, DeleteTable, GetItem, Operation, PutItem, Query, Scan, StreamSwitch,
-    TransactAction, TransactGetItems, TransactWriteItems, UpdateItem, UpdateTable, WriteRequest,
+    TransactAction, TransactGetItems, TransactWriteItems, TruncateTable, UpdateItem, UpdateTable,
+    WriteRequest,
 };
 use stator_model::error::ErrorCode;
 use stator_model::key::Key;
 use stator_model::schema::StreamView;
 use stator_model::{EncodedItem, ErrorKind, Item, Result};
 use stator_replicas::Replica;
+use stator_replicas::lifecycle::ReplicaName;
 use stator_replicas::transactions::{Call, Reply, TransactionService, Work};
 use stator_server_data::config::NodeConfig;
-use stator_server_data::formats::{NEWEST, WITH_TRANSACTIONS};
+use stator_server_data::formats::{WITH_CLOSED_TABLES, WITH_TRANSACTIONS};
 use stator_storage::partition::transactions::{
     Commit, Owner, Part, Place, Running, Step, StepOutcome,
 };
@@ -75,12 +78,13 @@ impl Cluster {
 
     async fn start_with(config: NodeConfig) -> Self {
         let directory = tempfile::tempdir().expect("a directory");
+        let format = config.newest_format;
         let nodes = start_cluster_with(directory.path(), config).await;
         for name in ["home", "other"] {
             call(&nodes[0], new_table(name)).await.expect("created");
         }
         until("the newest format", async || {
-            nodes.iter().all(|it| it.inner.catalog.written_format() == NEWEST)
+            nodes.iter().all(|it| it.inner.catalog.written_format() == format)
         })
         .await;
         for dir in nodes.iter().map(|node| node.inner.membership.dir.as_ref().expect("on disk")) {
@@ -195,6 +199,45 @@ async fn an_attempt_ends_as_its_home_has_decided_whoever_meets_its_lock() {
     call(node, DeleteTable { table_name: "home".into() }).await.expect("deleted");
     assert_eq!(cluster.value("other", "orphan").await, 5, "the home was closed first");
     cluster.stop().await;
+}
+
+/// Continues after a controller that has stopped when it had removed replicas of `home`. It has
+/// stored no mark, as before format 8.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_interrupted_truncation_or_deletion_ends_and_releases_its_locks() {
+    for newest_format in [WITH_CLOSED_TABLES - 1, WITH_CLOSED_TABLES] {
+        let cluster = Cluster::start_with(NodeConfig { newest_format, ..Default::default() }).await;
+        let (node, service) = (&cluster.nodes[0], &cluster.nodes[0].inner.service);
+        let records = || service.records(&service.background_context(PATIENCE));
+        for (is_truncated, removed) in [(true, 3), (false, 2)] {
+            let (home, other) = (cluster.leader("home").await.1, cluster.leader("other").await.1);
+            let old = records().table("home").await.expect("read").expect("a table");
+            let running = cluster.prepare(&home, vec![add("other", "a", 5).into()]).await;
+            for node in &cluster.nodes[..removed] {
+                let name = ReplicaName { group: home.spec.group, added_at: 0 };
+                node.inner.lifecycle.remove_replicas(vec![name]).await.expect("removed");
+            }
+            assert!(other.locks.has_records());
+            drop(running);
+            match is_truncated {
+                true => drop(call(node, TruncateTable::new("home")).await.expect("begun")),
+                false => drop(call(node, DeleteTable { table_name: "home".into() }).await),
+            }
+            until("the end", async || match records().table("home").await {
+                Ok(Some(new)) => is_truncated && new.id != old.id && !new.is_truncating(),
+                found => found.is_ok() && !is_truncated,
+            })
+            .await;
+            assert_eq!(cluster.value("other", "a").await, 0);
+            // A successor keeps the mark of its predecessor.
+            let is_marked = is_truncated && newest_format >= WITH_CLOSED_TABLES;
+            assert_eq!(records().is_closed(&old).await, Ok(is_marked));
+        }
+        for node in &cluster.nodes {
+            node.wait_ready(PATIENCE).await.expect("ready");
+        }
+        cluster.stop().await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

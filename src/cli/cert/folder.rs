@@ -11,9 +11,9 @@
 //! A certificate that is replaced stays beside the new one as `FILE.old-SERIAL`, to be revoked.
 //! Only the owner can read a folder, a private key or the secret.
 
-use std::fs::{self, DirBuilder, Permissions};
+use std::fs::{self, Permissions};
 use std::io::{self, Write as _};
-use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
 use stator_tls::files::{ADMIN, AUTHORITY, NODE, Pair, REGIONS, SECRET};
@@ -240,7 +240,7 @@ fn copy(from: &Path, to: &Path, mode: u32) -> Result<(), Failure> {
 fn write(path: &Path, bytes: &[u8], mode: u32) -> Result<(), Failure> {
     let dir = path.parent().unwrap_or(path);
     let attempt = || {
-        DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
+        stator_storage::disk::create_directories(dir, 0o700)?;
         let mut file = tempfile::NamedTempFile::new_in(dir)?;
         file.write_all(bytes)?;
         file.as_file().set_permissions(Permissions::from_mode(mode))?;

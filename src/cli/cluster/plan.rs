@@ -259,7 +259,7 @@ fn refuse_foreign(dir: &Path) -> Result<(), Failure> {
 /// lock different files with the same name.
 fn lock(dir: &Path) -> Result<File, Failure> {
     let refused = |error: io::Error| Failure::refused(format!("{}: {error}", dir.display()));
-    fs::create_dir_all(dir).map_err(refused)?;
+    stator_storage::disk::create_directories(dir, 0o777).map_err(refused)?;
     let mut open = OpenOptions::new();
     let lock =
         open.create(true).truncate(false).write(true).open(dir.join(LOCK)).map_err(refused)?;

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use rustix::fs::{FallocateFlags, fallocate};
 use rustix::io::Errno;
 
+use crate::disk::directories::{create_directories, sync_name};
 use crate::disk::{Disk, DiskFile};
 
 /// Larger writes are split. Linux caches a write in one folio of its size, and each later sync of a
@@ -35,12 +36,10 @@ impl RealDisk {
     /// An error of the operating system.
     pub fn open(path: impl AsRef<Path>) -> io::Result<Self> {
         let path = path.as_ref().to_owned();
-        std::fs::create_dir_all(&path)?;
+        create_directories(&path, 0o777)?;
         let directory = File::open(&path)?;
-        if let Some(above) = path.parent().filter(|above| !above.as_os_str().is_empty()) {
-            // Makes the directory's own name durable.
-            File::open(above)?.sync_all()?;
-        }
+        // The process that has created the directory may have died before its sync.
+        sync_name(&path)?;
         Ok(Self { path, directory })
     }
 

@@ -16,6 +16,7 @@ use std::sync::Arc;
 
 use super::Engine;
 use super::memory::MemoryEngine;
+use crate::disk::directories::{create_directories, sync_directory, sync_name, sync_tree};
 use crate::error::{Error, Result};
 
 /// The version of the directory layout, which the marker file records.
@@ -161,9 +162,10 @@ pub fn open(dir: &Path, kind: EngineKind, options: &EngineOptions) -> Result<Ope
         );
         return Err(refusal(dir, std::io::ErrorKind::Unsupported, message));
     }
-    fs::create_dir_all(dir).map_err(|e| Error::io(format!("creating {}", dir.display()), &e))?;
+    create_directories(dir, 0o777)
+        .map_err(|e| Error::io(format!("creating {}", dir.display()), &e))?;
     claim(dir, kind)?;
-    match kind {
+    let opened: Opened = match kind {
         #[cfg(feature = "engine-fjall")]
         EngineKind::Fjall => super::fjall::FjallEngine::open(dir, options),
         #[cfg(feature = "engine-sled")]
@@ -172,7 +174,14 @@ pub fn open(dir: &Path, kind: EngineKind, options: &EngineOptions) -> Result<Ope
         // message uses `options` to avoid a warning in builds without a disk engine.
         #[allow(unreachable_patterns)]
         _ => Err(refusal(dir, std::io::ErrorKind::Unsupported, format!("{options:?}"))),
-    }
+    }?;
+    // Neither engine syncs the names of all directories that it creates, and the log is about to
+    // rely on them.
+    sync_tree(&dir.join("data"))
+        .and_then(|()| sync_directory(dir))
+        .and_then(|()| sync_name(dir))
+        .map_err(|e| Error::io(format!("syncing the directories of {}", dir.display()), &e))?;
+    Ok(opened)
 }
 
 /// Marks a directory's engine as trusted from its next start on. An operator has to decide this,
@@ -287,8 +296,7 @@ pub(super) fn remove(path: &Path) -> Result<()> {
 
 /// Makes a directory's entries durable.
 pub(super) fn sync_dir(dir: &Path) -> Result<()> {
-    File::open(dir)
-        .and_then(|dir| dir.sync_all())
+    sync_directory(dir)
         .map_err(|e| Error::io(format!("syncing the directory {}", dir.display()), &e))
 }
 

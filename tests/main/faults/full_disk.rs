@@ -113,6 +113,26 @@ fn writes_are_refused_at_the_reserve_and_reads_continue() {
     assert!(!stderr.contains("the engine failed") && !stderr.contains("panicked"), "{stderr}");
 }
 
+#[test]
+fn refusals_name_their_cause_and_advise_no_retry() {
+    let Some(node) = Node::start(128, |_| {}) else { return };
+    let run = |line: &str| node.database.run(&Vec::from_iter(line.split(' ')));
+    let assert_lasting = |refused: CommandResult, cause| {
+        assert!(refused.err.contains(cause) && !refused.err.contains("Try again"), "{refused:?}");
+    };
+    assert_lasting(run("table create other --key id:S --label eu"), "no node has the label eu");
+    node.disk.fill_to(MIN_FREE - (2 << 20));
+    node.await_refusal();
+    assert_lasting(node.put("refused"), "disk is nearly full");
+
+    run("table split music").ok();
+    let splits = || run("table splits music --output json").json();
+    let cause = "the disk is full on node 1";
+    assert!(splits()["obstacle"].as_str().is_some_and(|it| it.contains(cause)), "{}", splits());
+    assert!(eventually(|| run("status").out.contains(cause)), "{:?}", run("status"));
+    assert!(eventually(|| splits()["splitting"] == 0), "the order keeps its node's slot");
+}
+
 /// Puts items of 64 KB until the disk is nearly full. Returns how many.
 fn fill_with_items(node: &Node, runtime: &Runtime) -> usize {
     let client = node.client();
@@ -309,6 +329,7 @@ fn a_node_recovers_in_place_from_a_completely_full_disk() {
 #[test]
 fn a_node_starts_and_ends_on_a_full_disk() {
     let Some(mut node) = Node::start(128, |_| {}) else { return };
+    assert!(node.disk.path().join("data/spare").exists(), "a ready node has its spare file");
     node.put("early").ok();
     node.disk.fill();
     let acknowledged = node.await_refusal();
@@ -328,6 +349,32 @@ fn a_node_starts_and_ends_on_a_full_disk() {
     node.process = Running::start(command(&node.disk, |_| {}));
     node.database = node.process.database();
     assert!(eventually(|| node.put("after").code == Some(0)));
+}
+
+/// Another program has also taken the space of the spare file.
+#[test]
+fn a_node_starts_and_serves_reads_without_one_free_byte() {
+    let Some(mut node) = Node::start(128, |_| {}) else { return };
+    // Their first entries need more than the rest of the journal's last page.
+    let many = ["table", "create", "many", "--key", "id:S", "--partitions", "100", "--wait"];
+    node.database.run(&many).ok();
+    node.put("early").ok();
+    let format =
+        || node.database.run(&["status", "--output", "json"]).json()["format_version"].take();
+    assert!(eventually(|| format() == stator_server::config::NodeConfig::default().newest_format));
+    for _ in 0..2 {
+        signal_and_wait(&mut node.process);
+        drop(std::fs::remove_file(node.disk.path().join("data/spare")));
+        node.disk.fill();
+        node.process = Running::start(command(&node.disk, |_| {}));
+        node.database = node.process.database();
+        node.assert_reads("early");
+        assert!(node.await_refusal().is_empty());
+        assert!(metric(&node.process, "stator_engine_failures_total") > 0);
+    }
+    node.disk.free_space();
+    assert!(eventually(|| node.put("after").code == Some(0)));
+    node.assert_reads("early");
 }
 
 /// Stops a node gracefully.

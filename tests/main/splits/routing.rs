@@ -5,10 +5,11 @@ use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use futures::TryStreamExt as _;
 use stator::{Client, GrpcTransport, Item};
 use stator_server::config::ByteSize;
-use stator_test_support::wait::Wait;
+use stator_test_support::wait::{PATIENCE, Wait};
 
 use super::{client_of, client_with, describe, split, start, steady};
 use crate::in_process::{get, put};
+use crate::server::membership::joining::describe_cluster;
 
 const TABLE: &str = "songs";
 const ITEMS: u64 = 20;
@@ -114,4 +115,32 @@ async fn only_a_partition_above_the_split_size_splits() {
         wait.again(format!("{:?}", describe(&node, TABLE).await)).await;
     }
     assert_eq!(describe(&node, "small").await.partitions, 1);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_few_large_keys_get_one_partition_each() {
+    let cluster = start(1, steady).await;
+    let node = cluster.any();
+    cluster.create_table(TABLE).await;
+    for id in 0..7 {
+        put(&node, TABLE, &id.to_string(), &"x".repeat(20_000)).await;
+    }
+    node.set_split_size(ByteSize::new(19_000));
+    let wait = Wait::at_most(3 * PATIENCE);
+    while describe(&node, TABLE).await.partitions < 7 {
+        wait.again(format!("{:?}", describe(&node, TABLE).await)).await;
+    }
+    loop {
+        let described = describe_cluster(&cluster, 0).await;
+        if format!("{described:?}").contains("makes its partition too large") {
+            break;
+        }
+        wait.again("the large keys are not reported").await;
+    }
+    let state = describe(&node, TABLE).await;
+    assert_eq!((state.partitions, state.splitting), (7, 0));
+    // A partition without items would leave two keys in another one.
+    let checksums = node.checksums().await.expect("read");
+    let counts = checksums.iter().filter_map(|it| Some(it.checksum.as_ref()?.counted.item_count));
+    assert_eq!(counts.filter(|count| *count == 1).count(), 7, "{checksums:?}");
 }

@@ -160,6 +160,10 @@ fn copies_are_limited_and_wait_for_their_data() {
     (0..10).for_each(|_| _ = world.pass(&mut controller));
     assert_eq!(world.state().changes.len(), SLOTS_PER_NODE);
     assert_eq!(world.state().changes[0].group, GroupId(0), "the catalog comes first");
+    // Copies that never end must not keep the others waiting.
+    world.state().now += crate::moves::overdue::COPY_TIME;
+    (0..10).for_each(|_| _ = world.pass(&mut controller));
+    assert_eq!(world.state().changes.len(), 2 * SLOTS_PER_NODE);
     world.state().stalls = false;
     world.settle();
     assert_eq!(layouts(&world), [vec![1, 2, 4]].into());

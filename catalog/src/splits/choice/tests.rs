@@ -31,7 +31,7 @@ fn mirror_of(table: &TableRecord) -> TableMirror {
 /// Records the table's split with this `number`.
 fn apply(table: &mut TableRecord, Choice { parent, hash, reason }: Choice, number: u64) {
     let partition = table.current(parent).expect("a partition").clone();
-    let children = [0, 1].map(|it| GroupId((1 << 32) + 2 * number + it));
+    let children = [0, 1].map(|it| GroupId((parent.0 >> 32 << 32) + 2 * number + it));
     let (members, streams) = (partition.members.clone(), Vec::new());
     let split = SplitRecord { hash, children, index: 1, members, streams, reason, time_ms: 0 };
     table.apply([StoredPartition { partition, split: Some(split) }]);
@@ -137,4 +137,88 @@ fn a_cluster_stops_splitting_at_100_000_partitions() {
         assert_eq!(chooser.choose(&table, &timing, Duration::ZERO).is_empty(), is_full);
         assert_eq!(chooser.problem(&table, &timing).is_some(), is_full);
     }
+}
+
+#[test]
+fn a_large_partition_splits_at_its_median_and_a_large_key_is_only_reported() {
+    let (mut table, mut chooser) = (table(1), Chooser::default());
+    let parent = table.partitions[0].group;
+    let survey = NodeSurvey { large: vec![parent], ..NodeSurvey::default() };
+    chooser.set_surveys(&[(NodeId(1), survey)].into(), Duration::ZERO);
+    assert_eq!(chooser.choose(&table, &TIMING, Duration::ZERO)[0].hash, 1 << 63);
+    chooser.set_divisions([(parent, 77)].into(), [].into());
+    assert_eq!(chooser.choose(&table, &TIMING, Duration::ZERO)[0].hash, 77);
+
+    chooser.set_surveys(&[].into(), Duration::ZERO);
+    chooser.set_divisions([].into(), [(parent, 0xabc)].into());
+    assert!(!chooser.is_idle() && chooser.choose(&table, &TIMING, Duration::ZERO).is_empty());
+    assert!(chooser.problem(&table, &TIMING).is_some_and(|it| it.contains("0abc")));
+    table.lineage.state.is_manual = true;
+    assert_eq!(chooser.problem(&table, &TIMING), None);
+}
+
+#[test]
+fn full_disks_are_named_as_the_cause() {
+    let (mut table, mut chooser) = (table(1), Chooser::default());
+    table.lineage.state.wanted_partitions = Some(2);
+    for second in [0, 10] {
+        let refused = SplitAnswer::Refused(SplitRefusal::Interrupted);
+        chooser.record_answer(table.partitions[0].group, &refused, Duration::from_secs(second));
+    }
+    for (full, is_cause) in [(vec![2, 4], false), (vec![1, 3], true)] {
+        let full: BTreeSet<_> = full.into_iter().map(NodeId).collect();
+        assert_eq!(crate::splits::disk_obstacle(&table, &full).is_some(), is_cause);
+        chooser.set_full_disks(full);
+        let problem = chooser.problem(&table, &TIMING).expect("a problem");
+        assert_eq!(problem.contains("full on node 1 and node 3"), is_cause, "{problem}");
+    }
+}
+
+/// Gives the only slot of a node away, as a pass does. A refusal takes 13 seconds, and a split
+/// one. Returns the table's id for each of the turns.
+fn turns(tables: &mut [TableRecord], is_refused: impl Fn(GroupId) -> bool, count: u64) -> Vec<u64> {
+    let (mut chooser, mut now, mut ids) = (Chooser::default(), Duration::ZERO, Vec::new());
+    for number in 1..=count {
+        chooser.set_surveys(&[].into(), now);
+        tables.sort_by_key(|table| table.id);
+        let waiting = chooser.take_turns(tables, &TIMING, now);
+        let mut others = tables.iter_mut().filter(|table| !waiting.contains(&table.id));
+        let first = others.find_map(|it| Some((*chooser.choose(it, &TIMING, now).first()?, it)));
+        let Some((choice, table)) = first else { break };
+        ids.push(choice.parent.0 >> 32);
+        now += Duration::from_secs(if is_refused(choice.parent) { 13 } else { 1 });
+        chooser.record_order(choice.parent, now);
+        match is_refused(choice.parent) {
+            true => {
+                let refused = SplitAnswer::Refused(SplitRefusal::IndexLags);
+                chooser.record_answer(choice.parent, &refused, now);
+            }
+            false => apply(table, choice, 100 + number),
+        }
+    }
+    ids
+}
+
+fn wanting(id: u32, partitions: u32, wanted: u32) -> TableRecord {
+    let mut table = MemoryCatalog::default().create_table(id, partitions);
+    table.lineage.state.wanted_partitions = Some(wanted);
+    table
+}
+
+#[test]
+fn tables_take_turns_and_a_refused_one_goes_to_the_end() {
+    assert_eq!(turns(&mut [wanting(1, 1, 4), wanting(2, 1, 3)], |_| false, 9), [1, 2, 1, 2, 1]);
+    let mut tables = [wanting(1, 4, 8), wanting(2, 1, 4)];
+    assert_eq!(turns(&mut tables, |it| it.0 >> 32 == 1, 6), [1, 2, 2, 2, 1, 1]);
+    let mut tables = [wanting(1, 4, 8), wanting(2, 1, 64)];
+    let ids = turns(&mut tables, |it| it.0 >> 32 == 1, 40);
+    assert_eq!(ids.iter().filter(|id| **id == 1).count(), 2, "it is tried again meanwhile");
+}
+
+#[test]
+fn refused_partitions_do_not_starve_the_others_of_their_table() {
+    let mut tables = [wanting(1, 32, 64)];
+    let last = wanted(&tables[0]).last().expect("a choice").parent;
+    turns(&mut tables, |it| it != last, 32);
+    assert!(tables[0].split_parent(last).is_some());
 }

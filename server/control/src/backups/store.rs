@@ -12,9 +12,8 @@ mod files;
 mod warnings;
 
 use std::collections::BTreeSet;
-use std::fs::DirBuilder;
 use std::ops::Range;
-use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -298,11 +297,7 @@ impl Store for BackupStore {
 
 fn open_folder(folder: &Path, creates: bool) -> Result<LocalFileSystem, String> {
     if creates {
-        DirBuilder::new()
-            .recursive(true)
-            .mode(0o700)
-            .create(folder)
-            .map_err(|it| it.to_string())?;
+        stator_storage::disk::create_directories(folder, 0o700).map_err(|it| it.to_string())?;
     }
     let files = LocalFileSystem::new_with_prefix(folder).map_err(|it| it.to_string())?;
     Ok(files.with_fsync(true).with_automatic_cleanup(true))

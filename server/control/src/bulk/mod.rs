@@ -5,7 +5,7 @@
 //! leader continues.
 //!
 //! - `operations` stores and cancels jobs. `plan` decides when one gives up or is forgotten.
-//!   `run` lets them take turns, and begins and ends each attempt.
+//!   `turn` is their queue, and `run` begins and ends each attempt.
 //! - `buckets` decides where files may be, and `files` reaches them.
 
 mod buckets;
@@ -13,6 +13,7 @@ mod files;
 mod operations;
 mod plan;
 mod run;
+mod turn;
 
 pub use self::buckets::AllowedBuckets;
 pub(crate) use self::files::{JobFiles, OBJECTS_MAX};

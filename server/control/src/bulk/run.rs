@@ -11,10 +11,11 @@ use stator_model::{Error, Result};
 use stator_replicas::archive::ArchiveEvent;
 use stator_replicas::upkeep::UpkeepService as _;
 use stator_server_data::errors::unavailable;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 use super::plan::{self, AT_ONCE, LIFE};
+use super::turn::Place;
 use super::{BulkRecord, INVALID_ITEMS, State, Stop};
 use crate::backups::Backups;
 use crate::backups::record::Stored;
@@ -27,7 +28,8 @@ pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Moves the items of a job.
 type Worker = for<'a, 'b> fn(&'a mut Attempt<'b>) -> BoxFuture<'a, Result<(), Stop>>;
 
-/// Lets exports, imports and bulk puts take turns, the oldest first.
+/// Lets exports, imports and bulk puts take turns, the oldest first. A job whose attempt has
+/// failed goes to the end of the queue.
 pub struct BulkJob {
     backups: Arc<Backups>,
     worker: Worker,
@@ -38,7 +40,7 @@ pub struct BulkJob {
 
 #[derive(Default)]
 pub struct BulkMemory {
-    permit: Option<OwnedSemaphorePermit>,
+    place: Place,
     /// The revision at which the store has begun to fail, and when.
     pub(crate) failing: Option<(u64, Instant)>,
 }
@@ -88,9 +90,9 @@ impl Job for BulkJob {
 
     async fn step(&self, listed: BulkRecord, memory: &mut BulkMemory) -> Result<bool> {
         // A cancelled job need not wait for its turn.
-        if memory.permit.is_none() && listed.state != State::Cancelling {
-            let Ok(permit) = self.permits.clone().try_acquire_owned() else { return Ok(false) };
-            memory.permit = Some(permit);
+        let permit = memory.place.take_turn(&self.permits);
+        if permit.is_none() && listed.state != State::Cancelling {
+            return Ok(false);
         }
         let backups = &*self.backups;
         let stored = backups.read::<BulkRecord>(&listed.id, &backups.context()).await?;

@@ -26,7 +26,7 @@ use stator_replicas::lifecycle::{Lifecycle, ReplicaName};
 use stator_replicas::runtime::until;
 use stator_server_data::catalog::state::Catalog;
 use stator_server_data::config::NodeConfig;
-use stator_server_data::formats::{WITH_SPLITS, WITH_TRANSACTIONS};
+use stator_server_data::formats::{WITH_CLOSED_TABLES, WITH_SPLITS, WITH_TRANSACTIONS};
 use stator_server_data::peers::Peers;
 use stator_server_data::serve::Service;
 use tokio::time::{Instant, timeout};
@@ -158,6 +158,10 @@ impl Cluster for ReplicaJob {
 
     fn writes_partition_records(&self) -> bool {
         self.catalog.written_format() >= WITH_SPLITS
+    }
+
+    fn records_closed_tables(&self) -> bool {
+        self.catalog.written_format() >= WITH_CLOSED_TABLES
     }
 
     async fn close(&self, table: &TableRecord) -> bool {

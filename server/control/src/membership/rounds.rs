@@ -70,8 +70,7 @@ impl Membership {
                     tracing::debug!(%error, "the catalog could not be reached");
                     let is_due = |logged: Instant| logged.elapsed() >= LOG_INTERVAL;
                     if !self.state.has_joined() && logged.is_none_or(is_due) {
-                        let others = self.catalog_addresses();
-                        tracing::info!(?others, "waiting for a majority of the catalog's nodes");
+                        self.log_wait(&error);
                         logged = Some(Instant::now());
                     }
                     if self.state.has_joined() { SERVING_FAILED_PAUSE } else { FAILED_PAUSE }
@@ -83,6 +82,19 @@ impl Membership {
                 () = tokio::time::sleep(pause.saturating_sub(UNKNOWN_CALLER_PAUSE)) => {}
                 () = self.unknown_caller() => {}
             }
+        }
+    }
+
+    /// Logs why this node has not connected to the catalog yet.
+    fn log_wait(&self, error: &Error) {
+        let catalog = self.service.catalog_configuration();
+        if let Some(why) = self.resources.disk_space.reads_refusal() {
+            tracing::warn!(why, "waiting for free disk space to read the catalog");
+        } else if catalog.voters().map(|voter| voter.node).eq([self.record.id]) {
+            tracing::info!(%error, "waiting for this node's replica of the catalog");
+        } else {
+            let others = self.catalog_addresses();
+            tracing::info!(?others, "waiting for a majority of the catalog's nodes");
         }
     }
 

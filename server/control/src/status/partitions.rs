@@ -1,7 +1,6 @@
 //! Combines the reports of all nodes about a partition: its members, its leader, and how far each
 //! replica lags.
 
-use stator_catalog::nodes::NodeState;
 use stator_catalog::records::{PartitionRecord, TableRecord};
 use stator_consensus::{Configuration, Member, NodeId};
 use stator_proto::peer::v1 as wire;
@@ -83,7 +82,7 @@ impl ClusterState {
         })
     }
 
-    pub(super) fn status_of(&self, group: u64, node: NodeId) -> Option<&wire::GroupStatus> {
+    pub(crate) fn status_of(&self, group: u64, node: NodeId) -> Option<&wire::GroupStatus> {
         let groups = &self.reports.get(&node)?.groups;
         groups.get(groups.binary_search_by_key(&group, |status| status.group).ok()?)
     }
@@ -123,10 +122,10 @@ impl PartitionState<'_> {
         leaders.max_by_key(|(_, status)| status.term)
     }
 
-    /// Whether the removed nodes have taken the quorum with them. False while a member that may
-    /// know newer members is silent.
-    pub(crate) fn has_lost_its_quorum(&self) -> bool {
-        let remains = |member: Member| self.cluster.state_of(member.node) != NodeState::Removed;
+    /// Whether the nodes that are gone have taken the quorum with them. False while a member that
+    /// may know newer members is silent.
+    pub(crate) fn has_lost_its_quorum(&self, is_gone: impl Fn(NodeId) -> bool) -> bool {
+        let remains = |member: Member| !is_gone(member.node);
         let mut remaining = self.members.all().filter(|member| remains(*member));
         remaining.all(|member| self.cluster.answers(member.node))
             && !self.members.has_quorum(remains)

@@ -1,11 +1,16 @@
 //! SplitTable, UpdateSplits and DescribeSplits. They use only the table's record; a job splits the
 //! partitions.
 
+use std::collections::BTreeSet;
+
 use stator_catalog::indexes::entries_of;
 use stator_catalog::mirror::TableMirror;
 use stator_catalog::options::index_splits;
 use stator_catalog::records::TableRecord;
-use stator_catalog::splits::{SplitState, SplitTiming, change_state, describe, partitions_max};
+use stator_catalog::splits::{
+    SplitState, SplitTiming, change_state, describe, disk_obstacle, partitions_max,
+};
+use stator_consensus::NodeId;
 use stator_model::api::{DescribeSplits, SplitTable, SplitsDescription, UpdateSplits};
 use stator_model::error::ErrorCode;
 use stator_model::schema::TableStatus;
@@ -63,7 +68,21 @@ impl TableOperations {
     ) -> Result<SplitsDescription> {
         let index = request.index_name.as_deref();
         let table = self.table_or_index(&request.table_name, index, cx).await?;
-        Ok(self.splits_of(&table))
+        let mut described = self.splits_of(&table);
+        let is_pending = described.wanted_partitions.is_some() || described.splitting > 0;
+        if is_pending && described.obstacle.is_none() {
+            described.obstacle = disk_obstacle(&table, &self.full_disks());
+        }
+        Ok(described)
+    }
+
+    /// The nodes that refuse writes because of their disks.
+    fn full_disks(&self) -> BTreeSet<NodeId> {
+        let (own, peers) = (&self.status.resources, self.status.peers.iter());
+        let others = peers.flat_map(|peers| {
+            peers.nodes().into_iter().filter(move |node| peers.full.has_full_disk(*node))
+        });
+        others.chain((own.disk_space.beside_reserve() == Some(0)).then_some(own.own)).collect()
     }
 
     /// Reads the record of a table, or that of the entries of its global index.

@@ -9,6 +9,7 @@ use stator_model::{Error, ErrorKind, Result};
 use stator_replicas::Replica;
 use stator_replicas::disk_space::Full;
 use stator_storage::partition::PartitionRequest;
+use stator_storage::partition::evaluator::SplitStep;
 
 use crate::peers::BlockedQuorum;
 use crate::throttling::{Admission, Limit};
@@ -29,8 +30,9 @@ impl Admission {
     /// space.
     ///
     /// Catalog writes may use the disk's reserved space, because deleting a table frees space. So
-    /// may requests that delete old changes and expired items, and the comparison that precedes a
-    /// copy. Full logs block even these writes.
+    /// may requests that delete old changes and expired items, the comparison that precedes a copy,
+    /// and the cancellation of a split, which frees its node's slot and lets the partition move.
+    /// Full logs block even these writes.
     ///
     /// # Errors
     /// `ThrottlingException`: nothing was written.
@@ -40,7 +42,10 @@ impl Admission {
         }
         let group = replica.spec.group;
         let may_use_reserve = group == CATALOG_GROUP
-            || matches!(request, PartitionRequest::Sums)
+            || matches!(
+                request,
+                PartitionRequest::Sums | PartitionRequest::Split(_, SplitStep::Cancel)
+            )
             || request.makes_room(self.disk_space.is_scarce());
         // A full disk can also stall the log, so it is checked first.
         if !may_use_reserve && let Some(why) = self.own_refusal(replica) {

@@ -1,6 +1,7 @@
 //! What each node does for the controller of splits: it carries out orders, and reports the large
 //! and hot partitions that it leads.
 
+use std::cmp::Reverse;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
@@ -16,16 +17,20 @@ use stator_replicas::splits::Splitter;
 use stator_replicas::upkeep::Upkeep;
 use stator_server_data::catalog::state::Catalog;
 use stator_server_data::config::ExtraSettings;
-use stator_server_data::formats::WITH_SPLITS;
+use stator_server_data::formats::{WITH_MEDIAN_SPLITS, WITH_SPLITS};
 use stator_server_data::metrics::cpu_time;
 use stator_server_data::peers::Peers;
 use stator_server_data::runtime::run_on_storage;
 use stator_server_data::wire::{from_split_order, to_split_answer};
+use stator_storage::partition::AppliedRecord;
 use stator_storage::partition::split::{SplitAnswer, SplitRefusal};
-use stator_storage::partition::{AppliedRecord, PartitionSpec};
+
+use super::medians::{Large, Medians};
 
 /// Limits each list in a survey.
 const GROUPS_MAX: usize = 1024;
+/// How long a survey reads large partitions. The next one continues.
+const SEARCH_NS: u64 = 500_000_000;
 /// With fewer keys a second, a node reports no load: background work does not justify a split.
 const RATE_MIN: u64 = 1000;
 
@@ -34,6 +39,7 @@ pub struct SplitLeader {
     /// The split size, which applies to all nodes while this one leads the catalog.
     pub split_bytes: AtomicU64,
     splitter: Splitter,
+    medians: Arc<Mutex<Medians>>,
     /// The monotonic time and the process's CPU time at the last survey.
     surveyed: Mutex<Option<(u64, Duration)>>,
     catalog: Arc<Catalog>,
@@ -47,6 +53,7 @@ impl SplitLeader {
             split_bytes: AtomicU64::new(ExtraSettings::DEFAULT_SPLIT_SIZE.bytes()),
             resources: upkeep.node.clone(),
             splitter: Splitter::new(upkeep),
+            medians: Arc::default(),
             surveyed: Mutex::default(),
             catalog,
             peers,
@@ -74,11 +81,30 @@ impl SplitLeader {
         let others = self.peers.as_ref().map_or(0, |peers| {
             peers.nodes().into_iter().filter(|node| !peers.is_removed(*node)).count()
         });
-        let groups =
-            run_on_storage(&self.resources, move |it| led_groups(it, split_bytes, others + 1))
-                .await;
-        let (large_groups, split_groups) = groups.unwrap_or_default();
-        wire::SurveySplitsResponse { large_groups, split_groups, ..load }
+        let (medians, has_format) =
+            (self.medians.clone(), self.catalog.written_format() >= WITH_MEDIAN_SPLITS);
+        let sizes = run_on_storage(&self.resources, move |node| {
+            let (large, split_groups) = led_groups(node, split_bytes, others + 1);
+            let clock = &node.runtime.clock;
+            let end_ns = clock.monotonic_ns() + SEARCH_NS;
+            let mut medians = medians.lock();
+            medians.update(node.engine.as_ref(), &large, || clock.monotonic_ns() < end_ns);
+            wire::SurveySplitsResponse { split_groups, ..medians.report(&large, has_format) }
+        });
+        let wire::SurveySplitsResponse {
+            large_groups,
+            split_groups,
+            dividing_hashes,
+            large_keys,
+            ..
+        } = sizes.await.unwrap_or_default();
+        wire::SurveySplitsResponse {
+            large_groups,
+            split_groups,
+            dividing_hashes,
+            large_keys,
+            ..load
+        }
     }
 
     fn take_load(&self) -> wire::SurveySplitsResponse {
@@ -108,8 +134,8 @@ impl SplitLeader {
     }
 }
 
-/// The led groups that a split would make smaller, largest first, and those that have split.
-fn led_groups(node: &Resources, split_bytes: u64, nodes: usize) -> (Vec<u64>, Vec<u64>) {
+/// The led partitions above their size, largest first, and the groups that have split.
+fn led_groups(node: &Resources, split_bytes: u64, nodes: usize) -> (Vec<Large>, Vec<u64>) {
     let (mut large, mut split) = (Vec::new(), Vec::new());
     for replica in node.replicas.all().iter().filter(|it| it.is_led_by(node.own)) {
         let group @ GroupId(id) = replica.spec.group;
@@ -119,18 +145,12 @@ fn led_groups(node: &Resources, split_bytes: u64, nodes: usize) -> (Vec<u64>, Ve
             && (record.counters.size_bytes > split_bytes
                 || node.replicas.vectors.needs_split(replica, record.counters.item_count, nodes))
             && group != CATALOG_GROUP
-            && is_divisible(&replica.spec)
         {
-            large.push((record.counters.size_bytes, id));
+            large.push(Large::new(&replica.spec, record.counters.size_bytes, split_bytes));
         }
     }
-    large.sort_unstable();
+    large.sort_unstable_by_key(|it| Reverse((it.bytes, it.group)));
+    large.truncate(GROUPS_MAX);
     split.truncate(GROUPS_MAX);
-    (large.into_iter().rev().take(GROUPS_MAX).map(|(_, id)| id).collect(), split)
-}
-
-/// A table has at most 1,024 partitions, so a much narrower one is large because of a few keys.
-/// Halving it again would mostly create empty partitions.
-const fn is_divisible(spec: &PartitionSpec) -> bool {
-    spec.hash_end.saturating_sub(spec.hash_start) > u64::MAX >> 12
+    (large, split)
 }

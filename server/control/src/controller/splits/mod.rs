@@ -5,6 +5,7 @@
 
 mod forgotten;
 mod leader;
+mod medians;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -146,7 +147,13 @@ impl SplitJob {
         self.replicas.retry_skipped().await;
         let reports = self.reports(&tables).await;
         let pass = SplitPass { cluster: &self.replicas, parents: self, reports: &reports, timing };
-        let choose = |table: &TableRecord| self.chooser.lock().choose(table, &timing, self.now());
+        let full = reports.iter().filter(|(_, report)| report.free_bytes == Some(0));
+        self.chooser.lock().set_full_disks(full.map(|(node, _)| *node).collect());
+        let waiting = self.chooser.lock().take_turns(&mut tables, &timing, self.now());
+        let choose = |table: &TableRecord| match waiting.contains(&table.id) {
+            true => Vec::new(),
+            false => self.chooser.lock().choose(table, &timing, self.now()),
+        };
         pass.run(&mut tables, &choose).await
     }
 
@@ -214,6 +221,8 @@ impl SplitJob {
     async fn survey(&self) -> BTreeSet<GroupId> {
         let answers = join_all(self.nodes().into_iter().map(|node| self.survey_on(node))).await;
         let (mut surveys, mut split) = (BTreeMap::new(), BTreeSet::new());
+        let (mut medians, mut large_keys) = (BTreeMap::new(), BTreeMap::new());
+        let by_group = |(group, hash)| (GroupId(group), hash);
         for (node, answer) in answers.into_iter().flatten() {
             let wire::SurveySplitsResponse {
                 busy_percent, median_hash: median, is_one_key, ..
@@ -223,8 +232,11 @@ impl SplitJob {
             let large = answer.large_groups.into_iter().map(GroupId).collect();
             surveys.insert(node, NodeSurvey { busy_percent, large, hottest });
             split.extend(answer.split_groups.into_iter().map(GroupId));
+            medians.extend(answer.dividing_hashes.into_iter().map(by_group));
+            large_keys.extend(answer.large_keys.into_iter().map(by_group));
         }
         self.chooser.lock().set_surveys(&surveys, self.now());
+        self.chooser.lock().set_divisions(medians, large_keys);
         split
     }
 
@@ -270,6 +282,7 @@ impl SplitJob {
 
 impl Parents for SplitJob {
     async fn split(&self, at: NodeId, order: SplitOrder) -> Option<SplitAnswer> {
+        self.chooser.lock().record_order(order.parent, self.now());
         let answer = self.send(at, to_split_order(order, false)).await?;
         self.chooser.lock().record_answer(order.parent, &answer, self.now());
         (!planted_in_splits().delays_records).then_some(answer)
