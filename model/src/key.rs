@@ -17,6 +17,7 @@
 mod encoding;
 mod index;
 mod range;
+mod skips;
 
 #[cfg(test)]
 mod tests;
@@ -34,6 +35,8 @@ use encoding::{decode_value, encode_bytes};
 pub use index::LocalIndexKey;
 pub use range::KeyRange;
 pub(crate) use range::sort_range;
+#[doc(hidden)]
+pub use skips::IndexFit;
 
 /// The name of the hash function in the catalog's table records.
 pub const HASH_NAME: &str = "xxh3-64";

@@ -29,6 +29,7 @@ mod consistent;
 mod delete;
 mod placement;
 mod show;
+pub(super) mod skipped;
 mod split;
 mod tags;
 #[cfg(test)]

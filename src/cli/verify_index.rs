@@ -11,11 +11,12 @@ use std::time::Duration;
 use futures::TryStreamExt as _;
 use serde_json::json;
 use stator_client::{Client, EncodedItem, GlobalIndex, IndexStatus, Item, Select};
-use stator_model::key::Key;
+use stator_model::key::IndexFit;
 use stator_model::schema::KeySchema;
 
 use super::endpoints::{Connection, Endpoints};
 use super::output::{Failure, Format, Output, counted, print, unless_closed};
+use super::table::skipped::summary;
 
 /// The maximum number of full comparisons before a mismatch is reported.
 const ATTEMPTS: u32 = 5;
@@ -47,13 +48,17 @@ pub(super) struct VerifyIndex {
 }
 
 /// The result of one comparison.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 struct Comparison {
     /// The number of table items that have valid index keys, and so should have an entry.
     items: u64,
     entries: u64,
     /// The number of index entries whose item differs or does not exist.
     wrong: u64,
+    /// The number of items that have no entry, because a value is invalid.
+    skipped: u64,
+    /// Why the first of them is skipped.
+    reason: Option<String>,
 }
 
 impl Comparison {
@@ -93,12 +98,18 @@ impl VerifyIndex {
             rebuilt.map_err(|error| connection.failure(error))?;
             found = compare().await?;
         }
-        let Comparison { items, entries, wrong } = found;
+        let Comparison { items, entries, wrong, skipped, ref reason } = found;
         let printed = if self.output.json(Format::Text) {
-            print(json!({ "items": items, "entries": entries, "wrong": wrong }))
+            let mut fields = json!({ "items": items, "entries": entries, "wrong": wrong });
+            if let Some(reason) = reason {
+                (fields["skipped"], fields["skip_reason"]) = (json!(skipped), json!(reason));
+            }
+            print(fields)
         } else {
+            let skipped = reason.as_ref().map(|it| format!("; {}", summary(skipped, it)));
+            let skipped = skipped.unwrap_or_default();
             print(format_args!(
-                "{} with the keys of the index, {}, {wrong} of them wrong",
+                "{} with the keys of the index, {}, {wrong} of them wrong{skipped}",
                 counted(items, "item"),
                 counted(entries, "entry")
             ))
@@ -166,7 +177,7 @@ impl VerifyIndex {
                 Ok(Comparison { entries: found.entries + 1, wrong, ..found })
             });
         let found = counted.await.map_err(failed)?;
-        Ok(Comparison { items: self.count(client, schema, index).await.map_err(failed)?, ..found })
+        self.count(client, index, found).await.map_err(failed)
     }
 
     /// Whether an entry matches its item.
@@ -186,32 +197,35 @@ impl VerifyIndex {
         Ok(index.project(schema, &EncodedItem::encode(&item))?.decode()? == entry)
     }
 
-    /// Counts the items with the keys of the index.
+    /// Adds the items with the keys of the index to `found`.
     async fn count(
         &self,
         client: &Client,
-        schema: &KeySchema,
         index: &GlobalIndex,
-    ) -> stator_client::Result<u64> {
+        found: Comparison,
+    ) -> stator_client::Result<Comparison> {
         let mut scan = client.scan().table_name(&self.table);
         let mut conditions = Vec::new();
-        for (number, key) in index.keys().enumerate() {
-            conditions.push(format!("attribute_type(#{number}, :{number})"));
-            let key_type = key.key_type.attribute_type().name();
-            scan = scan.expression_attribute_names(format!("#{number}"), &key.name);
-            scan = scan.expression_attribute_values(format!(":{number}"), key_type);
+        for (number, name) in index.required_attributes().into_iter().enumerate() {
+            conditions.push(format!("attribute_exists(#{number})"));
+            scan = scan.expression_attribute_names(format!("#{number}"), name);
         }
-        // Do not count items whose index key or vector is invalid. They were written before the
-        // index existed, and have no entry.
-        let is_in = |item: &Item| {
-            let key = Key::of_item(schema, item)?;
-            index.key_of(&key, &EncodedItem::encode(item)).map(|entry| entry.is_some())
-        };
         let items = scan.filter_expression(conditions.join(" AND ")).into_paginator().items();
-        let items = items.send();
-        items
-            .try_fold(0, async |count, item| Ok(count + u64::from(is_in(&item).is_ok_and(|it| it))))
-            .await
+        let add = async |mut found: Comparison, item: Item| {
+            let item = EncodedItem::encode(&item);
+            match index.fit(&item)? {
+                IndexFit::Indexed => found.items += 1,
+                IndexFit::Skipped => {
+                    found.skipped += 1;
+                    if found.reason.is_none() {
+                        found.reason = Some(index.skip_reason(&item)?);
+                    }
+                }
+                IndexFit::Absent | IndexFit::AbsentAndInvalid => {}
+            }
+            Ok(found)
+        };
+        items.send().try_fold(found, add).await
     }
 }
 

@@ -61,6 +61,11 @@ impl<'a> Code<'a> {
     }
 }
 
+/// Computes the score of two full vectors.
+pub(crate) trait Score: FnOnce(Metric) -> f64 {}
+
+impl<F: FnOnce(Metric) -> f64> Score for F {}
+
 /// Compares codes of one length by one metric.
 pub(crate) struct Estimator {
     metric: Metric,
@@ -82,7 +87,7 @@ impl Estimator {
     /// Returns a score that is at least as good as that of the full vectors.
     pub(crate) fn bound(&self, a: Code<'_>, b: Code<'_>) -> f64 {
         let cosine = self.cosine(a, b) + f64::from(a.error + b.error) + SUM_ERROR;
-        let distance = self.distance_at(cosine, a, b);
+        let distance = distance_at(self.metric, cosine, a, b);
         match self.metric {
             Metric::Cosine => distance,
             Metric::Euclidean => distance.max(0.0).sqrt() * (1.0 - SUM_ERROR),
@@ -90,32 +95,63 @@ impl Estimator {
         }
     }
 
-    /// Returns the length of a link, as the library defines it. Calls `score` if the codes are too
-    /// coarse for this pair.
+    /// Returns the distance by which a search ranks, as the library defines it. Calls `score` if
+    /// the codes are too coarse for this pair.
     #[inline]
-    pub(crate) fn distance(&self, a: Code<'_>, b: Code<'_>, score: impl FnOnce() -> f64) -> f32 {
+    pub(crate) fn distance(&self, a: Code<'_>, b: Code<'_>, score: impl Score) -> f32 {
+        narrow(self.distance_by(self.metric, a, b, score))
+    }
+
+    /// Returns the length of a link. A product is no distance: links by products all lead to a few
+    /// long vectors. So those links use the squared distance, relative to both norms.
+    #[inline]
+    pub(crate) fn length(&self, a: Code<'_>, b: Code<'_>, score: impl Score) -> f32 {
+        match self.metric {
+            Metric::Cosine | Metric::Euclidean => self.distance(a, b, score),
+            Metric::DotProduct if a.norm * b.norm == 0.0 => f32::MAX,
+            Metric::DotProduct => {
+                narrow(self.distance_by(Metric::Euclidean, a, b, score) / (a.norm * b.norm))
+            }
+        }
+    }
+
+    /// Like [`Self::length`], but ignores the query's norm where it cannot change the results.
+    pub(crate) fn length_from_query(&self, query: Code<'_>, b: Code<'_>, score: impl Score) -> f32 {
+        match self.metric {
+            Metric::Cosine | Metric::Euclidean => self.distance(query, b, score),
+            Metric::DotProduct => narrow(2.0 * self.distance_by(Metric::Cosine, query, b, score)),
+        }
+    }
+
+    #[inline]
+    fn distance_by(&self, metric: Metric, a: Code<'_>, b: Code<'_>, score: impl Score) -> f64 {
         let cosine = self.cosine(a, b);
         let noise = self.resolution * (a.error * a.error + b.error * b.error);
-        let distance = match self.metric {
+        match metric {
             _ if 1.0 - cosine > f64::from(noise) + NEARLY_PARALLEL => {
-                self.distance_at(cosine, a, b)
+                distance_at(metric, cosine, a, b)
             }
-            Metric::Cosine => score(),
-            Metric::Euclidean => score().powi(2),
-            Metric::DotProduct => -score(),
-        };
-        (distance as f32).clamp(f32::MIN, f32::MAX)
+            Metric::Cosine => score(metric),
+            Metric::Euclidean => score(metric).powi(2),
+            Metric::DotProduct => -score(metric),
+        }
     }
 
     fn cosine(&self, a: Code<'_>, b: Code<'_>) -> f64 {
         f64::from(-self.negated_product.call(a.elements, b.elements) * (a.scale * b.scale))
     }
+}
 
-    fn distance_at(&self, cosine: f64, a: Code<'_>, b: Code<'_>) -> f64 {
-        match self.metric {
-            Metric::Cosine => 1.0 - cosine,
-            Metric::Euclidean => (a.norm - b.norm).powi(2) + 2.0 * a.norm * b.norm * (1.0 - cosine),
-            Metric::DotProduct => -a.norm * b.norm * cosine,
-        }
+#[inline]
+fn narrow(distance: f64) -> f32 {
+    (distance as f32).clamp(f32::MIN, f32::MAX)
+}
+
+#[inline]
+fn distance_at(metric: Metric, cosine: f64, a: Code<'_>, b: Code<'_>) -> f64 {
+    match metric {
+        Metric::Cosine => 1.0 - cosine,
+        Metric::Euclidean => (a.norm - b.norm).powi(2) + 2.0 * a.norm * b.norm * (1.0 - cosine),
+        Metric::DotProduct => -a.norm * b.norm * cosine,
     }
 }

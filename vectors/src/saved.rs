@@ -13,12 +13,14 @@ use crate::VectorError::{self, InvalidGraph};
 use crate::graph::{Graph, MAX_LINKS, Nodes};
 use crate::{Metric, NO_ID};
 
-const MAGIC: &[u8] = b"SVG\x01";
+const MAGIC: &[u8] = b"SVG";
 /// A node is linked again if more than one in this many of its targets are missing.
 const TOLERATED_LOSS: usize = 5;
 
 fn header(nodes: &Nodes) -> Vec<u8> {
-    [MAGIC, &[nodes.metric as u8], &(nodes.dimensions as u32).to_le_bytes()].concat()
+    // Version 1 links by products. Both programs rebuild such a graph of the other one.
+    let version = if nodes.metric == Metric::DotProduct { 2 } else { 1 };
+    [MAGIC, &[version, nodes.metric as u8], &(nodes.dimensions as u32).to_le_bytes()].concat()
 }
 
 fn append_checksum(mut bytes: Vec<u8>) -> Vec<u8> {

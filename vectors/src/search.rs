@@ -1,13 +1,14 @@
 //! One search: it collects candidates from the graph or from a scan, and ranks them by full vectors.
 //!
 //! The graph ignores the filter, so a narrower filter needs a longer candidate list. The list grows
-//! while it has too few matches. As soon as a scan of all matches is cheaper, the search is exact.
+//! while it has too few matches, and once if a few tight groups fill it. As soon as a scan of all
+//! matches is cheaper, the search is exact.
 
 use std::sync::Arc;
 
 use crate::Nearest;
 use crate::entries::Entries;
-use crate::graph::{Graph, Point};
+use crate::graph::{Graph, Point, WIDENING};
 use crate::labels::CachedFilter;
 use crate::quantized::{Code, code_bytes, encode};
 
@@ -15,6 +16,9 @@ use crate::quantized::{Code, code_bytes, encode};
 pub const DEFAULT_EFFORT: usize = 80;
 /// A place in the candidate list costs about as much as scanning this many vectors.
 const CANDIDATE_COST: f64 = 24.0;
+/// It also costs at least as much as scanning this many bytes of codes, so short vectors are scanned
+/// in larger sets. An effort below the default asks for the graph, and ignores this.
+const CANDIDATE_BYTES: f64 = 9_600.0;
 /// The candidate list grows with this power of the rank that a search must reach.
 const LENGTH_EXPONENT: f64 = 0.7;
 /// The number of entries from which a search estimates the share that its filter keeps.
@@ -111,11 +115,20 @@ impl Searcher<'_> {
         let depth = search.limit.max(1) as f64 * linked as f64 / (share * live as f64);
         let growth = (depth / 10.0).max(1.0).powf(LENGTH_EXPONENT);
         let mut length = (search.effort as f64 * growth).max(2.0 * depth);
-        while length * CANDIDATE_COST < scan_cost {
+        let candidate_cost = match search.effort {
+            ..DEFAULT_EFFORT => CANDIDATE_COST,
+            _ => CANDIDATE_COST.max(CANDIDATE_BYTES / code_bytes(search.vector.len()) as f64),
+        };
+        let mut is_first = true;
+        while length * candidate_cost < scan_cost {
             let (mut nodes, compared) = self.graph.search(self.query, length as usize)?;
             self.compared += compared;
             if nodes.len() < length as usize {
                 return None;
+            }
+            if std::mem::take(&mut is_first) && self.graph.is_crowded(self.query, &nodes) {
+                length *= WIDENING as f64;
+                continue;
             }
             // The far half of the list lacks too many nodes to supply the results.
             let half = nodes.len() / 2;

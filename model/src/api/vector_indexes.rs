@@ -131,11 +131,27 @@ impl DescribeVectorIndexes {
 pub struct VectorIndexesAnswer {
     /// All vector indexes of the table. Only [`DescribeVectorIndexes`] counts their entries.
     pub vector_indexes: Vec<VectorIndexDescription>,
+    /// The active indexes that skip items or are not counted yet, global ones included. Only
+    /// [`DescribeVectorIndexes`] lists them.
+    pub skipped_items: Vec<SkippedItems>,
+}
+
+/// The items that a global or vector index lacks, because a key attribute, a filter attribute or
+/// the vector is invalid. An item without the index's key or vector is not among them.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct SkippedItems {
+    /// The index's name.
+    pub index_name: String,
+    /// Their number at the last scan of the table. `None` until the first scan has ended.
+    pub count: Option<u64>,
+    /// Why one of them is skipped.
+    pub reason: String,
 }
 
 impl From<Vec<VectorIndexDescription>> for VectorIndexesAnswer {
     fn from(vector_indexes: Vec<VectorIndexDescription>) -> Self {
-        Self { vector_indexes }
+        Self { vector_indexes, skipped_items: Vec::new() }
     }
 }
 

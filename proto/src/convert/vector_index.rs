@@ -21,7 +21,10 @@ without_capacity! {
 
 convert_growing! {
     DescribeVectorIndexes <-> DescribeVectorIndexesRequest { table_name }
-    VectorIndexesAnswer <-> VectorIndexesResponse {} [vector_indexes]
+    SkippedItems <-> SkippedItems { index_name, count, reason }
+    VectorIndexesAnswer <-> VectorIndexesResponse {
+        skipped_items: list_to_wire / list_from_wire
+    } [vector_indexes]
 }
 
 fn distance_to_wire(distance: DistanceFunction) -> i32 {

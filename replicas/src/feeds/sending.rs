@@ -133,6 +133,9 @@ impl Feeder {
         let group = target.group;
         let Err(error) = self.feed_partition(target).await else { return FeedEnd::Removed };
         self.record_failure(Some(group), &error);
+        // A partition of the index has split. Readers wait for its children, so the pause is short.
+        let has_split = self.is_index() && error.kind() == ErrorKind::ResourceNotFound;
+        self.has_advanced.fetch_or(has_split, Ordering::Relaxed);
         FeedEnd::Failed
     }
 

@@ -9,7 +9,7 @@ use stator_server_control::controller::moves::MoveJob;
 use stator_server_control::controller::records::RecordJob;
 use stator_server_control::controller::replicas::ReplicaJob;
 use stator_server_control::controller::splits::SplitJob;
-use stator_server_control::indexes::{IndexJob, IndexSplitJob};
+use stator_server_control::indexes::{IndexJob, IndexSplitJob, SkippedItemsJob};
 use stator_server_control::jobs::{Runner, Task};
 use stator_server_control::parts::NodeParts;
 use stator_server_control::restores::RestoreJob;
@@ -38,6 +38,7 @@ pub(super) fn tasks(node: &NodeParts) -> (Vec<Task>, Vec<Arc<dyn JobObserver>>) 
     let mut tasks = vec![
         jobs.task("the control of replicas", replicas()),
         jobs.task("the control of indexes", IndexJob(node.tables.clone())),
+        jobs.task("the count of skipped items", SkippedItemsJob::new(service.clone())),
         jobs.task("the control of restores", RestoreJob(backups.clone())),
         jobs.task("the cleanup of backups", CleanupJob(backups.clone())),
     ];

@@ -7,7 +7,7 @@ use stator_files::grid::line;
 use stator_model::schema::{ReplicaDescription, ReplicaStatus};
 use stator_proto::v1::TableCopies;
 
-use super::{consistent, vectors};
+use super::{consistent, skipped, vectors};
 use crate::cli::copies;
 use crate::cli::endpoints::Connection;
 use crate::cli::key_advice::notation;
@@ -33,8 +33,12 @@ pub(super) async fn show(
 
 async fn with_vector_indexes(connection: &Connection, table: &TableDescription) -> Value {
     // A key that may change a table may lack the permission to describe it.
-    let indexes = vectors::list(connection, &table.table_name).await.unwrap_or_default();
-    let mut fields = to_json(table);
+    let answer = connection.client.describe_vector_indexes().table_name(&table.table_name);
+    let answer = answer.send().await.unwrap_or_default();
+    let (indexes, mut fields) = (answer.vector_indexes, to_json(table));
+    if let Some(skipped) = skipped::to_json(&answer.skipped_items) {
+        fields[skipped::FIELD] = skipped;
+    }
     if !indexes.is_empty() {
         fields["vector_indexes"] = indexes
             .iter()
@@ -159,6 +163,7 @@ fn print_fields(
         "global_indexes",
         "consistent_indexes",
         "vector_indexes",
+        skipped::FIELD,
         "regions",
         "stream",
         "expires_by",
@@ -168,8 +173,12 @@ fn print_fields(
     ];
     // One index per line, because they are long.
     let rows = |name: &'static str| {
-        let (value, has_lines) = (&fields[name], name.ends_with("_indexes"));
+        let (value, has_lines) =
+            (&fields[name], name.ends_with("_indexes") || name == skipped::FIELD);
         let lines = match value.as_array().filter(|all| has_lines && !all.is_empty()) {
+            Some(all) if name == skipped::FIELD => {
+                all.iter().filter_map(skipped::line).map(|it| line(&it, usize::MAX)).collect()
+            }
             Some(all) => all.iter().map(text).collect(),
             None => vec![text(value)],
         };

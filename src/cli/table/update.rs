@@ -11,7 +11,7 @@ use stator_proto::v1::TableCopies;
 
 use super::arguments::{global_index, switch};
 use super::show::{show, show_in_full};
-use super::{NOTE_AFTER, POLL_EVERY, consistent, describe, note_regions, vectors};
+use super::{NOTE_AFTER, POLL_EVERY, consistent, describe, note_regions, skipped, vectors};
 use crate::cli::backup::note_shared_disk;
 use crate::cli::copies::{self, TableSetting};
 use crate::cli::endpoints::{Connection, Endpoints};
@@ -118,6 +118,10 @@ impl Update {
         }
         if self.wait {
             table = wait_until_settled(&connection, &self.table).await?;
+            let added = self.add_index.as_ref().map(|it| &it.name);
+            if let Some(index) = added.or(self.add_vector_index.as_ref().map(|it| &it.name)) {
+                skipped::await_count(&connection, &self.table, index).await;
+            }
         }
         if self.copies.is_none() && self.consistent_index.is_none() {
             return show(&connection, &table, self.output).await;

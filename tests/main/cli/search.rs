@@ -6,6 +6,7 @@ use stator_test_support::process::{CommandResult, Node};
 use super::{music, put};
 
 const INDEX: &str = "near=v:2,EUCLIDEAN,filter=plays:N";
+const REASON: &str = "the attribute v has the length 1, expected 2";
 
 fn run(node: &Node, line: &str) -> CommandResult {
     node.database.run(&Vec::from_iter(line.split(' ')))
@@ -22,6 +23,8 @@ fn indexed() -> Node {
     let output =
         run(&node, &format!("table update music --add-vector-index {INDEX} --wait -o json"));
     assert_eq!(output.json()["vector_indexes"], json!([INDEX]));
+    let skipped = json!([{ "index": "near", "count": 1, "reason": REASON }]);
+    assert_eq!(output.json()["skipped_items"], skipped);
     node
 }
 
@@ -57,7 +60,13 @@ fn a_search_starts_from_a_vector_or_from_an_item() {
 fn a_vector_index_is_verified_and_removed() {
     let node = indexed();
     let compared = run(&node, "admin verify-index music near -o json").json();
-    assert_eq!(compared, json!({ "items": 3, "entries": 3, "wrong": 0 }));
+    let expected =
+        json!({ "items": 3, "entries": 3, "wrong": 0, "skipped": 1, "skip_reason": REASON });
+    assert_eq!(compared, expected);
+    for command in ["admin verify-index music near", "table describe music"] {
+        let text = run(&node, command).ok();
+        assert!(text.contains(&format!("1 item skipped, because {REASON}\n")), "{text}");
+    }
     let replicas = run(&node, "admin verify music").ok();
     assert!(replicas.ends_with("5 partitions, all equal\n"), "{replicas}");
     assert!(run(&node, "query music x --index near").refused(1).contains("stator search"));

@@ -13,6 +13,8 @@ fn a_vector_index_is_created_searched_and_deleted() {
         let item = json!({ "artist": artist, "year": 1971, "label": label, "plays": v[0], "v": v });
         database.run(&["item", "put", "music", "--item", &item.to_string()]).ok();
     }
+    let invalid = json!({ "artist": "d", "year": 1971, "label": "x", "v": [1] });
+    database.run(&["item", "put", "music", "--item", &invalid.to_string()]).ok();
     console.get(PAGE).shows(200, "Create a vector index");
     let create = |dimensions: &str| {
         let fields = [
@@ -28,7 +30,10 @@ fn a_vector_index_is_created_searched_and_deleted() {
     };
     assert_eq!(create("4097").shows(400, "between 1 and 4096").field("hash"), "label");
     create("2").shows(200, "The index near is added");
-    console.wait_for("/tables/music", &["near vector", "ALL active"]);
+    console.wait_for(
+        "/tables/music",
+        &["near vector", "ALL active", "skips 1 item, because the attribute v has the length 1"],
+    );
 
     let search = |vector: &str, plays: &str| {
         console.post(PAGE, &[("vector", vector), ("value0", "x"), ("op1", ">"), ("value1", plays)])

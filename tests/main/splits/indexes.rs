@@ -1,9 +1,11 @@
 //! Tables with global indexes split, and so do the indexes.
 
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+use std::time::{Duration, Instant};
 
 use futures::TryStreamExt as _;
 use stator::{Client, GlobalIndex, Item, KeyType};
+use tokio::time::sleep;
 
 use super::{client_of, split, split_index, start, steady};
 use crate::in_process::{Cluster, put};
@@ -60,6 +62,33 @@ async fn strong_reads_are_exact_while_a_table_and_its_index_split() {
         }
     };
     tokio::join!(splits, rounds);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_read_waits_for_its_write_through_a_split_of_the_index() {
+    const WAIT: Duration = Duration::from_secs(1);
+    let cluster = start(1, steady).await;
+    cluster.create_table(TABLE).await;
+    let (node, client) = (cluster.any(), client_of(&cluster).await);
+    add_index(&client).await;
+    let failed_waits = || {
+        let metrics = node.metrics().encode();
+        let count =
+            metrics.lines().find_map(|it| it.strip_prefix("stator_failed_index_waits_total"));
+        count.expect("the metric").to_owned()
+    };
+    for (round, partitions) in [2, 4, 8].into_iter().enumerate() {
+        // The other partitions of the index store no position behind the last write, which ages.
+        sleep(WAIT * 5 / 4).await;
+        split_index(&node, TABLE, INDEX, partitions).await;
+        let (before, begun) = (failed_waits(), Instant::now());
+        put(&node, TABLE, &round.to_string(), "same").await;
+        let scan = client.scan().table_name(TABLE).index_name(INDEX).consistent_read(false);
+        let found = scan.send().await.expect("read").count as usize;
+        let has_waited = found == round + 1 && failed_waits() == before;
+        // A busy machine can use up the whole wait.
+        assert!(has_waited || begun.elapsed() >= WAIT, "{found} items, {partitions} partitions");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -9,6 +9,7 @@ mod operators;
 mod recovery;
 mod regions;
 mod routing;
+mod skipped_items;
 mod streams;
 mod truncation;
 

@@ -4,6 +4,7 @@
 //! A node with entries is always pending or linked, or both, so a search that reads the pending
 //! nodes first misses none.
 
+mod crowding;
 mod nodes;
 mod provider;
 mod rows;
@@ -20,8 +21,10 @@ use diskann::graph::{DiskANNIndex, InplaceDeleteMethod};
 use diskann::neighbor::Neighbor;
 use diskann::provider::DefaultContext;
 
+pub(crate) use self::crowding::WIDENING;
+use self::crowding::is_crowded;
 pub(crate) use self::nodes::{Nodes, Point};
-use self::provider::Strategy;
+use self::provider::{Insertion, Strategy};
 use crate::Metric;
 
 /// A node that exceeds this many links is pruned to `PRUNED_LINKS`.
@@ -61,10 +64,7 @@ pub(crate) struct Graph {
 
 impl Graph {
     pub(crate) fn new(metric: Metric, dimensions: usize) -> Self {
-        let pruning = match metric {
-            Metric::Cosine | Metric::Euclidean => PruneKind::TriangleInequality,
-            Metric::DotProduct => PruneKind::Occluding,
-        };
+        let pruning = PruneKind::TriangleInequality;
         let mut config =
             Builder::new(PRUNED_LINKS, MaxDegree::new(MAX_LINKS), INSERT_EFFORT, pruning);
         config.alpha(ALPHA);
@@ -130,8 +130,7 @@ impl Graph {
             let node = *backlog.pending.first()?;
             drop(backlog);
             self.nodes().set_linked(node, true);
-            // A failure only costs recall. Retrying it would stall all later nodes.
-            complete(self.index.insert(&Strategy, &DefaultContext, &node, node));
+            self.link(node);
             self.backlog().pending.remove(&node);
             Some(BuildStep::Linked)
         } else {
@@ -147,6 +146,27 @@ impl Graph {
             self.nodes().set_linked(node, false);
             Some(BuildStep::Unlinked(node))
         }
+    }
+
+    fn link(&self, node: u32) {
+        let insert = |extra_places| {
+            let expanded = Mutex::new(Vec::with_capacity(2 * INSERT_EFFORT));
+            let insertion = Insertion { node, extra_places, expanded: &expanded };
+            // A failure only costs recall. Retrying it would stall all later nodes.
+            complete(self.index.insert(&Strategy, &DefaultContext, &node, insertion));
+            expanded.into_inner().unwrap_or_default()
+        };
+        let (nodes, mut expanded) = (self.nodes(), insert(0));
+        // The first ones are only the path to the candidates.
+        expanded.reverse();
+        if is_crowded(nodes, &expanded, |other| nodes.length(nodes.point(node), other)) {
+            insert((WIDENING - 1) * INSERT_EFFORT);
+        }
+    }
+
+    /// Whether a search has found only a few tight groups, so that it may have missed a nearer one.
+    pub(crate) fn is_crowded(&self, query: Point<'_>, found: &[u32]) -> bool {
+        is_crowded(self.nodes(), found, |node| self.nodes().length_from_query(query, node))
     }
 
     /// Returns up to `count` linked nodes, the nearest first, and the number of comparisons.

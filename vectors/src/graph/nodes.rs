@@ -11,7 +11,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::MAX_LINKS;
 use super::rows::Rows;
-use crate::quantized::{Code, Estimator, code_bytes, encode};
+use crate::quantized::{Code, Estimator, Score, code_bytes, encode};
 use crate::{Metric, NO_ID};
 
 /// The memory of a node besides its vector, code and links: its slot, the map and the backlog.
@@ -130,8 +130,22 @@ impl Nodes {
 
     #[inline]
     pub(super) fn distance(&self, from: Point<'_>, node: u32) -> f32 {
-        let score = || self.metric.score(from.vector, self.vector(node));
-        self.estimator.distance(from.code, self.code(node), score)
+        self.estimator.distance(from.code, self.code(node), self.score(from, node))
+    }
+
+    /// The length of a link from a node's point.
+    #[inline]
+    pub(super) fn length(&self, from: Point<'_>, node: u32) -> f32 {
+        self.estimator.length(from.code, self.code(node), self.score(from, node))
+    }
+
+    pub(super) fn length_from_query(&self, query: Point<'_>, node: u32) -> f32 {
+        self.estimator.length_from_query(query.code, self.code(node), self.score(query, node))
+    }
+
+    #[inline]
+    fn score(&self, from: Point<'_>, node: u32) -> impl Score {
+        move |metric: Metric| metric.score(from.vector, self.vector(node))
     }
 
     pub(crate) fn is_linked(&self, node: u32) -> bool {

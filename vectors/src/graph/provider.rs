@@ -1,6 +1,7 @@
 //! The traits through which `diskann` reads and writes [`Nodes`]. No method waits or fails.
 
 use std::convert::Infallible;
+use std::sync::Mutex;
 
 use diskann::graph::AdjacencyList;
 use diskann::graph::glue::{
@@ -18,6 +19,7 @@ use diskann_vector::DistanceFunction;
 
 use super::MAX_LINKS;
 use super::nodes::{Nodes, Point};
+use crate::Metric;
 use crate::quantized::Code;
 
 impl DataProvider for Nodes {
@@ -36,12 +38,27 @@ impl DataProvider for Nodes {
     }
 }
 
+/// One attempt to link a node.
+#[derive(Clone, Copy)]
+pub(super) struct Insertion<'a> {
+    pub(super) node: u32,
+    /// Lengthens the candidate list.
+    pub(super) extra_places: usize,
+    /// Receives the nodes whose links the search has followed, in that order.
+    pub(super) expanded: &'a Mutex<Vec<u32>>,
+}
+
 /// A node has its vector before the library inserts it.
-impl SetElement<u32> for Nodes {
+impl SetElement<Insertion<'_>> for Nodes {
     type SetError = ANNError;
 
-    async fn set_element(&self, _: &DefaultContext, _: &u32, node: u32) -> ANNResult<Self::Guard> {
-        Ok(NoopGuard::new(node))
+    async fn set_element(
+        &self,
+        _: &DefaultContext,
+        node: &u32,
+        _: Insertion<'_>,
+    ) -> ANNResult<Self::Guard> {
+        Ok(NoopGuard::new(*node))
     }
 }
 
@@ -78,11 +95,20 @@ pub(super) struct Traversal<'a> {
     query: Point<'a>,
     /// The node that is being inserted or deleted. The search starts at its links, and skips it.
     subject: Option<u32>,
+    insertion: Option<Insertion<'a>>,
 }
 
 impl<'a> Traversal<'a> {
     fn around(nodes: &'a Nodes, node: u32) -> Self {
-        Self { nodes, query: nodes.point(node), subject: Some(node) }
+        Self { nodes, query: nodes.point(node), subject: Some(node), insertion: None }
+    }
+
+    #[inline]
+    fn distance(&self, node: u32) -> f32 {
+        match self.subject {
+            Some(_) => self.nodes.length(self.query, node),
+            None => self.nodes.distance(self.query, node),
+        }
     }
 }
 
@@ -102,9 +128,10 @@ impl SearchAccessor for Traversal<'_> {
         Ok(starts)
     }
 
-    /// The starts are ordinary nodes, so they need no extra places among the candidates.
+    /// The library adds this many places to the candidate list. The starts are ordinary nodes, so
+    /// they need none.
     async fn num_starting_points(&self) -> ANNResult<usize> {
-        Ok(0)
+        Ok(self.insertion.map_or(0, |it| it.extra_places))
     }
 
     async fn start_point_distances<F>(&mut self, mut report: F) -> ANNResult<()>
@@ -112,7 +139,7 @@ impl SearchAccessor for Traversal<'_> {
         F: FnMut(u32, f32) + Send,
     {
         for node in self.starting_points().await? {
-            report(node, self.nodes.distance(self.query, node));
+            report(node, self.distance(node));
         }
         Ok(())
     }
@@ -124,6 +151,9 @@ impl SearchAccessor for Traversal<'_> {
         F: FnMut(u32, f32) + Send,
     {
         for node in beam {
+            if let Some(Ok(mut expanded)) = self.insertion.map(|it| it.expanded.lock()) {
+                expanded.push(node);
+            }
             let (mut targets, mut count) = ([0; MAX_LINKS], 0);
             for target in self.nodes.links(node) {
                 if Some(target) != self.subject && is_new.eval_mut(&target) {
@@ -133,7 +163,7 @@ impl SearchAccessor for Traversal<'_> {
                 }
             }
             for &target in &targets[..count] {
-                report(target, self.nodes.distance(self.query, target));
+                report(target, self.distance(target));
             }
         }
         Ok(())
@@ -192,8 +222,8 @@ impl DistanceFunction<CodedNode<'_>, CodedNode<'_>, f32> for LinkEditor<'_> {
     #[inline]
     fn evaluate_similarity(&self, a: CodedNode<'_>, b: CodedNode<'_>) -> f32 {
         let (nodes, (a, a_code), (b, b_code)) = (self.0, *a, *b);
-        let score = || nodes.metric.score(nodes.vector(a), nodes.vector(b));
-        nodes.estimator.distance(a_code, b_code, score)
+        let score = |metric: Metric| metric.score(nodes.vector(a), nodes.vector(b));
+        nodes.estimator.length(a_code, b_code, score)
     }
 }
 
@@ -238,7 +268,7 @@ impl<'a> SearchStrategy<'a, Nodes, Point<'a>> for Strategy {
         _: &'a DefaultContext,
         query: Point<'a>,
     ) -> Result<Traversal<'a>, Infallible> {
-        Ok(Traversal { nodes, query, subject: None })
+        Ok(Traversal { nodes, query, subject: None, insertion: None })
     }
 }
 
@@ -256,7 +286,7 @@ impl<'a> SearchStrategy<'a, Nodes, Copied<u32>> for Strategy {
     }
 }
 
-impl<'a> InsertStrategy<'a, Nodes, u32> for Strategy {
+impl<'a> InsertStrategy<'a, Nodes, Insertion<'a>> for Strategy {
     type SearchAccessor = Traversal<'a>;
     type SearchAccessorError = Infallible;
     type PruneStrategy = Self;
@@ -265,9 +295,9 @@ impl<'a> InsertStrategy<'a, Nodes, u32> for Strategy {
         &'a self,
         nodes: &'a Nodes,
         _: &'a DefaultContext,
-        node: u32,
+        insertion: Insertion<'a>,
     ) -> Result<Traversal<'a>, Infallible> {
-        Ok(Traversal::around(nodes, node))
+        Ok(Traversal { insertion: Some(insertion), ..Traversal::around(nodes, insertion.node) })
     }
 
     fn prune_strategy(&self) -> Self {

@@ -3,6 +3,7 @@
 mod exact;
 mod recall;
 mod saved;
+mod shapes;
 
 use std::collections::BTreeMap;
 

@@ -48,6 +48,24 @@ fn a_damaged_or_foreign_graph_is_refused() {
 }
 
 #[test]
+fn only_the_graphs_of_products_have_a_new_version() {
+    for (metric, version) in METRICS.into_iter().zip([1, 1, 2]) {
+        let create = || {
+            let mut random = Random(4);
+            CheckedSet::large(metric, || random.vector(2)).set
+        };
+        let original = create();
+        original.build(20);
+        let mut saved = original.save_graph();
+        assert_eq!(saved[..4], [b'S', b'V', b'G', version]);
+        saved[3] = 1;
+        saved.truncate(saved.len() - 8);
+        saved.extend(xxh3_64(&saved).to_le_bytes());
+        assert_eq!(create().load_graph(&saved).ok(), (version == 1).then_some(20), "{metric:?}");
+    }
+}
+
+#[test]
 fn no_content_behind_a_valid_checksum_panics() {
     let mut random = Random(3);
     for _ in 0..1_000 {

@@ -12,11 +12,13 @@
 //! 4. To delete the index, it becomes `DELETING`. Then the table of its entries is deleted, and then the index.
 //! ```
 //! The node that leads the catalog does these steps, and each can be repeated. It also deletes
-//! entries whose table is deleted.
+//! entries whose table is deleted, and counts the items that an index skips (`skipped`).
 
 mod plan;
 mod run;
+mod skipped;
 mod splits;
 
 pub use self::run::IndexJob;
+pub use self::skipped::SkippedItemsJob;
 pub use self::splits::IndexSplitJob;

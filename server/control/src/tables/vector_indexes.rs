@@ -1,19 +1,22 @@
 //! The operations that define and describe vector indexes. The job of global indexes builds them.
 
-use futures::future::join_all;
+use futures::future::{join, join_all};
 use stator_catalog::index_updates::{check_billing, update_vector};
+use stator_catalog::indexes::entries_of;
 use stator_catalog::options::{OptionsChange, TableOptions};
 use stator_catalog::records::TableRecord;
 use stator_catalog::rules::TablePlacement;
 use stator_model::Result;
 use stator_model::api::{
-    CreateTableAnswer, CreateTableWithOptions, DescribeVectorIndexes, UpdateVectorIndex,
-    VectorIndexDescription, VectorIndexesAnswer,
+    CreateTableAnswer, CreateTableWithOptions, DescribeVectorIndexes, SkippedItems,
+    UpdateVectorIndex, VectorIndexDescription, VectorIndexesAnswer,
 };
+use stator_model::schema::IndexStatus;
 use stator_server_data::context::CallContext;
 
 use super::operations::TableAnswer;
-use super::{TableOperations, check_updatable};
+use super::{COUNT_TIMEOUT, TableOperations, check_updatable};
+use crate::jobs::records::SkipCount;
 
 impl From<TableAnswer> for VectorIndexesAnswer {
     fn from(answer: TableAnswer) -> Self {
@@ -65,9 +68,33 @@ impl TableOperations {
         &self,
         request: &DescribeVectorIndexes,
         cx: &CallContext,
-    ) -> Result<Vec<VectorIndexDescription>> {
+    ) -> Result<VectorIndexesAnswer> {
         let record = self.existing_table(&request.table_name, cx).await?;
-        Ok(self.count_vector_indexes(&record).await)
+        let (indexes, skipped_items) =
+            join(self.count_vector_indexes(&record), self.skipped_items(&record)).await;
+        let mut answer = VectorIndexesAnswer::from(indexes);
+        answer.skipped_items = skipped_items;
+        Ok(answer)
+    }
+
+    /// Lists the active indexes that skip items, or whose count is unknown.
+    async fn skipped_items(&self, table: &TableRecord) -> Vec<SkippedItems> {
+        if !self.service.counts_skipped_items() {
+            return Vec::new();
+        }
+        let cx = &self.service.background_context(COUNT_TIMEOUT);
+        let active = table.settings.indexes.iter().filter(|it| it.status == IndexStatus::Active);
+        let described = active.map(|index| async move {
+            let name = entries_of(&table.name, &index.index.name);
+            let entries = self.service.table_record(&name, cx).await.ok().flatten();
+            let mut it = SkippedItems::default();
+            it.index_name.clone_from(&index.index.name);
+            if let Some(count) = entries.as_ref().and_then(SkipCount::of) {
+                (it.count, it.reason) = (Some(count.items), count.reason);
+            }
+            it
+        });
+        join_all(described).await.into_iter().filter(|it| it.count != Some(0)).collect()
     }
 
     /// Describes a table's vector indexes, with the number and size of their entries.

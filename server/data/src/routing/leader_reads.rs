@@ -54,6 +54,14 @@ impl Router {
         }
     }
 
+    /// Until when a read of an index waits for the first leader of a child, or else 0. That leader
+    /// may accept writes before the local replica knows it.
+    pub(super) fn election_deadline(&self, here: Option<&Replica>) -> u64 {
+        let is_new =
+            |it: &Replica| it.splits().last().is_some_and(|split| it.view.applied() <= split.index);
+        if here.is_some_and(is_new) { self.clock.monotonic_ns() + TIMEOUT_MIN_NS } else { 0 }
+    }
+
     /// Until when a read waits for a write that this node has answered. `None` if the local replica
     /// is known to have them all. Without a hash, any write to the partition counts.
     pub(crate) fn own_write_deadline(

@@ -281,7 +281,10 @@ impl Router {
                         self.inherit_writes(&table.record, partition, here.as_deref());
                         leader_deadline = self
                             .own_write_deadline(partition.group, hash, here.as_deref(), cx)
-                            .or(call.prefers_leader.then_some(0))
+                            .max(
+                                call.prefers_leader
+                                    .then(|| self.election_deadline(here.as_deref())),
+                            )
                             .map(|deadline| self.with_time_to_answer(here.as_deref(), deadline, cx))
                             .map(|deadline| NonZeroU64::new(deadline).unwrap_or(NonZeroU64::MIN));
                     }

@@ -71,6 +71,13 @@ impl Service {
         self.require_format(WITH_VECTOR_INDEXES, "Vector indexes", "0.1.3", SPLIT_TIMEOUT, cx).await
     }
 
+    /// Whether the catalog stores how many items each index skips. A node without peers need not
+    /// raise its format for that, because older versions keep unknown options.
+    pub fn counts_skipped_items(&self) -> bool {
+        self.router.peers.is_none()
+            || self.catalog.written_format() >= crate::formats::WITH_SKIPPED_ITEMS
+    }
+
     /// Waits briefly until all nodes follow the rules of placement.
     pub async fn await_placement_format(&self, cx: &CallContext) -> Result<()> {
         self.require_format(WITH_PLACEMENT, "Placement rules", "0.1.3", SPLIT_TIMEOUT, cx).await

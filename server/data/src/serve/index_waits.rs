@@ -8,17 +8,24 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
+use stator_catalog::indexes::entries_of;
+use stator_catalog::records::TableRecord;
 use stator_consensus::{GroupId, NodeId};
 use stator_proto::peer::v1 as wire;
 use stator_replicas::Replica;
+use tokio::time::Instant;
 
 use super::recent_writes::PendingWrite;
 use crate::catalog::table::Table;
 use crate::context::CallContext;
 use crate::serve::Service;
 
-/// The longest time that a read waits for its index.
+/// The longest time that a read waits for an index that does not split.
 const WAIT_MAX: Duration = Duration::from_secs(1);
+/// How often a wait that has timed out is repeated while the index splits.
+const SPLIT_REPEATS: usize = 2;
+/// For this long after a split, feeds may still be connecting to its children.
+const SPLIT_SETTLES_MS: u64 = 5000;
 
 impl Service {
     /// Records a write to the partition at `index`, if this node answers the client. Drop the
@@ -45,18 +52,54 @@ impl Service {
             return true;
         }
         let limit = WAIT_MAX.min(cx.left(now_ns) / 4);
-        let mut leaders = self.leaders_of(table, &writes.groups);
+        let mut repeats = 0;
+        let is_current = loop {
+            let begun = Instant::now();
+            if self.await_groups(table, index, &writes.groups, limit).await {
+                break true;
+            }
+            // An early failure means a backlog. Peers get the limit in whole milliseconds.
+            let has_timed_out = begun.elapsed() + Duration::from_millis(1) >= limit;
+            if !has_timed_out
+                || repeats == SPLIT_REPEATS
+                || !Box::pin(self.is_splitting(table, index, limit / 8)).await
+            {
+                break false;
+            }
+            repeats += 1;
+        };
+        self.metrics.index_awaited(is_current);
+        let now_ns = self.clock.monotonic_ns();
+        self.recent_writes.record_wait(id, index, writes.last, (!is_current).then_some(now_ns));
+        is_current
+    }
+
+    /// Whether a partition of an index is about to split, or has just done so.
+    async fn is_splitting(&self, table: &Table, index: &str, timeout: Duration) -> bool {
+        let name = entries_of(&table.record.name, index);
+        let entries = self.table_record(&name, &self.background_context(timeout)).await;
+        let Ok(Some(TableRecord { lineage, .. })) = entries else { return false };
+        let settled_ms = self.clock.wall_ms().saturating_sub(SPLIT_SETTLES_MS);
+        !lineage.state.reservations.is_empty()
+            || lineage.parents.iter().any(|parent| parent.split.time_ms > settled_ms)
+    }
+
+    /// Returns whether the index has received the writes of all these partitions within `limit`.
+    async fn await_groups(
+        &self,
+        table: &Table,
+        index: &str,
+        groups: &[GroupId],
+        limit: Duration,
+    ) -> bool {
+        let (mut leaders, now_ns) = (self.leaders_of(table, groups), self.clock.monotonic_ns());
         leaders.retain(|node, _| {
             *node == self.own || !self.router.liveness.is_unreachable(*node, now_ns)
         });
         let waits =
             leaders.into_iter().map(|(at, groups)| self.await_index_on(at, groups, index, limit));
         let current: BTreeSet<u64> = join_all(waits).await.into_iter().flatten().collect();
-        let is_current = writes.groups.iter().all(|group| current.contains(&group.0));
-        self.metrics.index_awaited(is_current);
-        let now_ns = self.clock.monotonic_ns();
-        self.recent_writes.record_wait(id, index, writes.last, (!is_current).then_some(now_ns));
-        is_current
+        groups.iter().all(|group| current.contains(&group.0))
     }
 
     /// Waits briefly until all indexes have the writes that this node has answered. A node does

@@ -10,6 +10,7 @@ use axum::http::request::Parts;
 use maud::Markup;
 use stator_model::api::{
     Access, DescribeTable, DescribeVectorIndexes, Operation, OperationKind, VectorIndexDescription,
+    VectorIndexesAnswer,
 };
 use stator_model::error::ErrorCode;
 use stator_model::schema::TableDescription;
@@ -164,11 +165,15 @@ impl<'a> Visit<'a> {
 
     /// For pages that are useful without them: empty if they cannot be read.
     pub(super) async fn vector_indexes(&self, table: &str) -> Vec<VectorIndexDescription> {
+        self.index_details(table).await.vector_indexes
+    }
+
+    /// The vector indexes, and the items that indexes skip. Empty if they cannot be read.
+    pub(super) async fn index_details(&self, table: &str) -> VectorIndexesAnswer {
         if !self.may(OperationKind::DescribeTable, Some(table)) {
-            return Vec::new();
+            return VectorIndexesAnswer::default();
         }
-        let answer = self.call(DescribeVectorIndexes::new(table)).await;
-        answer.map(|it| it.vector_indexes).unwrap_or_default()
+        self.call(DescribeVectorIndexes::new(table)).await.unwrap_or_default()
     }
 
     /// Whether the visitor has the permission for an operation. Pages leave out what it may not see.

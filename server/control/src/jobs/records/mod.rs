@@ -4,11 +4,13 @@
 pub(crate) mod bulk;
 pub mod restore;
 pub(crate) mod settings_upload;
+mod skip_count;
 
 use stator_catalog::records::TableRecord;
 
 use self::bulk::BulkRecord;
 use self::restore::RestoreRecord;
+pub(crate) use self::skip_count::SkipCount;
 
 /// The job that fills a new table.
 pub(crate) enum FillingJob {

@@ -4,7 +4,7 @@ use maud::{Markup, html};
 use stator_catalog::options::insights::switches;
 use stator_catalog::records::TableRecord;
 use stator_catalog::rules::TablePlacement;
-use stator_model::api::{DescribeRestore, OperationKind, VectorIndexDescription};
+use stator_model::api::{DescribeRestore, OperationKind, VectorIndexesAnswer};
 use stator_model::schema::{KeyAttribute, TableDescription, TableStatus};
 use stator_model::shape::{Document, check};
 use stator_model::{Error, ErrorKind, Result};
@@ -29,7 +29,7 @@ pub(in crate::console) async fn show(visit: &Visit<'_>, name: &str) -> Result<Pa
         }
         table => table?,
     };
-    let vectors = visit.vector_indexes(name).await;
+    let details = visit.index_details(name).await;
     let snapshot = visit.snapshot().await?;
     let known = snapshot.as_deref().and_then(|snapshot| Some((snapshot, snapshot.record(name)?)));
     let is_unavailable =
@@ -51,7 +51,7 @@ pub(in crate::console) async fn show(visit: &Visit<'_>, name: &str) -> Result<Pa
             (tile("Partitions", &table.partitions.to_string()))
             @if let Some((snapshot, _)) = known { (tile("Requests/s", &figure(snapshot.table_rate(name)))) }
         }
-        div #indexes data-live { (indexes(&table, &vectors, &state, snapshot.as_deref())) }
+        div #indexes data-live { (indexes(&table, &details, &state, snapshot.as_deref())) }
         div #partitions data-live {
             @if let Some((snapshot, record)) = known {
                 section .card { h2 { "Partitions and replicas" } (partitions::map(snapshot, record)) }
@@ -137,7 +137,7 @@ fn settings(table: &TableDescription, state: &Markup, record: Option<&TableRecor
 
 fn indexes(
     table: &TableDescription,
-    vectors: &[VectorIndexDescription],
+    details: &VectorIndexesAnswer,
     state: &Markup,
     snapshot: Option<&Snapshot>,
 ) -> Markup {
@@ -152,7 +152,7 @@ fn indexes(
                 td .number { (count(described.item_count)) }
             }
         }
-        @for described in vectors {
+        @for described in &details.vector_indexes {
             @let index = &described.index;
             tr {
                 th scope="row" { (index.name) } td { "vector" } td { (keys(&index.hash)) }
@@ -171,7 +171,17 @@ fn indexes(
         }
     };
     let heads = ["Index", "Kind", "Partition key", "Sort key", "Attributes", "State", ">Entries"];
-    html! { @if !rows.0.is_empty() { section .card { h2 { "Indexes" } (grid(&heads, &rows)) } } }
+    let skipped = html! {
+        @for index in &details.skipped_items {
+            @if let Some(items) = index.count {
+                p .soft {
+                    "The index " code { (index.index_name) } " skips " (counted(items, "item")) ", "
+                    @if items > 1 { "for example " } "because " (index.reason) "."
+                }
+            }
+        }
+    };
+    html! { @if !rows.0.is_empty() { section .card { h2 { "Indexes" } (grid(&heads, &rows)) (skipped) } } }
 }
 
 fn insights_form(table: &TableRecord) -> Markup {
