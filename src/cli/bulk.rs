@@ -7,11 +7,13 @@ use indicatif::ProgressBar;
 use serde_json::{Value, json};
 use stator_client::api::{self, BulkJobDescription, ExportFormat, ImportCompression, ImportFormat};
 use stator_client::{Client, GlobalIndex, VectorIndex};
+use stator_files::parquet::RestCounts;
+use stator_model::api::validate::check_bucket;
 
 use super::backup::{POLL_EVERY, StoreWatch};
 use super::dump::read_schema;
 use super::endpoints::{Connection, Endpoints};
-use super::output::{self, Failure, Format, Output, counted, print, print_fields, time};
+use super::output::{self, Failure, Format, Output, counted, note, print, print_fields, time};
 use super::restore::moment;
 use super::table::{PlacementFlags, PrimaryKey, global_index, primary_key, vectors};
 
@@ -103,9 +105,19 @@ struct JobArgs {
     output: Output,
 }
 
-fn bucket_and_prefix(location: &str) -> (&str, &str) {
+/// Splits the value of `flag`. `local` is the command for files on this machine.
+fn bucket_and_prefix<'a>(
+    flag: &str,
+    location: &'a str,
+    local: &str,
+) -> Result<(&'a str, &'a str), Failure> {
     let path = location.strip_prefix("s3://").unwrap_or(location);
-    path.split_once('/').unwrap_or((path, ""))
+    let (bucket, prefix) = path.split_once('/').unwrap_or((path, ""));
+    check_bucket(bucket).map(|()| (bucket, prefix)).map_err(|_| {
+        Failure::refused(format!(
+            "{flag} {location}: expected BUCKET[/PREFIX], such as lake/orders. The nodes open that bucket, or that subfolder of their --backup-store. For a path on this machine, use `stator {local}`"
+        ))
+    })
 }
 
 impl Export {
@@ -114,7 +126,7 @@ impl Export {
         let (Some(table), Some(to)) = (&self.job.table, &self.to) else {
             return self.job.read(Kind::Export, &connection).await;
         };
-        let (bucket, prefix) = bucket_and_prefix(to);
+        let (bucket, prefix) = bucket_and_prefix("--to", to, "dump")?;
         let mut request = api::ExportTableToPointInTime::default();
         (request.table_name, request.bucket, request.prefix) =
             (table.clone(), bucket.to_owned(), prefix.to_owned());
@@ -161,7 +173,7 @@ impl Import {
             "zstd" => ImportCompression::Zstd,
             _ => ImportCompression::None,
         };
-        let (bucket, prefix) = bucket_and_prefix(from);
+        let (bucket, prefix) = bucket_and_prefix("--from", from, "load")?;
         let request = connection.client.import_table(table).bucket(bucket).prefix(prefix);
         let mut request = request.format(format).compression(compression).csv_header(self.header);
         if let Some(delimiter) = self.delimiter {
@@ -275,6 +287,12 @@ impl JobArgs {
         {
             return Err(Failure::refused(format!("{} has failed: {why}", job.arn)));
         }
+        let rest = RestCounts {
+            items: job.rest_item_count.unwrap_or(0),
+            misfits: job.misfit_count.unwrap_or(0),
+            columns: job.misfit_columns.iter().cloned().collect(),
+        };
+        rest.notes().iter().for_each(note);
         if self.output.json(Format::Text) {
             print(fields(&job))
         } else {
@@ -297,8 +315,11 @@ fn fields(job: &BulkJobDescription) -> Value {
     };
     let mut fields = json!({
         "arn": job.arn, "table": job.table_name, "status": status(job), "failure": job.failure,
-        "data": format!("{}/{}", job.bucket, job.data_prefix), "manifest": job.manifest,
+        "data": format!("{}/{}", job.bucket, job.data_prefix), "data_url": job.data_url,
+        "manifest": job.manifest,
         "items": job.item_count, "bytes": job.size_bytes, "invalid_items": job.error_count,
+        "rest_items": job.rest_item_count, "misfits": job.misfit_count,
+        "misfit_columns": (!job.misfit_columns.is_empty()).then_some(&job.misfit_columns),
         "started": time(job.started_ms), "ended": job.ended_ms.map(time),
         "at": job.moment_ms.map(exact), "since": job.changes_from_ms.map(exact),
         // An overlap of one millisecond would hide the deletion of an item created in it.

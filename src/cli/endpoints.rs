@@ -289,6 +289,12 @@ impl Connection {
         if error.is_resource_not_found() {
             return missing_table(&error, self.table.as_deref());
         }
+        if error.code() == Some(ErrorCode::RecoveryNotEnabled) {
+            let table = self.table.as_deref().unwrap_or("TABLE");
+            return Failure::refused(format!(
+                "{error}\nTo enable it for later moments: `stator table update {table} --recovery DAYS`."
+            ));
+        }
         if let Some(advice) = self.expression_advice(&error) {
             return Failure::refused(format!("{error}\n{advice}"));
         }

@@ -62,6 +62,10 @@ pub(crate) fn binary(start: &[u8], options: &Options) -> Option<&'static str> {
     if has(257, b"ustar") && has(99, b"\0") {
         return Some("it is a tar archive. Unpack it, and give the folder or the files");
     }
+    // The length of the first encrypted part follows the mark.
+    if has(0, b"PARE") && has(7, b"\0") {
+        return Some(crate::parquet::ENCRYPTED);
+    }
     // A header such as `ORCID,name` starts with the same letters.
     if has(0, b"ORC") && start.iter().take(16).any(|byte| *byte == 0) {
         return Some("it is an ORC file. Save it as CSV or JSON");

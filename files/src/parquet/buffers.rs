@@ -25,6 +25,8 @@ pub(super) struct RowGroupBuffer {
     pub(super) columns: Vec<ColumnBuffer>,
     next: usize,
     list_values: usize,
+    /// The number of values other than `NULL` that became null. The writer resets it.
+    pub(super) misfits: u64,
 }
 
 /// The levels and values of a column. It uses the vectors of one physical type.
@@ -58,7 +60,12 @@ impl Levels {
 
 impl RowGroupBuffer {
     pub(super) fn new(columns: usize) -> Self {
-        Self { columns: vec![ColumnBuffer::default(); columns], next: 0, list_values: 0 }
+        Self {
+            columns: vec![ColumnBuffer::default(); columns],
+            next: 0,
+            list_values: 0,
+            misfits: 0,
+        }
     }
 
     pub(super) fn start_row(&mut self) {
@@ -112,6 +119,7 @@ impl RowGroupBuffer {
         };
         is_exact.unwrap_or_else(|| {
             self.push_levels(kind.leaves(), at);
+            self.misfits += u64::from(value.is_some_and(|it| !matches!(it, Null)));
             value.is_none()
         })
     }

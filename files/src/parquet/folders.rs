@@ -12,7 +12,9 @@ use crate::folder::{check_done, is_partition, name_of, natural_order, visible};
 use crate::message::quoted;
 
 /// The value in the name of a folder that stands for null.
-const NULL: &str = "__HIVE_DEFAULT_PARTITION__";
+pub(super) const NULL: &str = "__HIVE_DEFAULT_PARTITION__";
+/// What other programs write for null, as DuckDB does up to version 1.4. It can also be a string.
+pub(super) const NULL_LOOKALIKES: [&str; 7] = ["NULL", "null", "None", "nan", "NaN", "NaT", "<NA>"];
 
 pub(crate) fn is_parquet(path: &Path) -> bool {
     let mut start = [0; START.len()];

@@ -3,7 +3,8 @@
 //! - Writing: a [`Survey`] of all items, or the user, gives a [`Schema`]. The [`Writer`] splits each
 //!   item into the columns of `buffers`, which `chunks` compresses.
 //! - Reading: `read` returns the rows of any program's file, and `source` passes them to a load.
-//!   `folders` finds the files, and the attributes in their paths.
+//!   `folders` finds the files, and the attributes in their paths. `hints` reads what pandas, Arrow
+//!   and Spark record about the columns.
 //! - `json`, `number` and `time` convert values in both directions.
 //!
 //! # Invariants
@@ -14,9 +15,12 @@
 mod buffers;
 mod chunks;
 pub(crate) mod folders;
+mod hints;
 mod json;
 mod number;
+mod profile;
 mod read;
+mod rest;
 mod schema;
 pub(crate) mod source;
 mod survey;
@@ -26,6 +30,7 @@ mod time;
 mod writer;
 
 pub use self::read::read_bytes;
+pub use self::rest::RestCounts;
 pub use self::schema::{SCHEMA_BYTES_MAX, Schema};
 pub use self::survey::Survey;
 pub use self::writer::Writer;
@@ -33,6 +38,9 @@ pub use self::writer::Writer;
 /// The first bytes of a file: the magic number, and the first field of a page or of the footer.
 /// That field distinguishes it from CSV with a column `PAR1`.
 pub const START: &[u8] = b"PAR1\x15";
+
+/// The error for a file with encrypted columns or an encrypted footer.
+pub(crate) const ENCRYPTED: &str = "it is an encrypted Parquet file. Write it without encryption";
 
 /// The column with the attributes that the other columns do not hold exactly.
 const REST: &str = "_stator_rest";

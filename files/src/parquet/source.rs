@@ -9,6 +9,8 @@ use stator_model::Item;
 use stator_model::value::AttributeType;
 use stator_proto::json::item_to_dynamodb_json;
 
+use super::folders::{NULL, NULL_LOOKALIKES};
+use super::hints::{Hints, Period, RangeIndex};
 use super::read::{Reader, Storage};
 use super::{DELETED, TABLE_KEY, folders};
 use crate::message::quoted;
@@ -20,6 +22,7 @@ const PANDAS_INDEX: &str = "__index_level_0__";
 
 pub(crate) struct ParquetSource {
     reader: Reader,
+    hints: Hints,
     /// The attributes in the names of the file's folders.
     partition: Vec<(String, String)>,
     size: u64,
@@ -34,7 +37,7 @@ impl ParquetSource {
         let mut partition =
             if reader.is_from_stator() { Vec::new() } else { folders::partition_of(path)? };
         partition.retain(|(name, _)| !reader.has_column(name));
-        Ok(Self { reader, partition, size, progress })
+        Ok(Self { hints: Hints::of(&reader), reader, partition, size, progress })
     }
 
     /// The table's definition, if the file is a dump.
@@ -44,43 +47,117 @@ impl ParquetSource {
 
     pub(crate) fn read(&self, sink: &mut Sink<'_>) -> Result<(), String> {
         let columns = sink.columns;
-        let partition = self.partition_attributes(columns)?;
+        let partition = self.partition_attributes(sink)?;
         let drops_index = self.reader.has_column(PANDAS_INDEX)
             && !self.reader.is_from_stator()
             && type_of(PANDAS_INDEX, columns).is_none();
         if drops_index {
-            sink.note(format!(
-                "the column {PANDAS_INDEX}, the index of pandas, was left out. To keep it, name it in --types"
-            ));
+            sink.note(unnamed_index_note());
         }
+        let index = self.range_index(sink);
+        let mut periods = self.hints.periods.clone();
+        periods.retain(|(name, _)| type_of(name, columns) != Some(AttributeType::N));
+        self.report_losses(sink);
         sink.summary.has_increments = self.reader.has_column(DELETED);
         let start = self.progress.load(Relaxed);
         let row_bytes = self.size as f64 / self.reader.rows() as f64;
-        self.reader.read(&mut |mut change| {
+        self.reader.read(&mut |change| {
             let mut row = None;
-            if let Ok(Change::Put(item) | Change::Delete(item)) = &mut change {
+            let change = change.and_then(|mut change| {
+                let (Change::Put(item) | Change::Delete(item)) = &mut change;
                 item.extend(partition.clone());
+                item.extend(index.map(|(name, it)| (name.to_owned(), it.value(sink.count).into())));
+                let formatted = format_periods(item, &periods);
                 if drops_index {
                     item.remove(PANDAS_INDEX);
                 }
                 row = sink.keeps_rows.then(|| item.clone());
-            }
+                formatted.map(|()| change)
+            });
             sink.push(change, None, || row.as_ref().map(item_to_dynamodb_json))?;
             self.progress.store(start + (sink.count as f64 * row_bytes) as u64, Relaxed);
             Ok(())
         })
     }
 
-    fn partition_attributes(&self, columns: &Columns) -> Result<Item, String> {
+    /// Returns the attribute for an index that has no column, or notes why it is left out.
+    fn range_index(&self, sink: &mut Sink<'_>) -> Option<(&str, &RangeIndex)> {
+        let index = self.hints.index.as_ref()?;
+        let name = index.name.as_deref().unwrap_or(PANDAS_INDEX);
+        let rows = self.reader.rows();
+        let why = if index.name.is_none() && type_of(name, sink.columns).is_none() {
+            if !index.is_default() {
+                sink.note(unnamed_index_note());
+            }
+            return None;
+        } else if self.reader.has_column(name) || self.partition.iter().any(|it| it.0 == name) {
+            "a column has the same name".to_owned()
+        } else if index.length != i128::from(rows) {
+            // Each file of a partitioned frame has the range of the whole frame.
+            format!("it has {} values, and the file's row count is {rows}", index.length)
+        } else {
+            return Some((name, index));
+        };
+        sink.note(format!(
+            "the index {} of pandas was left out: {why}. To keep it, write the file with index=True",
+            quoted(name)
+        ));
+        None
+    }
+
+    fn report_losses(&self, sink: &mut Sink<'_>) {
+        let losses = self.hints.losses.iter().map(|(path, loaded)| format!("{path} ({loaded})"));
+        let losses = Vec::from_iter(losses).join(", ");
+        if !losses.is_empty() {
+            sink.note(format!(
+                "these columns were loaded without their type: {losses}. To load other values, convert the columns first"
+            ));
+        }
+        for key in &self.hints.unreadable {
+            sink.note(format!(
+                "the metadata {key:?} is invalid or too large, so an index or the meaning of a column may be lost"
+            ));
+        }
+    }
+
+    fn partition_attributes(&self, sink: &mut Sink<'_>) -> Result<Item, String> {
         let mut item = Item::new();
         for (name, text) in &self.partition {
-            let kind = type_of(name, columns).unwrap_or(AttributeType::S);
+            let kind = type_of(name, sink.columns).unwrap_or(AttributeType::S);
+            let advice = match NULL_LOOKALIKES.contains(&text.as_str()) {
+                true => format!(". If {text} stands for null, rename the folder to {name}={NULL}"),
+                false => String::new(),
+            };
+            let subject = format!("{} in the name of its folder", quoted(name));
             let value = cell::parse(kind, text, &mut cell::Members::default())
-                .map_err(|why| format!("{} in the name of its folder is {why}", quoted(name)))?;
+                .map_err(|why| format!("{subject} is {why}{advice}"))?;
+            if !advice.is_empty() && value.as_s().is_some() {
+                sink.note(format!("{subject} was loaded as the string {text:?}{advice}"));
+            }
             item.insert(name.clone(), value);
         }
         Ok(item)
     }
+}
+
+fn unnamed_index_note() -> String {
+    format!(
+        "the column {PANDAS_INDEX}, the index of pandas, was left out. To keep it, name it in --types"
+    )
+}
+
+/// Replaces the numbers of periods by their texts.
+fn format_periods(item: &mut Item, periods: &[(String, Period)]) -> Result<(), String> {
+    for (name, period) in periods {
+        if let Some(value) = item.get_mut(name)
+            && let Some(number) = value.as_n()
+        {
+            let text = number.to_i64().and_then(|it| period.format(it));
+            let invalid = || format!("column {}: a period is out of range", quoted(name));
+            *value = text.ok_or_else(invalid)?.into();
+        }
+    }
+    Ok(())
 }
 
 /// The type that the table or the user gives to an attribute.

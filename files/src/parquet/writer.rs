@@ -14,6 +14,7 @@ use stator_model::{AttributeValue, Item};
 
 use super::buffers::{Levels, RowGroupBuffer};
 use super::number::SHORT_PRECISION;
+use super::rest::RestCounts;
 use super::schema::{ColumnType, Field, Scalar, Schema};
 use super::{CREATOR, DELETED, FOOTER_BYTES_MAX, REST, SCHEMA_KEY, TABLE_KEY, TIME, chunks, json};
 
@@ -34,7 +35,7 @@ pub struct Writer<W: Write + Send> {
     names: BTreeSet<String>,
     has_changes: bool,
     buffer: RowGroupBuffer,
-    rows_with_rest: u64,
+    rest: RestCounts,
     threads: usize,
 }
 
@@ -80,7 +81,7 @@ impl<W: Write + Send> Writer<W> {
             names,
             has_changes,
             buffer,
-            rows_with_rest: 0,
+            rest: RestCounts::default(),
             threads: 1,
         })
     }
@@ -123,12 +124,13 @@ impl<W: Write + Send> Writer<W> {
             found += usize::from(attribute.is_some());
             if !self.buffer.push(&field.kind, attribute.map(|it| it.1), Levels::default()) {
                 rest.extend(attribute);
+                self.rest.add_misfits(&field.name, std::mem::take(&mut self.buffer.misfits));
             }
         }
         if found < item.len() {
             rest.extend(item.iter().filter(|(name, _)| !self.names.contains(*name)));
         }
-        self.rows_with_rest += u64::from(!rest.is_empty());
+        self.rest.items += u64::from(!rest.is_empty());
         let mut push = |scalar, value: Option<AttributeValue>| {
             self.buffer.push(&ColumnType::Scalar(scalar), value.as_ref(), Levels::default());
         };
@@ -145,9 +147,9 @@ impl<W: Write + Send> Writer<W> {
         self.file.bytes_written() as u64
     }
 
-    /// The number of rows with attributes in the column `_stator_rest`.
-    pub fn rows_with_rest(&self) -> u64 {
-        self.rows_with_rest
+    /// What the rows so far have in the column `_stator_rest`.
+    pub fn rest(&self) -> &RestCounts {
+        &self.rest
     }
 
     /// Writes the remaining rows and the footer.

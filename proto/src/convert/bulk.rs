@@ -22,7 +22,8 @@ convert_growing! {
     ListImports <-> ListImportsRequest { table_name, limit, next_token }
     BulkJobDescription <-> BulkJobDescription {
         arn, table_name, bucket, data_prefix, started_ms, ended_ms, failure_code, failure,
-        item_count, size_bytes, error_count, moment_ms, changes_from_ms, manifest
+        item_count, size_bytes, error_count, moment_ms, changes_from_ms, manifest, data_url,
+        rest_item_count, misfit_count, misfit_columns
     }
     ListBulkJobsAnswer <-> ListBulkJobsResponse { next_token } [jobs]
 }

@@ -14,7 +14,7 @@ use stator_model::EncodedItem;
 use super::progress::{DumpProgress, Tracker};
 use super::write::{Dump, Lines, temporary};
 use crate::cli::endpoints::Connection;
-use crate::cli::output::{Failure, counted};
+use crate::cli::output::Failure;
 
 /// More threads would wait for the largest column.
 const THREADS_MAX: usize = 4;
@@ -76,13 +76,10 @@ pub(super) async fn write_table(
         writer
     };
     writer.set_table(serde_json::to_string(header).map_err(Failure::refused)?);
-    let with_rest = writer.rows_with_rest();
+    let notes = writer.rest().notes();
     writer.finish().map_err(failed)?;
     lines.flush()?;
-    Ok(Vec::from_iter((with_rest > 0).then(|| format!(
-        "The column _stator_rest has attributes of {}: those with NULL, without a column, or of another type than their column. `stator load` restores them.",
-        counted(with_rest, "item")
-    ))))
+    Ok(notes)
 }
 
 /// Passes all items to `each`, also in their encoded form. Returns the number of items.

@@ -17,7 +17,7 @@ use tokio::task::JoinHandle;
 
 use super::exports::Input;
 use super::marks::is_marked;
-use crate::cli::output::{Failure, note};
+use crate::cli::output::{Failure, counted, note};
 
 /// How many changes the reader may be ahead of the writer.
 const READ_AHEAD: usize = super::rounds::CHANGES;
@@ -247,10 +247,14 @@ impl Opened {
     }
 }
 
+/// A new note is compared with this many earlier ones.
+const RECENT_NOTES: usize = 16;
+
 /// The notes about all files of a load.
 #[derive(Default)]
 struct Notes {
-    texts: Vec<String>,
+    /// Each note, its first file, and the number of further files that have it.
+    texts: Vec<(String, String, u64)>,
     /// Whether a file of an incremental export came without its summary.
     has_undated_changes: bool,
     /// The files with pages of a scan, and whether each one ends its scan.
@@ -261,13 +265,24 @@ struct Notes {
 
 impl Notes {
     fn add(&mut self, file: String, summary: &Summary) {
-        self.texts.extend(summary.notes.iter().map(|text| format!("{file}: {text}")));
+        for text in &summary.notes {
+            // The files of one folder repeat the notes about their columns.
+            match self.texts.iter_mut().rev().take(RECENT_NOTES).find(|it| it.0 == *text) {
+                Some((_, _, others)) => *others += 1,
+                None => self.texts.push((text.clone(), file.clone(), 0)),
+            }
+        }
         self.pages.extend(summary.ends_scan.map(|is_end| (file, is_end)));
         let absent = self.absent_names.get_or_insert_with(|| summary.absent_names.clone());
         absent.retain(|name| summary.absent_names.contains(name));
     }
 
     fn finish(mut self) -> Vec<String> {
+        let mut texts =
+            Vec::from_iter(self.texts.iter().map(|(text, file, others)| match others {
+                0 => format!("{file}: {text}"),
+                _ => format!("{file} and {}: {text}", counted(*others, "other file")),
+            }));
         // A shell sorts `10.json` before `9.json`, so the last page need not be the last file.
         let stem = |file: &str| file.replace(|it: char| it.is_ascii_digit(), "");
         self.pages.sort_by_cached_key(|(file, _)| natural_order(file));
@@ -276,15 +291,15 @@ impl Notes {
             last_pages.insert(stem(file), (file, *is_end));
         }
         let cut = last_pages.into_values().filter(|(_, is_end)| !is_end);
-        self.texts.extend(cut.map(|(file, _)| format!("{file}: {INCOMPLETE_SCAN}")));
+        texts.extend(cut.map(|(file, _)| format!("{file}: {INCOMPLETE_SCAN}")));
         let absent = self.absent_names.into_iter().flatten();
         let absent =
             absent.map(|name| format!("no item has the attribute {name:?}, which --types names"));
-        self.texts.extend(absent);
+        texts.extend(absent);
         if self.has_undated_changes {
-            self.texts.push("The order of the incremental changes was not checked. For that, give the exports' folders, each with its manifest-summary.json".to_owned());
+            texts.push("The order of the incremental changes was not checked. For that, give the exports' folders, each with its manifest-summary.json".to_owned());
         }
-        self.texts
+        texts
     }
 }
 

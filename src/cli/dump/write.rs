@@ -281,9 +281,13 @@ impl Lines {
             Some(before) => reopen(path, before.bytes),
             None => OpenOptions::new().write(true).create_new(true).mode(0o600).open(path),
         };
+        let advice = match format.is_table() {
+            true => "delete it",
+            false => "--resume to continue a dump that was interrupted",
+        };
         let file = opened.map_err(|error| match error.kind() {
             io::ErrorKind::AlreadyExists => Failure::usage(format!(
-                "--out {}: the file exists already. Give another name, or --resume to continue a dump that was interrupted",
+                "--out {}: the file exists already. Give another name, or {advice}",
                 path.display()
             )),
             _ => Failure::refused(format!("--out {}: {error}", path.display())),

@@ -116,7 +116,8 @@ async fn an_import_counts_invalid_items_and_stays_inside_the_store() {
     ] {
         let source = json!({"S3BucketSource": {"S3Bucket": bucket, "S3KeyPrefix": prefix}});
         assert_eq!(node.import("other", "", source).await["FailureCode"], code);
-        node.client.wait_until_deleted("other").await.expect("no table is left");
+        let described = node.client.describe_table().table_name("other").send().await;
+        assert!(described.is_err_and(|it| it.is_resource_not_found()), "the table is left");
     }
     let source = json!({"S3Bucket": "files"});
     let ion = json!({"S3BucketSource": source, "InputFormat": "ION", "TableCreationParameters": table("other")});

@@ -13,6 +13,7 @@ use super::disaster::run;
 use super::http::Node;
 use super::typed_jobs::{answer, start};
 use super::*;
+use crate::in_process::Cluster;
 
 /// Returns the description of a complete export, and its folder.
 fn export(node: &Node, database: &Database, arguments: &str) -> (Value, PathBuf) {
@@ -66,6 +67,51 @@ async fn an_export_and_its_changes_load_back() {
     let since = job["next_since"].as_str().expect("a time");
     let (_, empty) = export(&node, &database, &format!("orders --since {since}"));
     assert!(rows(&empty).is_empty() && !files(&empty.join("data")).is_empty());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_export_counts_the_values_that_miss_their_column() {
+    let dir = directory();
+    let (node, database) = start(dir.path()).await;
+    run(&database, "table create orders --key id:N --partitions 5 --wait");
+    let refused = database.run(&["export", "orders", "--to", "files"]).refused(1);
+    assert!(refused.contains("stator table update orders --recovery"), "{refused}");
+    let refused = database.run(&["export", "orders", "--to", "./files"]).refused(1);
+    assert!(refused.contains("--to ./files: expected BUCKET"), "{refused}");
+    run(&database, "table update orders --recovery 1");
+    for id in 0..20 {
+        let put = node.client.put_item().table_name("orders").item("id", id);
+        let put = if id % 4 == 0 { put.item("total", "n/a") } else { put.item("total", id) };
+        put.send().await.expect("put");
+    }
+    let (job, folder) = export(&node, &database, "orders");
+    assert_eq!(schema(&folder), "id long, total long");
+    let counts = json!([job["rest_items"], job["misfits"], job["misfit_columns"]]);
+    assert_eq!(counts, json!([5, 5, ["total"]]));
+    let summary = fs::read(folder.join("manifest-summary.json")).expect("a summary");
+    let summary: Value = serde_json::from_slice(&summary).expect("JSON");
+    let names = ["restItemCount", "misfitCount", "misfitColumns"];
+    assert_eq!(json!(names.map(|name| &summary[name])), counts);
+    let described = database.run(&["export", "--describe", job["arn"].as_str().expect("an ARN")]);
+    assert!(described.err.contains("WARNING: 5 values do not fit"), "{described:?}");
+    let url = Path::new(job["data_url"].as_str().expect("a path"));
+    assert!(url.is_absolute() && files(url).len() == files(&folder.join("data")).len(), "{job}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_export_records_no_counts_while_a_node_would_drop_them() {
+    let dir = directory();
+    let cluster = Cluster::start(1, |config| {
+        config.newest_format = 7;
+        config.backup_store = Some(dir.path().display().to_string());
+    })
+    .await;
+    let database = Database::at(cluster.endpoint(0));
+    run(&database, "table create music --key id:N --wait");
+    run(&database, "table update music --recovery 1");
+    let job = answer(&database, "export music --to files --format parquet --wait");
+    assert_eq!(job["status"], "COMPLETED");
+    assert_eq!([job.get("misfits"), job.get("data_url")], [None; 2]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

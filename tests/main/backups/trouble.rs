@@ -154,8 +154,8 @@ fn a_damaged_or_missing_object_fails_a_restore_with_its_name() {
             let error = database.run(command).refused(1);
             assert!(error.contains(name), "{error}");
         }
+        assert_eq!(database.run(&["table", "list"]).ok(), "music\n");
         assert!(database.run(&["status"]).ok().contains(name));
-        assert!(eventually(|| database.run(&["table", "list"]).ok() == "music\n"));
         drop(fs::remove_file(&object));
     }
 }

@@ -31,6 +31,9 @@ fn a_table_survives_as_parquet() {
     fs::write(path("columns"), "id string\ntotal decimal(9,2)").expect("written");
     let dumped = database.run(&dump);
     assert!(dumped.err.contains("_stator_rest has attributes of 2 items"), "{dumped:?}");
+    let warning = "WARNING: 1 value does not fit its column, in \"total\"";
+    assert!(dumped.err.contains(warning), "{dumped:?}");
+    assert!(database.run(&dump).refused(2).contains("another name, or delete it"));
     let mut load = program(database.dir());
     load.args(["load", "given", "--endpoints", database.endpoints()]);
     let loaded = load.stdin(fs::File::open(path("given")).expect("a dump")).output().expect("run");
@@ -52,6 +55,8 @@ fn a_table_survives_as_parquet() {
     let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("files/src/parquet/tests/fixtures");
     fs::create_dir_all(path("parts/year=2024")).expect("created");
     fs::copy(fixtures.join("pandas.parquet"), path("parts/year=2024/0.parquet")).expect("copied");
-    database.run(&["load", "parts", "parts", "--key", "id:S,year:N"]).ok();
+    fs::copy(fixtures.join("pandas.parquet"), path("parts/year=2024/1.parquet")).expect("copied");
+    let loaded = database.run(&["load", "parts", "parts", "--key", "id:S,year:N"]);
+    assert!(loaded.err.contains("0.parquet and 1 other file: the column"), "{loaded:?}");
     assert_eq!(items(database, "parts"), [json!({ "id": { "S": "a" }, "year": { "N": "2024" } })]);
 }

@@ -3,15 +3,18 @@
 //! The library builds the schema by recursion, and copies each column's path. So a pass over the
 //! footer's Thrift first bounds the schema's depth and size. The library ignores the declared type
 //! of a field that it knows, so the pass refuses a wrong one: both must read the same values.
+//! The pass also refuses a repeated field, with which a row group could exceed the schema's columns.
 
-use parquet::file::metadata::{ParquetMetaData, ParquetMetaDataReader};
+use parquet::file::metadata::{
+    ParquetMetaData, ParquetMetaDataOptions, ParquetMetaDataReader, ParquetStatisticsPolicy,
+};
 use parquet::file::reader::{ChunkReader as _, Length as _};
 
-use super::encodings::varint;
+use super::encodings::{varint, zigzag};
 use super::guard::guarded;
-use super::shapes::{FILE, LOGICAL_TYPE, Shape};
+use super::shapes::{CHUNK, ENCRYPTION_FIELD, FILE, LOGICAL_TYPE, Shape};
 use super::{Storage, damaged};
-use crate::parquet::FOOTER_BYTES_MAX;
+use crate::parquet::{ENCRYPTED, FOOTER_BYTES_MAX};
 
 const COLUMNS_MAX: usize = 4096;
 /// A list takes two levels, so this is enough for the deepest item.
@@ -20,6 +23,8 @@ const NAME_BYTES_MAX: usize = 1024;
 const THRIFT_DEPTH_MAX: usize = 16;
 /// The library reserves about 100 bytes for an element that can have one byte in the file.
 const LIST_LENGTH_MAX: usize = 1 << 20;
+/// The columns of all row groups. The library needs about 400 bytes for one that can have 20.
+const CHUNKS_MAX: usize = 1 << 20;
 
 // Types of Thrift's compact protocol.
 const STOP: u8 = 0;
@@ -32,7 +37,10 @@ const I64: u8 = 6;
 const DOUBLE: u8 = 7;
 const BINARY: u8 = 8;
 const LIST: u8 = 9;
+const SET: u8 = 10;
+const MAP: u8 = 11;
 const STRUCT: u8 = 12;
+const UUID: u8 = 13;
 
 pub(super) fn read(storage: &Storage) -> Result<ParquetMetaData, String> {
     let missing = || damaged("it has no footer");
@@ -46,26 +54,31 @@ pub(super) fn read(storage: &Storage) -> Result<ParquetMetaData, String> {
         return Err(format!("its footer has more than {mib} MiB. Write several smaller files"));
     }
     let footer = guarded(|| storage.get_bytes(start, length))?;
-    if !Thrift(&footer).has_small_schema().ok_or_else(|| damaged("its footer is invalid"))? {
-        return Err(format!(
-            "its schema is too large: the limits are {COLUMNS_MAX} columns, {DEPTH_MAX} levels and {NAME_BYTES_MAX} bytes for a name"
-        ));
-    }
-    let metadata = guarded(|| ParquetMetaDataReader::decode_metadata(&footer))?;
+    Thrift(&footer, 0).check().ok_or_else(|| damaged("its footer is invalid"))??;
+    // A load needs no statistics, and the library refuses those that it does not understand.
+    let options = ParquetMetaDataOptions::new()
+        .with_column_stats_policy(ParquetStatisticsPolicy::SkipAll)
+        .with_encoding_stats_policy(ParquetStatisticsPolicy::SkipAll)
+        .with_size_stats_policy(ParquetStatisticsPolicy::SkipAll);
+    let metadata =
+        guarded(|| ParquetMetaDataReader::decode_metadata_with_options(&footer, Some(&options)))?;
     let mut groups = metadata.row_groups().iter().map(|group| group.num_rows());
     let rows = groups.try_fold(0_i64, |sum, rows| sum.checked_add(rows).filter(|_| rows >= 0));
-    if rows != Some(metadata.file_metadata().num_rows()) {
+    // Some writers leave the file's count at 0.
+    if rows.is_none_or(|rows| ![0, rows].contains(&metadata.file_metadata().num_rows())) {
         return Err(damaged("its counts of rows differ"));
     }
     Ok(metadata)
 }
 
-/// The bytes that are not read yet. Methods return `None` for invalid ones.
-struct Thrift<'a>(&'a [u8]);
+/// The bytes that are not read yet, and the number of column chunks before them. Methods return
+/// `None` for invalid bytes.
+struct Thrift<'a>(&'a [u8], usize);
 
 impl Thrift<'_> {
-    /// Reads a `FileMetaData`, which starts with the version and the schema.
-    fn has_small_schema(&mut self) -> Option<bool> {
+    /// Reads a `FileMetaData`, which starts with the version and the schema. Returns an error for
+    /// a valid one that cannot be loaded.
+    fn check(&mut self) -> Option<Result<(), String>> {
         self.field(0).filter(|it| *it == (1, I32))?;
         self.skip(I32, Shape::Integer, 0)?;
         self.field(1).filter(|it| *it == (2, LIST))?;
@@ -77,12 +90,23 @@ impl Thrift<'_> {
             let (name_bytes, children) = self.schema_element()?;
             columns += usize::from(children == 0);
             if columns > COLUMNS_MAX || groups.len() > DEPTH_MAX || name_bytes > NAME_BYTES_MAX {
-                return Some(false);
+                return Some(Err(format!(
+                    "its schema is too large: the limits are {COLUMNS_MAX} columns, {DEPTH_MAX} levels and {NAME_BYTES_MAX} bytes for a name"
+                )));
             }
             groups.push(children);
         }
         // This proves that the other lists are as long as they claim.
-        self.skip_fields(FILE, 2, 0).map(|()| true)
+        let fields = self.skip_fields(FILE, 2, 0)?;
+        Some(if fields & (1 << ENCRYPTION_FIELD) != 0 {
+            Err(ENCRYPTED.to_owned())
+        } else if self.1 > CHUNKS_MAX {
+            Err(format!(
+                "its row groups together have more than {CHUNKS_MAX} columns. Write larger row groups, or several files"
+            ))
+        } else {
+            Ok(())
+        })
     }
 
     /// Returns the length of the name and the number of children.
@@ -93,20 +117,20 @@ impl Thrift<'_> {
             match field {
                 (_, STOP) => return Some((name_bytes, children)),
                 (4, BINARY) => name_bytes = self.binary()?,
-                (5, I32) => children = self.non_negative()?,
+                (5, I32) => children = zigzag(&mut self.0)?.try_into().ok()?,
                 (10, kind) => self.skip(kind, LOGICAL_TYPE, 0)?,
-                (1..=3 | 6..=9, I32) | (11.., _) => self.skip(field.1, Shape::Any, 0)?,
+                (1..=3 | 6..=9, I32) | (..=0 | 11.., _) => self.skip(field.1, Shape::Any, 0)?,
                 _ => return None,
             }
         }
     }
 
     /// Returns the id and the type of the next field.
-    fn field(&mut self, previous: u8) -> Option<(u8, u8)> {
+    fn field(&mut self, previous: i16) -> Option<(i16, u8)> {
         let header = *self.0.split_off_first()?;
         match (header >> 4, header & 15) {
-            (0, kind @ 1..) => Some((self.non_negative()?.try_into().ok()?, kind)),
-            (delta, kind) => Some((previous.checked_add(delta)?, kind)),
+            (0, kind @ 1..) => Some((zigzag(&mut self.0)?.try_into().ok()?, kind)),
+            (delta, kind) => Some((previous.checked_add(delta.into())?, kind)),
         }
     }
 
@@ -123,11 +147,6 @@ impl Thrift<'_> {
         self.0.split_off(..length).map(<[u8]>::len)
     }
 
-    /// Reads a signed integer, whose lowest bit is its sign.
-    fn non_negative(&mut self) -> Option<usize> {
-        varint(&mut self.0).filter(|it| it.is_multiple_of(2)).map(|it| it / 2)
-    }
-
     fn skip(&mut self, kind: u8, shape: Shape, depth: usize) -> Option<()> {
         match (kind, shape) {
             _ if depth > THRIFT_DEPTH_MAX => None,
@@ -136,26 +155,43 @@ impl Thrift<'_> {
             (I16 | I32 | I64, Shape::Any | Shape::Integer) => varint(&mut self.0).map(drop),
             (DOUBLE, Shape::Any | Shape::Double) => self.0.split_off(..8).map(drop),
             (BINARY, Shape::Any | Shape::Binary) => self.binary().map(drop),
-            (LIST, element @ Shape::Any | Shape::List(&element)) => {
+            (UUID, Shape::Any) => self.0.split_off(..16).map(drop),
+            (MAP, Shape::Any) => {
+                let length = varint(&mut self.0)?;
+                let kinds = if length == 0 { 0 } else { *self.0.split_off_first()? };
+                let mut entries = (0..length).flat_map(|_| [kinds >> 4, kinds & 15]);
+                entries.try_for_each(|kind| self.skip(kind.max(BYTE), shape, depth + 1))
+            }
+            (LIST, element @ Shape::Any | Shape::List(&element)) | (SET, element @ Shape::Any) => {
                 let (length, kind) = self.list().filter(|it| it.0 <= LIST_LENGTH_MAX)?;
                 (0..length).try_for_each(|_| self.skip(kind, element, depth + 1))
             }
-            (STRUCT, Shape::Any) => self.skip_fields(&[], 0, depth),
-            (STRUCT, Shape::Struct(fields)) => self.skip_fields(fields, 0, depth),
+            (STRUCT, Shape::Any) => self.skip_fields(&[], 0, depth).map(drop),
+            (STRUCT, Shape::Chunk) => {
+                self.1 += 1;
+                self.skip_fields(CHUNK, 0, depth).map(drop)
+            }
+            (STRUCT, Shape::Struct(fields)) => self.skip_fields(fields, 0, depth).map(drop),
             _ => None,
         }
     }
 
-    /// Skips the rest of a struct, after the field `previous`.
-    fn skip_fields(&mut self, fields: &[Shape], mut previous: u8, depth: usize) -> Option<()> {
+    /// Skips the rest of a struct, after the field `previous`. Returns a bit for the id of each
+    /// field in `fields` that it has found.
+    fn skip_fields(&mut self, fields: &[Shape], mut previous: i16, depth: usize) -> Option<u32> {
+        let mut found = 0;
         loop {
             let (id, kind) = self.field(previous)?;
             if kind == STOP {
-                return Some(());
+                return Some(found);
             }
-            let shape = usize::from(id).checked_sub(1).and_then(|at| fields.get(at));
+            let shape = usize::try_from(id).ok().and_then(|id| fields.get(id.checked_sub(1)?));
+            let bit = shape.map_or(0, |_| 1 << id);
+            if found & bit != 0 {
+                return None;
+            }
             self.skip(kind, shape.copied().unwrap_or(Shape::Any), depth + 1)?;
-            previous = id;
+            (previous, found) = (id, found | bit);
         }
     }
 }

@@ -7,31 +7,38 @@ use std::{error, fmt};
 
 use parquet::errors::ParquetError;
 
-use super::damaged;
 use crate::parquet::writer::describe;
 
 thread_local! {
     static IS_GUARDED: Cell<bool> = const { Cell::new(false) };
 }
 
-/// The error for pages that may be valid, but exceed a limit.
+/// The error for pages that may be valid, but cannot be loaded. Its text has the advice.
 #[derive(Debug)]
-struct Oversized {
-    what: &'static str,
-    bytes_max: usize,
-}
+struct Unsupported(String);
 
-impl fmt::Display for Oversized {
+impl fmt::Display for Unsupported {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (what, mib) = (self.what, self.bytes_max >> 20);
-        write!(f, "{what} needs more than {mib} MiB. Write the file with smaller row groups")
+        f.write_str(&self.0)
     }
 }
 
-impl error::Error for Oversized {}
+impl error::Error for Unsupported {}
 
-pub(super) fn oversized(what: &'static str, bytes_max: usize) -> ParquetError {
-    ParquetError::External(Box::new(Oversized { what, bytes_max }))
+pub(super) fn unsupported(why: String) -> ParquetError {
+    ParquetError::External(Box::new(Unsupported(why)))
+}
+
+pub(super) fn oversized(what: &str, bytes_max: usize) -> ParquetError {
+    let mib = bytes_max >> 20;
+    unsupported(format!("{what} needs more than {mib} MiB. Write the file with smaller row groups"))
+}
+
+/// The library has the same errors for damage, and for encodings and codecs that it does not know.
+fn undecodable(why: &str) -> String {
+    format!(
+        "the Parquet file is damaged, or uses a feature that Stator does not support ({why}). If another program reads it, write it again with that program's default settings"
+    )
 }
 
 /// Runs a call of the library. After an error, the caller must not use the call's state again.
@@ -50,8 +57,8 @@ pub(super) fn guarded<T>(call: impl FnOnce() -> Result<T, ParquetError>) -> Resu
     let result = panic::catch_unwind(AssertUnwindSafe(call));
     IS_GUARDED.set(false);
     match result {
-        Ok(Err(ParquetError::External(why))) if why.is::<Oversized>() => Err(why.to_string()),
-        Ok(result) => result.map_err(|error| damaged(describe(error))),
-        Err(_) => Err(damaged("its data cannot be decoded")),
+        Ok(Err(ParquetError::External(why))) if why.is::<Unsupported>() => Err(why.to_string()),
+        Ok(result) => result.map_err(|error| undecodable(&describe(error))),
+        Err(_) => Err(undecodable("its data cannot be decoded")),
     }
 }

@@ -6,7 +6,7 @@ use std::ops::Range;
 use parquet::basic::{ConvertedType, Repetition};
 use parquet::schema::types::Type;
 
-use super::scalars::{Conversion, type_name};
+use super::scalars::{Conversion, has_newer_type, type_name};
 use crate::message::quoted;
 use crate::parquet::REST;
 use crate::parquet::schema::{ColumnType, Field, Schema};
@@ -27,8 +27,16 @@ pub(super) enum Shape {
     Map { key: Box<Node>, value: Box<Node> },
 }
 
-/// Returns the top-level fields. `written` is empty unless Stator wrote the file.
-pub(super) fn of_file(root: &Type, written: &Schema) -> Result<Vec<(String, Node)>, String> {
+/// The attributes of a file.
+#[derive(Default)]
+pub(super) struct Layout {
+    pub(super) fields: Vec<(String, Node)>,
+    /// The quoted paths of the columns that are loaded without their unknown logical type.
+    pub(super) newer_types: Vec<String>,
+}
+
+/// `written` is empty unless Stator wrote the file.
+pub(super) fn of_file(root: &Type, written: &Schema) -> Result<Layout, String> {
     if root.is_primitive() || root.get_fields().is_empty() {
         return Err("the Parquet file has no columns".to_owned());
     }
@@ -45,7 +53,7 @@ pub(super) fn of_file(root: &Type, written: &Schema) -> Result<Vec<(String, Node
             node.shape = Shape::Scalar(Conversion::JsonItem);
         }
     }
-    Ok(fields)
+    Ok(Layout { fields, newer_types: builder.newer_types })
 }
 
 #[derive(Default)]
@@ -53,6 +61,7 @@ struct Builder<'a> {
     columns: usize,
     path: Vec<&'a str>,
     unsupported: Vec<String>,
+    newer_types: Vec<String>,
 }
 
 impl<'a> Builder<'a> {
@@ -86,6 +95,9 @@ impl<'a> Builder<'a> {
 
     fn node(&mut self, field: &'a Type, definition: i16, written: Option<&ColumnType>) -> Node {
         let first = self.columns;
+        if has_newer_type(field) {
+            self.newer_types.push(quoted(&self.path.join(".")));
+        }
         let shape = self.shape(field, definition, written).unwrap_or_else(|why| {
             self.refuse(&why);
             Shape::Struct(Vec::new())
@@ -134,7 +146,9 @@ impl<'a> Builder<'a> {
                 let key = Box::new(self.field(key, level + 1, None));
                 Ok(Shape::Map { key, value: Box::new(self.field(value, level + 1, None)) })
             }
-            (ConvertedType::NONE, _) if info.logical_type_ref().is_none() => {
+            (ConvertedType::NONE, _)
+                if info.logical_type_ref().is_none() || has_newer_type(field) =>
+            {
                 let written =
                     if let Some(ColumnType::Struct(it)) = written { &it[..] } else { &[] };
                 Ok(Shape::Struct(self.fields(field, level, written)))

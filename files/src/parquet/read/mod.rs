@@ -24,7 +24,7 @@ use std::sync::Arc;
 use parquet::file::metadata::ParquetMetaData;
 
 use self::cursor::Cursor;
-use self::layout::Node;
+use self::layout::Layout;
 pub(super) use self::pages::Storage;
 use super::{CREATOR, SCHEMA_KEY, Schema};
 use crate::Change;
@@ -33,7 +33,7 @@ use crate::Change;
 pub(super) struct Reader {
     storage: Arc<Storage>,
     metadata: ParquetMetaData,
-    fields: Vec<(String, Node)>,
+    layout: Layout,
 }
 
 /// Receives a row, or the reason why it is not a valid item.
@@ -42,10 +42,10 @@ type Each<'a> = &'a mut dyn FnMut(Result<Change, String>) -> Result<(), String>;
 impl Reader {
     pub(super) fn open(storage: Storage) -> Result<Self, String> {
         let metadata = footer::read(&storage)?;
-        let mut reader = Self { storage: Arc::new(storage), metadata, fields: Vec::new() };
+        let mut reader = Self { storage: Arc::new(storage), metadata, layout: Layout::default() };
         let schema = reader.property(SCHEMA_KEY).map(str::parse::<Schema>).transpose();
         let schema = schema.map_err(damaged)?.unwrap_or_default();
-        reader.fields = layout::of_file(reader.metadata.file_metadata().schema(), &schema)?;
+        reader.layout = layout::of_file(reader.metadata.file_metadata().schema(), &schema)?;
         for column in reader.metadata.row_groups().iter().flat_map(|group| group.columns()) {
             codec::of_column(column)?;
         }
@@ -63,11 +63,16 @@ impl Reader {
     }
 
     pub(super) fn has_column(&self, name: &str) -> bool {
-        self.fields.iter().any(|field| field.0 == name)
+        self.layout.fields.iter().any(|field| field.0 == name)
     }
 
     pub(super) fn rows(&self) -> u64 {
-        self.metadata.file_metadata().num_rows().unsigned_abs()
+        self.metadata.row_groups().iter().map(|group| group.num_rows().unsigned_abs()).sum()
+    }
+
+    /// The quoted paths of the columns whose logical type is unknown.
+    pub(super) fn newer_types(&self) -> &[String] {
+        &self.layout.newer_types
     }
 
     /// Passes all rows to `each`, from the first one.
@@ -77,7 +82,7 @@ impl Reader {
             let cursors = group.columns().iter().map(|it| Cursor::open(&self.storage, it, &memory));
             let mut cursors = cursors.collect::<Result<Vec<_>, _>>()?;
             for _ in 0..group.num_rows() {
-                each(rows::read(&self.fields, &mut cursors)?)?;
+                each(rows::read(&self.layout.fields, &mut cursors)?)?;
             }
             cursors.iter_mut().try_for_each(Cursor::expect_end)?;
         }

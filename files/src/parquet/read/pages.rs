@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::mpsc::Sender;
 
 use bytes::{Buf as _, Bytes};
-use parquet::basic::{Compression, Encoding};
+use parquet::basic::{Compression, Encoding, Type as Physical};
 use parquet::column::page::{Page, PageMetadata, PageReader};
 use parquet::data_type::ByteArray;
 use parquet::errors::{ParquetError, Result};
@@ -21,8 +21,8 @@ use parquet::file::serialized_reader::SerializedPageReader;
 use parquet::schema::types::ColumnDescPtr;
 
 use super::codec::Codec;
-use super::encodings::{LevelDecoder, skip_deltas};
-use super::guard::oversized;
+use super::encodings::{LevelDecoder, expand_deltas, skip_deltas};
+use super::guard::{oversized, unsupported};
 
 const HEADER_BYTES_MAX: u64 = 16 << 20;
 const PAGE_BYTES_MAX: usize = 256 << 20;
@@ -94,7 +94,13 @@ impl BoundedPages {
         states: Sender<PageState>,
         memory: Arc<AtomicUsize>,
     ) -> Result<Self> {
+        if chunk.file_path().is_some_and(|path| !path.is_empty()) {
+            return Err(unsupported("its pages are in other files. Give those files".to_owned()));
+        }
+        // Older versions of Java's library write 0 for "none".
+        let dictionary = chunk.dictionary_page_offset().filter(|offset| *offset > 0);
         let plain = chunk.clone().into_builder().set_compression(Compression::UNCOMPRESSED);
+        let plain = plain.set_dictionary_page_offset(dictionary);
         let packed = SerializedPageReader::new(Arc::clone(storage), &plain.build()?, 0, None)?;
         Ok(Self { packed, column: chunk.column_descr_ptr(), codec, states, memory, last: None })
     }
@@ -146,6 +152,11 @@ impl BoundedPages {
                 (levels.into(), values)
             }
         };
+        if encoding == Encoding::DELTA_BINARY_PACKED
+            && self.column.physical_type() == Physical::INT32
+        {
+            expand_page(page, &values)?;
+        }
         // These encodings start with lists of lengths, which the library decodes at once. Values
         // with a shared prefix are copied, and each can be as large as the page.
         let (lists, batch) = match encoding {
@@ -169,6 +180,23 @@ impl BoundedPages {
     }
 }
 
+/// Replaces the `values` at the end of a data page by plain integers.
+fn expand_page(page: &mut Page, values: &[u8]) -> Result<()> {
+    let count = page.num_values() as usize;
+    if count > PAGE_BYTES_MAX / size_of::<i32>() {
+        return Err(oversized("a page", PAGE_BYTES_MAX));
+    }
+    if let Page::DataPage { buf, encoding, .. } | Page::DataPageV2 { buf, encoding, .. } = page {
+        let mut plain = buf[..buf.len() - values.len()].to_vec();
+        // A page of nulls may have no header.
+        if !values.is_empty() {
+            expand_deltas(values, count, &mut plain).ok_or_else(|| invalid("differences"))?;
+        }
+        (*buf, *encoding) = (plain.into_boxed_slice().into(), Encoding::PLAIN);
+    }
+    Ok(())
+}
+
 fn invalid(part: &str) -> ParquetError {
     ParquetError::General(format!("a page has invalid {part}"))
 }
@@ -183,8 +211,13 @@ fn split_levels(page: &mut Bytes, level_max: i16, encoding: Encoding) -> Result<
     if level_max == 0 {
         return Ok(Bytes::new());
     }
-    let length = page.try_get_u32_le().ok().filter(|_| encoding == Encoding::RLE);
-    split(page, length.ok_or_else(|| invalid("levels"))?)
+    if encoding != Encoding::RLE {
+        return Err(unsupported(format!(
+            "its levels have the unsupported encoding {encoding}. Write the file with a newer program"
+        )));
+    }
+    let length = page.try_get_u32_le().map_err(|_| invalid("levels"))?;
+    split(page, length)
 }
 
 impl PageReader for BoundedPages {

@@ -88,6 +88,7 @@ impl Conversion {
             (_, Converted::UINT_64) => Self::Unsigned64,
             (_, Converted::INT_8 | Converted::INT_16 | Converted::INT_32 | Converted::INT_64)
             | (None | Some(LogicalType::Unknown), Converted::NONE) => Self::Plain,
+            _ if has_newer_type(column) => Self::Plain,
             _ => return Err(type_name(column)),
         })
     }
@@ -156,6 +157,13 @@ impl Conversion {
             _ => Ok(AttributeValue::B(bytes.to_vec().into())),
         }
     }
+}
+
+/// Whether the library does not know a column's logical type, and the file names no older one.
+pub(super) fn has_newer_type(column: &Type) -> bool {
+    let info = column.get_basic_info();
+    matches!(info.logical_type_ref(), Some(LogicalType::_Unknown { .. }))
+        && info.converted_type() == Converted::NONE
 }
 
 /// The name of a column's logical type, without its parameters.

@@ -29,8 +29,12 @@ fn a_changed_value_in_a_dump_is_detected() {
 }
 
 fn refusal_of(footer: &[u8]) -> String {
+    read_footer(footer).unwrap_err()
+}
+
+fn read_footer(footer: &[u8]) -> Result<Vec<Change>, String> {
     let file = [&b"PAR1"[..], footer, &(footer.len() as u32).to_le_bytes(), b"PAR1"].concat();
-    read_bytes(file).unwrap_err()
+    read_bytes(file)
 }
 
 #[test]
@@ -60,4 +64,35 @@ fn a_field_with_a_wrong_type_cannot_hide_other_fields() {
         let why = refusal_of(&[&b"\x15\x02\x19\x1c\x48\x01a"[..], rest].concat());
         assert!(why.contains("its footer is invalid"), "{field}: {why}");
     }
+}
+
+/// A footer's version, a schema with one required column of integers, and no rows.
+const ONE_COLUMN: &[u8] = b"\x15\x02\x19\x2c\x48\x01r\x15\x02\0\x15\x02\x25\0\x18\x01a\0\x16\0";
+/// A list with the shortest chunk of that column.
+const CHUNKS: &[u8] = b"\x1c\x26\0\x1c\x15\x02\x19\x05\x25\0\x16\0\x16\0\x16\0\x26\0\0\0";
+
+#[test]
+fn a_row_group_cannot_have_more_columns_than_the_schema() {
+    // The library appends the columns of each list. A load would open a reader for each one.
+    let group = [b"\x19", CHUNKS, b"\x09\x02", CHUNKS, b"\x16\0\x16\0\0"].concat();
+    let why = refusal_of(&[ONE_COLUMN, b"\x19\x1c", &group, b"\0"].concat());
+    assert!(why.contains("its footer is invalid"), "{why}");
+}
+
+#[test]
+fn the_chunks_of_all_row_groups_are_bounded() {
+    // Two row groups, each with 2^19 + 1 chunks.
+    let group = [&b"\x19\xfc\x81\x80\x20"[..], &vec![0; (1 << 19) + 2]].concat();
+    let why = refusal_of(&[ONE_COLUMN, b"\x19\x2c", &group, &group, b"\0"].concat());
+    assert!(why.contains("more than 1048576 columns"), "{why}");
+}
+
+#[test]
+fn newer_fields_of_a_footer_are_skipped_and_encryption_is_named() {
+    // No row groups. Then a map and a set as field 300, and a UUID as field -1.
+    let newer =
+        [&b"\x19\x0c\x0b\xd8\x04\x01\x81\x01k\x01\x0a\xd8\x04\x15\x02\x0d\x01"[..], &[7; 16]];
+    assert_eq!(read_footer(&[ONE_COLUMN, &newer.concat(), b"\0"].concat()), Ok(Vec::new()));
+    let why = refusal_of(&[ONE_COLUMN, b"\x19\x0c\x4c\x1c\0\0\0"].concat());
+    assert!(why.contains("encrypted"), "{why}");
 }

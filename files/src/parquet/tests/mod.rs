@@ -1,6 +1,7 @@
 //! Tests of Parquet. `fixtures/generate.py` writes the files of other programs.
 
 mod damage;
+mod hints;
 mod programs;
 mod round_trips;
 mod schemas;
@@ -33,7 +34,7 @@ fn survey(items: &[Item]) -> Survey {
 fn round_trip(schema: &Schema, items: &[Item]) -> (Vec<u8>, u64) {
     let mut writer = Writer::new(Vec::new(), schema).unwrap();
     items.iter().for_each(|item| writer.push(item).unwrap());
-    let with_rest = writer.rows_with_rest();
+    let with_rest = writer.rest().items;
     let file = writer.finish().unwrap();
     let expected = items.iter().cloned().map(Change::Put).collect();
     assert_eq!(read_bytes(file.clone()), Ok(expected), "{schema}");

@@ -5,17 +5,18 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use serde_json::{Value, json};
+use stator_model::AttributeValue;
 use stator_model::schema::{KeyAttribute, KeyType};
 
 use super::{fixture, read_bytes};
 use crate::folder::Folder;
 use crate::{Change, Columns, Options, Source};
 
-fn puts(rows: &[Value]) -> Vec<Change> {
+pub(super) fn puts(rows: &[Value]) -> Vec<Change> {
     rows.iter().map(|row| Change::Put(crate::item::from_plain_json(row).unwrap())).collect()
 }
 
-fn place(name: &str, folder: &Path) -> PathBuf {
+pub(super) fn place(name: &str, folder: &Path) -> PathBuf {
     let path = folder.join("data_0.parquet");
     fs::create_dir_all(folder).unwrap();
     fs::write(&path, fixture(name)).unwrap();
@@ -23,7 +24,7 @@ fn place(name: &str, folder: &Path) -> PathBuf {
 }
 
 /// Returns the valid rows, and the errors of the others followed by the notes.
-fn load(path: &Path, columns: &Columns) -> (Vec<Change>, Vec<String>) {
+pub(super) fn load(path: &Path, columns: &Columns) -> (Vec<Change>, Vec<String>) {
     let file = File::open(path).unwrap();
     let source = Source::open_parquet(file, path, Arc::default(), Options::default()).unwrap();
     let (mut changes, mut messages) = (Vec::new(), Vec::new());
@@ -62,6 +63,35 @@ fn times_uuids_and_the_keys_of_maps_become_strings() {
     assert_eq!(read_bytes(fixture("types")), Ok(puts(&[row])));
     let rows = [json!({"at": "1969-12-31T23:59:59.500000000Z"}), json!({})];
     assert_eq!(read_bytes(fixture("int96")), Ok(puts(&rows)));
+}
+
+#[test]
+fn the_oddities_of_intact_files_are_no_damage() {
+    for name in ["no-count", "dictionary-zero"] {
+        assert_eq!(read_bytes(fixture(name)), Ok(puts(&[json!({"a": "x"}), json!({"a": "y"})])));
+    }
+    let rows = Vec::from_iter((0..2400_i64).map(|at| {
+        let (u, s) =
+            (3_000_000_000 + at, [2_147_483_647 - at, at - 2_147_483_648][at as usize % 2]);
+        if at % 7 == 0 { json!({"u": u}) } else { json!({"u": u, "s": s}) }
+    }));
+    assert_eq!(read_bytes(fixture("wide-deltas")), Ok(puts(&rows)));
+
+    let dir = tempfile::tempdir().unwrap();
+    let (changes, notes) = load(&place("newer-type", dir.path()), &Columns::default());
+    assert_eq!(changes[0], Change::Put(super::item("a", AttributeValue::B("x".into()))));
+    assert!(notes[0].contains("\"a\" (a type of a newer Parquet"), "{notes:?}");
+}
+
+#[test]
+fn a_folder_that_may_stand_for_null_gets_a_note() {
+    let dir = tempfile::tempdir().unwrap();
+    for (text, has_note) in [("NULL", true), ("nan", true), ("none", false)] {
+        let path = place("plain", &dir.path().join(format!("n={text}")));
+        let (changes, notes) = load(&path, &Columns::default());
+        assert_eq!(changes[..1], puts(&[json!({"a": "x", "n": text})]));
+        assert_eq!(notes.concat().contains("n=__HIVE_DEFAULT_PARTITION__"), has_note, "{notes:?}");
+    }
 }
 
 #[test]

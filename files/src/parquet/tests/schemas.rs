@@ -25,6 +25,48 @@ fn values_get_a_type_that_holds_them_exactly() {
     }
 }
 
+/// Returns the number of misfits, and their columns.
+fn misfits(schema: &Schema, items: &[Item]) -> (u64, Vec<String>) {
+    round_trip(schema, items);
+    let mut writer = Writer::new(Vec::new(), schema).unwrap();
+    items.iter().for_each(|item| writer.push(item).unwrap());
+    (writer.rest().misfits, writer.rest().columns.iter().cloned().collect())
+}
+
+#[test]
+fn outliers_do_not_change_the_type_of_a_column() {
+    let nests: [(fn(AttributeValue) -> AttributeValue, &str); 3] = [
+        (|it| it, "a long"),
+        (|it| item("x", it).into(), "a struct<x long>"),
+        (|it| vec![it].into(), "a list<long>"),
+    ];
+    for (nest, expected) in nests {
+        let values = ["n/a".into(), number("1"), number("2"), item("y", 1).into(), number("3")];
+        let items = values.map(|value| item("a", nest(value)));
+        // The first part alone has no dominant type.
+        let mut merged = Survey::from_bytes(&survey(&items[..2]).to_bytes()).unwrap();
+        merged.merge(survey(&items[2..]));
+        for schema in [survey(&items).schema(), merged.schema()] {
+            assert_eq!(schema.to_string(), expected);
+            assert_eq!(misfits(&schema, &items), (2, vec!["a".to_owned()]));
+        }
+    }
+    let released = br#"{"keys":[],"attributes":{"a":[2,"Mixed"]},"growth":0}"#;
+    assert_eq!(Survey::from_bytes(released), None);
+}
+
+#[test]
+fn only_values_that_become_null_are_misfits() {
+    let schema = "a long, b list<long>, t timestamp".parse().unwrap();
+    let items = [
+        item("a", AttributeValue::Null),
+        item("other", 1),
+        item("t", "2024-01-02T03:04:05+01:00"),
+        item("b", vec![number("1.5"), AttributeValue::Null, number("1"), "x".into()]),
+    ];
+    assert_eq!(misfits(&schema, &items), (2, vec!["b".to_owned()]));
+}
+
 #[test]
 fn rare_attributes_give_way_to_keys_and_frequent_ones() {
     let key = KeyAttribute { name: "z".to_owned(), key_type: KeyType::N };

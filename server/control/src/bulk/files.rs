@@ -15,6 +15,7 @@ use stator_server_data::runtime::run_blocking;
 
 use super::buckets::{AllowedBuckets, Target};
 use super::{Attempt, Location, Stop};
+use crate::backups::Backups;
 use crate::backups::bucket::{Conditions, Encryption, refusal_status};
 use crate::backups::store::{BackupStore, explained};
 
@@ -38,6 +39,20 @@ pub struct JobFiles<'a> {
 enum Backend<'a> {
     Folder(&'a BackupStore),
     Bucket(AmazonS3),
+}
+
+impl Backups {
+    /// The URL of a location's bucket, or the path of its folder. `None` if other programs cannot
+    /// reach it.
+    pub(crate) fn bucket_url(&self, at: &Location) -> Option<String> {
+        match AllowedBuckets::of(&self.tables.config).ok()?.target(at)? {
+            Target::Bucket(_) => Some(format!("s3://{}", at.bucket)),
+            Target::Folder => {
+                let store = self.store().ok().filter(|it| !it.is_in_memory())?;
+                Some(format!("{}/{}", store.url().trim_end_matches('/'), at.bucket))
+            }
+        }
+    }
 }
 
 impl<'a> Attempt<'a> {

@@ -2,7 +2,7 @@
 //! and files in the backup store or in listed buckets.
 //!
 //! A request stores a [`BulkRecord`] in the catalog. The job records its progress there, so the next
-//! leader continues.
+//! leader continues. A job gets its final state only after all its effects.
 //!
 //! - `operations` stores and cancels jobs. `plan` decides when one gives up or is forgotten.
 //!   `turn` is their queue, and `run` begins and ends each attempt.

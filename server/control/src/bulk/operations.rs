@@ -6,6 +6,7 @@ use stator_model::api::{BulkJobDescription, ListBulkJobsAnswer, split_job_arn};
 use stator_model::stream::table_arn;
 use stator_model::{Error, ErrorKind, Result};
 use stator_server_data::context::CallContext;
+use stator_server_data::formats::WITH_BULK_DETAILS;
 
 use super::{BulkRecord, Progress, State, Work};
 use crate::backups::Backups;
@@ -99,6 +100,11 @@ impl From<JobPage> for ListBulkJobsAnswer {
 }
 
 impl Backups {
+    /// Whether all nodes keep the newer fields when they continue a job.
+    pub(crate) fn records_bulk_details(&self) -> bool {
+        self.tables.catalog.written_format() >= WITH_BULK_DETAILS
+    }
+
     /// Returns the job that the same request has started, if the request has a token.
     ///
     /// # Errors
@@ -239,6 +245,12 @@ impl From<BulkRecord> for BulkJobDescription {
             failure_of(&record).map(|(code, why)| (code.to_owned(), why.to_owned())).unzip();
         if let Work::Export(export) = &record.work {
             job.data_prefix = export.data_prefix(&record.id);
+            job.data_url =
+                export.bucket_url.as_ref().map(|url| format!("{url}/{}", job.data_prefix));
+            if let Some(rest) = &record.progress.rest {
+                (job.rest_item_count, job.misfit_count) = (Some(rest.items), Some(rest.misfits));
+                job.misfit_columns = rest.columns.iter().cloned().collect();
+            }
             job.moment_ms = Some(export.moment_ms);
             job.changes_from_ms = export.after_ms.map(|ms| ms + 1);
             job.manifest = (record.state == State::Completed)

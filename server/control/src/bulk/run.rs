@@ -152,6 +152,11 @@ impl Attempt<'_> {
         }
     }
 
+    /// Lets another job run, while this one only waits.
+    pub(crate) fn release_permit(&mut self) {
+        self.memory.permit = None;
+    }
+
     /// Ends a job that the store has kept from all progress for too long.
     pub fn limit(&mut self, stop: Stop) -> Stop {
         let (Stop::Store(why) | Stop::Denied(why)) = &stop else { return stop };

@@ -102,6 +102,11 @@ impl Export {
             "outputFormat": self.format_name(),
             "exportType": "FULL_EXPORT",
         });
+        if let Some(rest) = &record.progress.rest {
+            summary["restItemCount"] = rest.items.into();
+            summary["misfitCount"] = rest.misfits.into();
+            summary["misfitColumns"] = json!(rest.columns);
+        }
         let Some(after_ms) = self.after_ms else {
             summary["exportTime"] = time(self.moment_ms).into();
             return summary;

@@ -76,8 +76,10 @@ impl Backups {
             }
         }
         let keys = [Some(&table.key_schema.partition), table.key_schema.sort.as_ref()];
+        let to = Location { bucket: request.bucket.clone(), prefix: request.prefix.clone() };
         let export = Export {
-            to: Location { bucket: request.bucket.clone(), prefix: request.prefix.clone() },
+            bucket_url: self.bucket_url(&to.output()).filter(|_| self.records_bulk_details()),
+            to,
             archive: archive.folder.clone(),
             partitions: partition_count(&table),
             keys: keys.into_iter().flatten().map(|key| key.name.clone()).collect(),

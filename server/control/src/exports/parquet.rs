@@ -8,9 +8,9 @@
 //! record has their checksum.
 
 use bytes::Bytes;
-use futures::future::try_join_all;
+use futures::future::{join_all, try_join_all};
 use stator_backup::Part;
-use stator_files::parquet::{Schema, Survey, Writer};
+use stator_files::parquet::{RestCounts, Schema, Survey, Writer};
 use stator_model::Error;
 use stator_model::schema::{KeyAttribute, KeySchema, KeyType};
 use stator_server_data::planted::{PlantedJobBug, planted_in_jobs};
@@ -18,7 +18,9 @@ use stator_server_data::planted::{PlantedJobBug, planted_in_jobs};
 use super::ranges::{Portion, RangeReader, Row, RowSink, divide};
 use super::run::put_file;
 use crate::bulk::{Attempt, Export, JobFiles, Stop};
-use crate::jobs::records::bulk::{KeyRange, ParquetOptions, ParquetPass, ParquetProgress};
+use crate::jobs::records::bulk::{
+    KeyRange, ParquetOptions, ParquetPass, ParquetProgress, ParquetRest,
+};
 
 /// The parameter in a job's record that has the user's schema.
 pub(super) const SCHEMA_PARAMETER: &str = "ParquetSchema";
@@ -100,8 +102,11 @@ impl Attempt<'_> {
             );
             match progress.pass {
                 ParquetPass::Survey { rounds, checksum } => {
-                    let schema = self.infer_schema(&folder, readers, rounds, checksum).await?;
-                    self.set_pass(folder.put_schema(schema).await?, all.clone());
+                    let pass = match self.infer_schema(&folder, readers, rounds, checksum).await? {
+                        Some(schema) => folder.put_schema(schema).await?,
+                        None => ParquetPass::Survey { rounds: 0, checksum: 0 },
+                    };
+                    self.set_pass(pass, all.clone());
                     self.save().await?;
                 }
                 ParquetPass::Write { checksum } => {
@@ -115,18 +120,20 @@ impl Attempt<'_> {
         self.record.progress.parquet = Some(Box::new(ParquetProgress { pass, ranges }));
     }
 
-    /// Completes the survey, and returns the text of its schema.
+    /// Completes the survey, and returns the text of its schema. Returns `None` if the survey must
+    /// start again, because an older version has stored it.
     async fn infer_schema(
         &mut self,
         folder: &Folder<'_>,
         mut readers: Vec<RangeReader<'_>>,
         mut rounds: u64,
         checksum: u32,
-    ) -> Result<String, Stop> {
+    ) -> Result<Option<String>, Stop> {
         let mut survey = empty_survey(folder.export);
         if rounds > 0 {
             let stored = folder.get(survey_file(rounds), checksum).await?;
-            survey = Survey::from_bytes(&stored).map_err(Stop::changed)?;
+            let Some(stored) = Survey::from_bytes(&stored) else { return Ok(None) };
+            survey = stored;
         }
         loop {
             let mut round = Vec::new();
@@ -138,11 +145,14 @@ impl Attempt<'_> {
             }
             let ranges = retain_unfinished(&mut readers);
             if ranges.is_empty() {
-                return Ok(survey.schema().to_string());
+                return Ok(Some(survey.schema().to_string()));
             }
-            rounds += 1;
-            let checksum = folder.put(survey_file(rounds), survey.to_bytes()).await?;
-            self.set_pass(ParquetPass::Survey { rounds, checksum }, ranges);
+            // An older node cannot read this survey. It starts from the beginning instead.
+            if self.backups.records_bulk_details() {
+                rounds += 1;
+                let checksum = folder.put(survey_file(rounds), survey.to_bytes()).await?;
+                self.set_pass(ParquetPass::Survey { rounds, checksum }, ranges);
+            }
             self.save().await?;
         }
     }
@@ -156,22 +166,36 @@ impl Attempt<'_> {
     ) -> Result<(), Stop> {
         let stored = folder.get(SCHEMA_FILE, checksum).await?;
         let schema = String::from_utf8_lossy(&stored).parse::<Schema>().map_err(Stop::changed)?;
+        if self.record.progress.files == 0 && self.backups.records_bulk_details() {
+            self.record.progress.rest = Some(Box::default());
+        }
         while !readers.is_empty() {
             let (progress, mut round) = (&mut self.record.progress, Vec::new());
             for (number, reader) in (progress.files..).zip(&mut readers) {
                 round.push(folder.write_file(reader, schema.clone(), number));
             }
-            for file in try_join_all(round).await? {
+            // After a failure, no upload may be in flight when the job ends.
+            for file in join_all(round).await.into_iter().collect::<Result<Vec<_>, _>>()? {
                 lines.extend(file.line.bytes());
                 progress.files += 1;
                 progress.items += file.items;
                 progress.item_bytes += file.item_bytes;
+                if let Some(rest) = &mut progress.rest {
+                    add_rest(rest, file.rest);
+                }
             }
             self.set_pass(ParquetPass::Write { checksum }, retain_unfinished(&mut readers));
             self.record_files(folder.export, folder.files, lines).await?;
         }
         Ok(())
     }
+}
+
+fn add_rest(stored: &mut ParquetRest, mut counts: RestCounts) {
+    let ParquetRest { items, misfits, columns } = std::mem::take(stored);
+    counts.merge(RestCounts { items, misfits, columns });
+    let RestCounts { items, misfits, columns } = counts;
+    *stored = ParquetRest { items, misfits, columns };
 }
 
 /// Drops the readers that are at their end, and returns the remaining keys of the others.
@@ -185,6 +209,7 @@ struct WrittenFile {
     line: String,
     items: u64,
     item_bytes: u64,
+    rest: RestCounts,
 }
 
 /// The folder of an export.
@@ -229,9 +254,10 @@ impl Folder<'_> {
         };
         let writer = reader.converter.run(create).await?;
         let Portion { sink, items, item_bytes } = reader.read_portion(writer).await?;
+        let rest = sink.rest().clone();
         let file = reader.converter.run(move || sink.finish()).await?;
         let key = self.export.data_key(&self.id, number);
         let line = put_file(self.files, key, file.into(), items).await?;
-        Ok(WrittenFile { line, items, item_bytes })
+        Ok(WrittenFile { line, items, item_bytes, rest })
     }
 }

@@ -26,15 +26,10 @@ pub(super) fn items_to_skip(progress: &Progress, object: &str) -> Option<u64> {
     }
 }
 
-/// Opens or deletes the table of an import. `None` if another attempt follows.
-pub(super) fn table_after(table: &TableRecord, loaded: &Result<(), Stop>) -> Option<TableRecord> {
-    let mut table = table.clone();
-    match loaded {
-        Ok(()) => table.settings = table.settings.with_filling(None),
-        Err(Stop::End(_)) => table.status = TableStatus::Deleting,
-        Err(_) => return None,
-    }
-    Some(table)
+/// Returns the table of a failed import, while the job must wait for its deletion. An open table
+/// belongs to its users.
+pub(super) fn doomed_table(found: Option<TableRecord>, id: u32) -> Option<TableRecord> {
+    found.filter(|table| table.id == id && table.settings.filling.is_some())
 }
 
 /// An import with invalid items fails, although its table stays.
@@ -85,16 +80,12 @@ mod tests {
     }
 
     #[test]
-    fn only_a_complete_table_opens() {
-        let mut table = table("music", 1, 1);
-        table.settings.filling = Some(Filling { job: String::new(), manifest: None });
-        for (loaded, expected) in [
-            (Ok(()), Some((Active, true))),
-            (Err(Stop::changed("a is missing")), Some((Deleting, false))),
-            (Err(Stop::Store(String::new())), None),
-        ] {
-            let after = table_after(&table, &loaded);
-            assert_eq!(after.map(|it| (it.status, it.settings.filling.is_none())), expected);
+    fn a_failed_import_deletes_only_its_own_unopened_table() {
+        for (id, is_filling, is_doomed) in [(1, true, true), (2, true, false), (1, false, false)] {
+            let mut table = table("music", id, 1);
+            let filling = Filling { job: String::new(), manifest: None };
+            table.settings.filling = is_filling.then_some(filling);
+            assert_eq!(doomed_table(Some(table), 1).is_some(), is_doomed);
         }
     }
 }

@@ -2,10 +2,12 @@
 //!
 //! After a failover, the items since the last recorded progress are put again.
 
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
+use futures::StreamExt as _;
 use futures::future::try_join;
-use futures::{StreamExt as _, TryStreamExt as _};
+use futures::stream::FuturesUnordered;
 use serde_json::json;
 use stator_backup::Object;
 use stator_catalog::records::TableRecord;
@@ -13,6 +15,7 @@ use stator_files::{Compression, Options};
 use stator_model::api::{BatchWriteItem, WriteRequest};
 use stator_model::schema::TableStatus;
 use stator_model::{ErrorKind, Result};
+use stator_server_data::errors::unavailable;
 use stator_server_data::snapshots::pace::Pace;
 use tokio::time::Instant;
 
@@ -31,20 +34,63 @@ const SAVE_EVERY: Duration = Duration::from_millis(500);
 
 impl Attempt<'_> {
     /// Fills the new table, and opens it. If the objects cannot be read, it deletes the table.
+    /// Either is complete when it returns the job's end.
     pub async fn import(&mut self, load: &Input) -> Result<(), Stop> {
-        if self.ready_table().await?.settings.filling.is_some() {
-            let loaded = self.load(load).await.map_err(|stop| self.limit(stop));
-            let table = self.ready_table().await?;
-            let Some(new) = plan::table_after(&table, &loaded) else { return loaded };
-            if !self.backups.service.records(&self.backups.context()).change(&table, &new).await? {
-                return Err(stator_server_data::errors::unavailable("the table has changed").into());
+        let filled = match self.record.progress.final_state.clone() {
+            Some(state) => Err(Stop::End(*state)),
+            None => self.fill_table(load).await,
+        };
+        let ended = match filled {
+            Ok(()) => plan::outcome(&self.record.progress),
+            Err(Stop::End(state)) => {
+                self.delete_table(&state).await?;
+                Err(Stop::End(state))
             }
-            loaded?;
+            paused => return paused,
+        };
+        let (name, cx) = (&self.record.table_name, self.backups.context());
+        self.backups.tables.invalidate_everywhere(name, &cx).await;
+        ended
+    }
+
+    async fn fill_table(&mut self, load: &Input) -> Result<(), Stop> {
+        if self.ready_table().await?.settings.filling.is_some() {
+            self.load(load).await.map_err(|stop| self.limit(stop))?;
+            let table = self.ready_table().await?;
+            let settings = table.settings.with_filling(None);
+            self.change_table(&table, &TableRecord { settings, ..table.clone() }).await?;
         }
         while self.ready_table().await?.describe().status == TableStatus::Creating {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
-        plan::outcome(&self.record.progress)
+        Ok(())
+    }
+
+    /// Deletes the job's table, and waits until its name is free.
+    async fn delete_table(&mut self, state: &State) -> Result<(), Stop> {
+        // Without this, the next leader would only know that the table was deleted.
+        if self.backups.records_bulk_details() && self.record.progress.final_state.is_none() {
+            self.record.progress.final_state = Some(Box::new(state.clone()));
+            self.save().await?;
+        }
+        self.release_permit();
+        let (name, id) = (&self.record.table_name, self.record.table_id);
+        loop {
+            let found = self.backups.service.table_record(name, &self.backups.context()).await?;
+            let Some(table) = plan::doomed_table(found, id) else { return Ok(()) };
+            if table.status != TableStatus::Deleting {
+                let deleting = TableRecord { status: TableStatus::Deleting, ..table.clone() };
+                self.change_table(&table, &deleting).await?;
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    async fn change_table(&self, old: &TableRecord, new: &TableRecord) -> Result<(), Stop> {
+        match self.backups.service.records(&self.backups.context()).change(old, new).await? {
+            true => Ok(()),
+            false => Err(unavailable("the table has changed").into()),
+        }
     }
 
     /// Waits until the partitions of the job's table have its settings.
@@ -80,8 +126,16 @@ impl Attempt<'_> {
             };
             let (mut portions, download) =
                 input::read(files, listed, (table.clone(), options.clone()), offset);
+            // After a failed download, the writes in flight must end before the job does. The
+            // parser's next portion is not written: it would take the failure for the object's end.
+            let has_failed = AtomicBool::new(false);
+            let download = async {
+                Ok::<_, Stop>(download.await.inspect_err(|_| has_failed.store(true, Relaxed)))
+            };
             let write = async {
-                while let Some(portion) = portions.recv().await {
+                while let Some(portion) = portions.recv().await
+                    && !has_failed.load(Relaxed)
+                {
                     pace.reserve(portion.units as usize);
                     self.write_portion(object, portion, errors_to.as_ref()).await?;
                     if saved.elapsed() >= SAVE_EVERY {
@@ -92,8 +146,8 @@ impl Attempt<'_> {
                 }
                 Ok(())
             };
-            // A failed download ends both at once, so it is never taken for the end of the object.
-            try_join(download, write).await?;
+            let (downloaded, ()) = try_join(download, write).await?;
+            downloaded?;
             if plan::items_to_skip(&self.record.progress, &object.name).is_some() {
                 return Err(Stop::failed(
                     "InternalServerError",
@@ -151,10 +205,7 @@ impl Attempt<'_> {
         let Portion { puts, mut errors, offset, items, bytes, .. } = portion;
         // Neighbours by hash share a partition.
         let puts: Vec<_> = puts.into_values().collect();
-        let batches: Vec<_> =
-            puts.chunks(BATCH_ITEMS).map(|batch| self.write_batch(batch)).collect();
-        let refused: Vec<_> =
-            futures::stream::iter(batches).buffer_unordered(BATCHES_AT_ONCE).try_concat().await?;
+        let refused = self.write_batches(&puts).await?;
         let progress = &mut self.record.progress;
         progress.items += items - refused.len() as u64;
         errors.extend(refused);
@@ -183,7 +234,29 @@ impl Attempt<'_> {
         Ok(())
     }
 
-    /// Returns the items that the table has refused, and why.
+    /// Returns the items that the table has refused, and why. After a failure it starts no further
+    /// batch, but waits for those in flight.
+    async fn write_batches(
+        &self,
+        puts: &[(u64, WriteRequest)],
+    ) -> Result<Vec<(u64, String)>, Stop> {
+        let (mut batches, mut running) = (puts.chunks(BATCH_ITEMS), FuturesUnordered::new());
+        let (mut refused, mut failure) = (Vec::new(), None);
+        loop {
+            while failure.is_none()
+                && running.len() < BATCHES_AT_ONCE
+                && let Some(batch) = batches.next()
+            {
+                running.push(self.write_batch(batch));
+            }
+            match running.next().await {
+                Some(Ok(more)) => refused.extend(more),
+                Some(Err(stop)) => failure = failure.or(Some(stop)),
+                None => return failure.map_or(Ok(refused), Err),
+            }
+        }
+    }
+
     async fn write_batch(&self, batch: &[(u64, WriteRequest)]) -> Result<Vec<(u64, String)>, Stop> {
         if self.put(batch).await?.is_none() {
             return Ok(Vec::new());

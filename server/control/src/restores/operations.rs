@@ -300,15 +300,20 @@ impl Backups {
         cx: &CallContext,
     ) -> Result<RestoreDescription> {
         let name = &request.table_name;
-        // A failure is recorded before its table is deleted.
+        // A failure is recorded before its table is deleted, and is reported when the name is free.
         let table = self.service.table_record(name, cx).await?;
         let mut description = RestoreDescription::default();
-        match table.filter(|table| table.status != TableStatus::Deleting) {
-            Some(table) => {
+        match table {
+            Some(table)
+                if table.status == TableStatus::Deleting && RestoreRecord::of(&table).is_some() =>
+            {
+                description = describe(&table);
+            }
+            Some(table) if table.status != TableStatus::Deleting => {
                 description = describe(&table);
                 description.item_count = self.status.count_items(&table).await.0;
             }
-            None => {
+            _ => {
                 let failure = self.service.records(cx).failure(&failure_id(name)).await?;
                 description.failure = Some(failure.ok_or_else(|| table_not_found(name))?.text);
                 description.table_name.clone_from(name);

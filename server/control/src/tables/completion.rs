@@ -110,7 +110,7 @@ impl TableOperations {
 
     /// A node that misses this fetches the record again within two seconds, and before it refuses a
     /// request because of it.
-    pub(super) async fn invalidate_everywhere(&self, table_name: &str, cx: &CallContext) {
+    pub(crate) async fn invalidate_everywhere(&self, table_name: &str, cx: &CallContext) {
         self.catalog.tables.invalidate(table_name);
         let Some(peers) = &self.status.peers else { return };
         let now_ns = self.clock.monotonic_ns();

@@ -1,5 +1,7 @@
 //! The record of an export, an import or a bulk put.
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -80,6 +82,9 @@ pub struct Export {
     /// `None` for JSON.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) parquet: Option<ParquetOptions>,
+    /// The URL of the bucket, or the path of its folder on the node that took the request.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) bucket_url: Option<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -140,6 +145,20 @@ pub struct Progress {
     /// Replaces `partitions` and `position` in an export to Parquet.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) parquet: Option<Box<ParquetProgress>>,
+    /// `None` unless this is an export to Parquet whose files were all counted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) rest: Option<Box<ParquetRest>>,
+    /// The state that an import gets when its table is deleted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) final_state: Option<Box<State>>,
+}
+
+/// What the files have in the column `_stator_rest`: the stored form of `RestCounts`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ParquetRest {
+    pub(crate) items: u64,
+    pub(crate) misfits: u64,
+    pub(crate) columns: BTreeSet<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,0 +1,148 @@
+//! Reads the entries of a footer in which pandas, Arrow and Spark record what Parquet's types cannot
+//! express. A load restores that meaning, or names the column in a note.
+//!
+//! These entries never make a file invalid: its columns can be read without them.
+
+mod arrow;
+mod period;
+
+use std::collections::BTreeMap;
+
+use serde_json::Value;
+
+pub(super) use self::period::Period;
+use super::read::Reader;
+use crate::message::quoted;
+
+const ARROW_KEY: &str = "ARROW:schema";
+const PANDAS_KEY: &str = "pandas";
+const SPARK_KEY: &str = "org.apache.spark.sql.parquet.row.metadata";
+/// Enough for the largest schema. Parsed JSON can need 30 times its size.
+const ENTRY_BYTES_MAX: usize = 4 << 20;
+
+/// What the metadata adds to the columns.
+#[derive(Default)]
+pub(super) struct Hints {
+    pub(super) index: Option<RangeIndex>,
+    /// The top-level columns whose numbers count periods.
+    pub(super) periods: Vec<(String, Period)>,
+    /// The columns that lose a part of their meaning, by quoted path, each with what is loaded.
+    pub(super) losses: BTreeMap<String, String>,
+    /// The keys of the entries that are invalid or too large.
+    pub(super) unreadable: Vec<&'static str>,
+}
+
+/// An evenly spaced index of pandas, which has no column.
+pub(super) struct RangeIndex {
+    pub(super) name: Option<String>,
+    start: i128,
+    step: i128,
+    /// The number of its values.
+    pub(super) length: i128,
+}
+
+impl RangeIndex {
+    fn parse(range: &Value) -> Option<Self> {
+        let number = |name: &str| range[name].as_i64().map(i128::from);
+        let (start, stop, step) = (number("start")?, number("stop")?, number("step")?);
+        let length = (stop - start + step - step.signum()).checked_div(step)?.max(0);
+        let name = match &range["name"] {
+            Value::Null => None,
+            Value::String(name) => Some(name.clone()),
+            other => Some(other.to_string()),
+        };
+        Some(Self { name, start, step, length })
+    }
+
+    /// Whether it only numbers the rows, as pandas does for a frame without an index.
+    pub(super) fn is_default(&self) -> bool {
+        self.name.is_none() && (self.start, self.step) == (0, 1)
+    }
+
+    /// The value of a row below [`Self::length`]. It is between two integers of 64 bits.
+    pub(super) fn value(&self, row: u64) -> i64 {
+        (self.start + self.step * i128::from(row)) as i64
+    }
+}
+
+impl Hints {
+    pub(super) fn of(reader: &Reader) -> Self {
+        let mut hints = Self::default();
+        for path in reader.newer_types() {
+            hints.lose(path.clone(), "a type of a newer Parquet, as its stored values");
+        }
+        let mut copy = None;
+        hints.read(ARROW_KEY, reader.property(ARROW_KEY), |hints, text| {
+            arrow::read(text, hints).map(|pandas| copy = pandas)
+        });
+        // Some programs keep the entry of pandas only inside that of Arrow.
+        hints.read(PANDAS_KEY, reader.property(PANDAS_KEY).or(copy.as_deref()), Self::read_pandas);
+        hints.read(SPARK_KEY, reader.property(SPARK_KEY), Self::read_spark);
+        hints
+    }
+
+    fn read(
+        &mut self,
+        key: &'static str,
+        entry: Option<&str>,
+        read: impl FnOnce(&mut Self, &str) -> Option<()>,
+    ) {
+        if entry.is_some_and(|text| text.len() > ENTRY_BYTES_MAX || read(self, text).is_none()) {
+            self.unreadable.push(key);
+        }
+    }
+
+    fn lose(&mut self, quoted_path: String, loaded: &str) {
+        self.losses.entry(quoted_path).or_insert_with(|| loaded.to_owned());
+    }
+
+    fn read_pandas(&mut self, text: &str) -> Option<()> {
+        // Python writes `NaN` into the frame's attributes, and JSON has no such value.
+        let entry: Value = serde_json::from_str(text)
+            .or_else(|_| serde_json::from_str(&text.replace(": NaN", ": null")))
+            .ok()?;
+        if let Some(range) = entry["index_columns"].as_array()?.iter().find(|it| it.is_object()) {
+            self.index = Some(RangeIndex::parse(range)?);
+        }
+        // fastparquet writes no schema of Arrow.
+        for column in entry["columns"].as_array()? {
+            if let Some(name) = column["field_name"].as_str()
+                && column["pandas_type"] == "timedelta64"
+            {
+                self.lose(quoted(name), "a duration, as a time of day");
+            }
+        }
+        Some(())
+    }
+
+    fn read_spark(&mut self, text: &str) -> Option<()> {
+        self.read_spark_type("", &serde_json::from_str(text).ok()?);
+        Some(())
+    }
+
+    /// The parser of JSON bounds the depth.
+    fn read_spark_type(&mut self, path: &str, kind: &Value) {
+        match kind.as_str().and_then(|it| it.strip_prefix("interval ")) {
+            Some(unit) if unit.starts_with("year") || unit.starts_with("month") => {
+                self.lose(quoted(path), "an interval, as a number of months");
+            }
+            Some(_) => self.lose(quoted(path), "an interval, as a number of microseconds"),
+            None if kind["type"] == "udt" => {
+                self.lose(quoted(path), "a user-defined type of Spark, as its stored values");
+            }
+            None => {}
+        }
+        for field in kind["fields"].as_array().into_iter().flatten() {
+            let name = field["name"].as_str().unwrap_or_default();
+            self.read_spark_type(&join(path, name), &field["type"]);
+        }
+        for inner in ["elementType", "keyType", "valueType"].iter().filter_map(|it| kind.get(it)) {
+            self.read_spark_type(path, inner);
+        }
+    }
+}
+
+/// The path of a field, for a note. A long one is cut.
+fn join(parent: &str, name: &str) -> String {
+    if parent.is_empty() { format!("{name:.1024}") } else { format!("{parent:.100}.{name:.100}") }
+}
