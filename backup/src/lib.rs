@@ -21,7 +21,7 @@
 //! - Any bytes in a store lead to items with correct checksums, or to an [`Error`] that names the
 //!   object.
 
-#![allow(missing_docs, reason = "an internal crate: most of its names say it all")]
+#![allow(missing_docs, reason = "most of its names say it all")]
 
 mod cut;
 pub mod document;

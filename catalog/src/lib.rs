@@ -23,7 +23,7 @@
 //! - `triggers`: the definitions of a table's triggers.
 //! - `truncation`: replaces a table by an empty one.
 
-#![allow(missing_docs, reason = "an internal crate: most of its names say it all")]
+#![allow(missing_docs, reason = "most of its names say it all")]
 
 pub mod archives;
 pub mod client;

@@ -56,7 +56,7 @@
 //! | snapshot files | the flusher, after the engine has flushed their data, or after a timeout | the engine, or time |
 //! | the disk | compactions, and reopening the engine: the reserve and the spare file keep space for them. Otherwise, the operator | none of the above |
 
-#![allow(missing_docs, reason = "an internal crate: most of its names say it all")]
+#![allow(missing_docs, reason = "most of its names say it all")]
 
 pub mod applier;
 pub mod archive;

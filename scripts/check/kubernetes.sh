@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Installs the Helm chart on a real API server, and disrupts it under load: scripts/check/kubernetes.sh [SCENARIO...]
 #
-# The scenarios follow the install: upgrade, lost_volume, restart, scale, reinstall. A script plays the kubelet, so no container runs.
+# The scenarios follow the install: upgrade, upgrade_in_outage, lost_volume, restart, scale, reinstall. A script plays the kubelet, so no container runs.
 # All processes, addresses and mounts are in private namespaces. The logs stay in target/kubernetes. STATOR=PROGRAM uses a program that is built already.
 # Needs root, python3 with the module venv, ip, curl, openssl, helm, kubectl, etcd, kube-apiserver, kube-controller-manager and kube-scheduler.
 # conda-forge has the last six in kubernetes-helm, kubernetes-client, etcd and kubernetes-server.
@@ -23,5 +23,5 @@ mkdir -p "$work"
 # The empty environment hides the caller's clusters, keys and proxies.
 exec env -i PATH="$PATH" HOME="$work" KUBECONFIG="$work/kubeconfig" STATOR="$(realpath "$STATOR")" \
   PYTHONPATH=scripts/check AWS_EC2_METADATA_DISABLED=true \
-  timeout --foreground --signal KILL 1200 unshare --net --pid --mount-proc --kill-child \
+  timeout --foreground --signal KILL 1800 unshare --net --pid --mount-proc --kill-child \
   "$SDKS/kubernetes/bin/python" -Bu -m kubernetes "$@"

@@ -1,8 +1,9 @@
 #!/usr/bin/env bash
 # Compares the public Rust interfaces with those of released versions: scripts/release/compat.sh [COMMIT...]
 #
-# Checks stator-model, stator-proto, stator-client and stator-db against each commit in tests/released, unless commits are given. Installs cargo-semver-checks
-# below target/tools the first time. Ends with 0 if programs written for the released versions still compile.
+# Checks each commit in tests/released, unless commits are given. From 0.1.3 on, it compares every library crate except the internal ones, which Cargo.toml pins with `=`.
+# Of those, it compares the modules that stator-server re-exports. For older versions, it compares stator-model, stator-proto, stator-client and stator-db. Hidden items do not count.
+# Installs cargo-semver-checks below target/tools the first time. Ends with 0 if programs written for the released versions still compile.
 set -euo pipefail
 if [[ ${1-} == --help ]]; then exec sed -n '2,/^set/s/^# \{0,1\}//p' "$0"; fi
 cd "$(dirname "$0")/../.."
@@ -24,11 +25,33 @@ only_known_failures() {
     END { exit !(lints == 1 && known && !others) }' "$log" && echo "accepted: only nodes use this message"
 }
 
+# The tool does not follow a re-export into another crate. So it also checks the internal crates, where only the files count that stator-server re-exports.
+only_internal_failures() {
+  local exported='/server/(base/src/(clock|config|dir|metrics|telemetry|text)|data/src/local_faults|protocols/src/admin)[./]'
+  [[ $1 == stator-server-* ]] && awk -v exported="$exported" '/^--- / { is_failure = $2 == "failure"; lints += is_failure }
+    is_failure && /^  [^ ]/ && $0 ~ exported { others++ }
+    END { exit !(lints && !others) }' "$log" && echo "accepted: stator-server re-exports none of these"
+}
+
+# Prints the crates whose interface a commit has promised. Its own Cargo.toml decides, so a later pin exempts no crate.
+promised() {
+  local manifest
+  manifest=$(git show "$1:Cargo.toml") || return
+  echo stator-db
+  if grep -q '^version = "0\.1\.[012]"$' <<<"$manifest"; then
+    echo stator-model stator-proto stator-client
+  else
+    sed -n 's/^\(stator-[a-z-]*\) = { path = .*version = "[0-9].*/\1/p' <<<"$manifest"
+    echo stator-server-{base,data,protocols}
+  fi
+}
+
 failed=0
 for commit in "${@#tests/released/}"; do
-  for package in stator-model stator-proto stator-client stator-db; do
-    CARGO_TERM_COLOR=never "$tools/bin/cargo-semver-checks" semver-checks --package $package --baseline-rev "$commit" --release-type minor 2>&1 |
-      tee "$log" || only_known_failures || failed=1
+  packages=$(promised "$commit")
+  for package in $packages; do
+    CARGO_TERM_COLOR=never "$tools/bin/cargo-semver-checks" semver-checks --package "$package" --baseline-rev "$commit" --release-type minor 2>&1 |
+      tee "$log" || only_known_failures || only_internal_failures "$package" || failed=1
   done
 done
 exit $failed

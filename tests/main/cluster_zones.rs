@@ -46,3 +46,16 @@ fn distant_zones_outlast_a_restart_and_the_loss_of_one() {
     put(&second, 6);
     assert_eq!(run(&second, "scan music --count --consistent").json()["count"], json!(7));
 }
+
+#[test]
+fn the_status_explains_slow_requests_with_the_distance() {
+    let cluster = Cluster::start(&["--zones=a,b,c", "--delay=250ms"]);
+    run(&cluster, "table create music --key id:N --partitions 1 --wait").ok();
+    let mut status = String::new();
+    let is_explained = eventually(|| {
+        (0..5).for_each(|key| put(&cluster, key));
+        status = run(&cluster, "status").out;
+        status.contains("a round trip from node")
+    });
+    assert!(is_explained && !status.contains("hot keys"), "{status}");
+}

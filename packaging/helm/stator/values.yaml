@@ -23,11 +23,15 @@ storage:
   className: ""
   size: 20Gi
 
+# required: a pod waits for a machine without another node, and with zones.strict for a zone of its own. preferred: pods may share a machine.
+# Empty selects required for a new installation, and keeps the choice of an existing one.
+spread: ""
+
 zones:
-  # Take each node's --zone from the label of its machine. This creates a ClusterRole that reads Nodes.
+  # Take each node's --zone from the label of its machine, or else from its name. This creates a ClusterRole that reads Nodes.
   enabled: true
   label: topology.kubernetes.io/zone
-  # DoNotSchedule enforces the spread over zones and machines.
+  # DoNotSchedule enforces an even spread over zones. It excludes machines without the label.
   whenUnsatisfiable: ScheduleAnyway
   # Run `stator admin zones strict` after each install and upgrade. Needs three zones and DoNotSchedule.
   strict: false
@@ -62,6 +66,9 @@ setup: ""
 
 # More flags of `stator serve`, as in `log-format: json`.
 settings: {}
+
+# A deleted pod runs for up to this long while the cluster cannot do without it. 0 disables the check.
+stopWaitSeconds: 3600
 
 # A stopping node serves for this long while it is unready.
 stopDelaySeconds: 5

@@ -8,12 +8,12 @@ import time
 import traceback
 from typing import NoReturn
 
-from . import chart, control_plane, scenarios
+from . import chart, control_plane, scenarios, spread
 from .control_plane import LOGS
 from .kubelet import Kubelet
 from .load import route_service
 
-SCENARIOS = ["upgrade", "lost_volume", "restart", "scale", "reinstall"]
+SCENARIOS = ["upgrade", "upgrade_in_outage", "lost_volume", "restart", "scale", "reinstall"]
 
 
 def fail(error: BaseException | None) -> NoReturn:
@@ -33,6 +33,8 @@ def main(chosen: list[str]) -> None:
     began = time.monotonic()
     control_plane.start()
     chart.check_values()
+    spread.check()
+    print(f"ok spread: after {time.monotonic() - began:.0f} s")
     kubelet = Kubelet()
     kubelet.start()
     route_service(kubelet)

@@ -8,6 +8,8 @@ CHART = "packaging/helm/stator"
 VALID = {
     "zones.strict=true,zones.whenUnsatisfiable=DoNotSchedule": "admin zones strict",
     "zones.nodeLabelFrom=country": '"country"',
+    "spread=preferred": '"weight":100',
+    "stopWaitSeconds=0": "terminationGracePeriodSeconds: 35",
     "ipv6=true": "--listen=[::]:7400",
     "podAnnotations.mesh=off": 'annotations: {"mesh":"off"}',
     "replicas=64,zones.enabled=false": "db-stator-63.",
@@ -16,6 +18,7 @@ VALID = {
 }
 INVALID = {
     "zones.strict=true": "DoNotSchedule",
+    "spread=always": "spread",
     "replicas=2": "replicas",
     "storage.class=fast": "class",
     "settings.join=a:1": "join",

@@ -8,7 +8,7 @@ import time
 from contextlib import closing
 
 from . import sandbox, volumes
-from .control_plane import CORE, LOGS, NAMESPACE, ApiError, Json, api
+from .control_plane import CORE, LOGS, NAMESPACE, ApiError, Json, api, run
 
 
 class Probe:
@@ -78,9 +78,9 @@ class Pod(threading.Thread):
     def run(self) -> None:
         restarts = self.spec["restartPolicy"] == "Always"
         for container in self.spec.get("initContainers", []):
-            while self.run_container(container) and not self.deleted.wait(5):
-                pass
-        code = self.run_container(self.container)
+            while not self.deleted.is_set() and self.run_container(container):
+                self.deleted.wait(5)
+        code = 1 if self.deleted.is_set() else self.run_container(self.container)
         while restarts and not self.deleted.is_set():
             self.report("Running")
             if not self.deleted.wait(1):
@@ -106,6 +106,13 @@ class Pod(threading.Thread):
             if container is self.container:
                 self.report("Running", bool(started and readiness.poll()))
         if not self.loses_power:
+            if process.poll() is None and "lifecycle" in container:
+                self.log("running the preStop hook")
+                run(
+                    *self.sandbox.command(
+                        container, container["lifecycle"]["preStop"]["exec"]["command"]
+                    )
+                )
             process.terminate()
         try:
             process.wait(0 if self.loses_power else self.spec["terminationGracePeriodSeconds"])
@@ -113,7 +120,8 @@ class Pod(threading.Thread):
             process.kill()
         code = process.wait()
         self.log(f"{container['name']} exited with {code}")
-        if code and not self.loses_power:
+        is_interrupted = self.deleted.is_set() and container is not self.container
+        if code and not self.loses_power and not is_interrupted:
             self.faults.append(f"{self.name}/{container['name']} exited with {code}")
             assert len(self.faults) < 3, self.faults
         return code
@@ -125,6 +133,8 @@ class Kubelet(threading.Thread):
         self.pods: dict[str, Pod] = {}
         # Crashes and failed probes, which a restart would hide.
         self.faults: list[str] = []
+        # Pods whose names begin with one of these do not start, as on a machine that is down.
+        self.held: set[str] = set()
         # The addresses of each Service's ready pods.
         self.endpoints: dict[str, list[str]] = {}
         sandbox.prepare_host()
@@ -153,7 +163,8 @@ class Kubelet(threading.Thread):
             uid = pod["metadata"]["uid"]
             if "deletionTimestamp" not in pod["metadata"]:
                 wanted.add(uid)
-            if uid not in self.pods and "nodeName" in pod["spec"]:
+            is_held = pod["metadata"]["name"].startswith(tuple(self.held))
+            if uid not in self.pods and "nodeName" in pod["spec"] and not is_held:
                 self.pods[uid] = Pod(pod, self.faults)
                 self.pods[uid].start()
         for uid in self.pods.keys() - wanted:
@@ -171,7 +182,8 @@ class Kubelet(threading.Thread):
                 (ip,) = endpoint["addresses"]
                 endpoints.setdefault(service, []).append(ip)
                 if host := endpoint.get("hostname"):
-                    hosts += f"{ip} {host}.{service}.{NAMESPACE}.svc.cluster.local\n"
+                    domain = f"{service}.{NAMESPACE}.svc.cluster.local"
+                    hosts += f"{ip} {host}.{domain}\n{ip} {domain}\n"
         self.endpoints = endpoints
         (sandbox.ETC / "next").write_text(hosts)
         os.replace(sandbox.ETC / "next", sandbox.ETC / "hosts")

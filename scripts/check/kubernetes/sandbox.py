@@ -12,7 +12,7 @@ import subprocess
 from pathlib import Path
 
 from . import volumes
-from .control_plane import API_HOST, API_PORT, CORE, WORK, Json, api, run
+from .control_plane import API_HOST, API_PORT, CORE, WORK, ApiError, Json, api, run
 
 GATEWAY = "10.77.0.1"
 ETC = WORK / "etc"
@@ -40,6 +40,7 @@ class Sandbox:
             it["name"]: volumes.prepare(it, pod["spec"], self.folder / it["name"])
             for it in pod["spec"]["volumes"]
         }
+        self.variables: dict[str, dict[str, str]] = {}
         number = next(NUMBERS)
         self.ip = f"10.77.0.{number}"
         self.pause = subprocess.Popen(
@@ -66,7 +67,7 @@ class Sandbox:
             "KUBERNETES_SERVICE_PORT": str(API_PORT),
         }
         for source in container.get("envFrom", []):
-            env |= api(f"{CORE}/configmaps/{source['configMapRef']['name']}")["data"]
+            env |= read_config_map(source["configMapRef"])
         for variable in container.get("env", []):
             if source := variable.get("valueFrom"):
                 part, field = source["fieldRef"]["fieldPath"].split(".")
@@ -96,7 +97,10 @@ class Sandbox:
         for source, target, mode in self.mounts(container):
             Path(f"{root}{target}").mkdir(parents=True, exist_ok=True)
             steps.append(["mount", "--bind", "-o", mode, str(source), f"{root}{target}"])
-        env = self.environment(container)
+        # A later command inherits the variables, whose sources may be deleted by then.
+        if not instead:
+            self.variables[container["name"]] = self.environment(container)
+        env = self.variables[container["name"]]
         words = container.get("command", ["sh", "/image/entrypoint.sh"]) + container.get("args", [])
         user = "--userspec={runAsUser}:{runAsGroup}".format(**self.pod["spec"]["securityContext"])
         steps.append(
@@ -105,6 +109,15 @@ class Sandbox:
             + (instead or [expand(word, env) for word in words])
         )
         return [*self.enter, "unshare", "--mount", "sh", "-ec", "\n".join(map(shlex.join, steps))]
+
+
+def read_config_map(reference: Json) -> dict[str, str]:
+    try:
+        return dict(api(f"{CORE}/configmaps/{reference['name']}")["data"])
+    except ApiError as error:
+        if error.status == 404 and reference.get("optional"):
+            return {}
+        raise
 
 
 def expand(text: str, env: dict[str, str]) -> str:

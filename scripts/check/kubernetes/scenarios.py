@@ -2,10 +2,12 @@
 
 import json
 import secrets
+import time
+from concurrent.futures import ThreadPoolExecutor
 
 from . import volumes
 from .chart import CHART
-from .control_plane import CORE, NAMESPACE, WORK, ApiError, Json, api, run, wait_until
+from .control_plane import CORE, LOGS, NAMESPACE, WORK, ApiError, Json, api, run, wait_until
 from .kubelet import Kubelet, Pod
 from .load import SERVICE, Load
 
@@ -84,6 +86,21 @@ class Release:
         assert images == {"localhost/stator:next"}, images
         assert not self.load.errors[errors:], self.load.errors[errors:]
 
+    def upgrade_in_outage(self) -> None:
+        """Starts an upgrade while the first pod is down. The last pod must run until it is back."""
+        pods = self.pods()
+        self.kubelet.held.add("stator-0")
+        pods["stator-0"].loses_power = True
+        run("kubectl", "delete", "pod", "stator-0")
+        run("helm", "upgrade", "stator", CHART, "--reuse-values", "--set", "image.tag=outage")
+        wait_until("the deletion of the last pod", pods["stator-2"].deleted.is_set)
+        # This is longer than a stop takes.
+        time.sleep(20)
+        assert pods["stator-2"].is_alive(), "the upgrade has stopped a second pod"
+        self.load.verify()
+        self.kubelet.held.clear()
+        run("kubectl", "rollout", "status", "statefulset/stator", "--timeout=200s")
+
     def lost_volume(self) -> None:
         """Kills the first founder and deletes its volume. No other pod can be evicted meanwhile."""
         old = self.members()["stator-0"]["node"]
@@ -109,13 +126,32 @@ class Release:
         wait_until(
             "replicas on all nodes", lambda: all(it["replicas"] for it in self.members().values())
         )
-        helm_upgrade("replicas=3")
+        self.scale_down_and_evict()
         # A node that was removed without a drain would leave copies missing, and refuse its volume.
         self.verify()
         helm_upgrade("replicas=4")
         self.verify(4)
         run("helm", "rollback", "stator", *WAIT)
         assert before.items() <= self.pods().items(), "scaling has restarted a pod"
+
+    def scale_down_and_evict(self) -> None:
+        """Deletes the last two pods when the Job has removed only one. That one must not rejoin."""
+        name, pods = "stator-scale-down", self.pods()
+        self.kubelet.held.add(name)
+        with ThreadPoolExecutor() as pool:
+            upgrade = pool.submit(helm_upgrade, "replicas=3")
+            wait_until("the Job", lambda: api(f"/apis/batch/v1/namespaces/{NAMESPACE}/jobs/{name}"))
+            self.stator("node", "remove", str(self.members()["stator-4"]["node"]))
+            wait_until("the removal", lambda: pods["stator-4"].state == ("Running", False))
+            run("kubectl", "delete", "pod", "stator-3", "stator-4")
+            log = LOGS / "stator-4.log"
+            wait_until("the pod to stay out", lambda: "does not join" in log.read_text())
+            wait_until(
+                "the member", lambda: "stator-3" in self.pods() and self.pods()["stator-3"].state[1]
+            )
+            assert "stator-4" not in self.members(), "the removed node has joined again"
+            self.kubelet.held.clear()
+            upgrade.result()
 
     def reinstall(self) -> None:
         """Stops all pods with SIGTERM. The volumes and the Secrets outlive the release."""

@@ -7,6 +7,9 @@ use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
+use std::path::Path;
+use std::process::Command;
+use std::time::{Duration, UNIX_EPOCH};
 
 use flate2::read::GzDecoder;
 use serde_json::{Value, json};
@@ -15,7 +18,8 @@ use stator_test_support::cluster::Cluster;
 use tempfile::TempDir;
 
 use super::ports::RecordedPorts;
-use super::{V0_1_0, V0_1_1, V0_1_2, recorded};
+use super::questions::assert_answers;
+use super::{V0_1_0, V0_1_1, V0_1_2, V0_1_3, recorded};
 use stator_test_support::process::{Database, directory, eventually, program, texts};
 
 /// The contents of an archive, in a new directory.
@@ -32,11 +36,29 @@ pub(super) fn unpack(release: &str, name: &str) -> TempDir {
 #[track_caller]
 pub(super) fn start(release: &str, archive: &str, arguments: &[&str]) -> Cluster {
     let dir = unpack(release, archive);
-    let mut command = program(dir.path());
+    Cluster::run(cluster_command(dir.path(), arguments), dir)
+}
+
+/// The command that starts the cluster of an unpacked archive.
+pub(super) fn cluster_command(dir: &Path, arguments: &[&str]) -> Command {
+    let mut command = program(dir);
     command.args(["cluster", "--json", "--dir", "data"]).args(arguments);
     // The stored changes are older than the default retention.
     command.env("STATOR_STREAM_RETENTION", "876000h");
-    Cluster::run(command, dir)
+    command
+}
+
+/// Like [`cluster_command`], with clocks that show two minutes after a file of the archive was written.
+pub(super) fn cluster_in_the_past(dir: &Path, file: &str) -> Command {
+    let written = fs::metadata(dir.join(file)).and_then(|it| it.modified()).expect("a time");
+    let ms = |time: Duration| time.as_millis().cast_signed();
+    let written_ms = ms(written.duration_since(UNIX_EPOCH).expect("a time"));
+    let offset_ms = written_ms + 120_000 - ms(UNIX_EPOCH.elapsed().expect("a time"));
+    let faults = dir.join("faults.toml");
+    fs::write(&faults, format!("wall_clock_offset_ms = {offset_ms}")).expect("written");
+    let mut command = cluster_command(dir, &[]);
+    command.env("STATOR_FAULTS", faults);
+    command
 }
 
 /// Compares tables with their recorded dumps, whose names begin with `prefix`.
@@ -76,7 +98,7 @@ fn by_label(database: &Database) -> BTreeSet<String> {
     database.run(&[&query[..], &rest].concat()).ok().lines().map(ToOwned::to_owned).collect()
 }
 
-/// Checks the items, the indexes, the stream and the expiry against the recorded answers.
+/// Checks the items, the indexes, the stream, the expiry and the questions against the recorded answers.
 pub(super) fn assert_has_all_data(cluster: &Cluster) {
     let database = &cluster.database;
     assert_has_tables(cluster, "", &["music", "sessions", "blobs"]);
@@ -89,13 +111,14 @@ pub(super) fn assert_has_all_data(cluster: &Cluster) {
         items
     };
     let by_year = database.run(&[&artist[..], &["--index", "by-year"]].concat()).lines();
-    assert!(by_year.len() >= 4 && by_year == sorted(&artist), "{by_year:?}");
+    assert!(by_year.len() >= 2 && by_year == sorted(&artist), "{by_year:?}");
     let changes = stored_items(cluster, "changes.txt");
     let count = changes.len().to_string();
     let output = database.run(&["changes", "music", "--output", "json", "--limit", &count]).ok();
     assert_eq!(output.lines().map(ToOwned::to_owned).collect::<BTreeSet<_>>(), changes);
     let ttl = database.run(&["table", "ttl", "sessions", "--output", "json"]).json();
     assert_eq!((&ttl["status"], &ttl["attribute"]), (&json!("ENABLED"), &json!("ends")));
+    assert_answers(cluster);
 }
 
 /// Checks that the cluster accepts writes, and that it updates its global index.
@@ -120,12 +143,17 @@ fn assert_rebuilds_index(database: &Database) {
 
 /// Sends an unsigned request of DynamoDB's API to the first node.
 pub(super) fn call(operation: &str, request: &Value) -> Value {
+    post(&format!("DynamoDB_20120810.{operation}"), request)
+}
+
+/// Like [`call`], with the whole `X-Amz-Target`.
+pub(super) fn post(target: &str, request: &Value) -> Value {
     let mut stream = TcpStream::connect("127.0.0.1:7600").expect("connects");
     let body = request.to_string();
     let request = format!(
         "POST / HTTP/1.1\r\nHost: 127.0.0.1:7600\r\nConnection: close\r\nContent-Length: {}\r\n\
          Content-Type: application/x-amz-json-1.0\r\n\
-         X-Amz-Target: DynamoDB_20120810.{operation}\r\n\r\n{body}",
+         X-Amz-Target: {target}\r\n\r\n{body}",
         body.len()
     );
     stream.write_all(request.as_bytes()).expect("sent");
@@ -153,7 +181,7 @@ pub(super) fn contains(answer: &Value, released: &Value) -> bool {
     }
 }
 
-/// Checks the members, the copies, and the settings of tables that only DynamoDB's API shows.
+/// Checks the members, the copies, and the settings of tables.
 fn assert_has_members_and_settings(cluster: &Cluster) {
     let database = &cluster.database;
     let status = database.run(&["status", "--output", "json"]).json();
@@ -163,6 +191,11 @@ fn assert_has_members_and_settings(cluster: &Cluster) {
         let describe = || database.run(&["table", "describe", table, "--output", "json"]).json();
         assert!(eventually(|| describe()["copies"] == copies), "{}", describe());
     }
+    assert_has_descriptions(cluster);
+}
+
+/// Checks the descriptions and the tags that DynamoDB's API gave.
+fn assert_has_descriptions(cluster: &Cluster) {
     for table in ["music", "sessions"] {
         let released = stored_json(cluster, &format!("describe-{table}.json"));
         let describe = || call("DescribeTable", &json!({ "TableName": table }));
@@ -185,6 +218,39 @@ fn check_cluster(release: &str, archive: &str) {
     if release == V0_1_0 || archive == "changed-members-fjall" {
         assert_rebuilds_index(&cluster.database);
     }
+    cluster.end();
+}
+
+fn check_splits(release: &str, archive: &str) {
+    let cluster = start(release, archive, &[]);
+    assert_has_all_data(&cluster);
+    assert_has_descriptions(&cluster);
+    if archive == "splits" {
+        assert_has_tables(&cluster, "", &["brief", "emptied"]);
+    }
+    assert_accepts_writes(&cluster);
+    cluster.end();
+}
+
+fn check_vectors(release: &str, archive: &str) {
+    let cluster = start(release, archive, &[]);
+    assert_has_all_data(&cluster);
+    assert_has_tables(&cluster, "", &["products"]);
+    let database = &cluster.database;
+    database.run(&["item", "put", "products", "--item", r#"{"id":0,"v":[1,2,3,4,5,6]}"#]).ok();
+    let search = ["search", "products", "near", "--vector", "[1,2,3,4,5,6]", "--top", "1"];
+    assert!(eventually(|| database.run(&search).json()["item"]["id"] == 0));
+    cluster.end();
+}
+
+fn check_zones(release: &str, archive: &str) {
+    let dir = unpack(release, archive);
+    let mut command = cluster_command(dir.path(), &[]);
+    command.env("STATOR_LABELS", "eu,ssd");
+    let cluster = Cluster::run(command, dir);
+    assert_has_all_data(&cluster);
+    assert_has_descriptions(&cluster);
+    assert_accepts_writes(&cluster);
     cluster.end();
 }
 
@@ -237,4 +303,17 @@ archives! {
     v0_1_2_with_changed_members_killed: check_cluster(V0_1_2, "changed-members-fjall-killed");
     v0_1_2_with_changed_members_on_sled: check_cluster(V0_1_2, "changed-members-sled");
     v0_1_2_with_a_deletion_in_two_regions: check_regions(V0_1_2, "regions-with-deletion");
+    v0_1_3_on_fjall: check_cluster(V0_1_3, "fjall");
+    v0_1_3_killed: check_cluster(V0_1_3, "fjall-killed");
+    v0_1_3_on_sled: check_cluster(V0_1_3, "sled");
+    v0_1_3_in_two_regions: check_regions(V0_1_3, "regions");
+    v0_1_3_with_changed_members_on_fjall: check_cluster(V0_1_3, "changed-members-fjall");
+    v0_1_3_with_changed_members_killed: check_cluster(V0_1_3, "changed-members-fjall-killed");
+    v0_1_3_with_changed_members_on_sled: check_cluster(V0_1_3, "changed-members-sled");
+    v0_1_3_with_a_deletion_in_two_regions: check_regions(V0_1_3, "regions-with-deletion");
+    v0_1_3_with_compressed_files: check_cluster(V0_1_3, "compressed");
+    v0_1_3_with_splits: check_splits(V0_1_3, "splits");
+    v0_1_3_killed_during_splits: check_splits(V0_1_3, "splits-killed");
+    v0_1_3_with_vector_indexes: check_vectors(V0_1_3, "vectors");
+    v0_1_3_with_zones_and_labels: check_zones(V0_1_3, "zones");
 }

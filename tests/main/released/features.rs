@@ -1,37 +1,25 @@
-//! Transactions, keys, backups and local servers that version 0.1.2 stored keep working.
+//! Transactions, keys, backups and local servers that released versions stored keep working.
 
 use std::fs;
-use std::time::UNIX_EPOCH;
 
 use serde_json::{Value, json};
 use stator_test_support::cluster::Cluster;
 use stator_test_support::process::{eventually, program, serve};
 
-use super::V0_1_2;
 use super::data::{
-    archives, assert_has_all_data, assert_has_tables, call, contains, dump, items, start,
-    stored_items, stored_json, unpack,
+    archives, assert_has_all_data, assert_has_tables, call, cluster_in_the_past, contains, dump,
+    items, start, stored_items, stored_json, unpack,
 };
 use super::ports::RecordedPorts;
+use super::questions::assert_answers;
+use super::{V0_1_2, V0_1_3};
 
 const BANK: [&str; 2] = ["savings", "current"];
 
-/// Starts a cluster whose clocks show the time at which its tokens were used.
-fn start_in_the_past(release: &str, archive: &str) -> Cluster {
-    let dir = unpack(release, archive);
-    let used = fs::metadata(dir.path().join("tokens.txt")).and_then(|it| it.modified());
-    let ms = |time: std::time::Duration| time.as_millis().cast_signed();
-    let used_ms = ms(used.expect("a time").duration_since(UNIX_EPOCH).expect("a time"));
-    let offset_ms = used_ms + 120_000 - ms(UNIX_EPOCH.elapsed().expect("a time"));
-    let faults = dir.path().join("faults.toml");
-    fs::write(&faults, format!("wall_clock_offset_ms = {offset_ms}")).expect("written");
-    let mut command = program(dir.path());
-    command.args(["cluster", "--json", "--dir", "data"]).env("STATOR_FAULTS", faults);
-    Cluster::run(command, dir)
-}
-
 fn check_transactions(release: &str, archive: &str) {
-    let cluster = start_in_the_past(release, archive);
+    // A token ends ten minutes after its commit.
+    let dir = unpack(release, archive);
+    let cluster = Cluster::run(cluster_in_the_past(dir.path(), "tokens.txt"), dir);
     let database = &cluster.database;
     for request in stored_items(&cluster, "tokens.txt") {
         database.run(&["transact", &request, "--timeout", "60"]).ok();
@@ -78,11 +66,26 @@ fn assert_restores_backup(cluster: &Cluster, table: &str) {
     assert_eq!(dump(database, &name), stored_items(cluster, &format!("kept/{table}.jsonl")));
 }
 
+/// Loads the dump and the export of `music`.
+fn assert_loads_parquet(cluster: &Cluster) {
+    let database = &cluster.database;
+    for (table, file) in [("dumped", "music.parquet"), ("exported", "data/backups/files/parquet")] {
+        let keys = ["--key", "artist:S", "--sort", "song:S", "--partitions", "1", "--wait"];
+        database.run(&[&["table", "create", table], &keys[..]].concat()).ok();
+        database.run(&["load", table, &cluster.dir.path().join(file).display().to_string()]).ok();
+        assert_eq!(dump(database, table), stored_items(cluster, "music.jsonl"), "{file}");
+    }
+}
+
 fn check_backups(release: &str, archive: &str) {
     let cluster = start(release, archive, &[]);
     assert_has_all_data(&cluster);
     assert_restores_backup(&cluster, "music");
     assert_restores_backup(&cluster, "blobs");
+    if release == V0_1_3 {
+        assert_restores_backup(&cluster, "products");
+        assert_loads_parquet(&cluster);
+    }
     // A new backup continues the released archive.
     let database = &cluster.database;
     database.run(&["backup", "create", "music", "--name", "today"]).ok();
@@ -93,24 +96,32 @@ fn check_backups(release: &str, archive: &str) {
 
 #[test]
 fn v0_1_2_store_restores_each_moment() {
-    let moments = [("1798669917", 5), ("1798669924", 4), ("1798669929", 4)];
-    for (second, count) in moments {
-        let dir = unpack(V0_1_2, "backups");
-        let store = dir.path().join("data/backups").display().to_string();
-        let mut command = serve(dir.path(), "new");
-        command.args(["--backup-store", &store]);
-        let cluster = Cluster::run(command, dir);
-        let time = jiff::Timestamp::from_second(second.parse().expect("a number")).expect("a time");
-        let database = &cluster.database;
-        let ended =
-            database.run(&["restore", "--all", "--from", &store, "--to", &time.to_string()]);
-        // The only backup of `blobs` is later than the first moment.
-        assert!(
-            if count == 5 { ended.err.contains("blobs") } else { ended.code == Some(0) },
-            "{ended:?}"
-        );
-        let tables = ["music", "sessions", "savings", "current", "gone"];
-        assert_has_tables(&cluster, &format!("moments/{second}/"), &tables[..count]);
+    for (second, has_all) in [(1_798_669_917, false), (1_798_669_924, true), (1_798_669_929, true)]
+    {
+        check_moment(V0_1_2, second, has_all);
+    }
+}
+
+#[test]
+fn v0_1_3_store_restores_each_moment() {
+    check_moment(V0_1_3, 1_798_832_497, false);
+    check_moment(V0_1_3, 1_798_832_595, true);
+}
+
+/// Restores a store into a new node. `has_all` is false before the first backup of `blobs`.
+fn check_moment(release: &str, second: i64, has_all: bool) {
+    let dir = unpack(release, "backups");
+    let store = dir.path().join("data/backups").display().to_string();
+    let mut command = serve(dir.path(), "new");
+    command.args(["--backup-store", &store]);
+    let cluster = Cluster::run(command, dir);
+    let time = jiff::Timestamp::from_second(second).expect("a time").to_string();
+    let ended = cluster.database.run(&["restore", "--all", "--from", &store, "--to", &time]);
+    assert!(if has_all { ended.code == Some(0) } else { ended.err.contains("blobs") }, "{ended:?}");
+    let folder = format!("moments/{second}/");
+    for file in fs::read_dir(cluster.dir.path().join(&folder)).expect("the tables of the moment") {
+        let name = file.expect("a file").file_name().into_string().expect("a name");
+        assert_has_tables(&cluster, &folder, &[name.trim_end_matches(".jsonl")]);
     }
 }
 
@@ -125,12 +136,39 @@ fn check_local(release: &str, archive: &str) {
     let released = stored_json(&server, "describe-sessions.json");
     assert!(eventually(|| contains(&describe(), &released)), "{}\n{released}", describe());
     assert_restores_backup(&server, "music");
+    if release == V0_1_3 {
+        assert_has_tables(&server, "", &["products"]);
+        assert_answers(&server);
+    }
+    server.end();
+}
+
+#[test]
+fn v0_1_3_separate_databases() {
+    let dir = unpack(V0_1_3, "separate");
+    let mut command = program(dir.path());
+    command.args(["local", "--json", "--port", "0", "--dir", "data", "--separate-databases"]);
+    let server = Cluster::run(command, dir);
+    for table in ["music", "sessions", "blobs"] {
+        let dump = server.database.run(&["dump", table, "--database", "one_us-east-1"]).ok();
+        assert_eq!(items(&dump), stored_items(&server, &format!("{table}.jsonl")));
+    }
+    assert_answers(&server);
     server.end();
 }
 
 #[test]
 fn v0_1_2_embedded_benchmark() {
-    let dir = unpack(V0_1_2, "embedded-bench");
+    check_benchmark(V0_1_2);
+}
+
+#[test]
+fn v0_1_3_embedded_benchmark() {
+    check_benchmark(V0_1_3);
+}
+
+fn check_benchmark(release: &str) {
+    let dir = unpack(release, "embedded-bench");
     fs::rename(dir.path().join("data"), dir.path().join("stator-local")).expect("renamed");
     let mut command = program(dir.path());
     command.args(["local", "--json", "--port", "0", "--dir", "."]);
@@ -158,4 +196,10 @@ archives! {
     v0_1_2_with_backups: check_backups(V0_1_2, "backups");
     v0_1_2_local: check_local(V0_1_2, "local");
     v0_1_2_local_killed: check_local(V0_1_2, "local-killed");
+    v0_1_3_with_transactions: check_transactions(V0_1_3, "transactions");
+    v0_1_3_killed_with_locks: check_transactions(V0_1_3, "transactions-killed");
+    v0_1_3_with_keys_and_a_revocation: check_access(V0_1_3, "secure");
+    v0_1_3_with_backups: check_backups(V0_1_3, "backups");
+    v0_1_3_local: check_local(V0_1_3, "local");
+    v0_1_3_local_killed: check_local(V0_1_3, "local-killed");
 }

@@ -9,9 +9,11 @@ mod embedded;
 mod features;
 mod ports;
 mod program;
+mod questions;
 mod splits;
 mod surface;
 mod switch;
+mod triggers;
 mod upgrade;
 
 use std::path::{Path, PathBuf};
@@ -22,7 +24,9 @@ const V0_1_0: &str = "497485c";
 const V0_1_1: &str = "3018f681";
 /// The commit of version 0.1.2.
 const V0_1_2: &str = "bba6e4e9";
-const RELEASES: [&str; 3] = [V0_1_0, V0_1_1, V0_1_2];
+/// The commit of version 0.1.3.
+const V0_1_3: &str = "79801b69";
+const RELEASES: [&str; 4] = [V0_1_0, V0_1_1, V0_1_2, V0_1_3];
 
 /// The path of a file that was recorded for a release.
 fn recorded(release: &str, file: &str) -> PathBuf {

@@ -17,6 +17,8 @@ mod v0_1_0;
 mod v0_1_1;
 #[path = "../../released/bba6e4e9/program/mod.rs"]
 mod v0_1_2;
+#[path = "../../released/79801b69/program/mod.rs"]
+mod v0_1_3;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_released_program_runs_embedded() {
@@ -27,6 +29,8 @@ async fn the_released_program_runs_embedded() {
     v0_1_1::run_in_process().await.expect("it works");
     v0_1_2::run(&database.client()).await.expect("it works");
     v0_1_2::run_in_process().await.expect("it works");
+    v0_1_3::run(&database.client()).await.expect("it works");
+    v0_1_3::run_in_process().await.expect("it works");
 }
 
 #[test]
@@ -44,6 +48,7 @@ async fn the_released_program_runs_against_a_node() {
     v0_1_1::run(&client).await.expect("it works");
     v0_1_1::run_connected(endpoint).await.expect("it works");
     v0_1_2::run(&client).await.expect("it works");
+    v0_1_3::run(&client).await.expect("it works");
 }
 
 #[test]

@@ -20,7 +20,7 @@ pub struct Call {
 /// How the endpoint ends a call.
 #[derive(Clone, Copy, Debug)]
 pub enum Reply {
-    /// Status 200.
+    /// Status 200. For Kinesis, the answer accepts each record.
     Success,
     /// Status 200, with the record at this index in `batchItemFailures`.
     FailedAt(usize),
@@ -56,6 +56,11 @@ async fn serve(mut stream: BufReader<TcpStream>, handler: Handler) -> io::Result
     loop {
         let call = read_call(&mut stream).await?;
         let (status, body) = match handler(&call) {
+            Reply::Success if call.head.contains(".PutRecords") => {
+                let stored =
+                    vec![json!({"SequenceNumber": "1", "ShardId": "1"}); call.records.len()];
+                ("200 OK", json!({"Records": stored}).to_string())
+            }
             Reply::Success => ("200 OK", "null".to_owned()),
             Reply::FailedAt(at) => {
                 let id = &call.records[at]["dynamodb"]["SequenceNumber"];

@@ -13,6 +13,15 @@
 {{- $wait := "until stator table list >/dev/null; do ((SECONDS < 600)); sleep 2; done\n" }}
 {{- $jobs = append $jobs (dict "name" "setup" "events" "post-install,post-upgrade" "script" (print $wait .)) }}
 {{- end }}
+
+# This exists only while the hooks run. A pod that is recreated during a scale-down reads it, and does not join again.
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  {{- include "stator.metadata" (list . "-next") | nindent 2 }}
+  {{- include "stator.hook" (list "pre-upgrade,pre-rollback,pre-install" -1) | nindent 2 }}
+data:
+  NEXT_REPLICAS: {{ .Values.replicas | quote }}
 {{- range $jobs }}
 ---
 apiVersion: batch/v1

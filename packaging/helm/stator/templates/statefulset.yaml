@@ -1,5 +1,8 @@
 {{- $name := include "stator.name" . -}}
 {{- $backup := .Values.backup -}}
+{{- $spread := include "stator.spread" . -}}
+{{- /* `helm upgrade --reuse-values` leaves out the defaults of new values. */ -}}
+{{- $stopWait := hasKey .Values "stopWaitSeconds" | ternary .Values.stopWaitSeconds 3600 | int -}}
 {{- if and $backup.store $backup.claim }}{{ fail "set only one of backup.store and backup.claim" }}{{ end -}}
 # These lists are outside the pod template, so scaling restarts no pod.
 apiVersion: v1
@@ -12,6 +15,7 @@ data:
 apiVersion: apps/v1
 kind: StatefulSet
 metadata: {{- include "stator.metadata" (list . "") | nindent 2 }}
+  annotations: {stator/spread: {{ $spread }}}
 spec:
   replicas: {{ .Values.replicas }}
   serviceName: {{ $name }}-nodes
@@ -27,19 +31,31 @@ spec:
       {{- include "stator.pod" . | nindent 6 }}
       serviceAccountName: {{ $name }}
       priorityClassName: {{ .Values.priorityClassName | quote }}
-      terminationGracePeriodSeconds: {{ add .Values.stopDelaySeconds 30 }}
-      affinity: {{ toJson .Values.affinity }}
+      terminationGracePeriodSeconds: {{ add $stopWait .Values.stopDelaySeconds 30 }}
+      affinity: {{ include "stator.affinity" (list . $spread) }}
       topologySpreadConstraints:
         {{- range list "kubernetes.io/hostname" (.Values.zones.enabled | ternary .Values.zones.label "") | compact | uniq }}
         - topologyKey: {{ quote . }}
           maxSkew: 1
           whenUnsatisfiable: {{ $.Values.zones.whenUnsatisfiable }}
+          {{- if and $.Values.zones.strict (eq . $.Values.zones.label) (eq $spread "required") }}
+          # Otherwise only the existing zones count, and no pod waits for an autoscaler.
+          minDomains: 3
+          {{- end }}
           nodeTaintsPolicy: Honor
           labelSelector:
             matchLabels: {{- include "stator.selector" $ | nindent 14 }}
         {{- end }}
-      {{- if .Values.zones.enabled }}
       initContainers:
+        - name: stay-out
+          {{- include "stator.script" (list . (.Files.Get "scripts/stay-out.sh")) | nindent 10 }}
+          envFrom:
+            - configMapRef: {name: {{ $name }}-next, optional: true}
+          env:
+            - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
+          volumeMounts:
+            - {name: data, mountPath: /var/lib/stator, readOnly: true}
+      {{- if .Values.zones.enabled }}
         - name: zone
           {{- include "stator.script" (list . (print (.Files.Get "scripts/api.sh") (.Files.Get "scripts/zone.sh"))) | nindent 10 }}
           env:
@@ -104,6 +120,18 @@ spec:
             httpGet: {port: admin, path: /livez}
             timeoutSeconds: 5
             failureThreshold: 6
+          {{- if $stopWait }}
+          lifecycle:
+            preStop:
+              exec:
+                command:
+                  - env
+                  - NODES_HOST={{ include "stator.podDomain" . }}
+                  - STOP_WAIT_SECONDS={{ $stopWait }}
+                  - bash
+                  - -c
+                  - | {{- .Files.Get "scripts/may-stop.sh" | trim | nindent 20 }}
+          {{- end }}
           resources: {{ toJson .Values.resources }}
           volumeMounts:
             - {name: data, mountPath: /var/lib/stator}

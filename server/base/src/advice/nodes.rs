@@ -63,7 +63,7 @@ pub(super) fn is_unready(node: &NodeDescription) -> bool {
     node.health.as_ref().is_some_and(|health| !health.not_ready.is_empty())
 }
 
-fn has_slow_disk(cluster: &DescribeClusterResponse, node: &NodeDescription) -> bool {
+pub(super) fn has_slow_disk(cluster: &DescribeClusterResponse, node: &NodeDescription) -> bool {
     let fastest = cluster.nodes.iter().map(|it| it.log_sync_us).filter(|us| *us > 0).min();
     let bound = fastest.unwrap_or(0).saturating_mul(TIMES_SLOWER).max(SLOW_SYNC_US);
     node.slow_disk || node.log_sync_us >= bound

@@ -215,6 +215,7 @@ fn describe_node(
     let unheard = report.silent_ms.iter().filter(|(node, ms)| {
         cluster.answers(NodeId(**node)) && u128::from(**ms) >= UNREACHABLE_AFTER.as_millis()
     });
+    let round_trip = membership.peers.as_ref().map(|peers| peers.round_trip(record.id));
     v1::NodeDescription {
         node_id: record.id.0,
         endpoint: format!("http://{}", record.address),
@@ -225,6 +226,7 @@ fn describe_node(
         state: state.into(),
         liveness: liveness.into(),
         silent_ms,
+        round_trip_ms: round_trip.map_or(0, |it| u32::try_from(it.as_millis()).unwrap_or(u32::MAX)),
         partitions_led: u32::try_from(leaders.count()).unwrap_or(u32::MAX),
         replicas: u32::try_from(replicas.len()).unwrap_or(u32::MAX),
         health: report.health.clone(),

@@ -26,9 +26,12 @@ impl CallTimes {
         self.0.push_front(took);
     }
 
+    fn round_trip(&self) -> Duration {
+        self.0.iter().copied().min().filter(|it| *it >= NEAR).unwrap_or_default()
+    }
+
     fn allowance(&self) -> Duration {
-        let fastest = self.0.iter().copied().min();
-        fastest.filter(|it| *it >= NEAR).unwrap_or_default().min(ROUND_TRIP_MAX)
+        self.round_trip().min(ROUND_TRIP_MAX)
     }
 }
 
@@ -36,6 +39,11 @@ impl Peers {
     /// The time that a timeout adds for each round trip. Zero if all nodes are near.
     pub fn round_trip_allowance(&self) -> Duration {
         Duration::from_millis(self.round_trip_ms.load(Relaxed))
+    }
+
+    /// The round trip to a node. Zero if the node is near, or has not answered yet.
+    pub fn round_trip(&self, node: NodeId) -> Duration {
+        self.nodes.read().get(&node).map_or(Duration::ZERO, |it| it.call_times.lock().round_trip())
     }
 
     /// Records the duration of an answered call, without the time to connect.

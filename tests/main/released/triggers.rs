@@ -1,0 +1,77 @@
+//! The triggers and the Kinesis destination of a released version continue where they stopped.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use serde_json::{Value, json};
+use stator_model::sync::Mutex;
+use stator_test_support::cluster::Cluster;
+use stator_test_support::process::eventually;
+use stator_test_support::receiver::{Call, Reply, listen};
+
+use super::V0_1_3;
+use super::data::{
+    archives, assert_has_all_data, assert_has_tables, cluster_in_the_past, stored_items,
+    stored_json, unpack,
+};
+use super::ports::RecordedPorts;
+
+/// The changes of a call as the archive lists them: the receiver's name, and the item's id.
+fn changes(call: &Call) -> Vec<String> {
+    let path = call.head.split([' ', '/']).nth(2).expect("a path");
+    let line = |record: &Value| {
+        let (name, record) = match record.get("Data") {
+            Some(data) => ("kinesis", decode(data)),
+            None => (path, record.clone()),
+        };
+        format!("{name} {}", record["dynamodb"]["Keys"]["id"]["N"].as_str().expect("an id"))
+    };
+    call.records.iter().map(line).collect()
+}
+
+/// Reads the JSON in a Kinesis record, which is encoded like a binary value.
+fn decode(data: &Value) -> Value {
+    let value = stator_proto::json::value_from_dynamodb_json(&json!({"B": data})).expect("base64");
+    serde_json::from_slice(value.as_b().expect("bytes")).expect("JSON")
+}
+
+fn check_triggers(release: &str, archive: &str) {
+    let received = Arc::new(Mutex::new(BTreeSet::new()));
+    let (runtime, lines) = (tokio::runtime::Runtime::new().expect("a runtime"), received.clone());
+    let url = runtime.block_on(listen(([127, 0, 0, 1], 7690).into(), move |call| {
+        lines.lock().extend(changes(call));
+        Reply::Success
+    }));
+    // Abandoned batches expire after 14 days.
+    let dir = unpack(release, archive);
+    let mut command = cluster_in_the_past(dir.path(), "failures.json");
+    command.env("STATOR_KINESIS_ENDPOINT", url).env_remove("AWS_SESSION_TOKEN");
+    command.envs([("AWS_ACCESS_KEY_ID", "test"), ("AWS_SECRET_ACCESS_KEY", "test")]);
+    let cluster = Cluster::run(command, dir);
+    let run = |line: &str| cluster.database.run(&line.split(' ').collect::<Vec<_>>());
+    assert_has_all_data(&cluster);
+    assert_has_tables(&cluster, "", &["orders"]);
+    let ids = |failures: Value| -> Vec<_> {
+        failures.as_array().expect("a list").iter().map(|it| it["id"].clone()).collect()
+    };
+    let failures = run("trigger failures orders bill --output json").json();
+    assert_eq!(ids(failures), ids(stored_json(&cluster, "failures.json")));
+
+    let mut expected = stored_items(&cluster, "pending.txt");
+    let assert_gets = |expected: &BTreeSet<String>| {
+        eventually(|| received.lock().is_superset(expected));
+        assert_eq!(*received.lock(), *expected);
+    };
+    run("trigger resume orders ship").ok();
+    run("trigger resume orders bill").ok();
+    assert_gets(&expected);
+    run("trigger resend orders bill").ok();
+    expected.extend(stored_items(&cluster, "abandoned.txt"));
+    assert_gets(&expected);
+    cluster.end();
+}
+
+archives! {
+    v0_1_3_with_triggers: check_triggers(V0_1_3, "triggers");
+    v0_1_3_killed_with_triggers: check_triggers(V0_1_3, "triggers-killed");
+}
