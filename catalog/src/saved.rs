@@ -56,6 +56,7 @@ record_kinds! {
     ExportPosition = "export-position",
     Failure = "failure",
     Damage = "damage",
+    Stalls = "stalls",
     SettingsUpload = "settings_upload",
     RestoredSettings = "restored_settings",
 }
@@ -96,7 +97,7 @@ impl RecordKind {
             }
             Self::Transfer => No("exports and imports end with their cluster"),
             Self::ExportPosition => No("it describes the items of a table now, not at a moment"),
-            Self::Failure | Self::Damage | Self::SettingsUpload => {
+            Self::Failure | Self::Damage | Self::Stalls | Self::SettingsUpload => {
                 No("it reports on this cluster's own work")
             }
             Self::RestoredSettings => No("it only lets this cluster repeat its own restore"),

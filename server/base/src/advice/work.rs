@@ -36,7 +36,8 @@ pub(super) fn has_alarm(cluster: &DescribeClusterResponse, subject: [&str; 3]) -
 }
 
 pub(super) fn findings(cluster: &DescribeClusterResponse) -> Vec<Finding> {
-    let mut problems = cluster.work.iter().filter(|it| is_problem(it));
+    // An overdue schedule is among the backup risks, which older programs read, too.
+    let mut problems = cluster.work.iter().filter(|it| is_problem(it) && it.kind != "schedule");
     let mut all: Vec<_> = problems.by_ref().take(LINES_MAX).map(alarm).collect();
     let others = problems.count();
     if others > 0 {
@@ -56,8 +57,8 @@ pub(super) fn alarm(report: &WorkReport) -> Finding {
     let lag = report.lag_ms / 1000;
     Level::Alarm.of(match report.state() {
         WorkState::Lost => format!(
-            "{subject} has lost changes{error}: run {}, and then {} or {}",
-            command("failures"),
+            "{subject} has lost changes{error}: {} sends abandoned batches again. After expired \
+             changes, update its receiver from a scan of the table, and run {}",
             command("resend"),
             command("dismiss")
         ),
@@ -96,7 +97,6 @@ fn subject_and_remedy(report: &WorkReport) -> (String, String) {
         "archive" => (format!("the upload of {table}"), STORE),
         "restore" => (format!("the restore of {table}"), STORE),
         "transfer" => (format!("the {name} of {table}"), "check its bucket"),
-        "schedule" => (format!("the backup schedule of {table}"), STORE),
         "graph" => {
             (format!("the graph of {table}"), "raise --vector-memory, or read that node's log")
         }

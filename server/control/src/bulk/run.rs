@@ -1,5 +1,6 @@
 //! Runs a few bulk jobs at a time, and records their progress and their end.
 
+use std::collections::BTreeMap;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,8 +11,9 @@ use stator_model::sync::Mutex;
 use stator_model::{Error, Result};
 use stator_replicas::archive::ArchiveEvent;
 use stator_replicas::upkeep::UpkeepService as _;
+use stator_replicas::work::WorkState;
 use stator_server_data::errors::unavailable;
-use tokio::sync::Semaphore;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
 use super::plan::{self, AT_ONCE, LIFE};
@@ -34,8 +36,8 @@ pub struct BulkJob {
     backups: Arc<Backups>,
     worker: Worker,
     permits: Arc<Semaphore>,
-    /// The unfinished jobs at the last pass.
-    listed: Mutex<Vec<jobs::Work>>,
+    /// The unfinished jobs at the last pass, by id.
+    listed: Mutex<BTreeMap<String, jobs::Work>>,
 }
 
 #[derive(Default)]
@@ -53,6 +55,18 @@ impl BulkJob {
             permits: Arc::new(Semaphore::new(AT_ONCE)),
             listed: Mutex::default(),
         }
+    }
+
+    fn record_listed(&self, unfinished: &[Stored<BulkRecord>]) {
+        let mut listed = self.listed.lock();
+        let work = |Stored(it, revision): &Stored<BulkRecord>| {
+            let name = format!("{} {}", it.work.name(), it.id);
+            // Each saved progress is a new revision.
+            let work = jobs::Work::new(jobs::WorkKind::Transfer, &it.table_name, &name, *revision);
+            let is_queued = listed.get(&it.id).is_some_and(|it| it.state == WorkState::Queued);
+            (it.id.clone(), work.queued_if(is_queued))
+        };
+        *listed = unfinished.iter().map(work).collect();
     }
 }
 
@@ -79,19 +93,18 @@ impl Job for BulkJob {
             backups.remove(stored, &cx).await?;
         }
         let unfinished = Vec::from_iter(all.into_iter().filter(|it| it.0.ended_ms.is_none()));
-        // Each saved progress is a new revision.
-        let work = |Stored(it, revision): &Stored<BulkRecord>| {
-            let name = format!("{} {}", it.work.name(), it.id);
-            jobs::Work::new(jobs::WorkKind::Transfer, &it.table_name, &name, *revision)
-        };
-        *self.listed.lock() = unfinished.iter().map(work).collect();
+        self.record_listed(&unfinished);
         Ok(unfinished.into_iter().map(|it| (it.0.arn(), it.0)).collect())
     }
 
     async fn step(&self, listed: BulkRecord, memory: &mut BulkMemory) -> Result<bool> {
         // A cancelled job need not wait for its turn.
         let permit = memory.place.take_turn(&self.permits);
-        if permit.is_none() && listed.state != State::Cancelling {
+        let is_queued = permit.is_none() && listed.state != State::Cancelling;
+        if let Some(work) = self.listed.lock().get_mut(&listed.id) {
+            work.state = if is_queued { WorkState::Queued } else { WorkState::Running };
+        }
+        if is_queued {
             return Ok(false);
         }
         let backups = &*self.backups;
@@ -99,7 +112,7 @@ impl Job for BulkJob {
         let Some(Stored(record, revision)) = stored.filter(|it| it.0.ended_ms.is_none()) else {
             return Ok(true);
         };
-        let mut attempt = Attempt { backups, record, revision, memory };
+        let mut attempt = Attempt { backups, record, revision, memory, permit };
         let result = if attempt.record.state == State::Cancelling {
             Err(Stop::End(State::Cancelled))
         } else {
@@ -111,11 +124,7 @@ impl Job for BulkJob {
     }
 
     fn pending(&self, _: &jobs::TableMirror) -> Vec<jobs::Work> {
-        let (listed, is_full) = (self.listed.lock(), self.permits.available_permits() == 0);
-        // Jobs take turns, the oldest first.
-        let queued =
-            |(at, work): (usize, &jobs::Work)| work.clone().queued_if(is_full && at >= AT_ONCE);
-        listed.iter().enumerate().map(queued).collect()
+        self.listed.lock().values().cloned().collect()
     }
 
     fn resign(&self) {
@@ -129,6 +138,7 @@ pub struct Attempt<'a> {
     pub record: BulkRecord,
     revision: u64,
     pub(crate) memory: &'a mut BulkMemory,
+    permit: Option<OwnedSemaphorePermit>,
 }
 
 impl Attempt<'_> {
@@ -154,7 +164,7 @@ impl Attempt<'_> {
 
     /// Lets another job run, while this one only waits.
     pub(crate) fn release_permit(&mut self) {
-        self.memory.permit = None;
+        self.permit = None;
     }
 
     /// Ends a job that the store has kept from all progress for too long.

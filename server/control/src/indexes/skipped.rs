@@ -124,6 +124,11 @@ impl Job for SkippedItemsJob {
         counting.rests_until = Instant::now().checked_add(REST_PER_PAGE.saturating_mul(pages));
         Ok(true)
     }
+
+    /// A step waits for nothing.
+    fn pending(&self, _: &TableMirror) -> Vec<jobs::Work> {
+        Vec::new()
+    }
 }
 
 fn indexes_to_count(tables: &TableMirror) -> IndexList {

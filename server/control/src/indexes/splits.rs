@@ -40,4 +40,9 @@ impl Job for IndexSplitJob {
     async fn step(&self, name: String, (): &mut ()) -> Result<bool> {
         self.0.record_index_splits(&name, &self.0.service.background_context(CATALOG_TIMEOUT)).await
     }
+
+    /// A step waits for nothing.
+    fn pending(&self, _: &TableMirror) -> Vec<jobs::Work> {
+        Vec::new()
+    }
 }

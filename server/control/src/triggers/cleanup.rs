@@ -126,6 +126,11 @@ impl Job for FailureCleanupJob {
         }
         Ok(true)
     }
+
+    /// A step waits for nothing.
+    fn pending(&self, _: &TableMirror) -> Vec<jobs::Work> {
+        Vec::new()
+    }
 }
 
 impl FailureCleanupJob {

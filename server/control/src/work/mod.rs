@@ -24,4 +24,3 @@ mod stalls;
 pub use self::account::Account;
 pub(crate) use self::reports::combine;
 pub use self::run::{Accounting, JobObserver};
-pub use self::stalls::STALLS_KIND;

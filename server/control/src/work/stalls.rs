@@ -14,7 +14,7 @@ use stator_server_data::serve::Service;
 use super::account::{Account, millis};
 
 /// The kind of the records. The id of each is its node's.
-pub const STALLS_KIND: &str = "stalls";
+const STALLS_KIND: &str = "stalls";
 /// A record has at most so many stalls, the longest ones.
 const STALLS_MAX: usize = 200;
 /// How often a record is written while no worker becomes stuck.

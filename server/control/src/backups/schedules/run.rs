@@ -38,6 +38,8 @@ pub(crate) struct ScheduleJob {
     cached: Mutex<Option<Arc<ScheduleRecords>>>,
     /// Why the backup of a table does not start. Such an attempt leaves no record.
     refusals: Mutex<BTreeMap<String, String>>,
+    /// The schedules that were overdue at the last pass.
+    overdue: Mutex<Vec<jobs::Work>>,
 }
 
 struct ScheduleRecords {
@@ -146,6 +148,10 @@ impl Job for ScheduleJob {
         }
         self.refusals.lock().retain(|name, _| due.contains(name));
         self.backups.metrics.backups.overdue_schedules.set(overdue.len() as u64);
+        let work = |(table, cause): &(&str, String)| {
+            jobs::Work::new(jobs::WorkKind::Schedule, table, "", 0).with_error(Some(cause.clone()))
+        };
+        *self.overdue.lock() = overdue.iter().map(work).collect();
         let line = overdue_line(&overdue);
         if line != records.shown {
             steps.insert(0, ("the status".to_owned(), ScheduleStep::Report(line)));
@@ -172,21 +178,22 @@ impl Job for ScheduleJob {
         Ok(true)
     }
 
-    /// TODO
     fn pending(&self, _: &jobs::TableMirror) -> Vec<jobs::Work> {
-        Vec::new()
+        self.overdue.lock().clone()
     }
 
     fn resign(&self) {
         *self.cached.lock() = None;
         self.refusals.lock().clear();
+        self.overdue.lock().clear();
         self.backups.metrics.backups.overdue_schedules.set(0);
     }
 }
 
 impl ScheduleJob {
     pub(crate) fn new(backups: Arc<Backups>) -> Self {
-        Self { backups, cached: Mutex::new(None), refusals: Mutex::new(BTreeMap::new()) }
+        let (cached, refusals, overdue) = Default::default();
+        Self { backups, cached, refusals, overdue }
     }
 
     async fn records(&self) -> Result<Arc<ScheduleRecords>> {
