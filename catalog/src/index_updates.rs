@@ -49,7 +49,7 @@ fn check_room(indexes: &[IndexRecord], is_vector: bool) -> Result<()> {
     let count = indexes.iter().filter(|it| it.index.is_vector() == is_vector).count();
     let what = match is_vector {
         true if count >= VECTOR_INDEXES_MAX => format!(
-            "One or more parameter values were invalid: VectorIndex count exceeds the per-table \
+            "Subscriber limit exceeded: Number of vector secondary indexes exceeds per-table \
              limit of {VECTOR_INDEXES_MAX}"
         ),
         false if count >= GLOBAL_INDEXES_MAX => format!(

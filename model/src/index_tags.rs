@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use crate::error::{Error, Result};
 
 /// The key of the tag for all indexes of a table.
-const ALL_INDEXES: &str = "stator:consistent-read";
-const SEARCH_EFFORT: &str = "stator:search-effort";
+pub(crate) const ALL_INDEXES: &str = "stator:consistent-read";
+pub(crate) const SEARCH_EFFORT: &str = "stator:search-effort";
 const SEARCH_EFFORT_MAX: usize = 4096;
 
 /// Returns the key of the tag for one index.

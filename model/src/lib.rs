@@ -45,6 +45,8 @@ pub mod read;
 pub mod schema;
 #[doc(hidden)]
 pub mod search;
+#[doc(hidden)]
+pub mod setting_tags;
 pub mod shape;
 pub mod size;
 #[doc(hidden)]

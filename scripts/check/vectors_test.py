@@ -277,12 +277,12 @@ class ThreeNodes(Case):
         mistakes: dict[str, Callable[[], object]] = {
             "between 1 and 4096": lambda: self.create(index(INDEX, 4097)),
             "per-table limit of 5": lambda: self.create(*(index(f"no-{it}") for it in range(6))),
-            "Expected: 2, Actual: 3": lambda: self.put(item("a", [1, 2, 3])),
+            "Expected: 2, Actual: 3 IndexName": lambda: self.put(item("a", [1, 2, 3])),
             "outside valid range": lambda: self.put(item("a", [1, 1e39])),
             "dimension 1 does not match vector index dimension 2": lambda: self.search([1]),
             "Search vector contains invalid values": lambda: self.search([1, 1e39]),
             "TopK value '101'": lambda: self.search([1, 2], TopK=101),
-            "not supported": lambda: self.db.scan(TableName=self.table, IndexName=INDEX),
+            "this index type$": lambda: self.db.scan(TableName=self.table, IndexName=INDEX),
         }
         for text, mistake in mistakes.items():
             with self.subTest(text), self.refused(text):

@@ -67,13 +67,40 @@ async fn no_other_operation_reads_a_vector_index() {
     let (_local, port) = start().await;
     let values = json!({":c": {"S": "Oslo"}});
     let query = json!({"KeyConditionExpression": "city = :c", "ExpressionAttributeValues": values});
-    for (operation, word, body) in [
-        ("Query", "Query", query),
-        ("Scan", "Scan", json!({"Select": "ALL_PROJECTED_ATTRIBUTES"})),
-        ("ExecuteStatement", "Select", json!({"Statement": "SELECT * FROM shops.nearby"})),
+    let mut strong = query.clone();
+    strong["ConsistentRead"] = true.into();
+    let of_scan = "Scan operation not supported on this index type";
+    for (operation, body, expected) in [
+        ("Query", query, "Query operation not supported on this index type."),
+        ("Query", strong, "Consistent reads are not supported on global secondary indexes"),
+        ("Scan", json!({"Select": "ALL_PROJECTED_ATTRIBUTES"}), of_scan),
+        ("ExecuteStatement", json!({"Statement": "SELECT * FROM shops.nearby"}), of_scan),
     ] {
-        let expected = format!("{word} operation not supported on this index type.");
         assert_eq!(call(&port, operation, body)["message"], expected);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_null_or_missing_member_is_reported_before_any_other_mistake() {
+    let (_local, port) = start().await;
+    for (name, is_null, kind, text) in [
+        ("TableName", true, "Serialization", "invalid type: null, expected a string"),
+        ("IndexName", true, "Serialization", "invalid type: null, expected a string"),
+        ("SearchVector", true, "Serialization", "invalid type: null, expected a sequence"),
+        ("TopK", true, "Serialization", "invalid type: null, expected i32"),
+        ("TableName", false, "Validation", "missing field `TableName`"),
+        ("TopK", false, "Validation", "missing field `TopK`"),
+    ] {
+        let mut body =
+            json!({"TableName": "shops", "IndexName": "a", "SearchVector": [], "TopK": 0});
+        body[name] = Value::Null;
+        body.as_object_mut().expect("an object").retain(|_, it| is_null || !it.is_null());
+        let sent = body.to_string();
+        let column = sent.find("null").map_or(sent.len(), |at| at + "null".len());
+        let answer = port.call("SearchVectors", "", &body);
+        assert!(answer["__type"].to_string().contains(kind), "{answer}");
+        let message = answer.get("Message").unwrap_or(&answer["message"]);
+        assert_eq!(*message, format!("{text} at line 1 column {column}"));
     }
 }
 

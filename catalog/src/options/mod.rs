@@ -56,6 +56,9 @@ pub struct TableOptions {
     pub encryption_key: Option<String>,
     #[serde(skip_serializing_if = "Tags::is_empty")]
     pub tags: Tags,
+    /// The tags of the table's streams, by label.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub stream_tags: BTreeMap<String, Tags>,
     #[serde(skip_serializing_if = "TablePlacement::is_empty")]
     pub placement: TablePlacement,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]

@@ -14,7 +14,7 @@ pub type Policies = BTreeMap<String, ResourcePolicy>;
 /// The key of the policy for the table and its indexes.
 pub const OF_TABLE: &str = "table";
 /// The expected revision of a resource without a policy.
-const NO_POLICY: &str = "NO_POLICY";
+pub const NO_POLICY: &str = "NO_POLICY";
 /// The limit for all policies of a table and its streams, whose record must fit into an item.
 const TOTAL_BYTES_MAX: usize = 60 << 10;
 

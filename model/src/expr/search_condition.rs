@@ -1,8 +1,8 @@
 //! The condition of a vector search.
 //!
-//! It is parsed as a filter. Then the `HASH` attribute is checked, and then each test from left to
-//! right. The result has the steps of the [`Condition`], but runs on the labels of entries, and
-//! compares numbers as `f64`.
+//! DynamoDB's checks have three stages: the expression, the `HASH` attribute, and each test's
+//! attribute from left to right. The result has the steps of the [`Condition`], but runs on the
+//! labels of entries, and compares numbers as `f64`.
 
 use std::fmt::Display;
 use std::ops::{Bound, RangeBounds as _};
@@ -18,14 +18,27 @@ use crate::search::label;
 use crate::value::AttributeValue;
 use crate::vector::VectorIndex;
 
-/// Parses the text, with the errors of a filter.
+/// Parses the text, and checks everything that does not depend on the index.
 pub(crate) fn parse(text: &str, substitutions: &mut Substitutions<'_>) -> Result<Condition> {
-    Condition::parse(ExpressionKind::Filter, text, substitutions).map_err(|error| {
-        match error.reason() {
-            Some(Cause::Expression { problem, .. }) => invalid(problem),
-            _ => error,
+    let parsed = Condition::parse(ExpressionKind::Filter, text, substitutions);
+    let condition = parsed.map_err(|error| match error.reason() {
+        Some(Cause::Expression { problem, .. }) => invalid(problem),
+        _ => error,
+    })?;
+    let mut tests = 0;
+    for step in condition.steps() {
+        if let Step::Test(predicate) = step {
+            AttributeTest::of(predicate)?;
+            tests += 1;
         }
-    })
+    }
+    if tests > SEARCH_CONDITIONS_MAX {
+        return Err(invalid(format_args!(
+            "The expression contains too many conditions; number of conditions: {tests}, maximum: \
+             {SEARCH_CONDITIONS_MAX}"
+        )));
+    }
+    Ok(condition)
 }
 
 fn invalid(problem: impl Display) -> Error {
@@ -115,11 +128,6 @@ impl SearchCondition {
     pub(crate) fn new(condition: Option<&Condition>, index: &VectorIndex) -> Result<Self> {
         let steps = condition.map(Condition::steps).unwrap_or_default();
         let tests = steps.iter().filter(|step| matches!(step, Step::Test(_))).count();
-        if tests > SEARCH_CONDITIONS_MAX {
-            return Err(invalid(format_args!(
-                "The expression has {tests} conditions, but at most {SEARCH_CONDITIONS_MAX} are allowed"
-            )));
-        }
         if let Some(hash) = &index.hash {
             check_hash_test(steps, &hash.name)?;
         }
@@ -139,9 +147,6 @@ impl SearchCondition {
 
     /// Checks and converts a test. That of the `HASH` attribute sets `hash_value`.
     fn convert_test(&mut self, predicate: &Predicate, index: &VectorIndex) -> Result<FilterStep> {
-        for path in predicate.paths() {
-            schema_attribute(index, path)?;
-        }
         let test = AttributeTest::of(predicate)?;
         let attribute = schema_attribute(index, test.path)?;
         test.check_types(attribute)?;
@@ -162,18 +167,12 @@ impl SearchCondition {
 
 fn schema_attribute<'a>(index: &'a VectorIndex, path: &Path) -> Result<&'a KeyAttribute> {
     let name: &str = path.root();
-    let attribute = index.schema_attributes().find(|it| it.name == name).ok_or_else(|| {
+    index.schema_attributes().find(|it| it.name == name).ok_or_else(|| {
         Error::validation(format!(
             "SearchConditionExpression must not contain any attributes that is not in SearchSchema. \
              Invalid attribute: {name}"
         ))
-    })?;
-    if !path.rest().is_empty() {
-        return Err(invalid(format_args!(
-            "Nested attributes are not supported; attribute: {name}"
-        )));
-    }
-    Ok(attribute)
+    })
 }
 
 /// Checks that the `HASH` attribute has exactly one test: an `=` outside any `OR` and `NOT`.
@@ -185,19 +184,23 @@ fn check_hash_test(steps: &[Step], name: &str) -> Result<()> {
     }
     let names_it = |step: &Step| step.paths().iter().any(|path| **path.root() == *name);
     let mut tests = steps.iter().enumerate().filter(|(_, step)| names_it(step));
-    match (tests.next(), tests.next()) {
-        (None, _) => Err(Error::validation(
-            "SearchConditionExpression must have all HASH attributes in configured SearchSchema",
-        )),
-        (Some((at, Step::Test(Predicate::Compare(_, Comparator::Equal, _)))), None)
-            if is_conjunct(steps, at) =>
-        {
-            Ok(())
+    let count = tests.clone().count();
+    let is_required_equality = |(at, step): (usize, &Step)| {
+        matches!(step, Step::Test(Predicate::Compare(_, Comparator::Equal, _)))
+            && is_conjunct(steps, at)
+    };
+    let rule = match count {
+        0 => "have all HASH attributes in configured SearchSchema",
+        _ if !tests.all(is_required_equality) => {
+            &format!("use = on the HASH attribute, not inside OR or NOT; HASH attribute: {name}")
         }
-        _ => Err(invalid(format_args!(
-            "A HASH attribute needs exactly one = condition, outside any OR and NOT; attribute: {name}"
-        ))),
-    }
+        1 => return Ok(()),
+        _ => {
+            "contain only one condition on the HASH attribute; to search more than one HASH value, \
+             make one SearchVectors call for each value"
+        }
+    };
+    Err(Error::validation(format!("SearchConditionExpression must {rule}")))
 }
 
 /// Whether only `AND`s enclose the test at `at`: no `OR` skips it, and its failure ends the program.
@@ -228,7 +231,7 @@ enum Operator {
 
 impl<'a> AttributeTest<'a> {
     fn of(predicate: &'a Predicate) -> Result<Self> {
-        let unary = |path: &'a Path, operator| Self { path, operator, values: Vec::new() };
+        let unary = |path, operator| Self::new(path, operator, Vec::new());
         let (first, operator, others): (_, _, Vec<&Operand>) = match predicate {
             Predicate::Compare(value @ Operand::Source(Source::Value(_)), comparator, path) => {
                 (path, Operator::Compare(comparator.mirrored()), vec![value])
@@ -240,22 +243,37 @@ impl<'a> AttributeTest<'a> {
             Predicate::In(path, values) => {
                 (path, Operator::Compare(Comparator::Equal), values.iter().collect())
             }
-            Predicate::Exists(path) => return Ok(unary(path, Operator::Exists)),
-            Predicate::NotExists(path) => return Ok(unary(path, Operator::NotExists)),
+            Predicate::Exists(path) => return unary(path, Operator::Exists),
+            Predicate::NotExists(path) => return unary(path, Operator::NotExists),
             Predicate::HasType(..) => return Err(unsupported_function("attribute_type")),
             Predicate::BeginsWith(..) => return Err(unsupported_function("begins_with")),
             Predicate::Contains(..) => return Err(unsupported_function("contains")),
         };
-        let Operand::Source(Source::Path(path)) = first else { return Err(misplaced(first)) };
+        if others.iter().chain([&first]).any(|it| matches!(it, Operand::Size(_))) {
+            return Err(unsupported_function("size"));
+        }
         let values = others.into_iter().map(|operand| match operand {
             Operand::Source(Source::Value(value)) => Ok(value.clone()),
-            other => Err(misplaced(other)),
+            _ => Err(second_attribute(predicate)),
         });
-        Ok(Self { path, operator, values: values.collect::<Result<_>>()? })
+        let values = values.collect::<Result<_>>()?;
+        let Operand::Source(Source::Path(path)) = first else {
+            return Err(invalid_test("No attribute names used in a condition"));
+        };
+        Self::new(path, operator, values)
+    }
+
+    fn new(path: &'a Path, operator: Operator, values: Vec<Constant>) -> Result<Self> {
+        if !path.rest().is_empty() {
+            return Err(invalid(
+                "SearchConditionExpression cannot have conditions on nested attributes",
+            ));
+        }
+        Ok(Self { path, operator, values })
     }
 
     fn check_types(&self, attribute: &KeyAttribute) -> Result<()> {
-        let name = &attribute.name;
+        let (name, expected) = (&attribute.name, attribute.key_type.attribute_type());
         let ordering_operator = match self.operator {
             Operator::Compare(Comparator::Equal | Comparator::NotEqual)
             | Operator::Exists
@@ -264,16 +282,18 @@ impl<'a> AttributeTest<'a> {
             Operator::Between => Some("BETWEEN"),
         };
         if let Some(operator) = ordering_operator.filter(|_| attribute.key_type != KeyType::N) {
-            return Err(invalid(format_args!(
-                "The operator {operator} needs an attribute of type N; attribute: {name}"
+            return Err(Error::validation(format!(
+                "SearchConditionExpression allows this operator only on Number (N) attributes; \
+                 operator: {operator}, attribute: {name}, attribute type: {}",
+                expected.name()
             )));
         }
-        let expected = attribute.key_type.attribute_type();
         match self.values.iter().find(|value| value.attribute_type() != expected) {
-            Some(value) => Err(invalid_parameter(format_args!(
-                "Attribute '{name}' type mismatch. Expected: {}, Actual: {}.",
-                expected.name(),
-                value.type_name()
+            Some(value) => Err(Error::validation(format!(
+                "Type of '{name}' attribute in SearchConditionExpression ({}) does not match type \
+                 in search schema ({})",
+                value.type_name(),
+                expected.name()
             ))),
             None => Ok(()),
         }
@@ -301,12 +321,23 @@ impl<'a> AttributeTest<'a> {
 }
 
 fn unsupported_function(name: &str) -> Error {
-    invalid(format_args!("The function is not supported in a search; function: {name}"))
+    invalid(format_args!("The function is not allowed in a search condition; function: {name}"))
 }
 
-fn misplaced(operand: &Operand) -> Error {
-    match operand {
-        Operand::Size(_) => unsupported_function("size"),
-        Operand::Source(_) => invalid("Each condition must compare one attribute with values"),
+fn invalid_test(problem: &str) -> Error {
+    invalid(format_args!("Invalid condition in SearchConditionExpression: {problem}"))
+}
+
+/// The error for an attribute in the place of a value.
+fn second_attribute(predicate: &Predicate) -> Error {
+    const VALUES: &str = "expression attribute values (:value), not attribute names";
+    match predicate {
+        Predicate::In(..) => {
+            invalid(format_args!("The IN operator list must contain only {VALUES}"))
+        }
+        Predicate::Between(..) => {
+            invalid(format_args!("The BETWEEN operator bounds must be {VALUES}"))
+        }
+        _ => invalid_test("Multiple attribute names used in one condition"),
     }
 }

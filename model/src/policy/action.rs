@@ -71,6 +71,11 @@ const COMPOSITE: [&str; 5] = [
     "TransactWriteItems",
 ];
 
+/// The actions on streams. AWS refuses them in the policy of a table.
+const ON_STREAMS: [&str; 4] = ["DescribeStream", "GetRecords", "GetShardIterator", "ListStreams"];
+/// The actions on backups. AWS refuses them in any resource policy.
+const ON_BACKUPS: [&str; 3] = ["DeleteBackup", "DescribeBackup", "RestoreTableFromBackup"];
+
 const FIRST_LATER: usize = OPERATIONS.len() + OF_DYNAMODB.len();
 const FIRST_OF_STATOR: usize = FIRST_LATER + LATER.len();
 /// The number of actions that a policy can name.
@@ -94,6 +99,8 @@ impl Action {
     pub(super) const REPLICATE: Self = Self(COUNT + 1);
 
     pub(super) const PARTIQL_SELECT: Self = Self::named("PartiQLSelect");
+    pub(super) const RESTORE_FROM_BACKUP: Self = Self::named("RestoreTableFromBackup");
+    pub(super) const SEARCH_VECTORS: Self = Self::named("SearchVectors");
 
     pub(super) const WITH_ROUTES: [Self; 10] = [
         Self::named("GetItem"),
@@ -116,6 +123,33 @@ impl Action {
             assert!(at <= Self::REPLICATE.0, "unknown action");
         }
         Self(at)
+    }
+
+    /// Finds an action of DynamoDB by its whole name, without wildcards.
+    pub(super) fn find(text: &str) -> Option<Self> {
+        let (service, name) = text.split_once(':')?;
+        let mut all = (0..FIRST_OF_STATOR).map(Self);
+        all.find(|it| {
+            service.eq_ignore_ascii_case("dynamodb") && name.eq_ignore_ascii_case(it.name())
+        })
+    }
+
+    /// Whether its resource is a stream or a backup, and not their table.
+    pub(super) fn is_below_table(self) -> bool {
+        ON_STREAMS.contains(&self.name()) || ON_BACKUPS.contains(&self.name())
+    }
+
+    /// Whether `text` names an action that does not belong into the policy of a stream, or else of
+    /// a table.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_misplaced(text: &str, is_of_stream: bool) -> bool {
+        Self::find(text).is_some_and(|action| match action.name() {
+            _ if !is_of_stream => action.is_below_table(),
+            // The actions on tags and policies.
+            name if name.contains("Resource") => false,
+            name => name == "ListStreams" || !ON_STREAMS.contains(&name),
+        })
     }
 
     /// For an action on a job of a table, the word for the job in its ARN.
@@ -150,7 +184,11 @@ impl Action {
     /// Whether it can neither read, copy nor delete items, nor grant that.
     pub(super) fn reaches_no_items(self) -> bool {
         let name = self.name();
+        // The failure of a load quotes its first invalid item.
+        let quotes_items =
+            matches!(name, "DescribeImport" | "ListImports" | "DescribeBulkOperation");
         !self.is_of_stator()
+            && !quotes_items
             && (name.starts_with("Describe")
                 || name.starts_with("List")
                 || matches!(

@@ -81,10 +81,21 @@ impl ArnPattern {
         Ok(Some(Self { path, id, has_variable, is_basic: false }))
     }
 
+    /// Whether it names streams or backups, and not just by a wildcard.
+    pub(super) fn is_below_table(&self) -> bool {
+        let ResourcePattern::Path(_, parts) = &self.path else { return false };
+        parts.get(2).is_some_and(|it| it.starts_with("stream") || it.starts_with("backup"))
+    }
+
     /// For a `Deny`, it also matches in case of doubt.
-    pub(super) fn matches(&self, action: Action, facts: &Facts<'_>, effect: Effect) -> bool {
+    pub(super) fn matches(
+        &self,
+        action: Action,
+        resource: Resource<'_>,
+        facts: &Facts<'_>,
+        effect: Effect,
+    ) -> bool {
         let ResourcePattern::Path(text, _) = &self.path else { return true };
-        let resource = facts.demand.need.resource;
         if resource == Resource::Cluster {
             return text == "*" && !self.is_basic && !action.is_of_stator();
         }

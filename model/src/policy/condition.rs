@@ -1,7 +1,7 @@
 //! IAM's condition operators.
 //!
 //! A condition is true, false or undecided. It is undecided if it depends on values that the request
-//! does not name, such as the partition keys that a scan finds.
+//! does not name, such as the partition keys that a scan finds, or on a [`Normalized`] value.
 
 use std::cmp::Ordering::{self, Equal, Greater, Less};
 use std::net::IpAddr;
@@ -10,7 +10,8 @@ use std::time::UNIX_EPOCH;
 use ipnet::IpNet;
 
 use super::KeyPattern;
-use super::facts::{ConditionKey, Facts, ItemKey};
+use super::facts::{ConditionKey, Facts, ItemKey, KeyValues};
+use super::normalized::{Normalized, contains_any_form, network};
 use super::pattern::matches;
 use super::principal::{key_name_in, resolve_variables, user_arn, with_key_name};
 use crate::{Error, Number, Result};
@@ -104,13 +105,24 @@ impl Condition {
     /// `None` if it is undecided.
     pub(super) fn holds(&self, facts: &Facts<'_>) -> Option<bool> {
         let values = facts.values(&self.key)?;
+        let holds = self.holds_for(&values, facts)?;
+        let agrees = |implied: &KeyValues| self.holds_for(implied, facts) == Some(holds);
+        values.implied.as_deref().is_none_or(agrees).then_some(holds)
+    }
+
+    fn holds_for(&self, values: &KeyValues, facts: &Facts<'_>) -> Option<bool> {
+        let is_absence = self.quantifier == Quantifier::Absence;
+        let form = if is_absence { Normalized::No } else { values.form };
         let passes = |value: &str| {
+            let mut result = Some(self.is_negated);
             for test in &self.tests {
-                if test.passes(value, facts.call.key_name)? {
-                    return Some(!self.is_negated);
+                match test.passes(value, form, facts.call.key_name) {
+                    Some(true) => return Some(!self.is_negated),
+                    Some(false) => {}
+                    None => result = None,
                 }
             }
-            Some(self.is_negated)
+            result
         };
         if values.known.is_empty() {
             return match self.quantifier {
@@ -167,27 +179,31 @@ impl ValueTest {
             "StringEqualsIgnoreCase" => Ok(Self::EqualsIgnoreCase(text)),
             "StringLike" | "ArnEquals" | "ArnLike" => Ok(Self::Like(text)),
             "IpAddress" if *key == ConditionKey::SourceIp => {
-                let single = text.parse::<IpAddr>().ok().map(IpNet::from);
-                let network = single.or_else(|| text.parse().ok());
-                network.map(Self::InNetwork).ok_or("expected a network such as 192.0.2.0/24")
+                network(&text).map(Self::InNetwork).ok_or("expected a network such as 192.0.2.0/24")
             }
             _ => Err(UNKNOWN),
         }
     }
 
-    /// `None` if the value has another type.
-    fn passes(&self, value: &str, key_name: &str) -> Option<bool> {
-        Some(match self {
-            Self::Equals(text) => with_key_name(text, key_name) == value,
-            Self::EqualsIgnoreCase(text) => {
-                with_key_name(text, key_name).to_lowercase() == value.to_lowercase()
-            }
-            Self::Like(pattern) => matches(&with_key_name(pattern, key_name), value),
+    /// `None` if the value has another type, or if only another `form` of it may pass.
+    fn passes(&self, value: &str, form: Normalized, key_name: &str) -> Option<bool> {
+        let (text, compare): (_, fn(&str, &str) -> bool) = match self {
+            Self::Equals(text) => (text, |a, b| a == b),
+            Self::EqualsIgnoreCase(text) => (text, |a, b| a.to_lowercase() == b.to_lowercase()),
+            Self::Like(pattern) => (pattern, matches),
             Self::Compares(orderings, bound) => {
-                orderings.contains(&value.parse::<Number>().ok()?.cmp(bound))
+                let passes = orderings.contains(&value.parse::<Number>().ok()?.cmp(bound));
+                return (passes || form != Normalized::Account).then_some(passes);
             }
-            Self::InNetwork(network) => network.contains(&value.parse::<IpAddr>().ok()?),
-        })
+            Self::InNetwork(network) => {
+                let address = value.parse::<IpAddr>().ok()?;
+                let passes = network.contains(&address);
+                return (passes || !contains_any_form(*network, address)).then_some(passes);
+            }
+        };
+        let text = with_key_name(text, key_name);
+        let passes = compare(&text, value);
+        (passes || !form.may_mean(&text, value, compare)).then_some(passes)
     }
 }
 

@@ -1,7 +1,10 @@
 //! A permission that a request needs, with the parameters that conditions can test.
 
 use super::{Action, Need, Resource};
-use crate::api::{OperationKind, Request, RestoreStoredTable, Tags};
+use crate::api::{
+    DeleteStoredBackups, OperationKind, Request, RestoreStoredTable, Tags, UpdatePlacement,
+    split_backup_arn,
+};
 use crate::stream::{ShardIterator, StreamArn, WatchPlace};
 
 /// A [`Need`], and the part of the request that causes it.
@@ -35,6 +38,8 @@ pub enum Parameters<'a> {
     Tags(&'a Tags),
     /// The ARN of a stream or a job.
     Arn(&'a str),
+    /// The ARN of a stream, and a request about tags that applies to it instead of its table.
+    StreamTags(&'a str, &'a Request),
 }
 
 impl<'a> Need<'a> {
@@ -52,7 +57,7 @@ impl<'a> From<Need<'a>> for Demand<'a> {
 }
 
 impl<'a> Demand<'a> {
-    /// The table whose policies and tags apply. A backup has neither.
+    /// The table whose policy, or whose stream's policy, can allow the demand. A backup has none.
     #[must_use]
     pub const fn governing_table(&self) -> Option<&'a str> {
         match self.need.resource {
@@ -68,7 +73,7 @@ impl<'a> Demand<'a> {
         let last = |arn: &str| arn.rsplit('/').next().map(str::to_owned);
         let label = |arn: &str| arn.parse::<StreamArn>().ok().map(|arn| arn.label);
         let request = match self.parameters {
-            Parameters::Arn(arn) => return last(arn),
+            Parameters::Arn(arn) | Parameters::StreamTags(arn, _) => return last(arn),
             Parameters::Request(request, _) => request,
             _ => return None,
         };
@@ -91,6 +96,7 @@ impl<'a> Demand<'a> {
             Request::DeleteBackup(it) => last(&it.backup_arn),
             Request::VerifyBackup(it) => last(&it.backup_arn),
             Request::RestoreTableFromBackup(it) => last(&it.backup_arn),
+            Request::DeleteStoredBackups(it) => last(it.backup_arn.as_ref()?),
             Request::DescribeExport(it) => last(&it.arn),
             Request::DescribeImport(it) => last(&it.arn),
             _ => None,
@@ -101,15 +107,30 @@ impl<'a> Demand<'a> {
     pub(super) const fn tags(&self) -> Option<&'a Tags> {
         match self.parameters {
             Parameters::Tags(tags) => Some(tags),
-            Parameters::Request(Request::TagResource(it), _) => Some(&it.tags),
+            Parameters::Request(Request::TagResource(it), _)
+            | Parameters::StreamTags(_, Request::TagResource(it)) => Some(&it.tags),
             _ => None,
         }
+    }
+
+    /// The tags that would have the same effect as a request for a placement.
+    pub(super) fn implied_tags(&self) -> Tags {
+        let (label, zone) = match self.parameters {
+            Parameters::Request(Request::UpdatePlacement(it), _) => (&it.label, &it.leader_zone),
+            Parameters::Request(Request::CreateTableWithOptions(it), _) => {
+                (&it.label, &it.leader_zone)
+            }
+            _ => return Tags::new(),
+        };
+        let tags = [(UpdatePlacement::LABEL_TAG, label), (UpdatePlacement::LEADER_ZONE_TAG, zone)];
+        tags.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value.clone()?))).collect()
     }
 
     /// The keys of the tags that the request sets or removes.
     pub(super) fn tag_keys(&self) -> Vec<String> {
         match self.parameters {
-            Parameters::Request(Request::UntagResource(it), _) => it.tag_keys.clone(),
+            Parameters::Request(Request::UntagResource(it), _)
+            | Parameters::StreamTags(_, Request::UntagResource(it)) => it.tag_keys.clone(),
             _ => self.tags().into_iter().flat_map(Tags::keys).cloned().collect(),
         }
     }
@@ -123,17 +144,33 @@ impl Request {
         let needs = self.needs().into_iter().enumerate();
         let mut all: Vec<_> =
             needs.map(|(at, it)| it.with(Parameters::Request(self, at))).collect();
+        // A policy that was written for AWS denies these actions without naming Stator's.
+        let unless_denied = |kind: OperationKind, table| Demand {
+            needs_allow: false,
+            ..kind.need(Some(table)).with(Parameters::Request(self, 0))
+        };
         match self {
             Self::RestoreStoredTable(restore) => all.extend(of_stored_table(restore)),
-            // A policy that was written for AWS protects items without naming Stator's action.
             Self::TruncateTable(it) => {
-                let need = OperationKind::DeleteItem.need(Some(it.table_name.as_str()));
-                all.push(Demand { needs_allow: false, ..Demand::from(need) });
+                let kinds = [OperationKind::DeleteItem, OperationKind::DeleteTable];
+                all.extend(kinds.map(|kind| unless_denied(kind, it.table_name.as_str())));
+            }
+            Self::Watch(_) | Self::CreateTrigger(_) => {
+                all.push(unless_denied(OperationKind::GetShardIterator, self.table_name()));
+            }
+            Self::DeleteStoredBackups(it) => {
+                all.push(unless_denied(OperationKind::DeleteBackup, table_of_deletion(it)));
             }
             _ => {}
         }
         all
     }
+}
+
+/// The table whose stored backups a request deletes, or `*` if it names none.
+fn table_of_deletion(deletion: &DeleteStoredBackups) -> &str {
+    let of_backup = deletion.backup_arn.as_deref().and_then(split_backup_arn);
+    of_backup.map(|(table, _)| table).or(deletion.table_name.as_deref()).unwrap_or("*")
 }
 
 /// `stator:RestoreCluster` allows all stored tables, but a `Deny` of any restore on the source or

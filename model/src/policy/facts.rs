@@ -7,8 +7,10 @@ use std::net::IpAddr;
 
 use super::item_access::ItemAccess;
 use super::leading_keys::key_text;
+use super::normalized::Normalized;
 use super::principal::{ACCOUNT, user_arn};
 use super::{Action, Demand, Keys, Resource};
+use crate::AttributeValue;
 use crate::api::{OperationKind, ReturnConsumedCapacity, Tags};
 use crate::schema::{GlobalIndex, KeySchema};
 
@@ -45,6 +47,8 @@ pub struct Facts<'a> {
     pub table: Option<TableFacts<'a>>,
     /// The table's tags.
     pub tags: Option<&'a Tags>,
+    /// The tags of the stream that the demand names.
+    pub stream_tags: Option<&'a Tags>,
     /// The label of the table's enabled stream.
     pub enabled_stream: Option<&'a str>,
     pub(super) call: CallFacts<'a>,
@@ -59,11 +63,41 @@ pub(super) struct KeyValues {
     pub(super) known: BTreeSet<String>,
     /// Whether there may be any further values, such as the attributes of a whole item.
     pub(super) is_open: bool,
+    pub(super) form: Normalized,
+    /// The values that the policy's author may expect instead, such as the table's tag for a stream
+    /// without it. A condition is decided only if it has the same result for both.
+    pub(super) implied: Option<Box<Self>>,
 }
 
 impl KeyValues {
     fn of(values: impl IntoIterator<Item = impl Into<String>>) -> Self {
-        Self { known: values.into_iter().map(Into::into).collect(), is_open: false }
+        Self { known: values.into_iter().map(Into::into).collect(), ..Self::default() }
+    }
+
+    /// `name` is in lower case.
+    fn of_tag(tags: Option<&Tags>, name: &str) -> Self {
+        let found = tags.into_iter().flatten().filter(|it| it.0.to_lowercase() == name);
+        Self::of(found.map(|it| it.1))
+    }
+
+    fn normalized(self, form: Normalized) -> Self {
+        Self { form, ..self }
+    }
+
+    fn or_implied(self, implied: Self) -> Self {
+        let implied = (!implied.known.is_empty()).then(|| implied.normalized(self.form).into());
+        Self { implied, ..self }
+    }
+
+    /// Adds a partition key. `None` if no key has its type.
+    pub(super) fn add_key(&mut self, key: &AttributeValue) -> Option<()> {
+        self.known.insert(key_text(key)?);
+        match key {
+            AttributeValue::N(_) => self.form = Normalized::Number,
+            AttributeValue::B(_) => self.form = Normalized::Binary,
+            _ => {}
+        }
+        Some(())
     }
 
     pub(super) fn add(&mut self, value: &str) {
@@ -80,6 +114,7 @@ pub(super) enum ConditionKey {
     TagKeys,
     UserName,
     PrincipalArn,
+    Account,
     /// In seconds since the Unix epoch.
     Time,
     SourceIp,
@@ -124,7 +159,7 @@ impl ConditionKey {
             "aws:currenttime" | "aws:epochtime" => Self::Time,
             "aws:sourceip" => Self::SourceIp,
             "aws:securetransport" => Self::SecureTransport,
-            "aws:principalaccount" | "aws:resourceaccount" => Self::Constant(Some(ACCOUNT)),
+            "aws:principalaccount" | "aws:resourceaccount" => Self::Account,
             // No service of AWS calls Stator.
             "aws:viaawsservice" | "aws:principalisawsservice" => Self::Constant(Some("false")),
             "aws:calledvia" | "dynamodb:fisactionid" | "dynamodb:fistargetarns" => {
@@ -146,6 +181,7 @@ impl<'a> Facts<'a> {
         Self {
             table: None,
             tags: None,
+            stream_tags: None,
             enabled_stream: None,
             call,
             demand,
@@ -156,28 +192,41 @@ impl<'a> Facts<'a> {
 
     /// `None` if the values are unknown.
     pub(super) fn values(&self, key: &ConditionKey) -> Option<Cow<'_, KeyValues>> {
-        let tag = |tags: Option<&Tags>, wanted: &str| {
-            let found = tags.into_iter().flatten().filter(|it| it.0.to_lowercase() == wanted);
-            KeyValues::of(found.map(|it| it.1))
-        };
-        let call = &self.call;
+        let (call, demand) = (&self.call, &self.demand);
         Some(Cow::Owned(match key {
             ConditionKey::Items(key) => return self.item_values(*key),
-            ConditionKey::ResourceTag(name) => match self.demand.need.resource {
-                Resource::Table(_) | Resource::Index(..) => tag(Some(self.tags?), name),
-                _ => KeyValues::default(),
-            },
-            ConditionKey::RequestTag(name) => tag(self.demand.tags(), name),
-            ConditionKey::TagKeys => KeyValues::of(self.demand.tag_keys()),
+            ConditionKey::ResourceTag(name) => self.resource_tag(name)?,
+            ConditionKey::RequestTag(name) => KeyValues::of_tag(demand.tags(), name)
+                .or_implied(KeyValues::of_tag(Some(&demand.implied_tags()), name)),
+            ConditionKey::TagKeys => KeyValues::of(demand.tag_keys())
+                .normalized(Normalized::TagKey)
+                .or_implied(KeyValues::of(demand.implied_tags().into_keys())),
             ConditionKey::UserName => KeyValues::of([call.key_name]),
-            ConditionKey::PrincipalArn => KeyValues::of([user_arn(call.key_name)]),
+            ConditionKey::PrincipalArn => {
+                KeyValues::of([user_arn(call.key_name)]).normalized(Normalized::Principal)
+            }
+            ConditionKey::Account => KeyValues::of([ACCOUNT]).normalized(Normalized::Account),
             ConditionKey::Time => KeyValues::of([(call.now_ms / 1000).to_string()]),
-            ConditionKey::SourceIp => KeyValues::of([call.address.to_canonical().to_string()]),
+            ConditionKey::SourceIp => KeyValues::of([call.address.to_canonical().to_string()])
+                .normalized(Normalized::Address),
             ConditionKey::SecureTransport => {
                 KeyValues::of([call.requires_tls.then_some("true")?])
             }
             ConditionKey::Constant(value) => KeyValues::of(*value),
         }))
+    }
+
+    /// A stream and a backup have the items of their table. So the table's tag is implied, unless
+    /// the stream has its own.
+    fn resource_tag(&self, name: &str) -> Option<KeyValues> {
+        let of_table = || Some(KeyValues::of_tag(Some(self.tags?), name));
+        let own = match self.demand.need.resource {
+            Resource::Cluster => return Some(KeyValues::default()),
+            Resource::Table(_) | Resource::Index(..) => return of_table(),
+            Resource::Stream(_) => KeyValues::of_tag(Some(self.stream_tags?), name),
+            Resource::Backup(_) => KeyValues::default(),
+        };
+        Some(if own.known.is_empty() { own.or_implied(of_table()?) } else { own })
     }
 
     /// Whether each value must meet a condition by itself. DynamoDB authorizes each partition key
@@ -229,8 +278,9 @@ impl<'a> Facts<'a> {
         let table = self.table?;
         let find = || {
             let keys = self.demand.need.keys.leading(table.schema, table.indexes)?;
-            let known = keys.iter().map(key_text).collect::<Option<_>>()?;
-            Some(KeyValues { known, is_open: false })
+            let mut values = KeyValues::default();
+            keys.iter().try_for_each(|key| values.add_key(key))?;
+            Some(values)
         };
         self.leading_keys.get_or_init(find).as_ref()
     }

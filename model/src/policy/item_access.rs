@@ -4,7 +4,8 @@
 //! so policies see what the node executes.
 
 use super::facts::{KeyValues, TableFacts};
-use super::leading_keys::{key_text, partition_of_query};
+use super::leading_keys::partition_of_query;
+use super::normalized::Normalized;
 use super::{Demand, Keys, Parameters};
 use crate::api::{
     DeleteItem, GetItem, Names, PutItem, Request, ReturnValues, Select, TransactAction, UpdateItem,
@@ -55,6 +56,7 @@ impl ItemAccess {
     /// `None` if the request is invalid, or has no parameters for items.
     pub(super) fn of(demand: &Demand<'_>, table: TableFacts<'_>) -> Option<Self> {
         let mut access = Self::default();
+        access.attributes.form = Normalized::Attribute;
         match (demand.parameters, demand.need.keys) {
             (Parameters::Request(request, at), _) => access.add_request(request, at, table)?,
             (Parameters::Statement { returns_old }, Keys::InStatement(statement)) => {
@@ -80,7 +82,7 @@ impl ItemAccess {
             Request::Query(it) => {
                 let partition = partition_of_query(it, table.schema, table.indexes)?;
                 for (values, key) in self.more_keys.iter_mut().zip(partition.iter().skip(1)) {
-                    values.add(&key_text(key)?);
+                    values.add_key(key)?;
                 }
                 self.add_page(page!(it), table)
             }

@@ -8,6 +8,8 @@
 //! # Invariants
 //! - A policy never allows more than IAM would, apart from the region and the account in an ARN,
 //!   which are ignored. What cannot be evaluated so is refused when the policy is created.
+//! - Where Stator normalizes a value, or a resource lacks a tag of its table, a `Deny` applies in
+//!   case of doubt.
 //! - A decision never depends on stored items, so a denial reveals nothing about them.
 
 mod action;
@@ -18,6 +20,7 @@ mod facts;
 mod item_access;
 mod leading_keys;
 mod needs;
+mod normalized;
 mod pattern;
 mod principal;
 mod rules;

@@ -24,7 +24,7 @@ fn iam_resource(arn: &str) -> Option<&str> {
 }
 
 /// The key that the ARN of a user or a role stands for. A pattern keeps its path, because the last
-/// part of `admins/*` would match all keys.
+/// part of `admins/*` would allow all keys.
 pub(super) fn key_name_in(arn: &str) -> Option<&str> {
     let ("user" | "role", path) = iam_resource(arn)?.split_once('/')? else { return None };
     if path.contains(['*', '?']) { Some(path) } else { path.rsplit('/').next() }

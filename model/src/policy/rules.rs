@@ -5,9 +5,9 @@ use std::sync::OnceLock;
 use super::action::Actions;
 use super::arn::{ArnPattern, is_other_service};
 use super::condition::Condition;
-use super::facts::ConditionKey;
+use super::facts::{ConditionKey, ItemKey};
 use super::principal::Principal;
-use super::{Action, Effect, Facts, Policy, Statement};
+use super::{Action, Effect, Facts, Need, Policy, Resource, Statement};
 use crate::api::{OperationKind, TRIGGER_FAILURES_TABLE};
 use crate::{Error, Result};
 
@@ -50,6 +50,8 @@ struct Rule {
     effect: Effect,
     principals: Option<Element<Principal>>,
     actions: Actions,
+    /// The actions on streams and backups that a `Deny` names without a wildcard.
+    denied_below_table: Vec<Action>,
     resources: Element<ArnPattern>,
     conditions: Vec<Condition>,
 }
@@ -59,16 +61,46 @@ impl Rule {
         let names_caller = |principals: &Element<Principal>| {
             principals.matches(self.effect, |it, effect| it.matches(facts.call.key_name, effect))
         };
+        let names = |resource: Resource<'_>| {
+            let matches = |it: &ArnPattern, effect| it.matches(action, resource, facts, effect);
+            self.resources.matches(self.effect, matches)
+        };
+        // A `Deny` of GetRecords on a table can only mean its streams. In the policy of a key, one
+        // of a restore means the new table.
+        let resource = facts.demand.need.resource;
+        let means_table = || {
+            self.denied_below_table.contains(&action)
+                && (action != Action::RESTORE_FROM_BACKUP || self.principals.is_some())
+                && !self.resources.is_negated
+                && resource.table_name().map(Resource::Table).is_some_and(names)
+        };
         self.actions.contains(action)
             && self.principals.as_ref().is_none_or(names_caller)
-            && self.resources.matches(self.effect, |it, effect| it.matches(action, facts, effect))
+            && (names(resource) || means_table())
+    }
+
+    /// Whether it is a `Deny` that names the demand's stream or backup, or an action on them.
+    fn denies_below_table(&self, facts: &Facts<'_>) -> bool {
+        let Need { action, resource, .. } = facts.demand.need;
+        let names_it = |it: &ArnPattern| {
+            it.is_below_table() && it.matches(action, resource, facts, Effect::Deny)
+        };
+        self.effect == Effect::Deny
+            && (self.denied_below_table.contains(&action)
+                || !self.resources.is_negated && self.resources.values.iter().any(names_it))
+            && self.covers(action, facts)
+            && self.meets_conditions(facts)
     }
 
     /// An undecided condition denies, and never allows.
     fn meets_conditions(&self, facts: &Facts<'_>) -> bool {
         let is_for_routes = facts.demand.need.action == Action::DESCRIBE_ROUTES;
+        let allows_search =
+            facts.demand.need.action == Action::SEARCH_VECTORS && self.effect == Effect::Allow;
         self.conditions.iter().all(|condition| match condition.key {
             ConditionKey::Items(_) if is_for_routes => self.effect == Effect::Allow,
+            // As on AWS, where a search lacks these keys.
+            ConditionKey::Items(ItemKey::Attributes | ItemKey::Select) if allows_search => false,
             _ => condition.holds(facts).unwrap_or(self.effect == Effect::Deny),
         })
     }
@@ -136,7 +168,11 @@ impl Rules {
         let conditions = (text.conditions.iter())
             .map(|(operator, key, values)| Condition::parse(operator, key, values))
             .collect::<Result<_>>()?;
-        self.statements.push(Rule { effect, principals, actions, resources, conditions });
+        let denied = own.iter().filter(|_| effect == Effect::Deny && !text.actions.is_negated);
+        let denied = denied.filter_map(|it| Action::find(it));
+        let denied_below_table = denied.filter(|it| it.is_below_table()).collect();
+        let rule = Rule { effect, principals, actions, denied_below_table, resources, conditions };
+        self.statements.push(rule);
         Ok(skipped)
     }
 
@@ -166,6 +202,14 @@ impl Rules {
         // The Rust client asks for the routes of each table that it uses, so each use allows that.
         let is_allowed = Action::WITH_ROUTES.into_iter().any(|it| decide(it) == Verdict::Allowed);
         if is_allowed { Verdict::Allowed } else { Verdict::NotAllowed }
+    }
+
+    /// Whether this policy of a table denies a demand on one of its streams or backups. It does so
+    /// only by name. AWS refuses such a statement, and to ignore it would allow what it denies.
+    #[must_use]
+    pub fn denies_below_table(&self, facts: &Facts<'_>) -> bool {
+        matches!(facts.demand.need.resource, Resource::Stream(_) | Resource::Backup(_))
+            && self.statements.iter().any(|rule| rule.denies_below_table(facts))
     }
 
     /// The table of failures has items of all tables. So only a key that could give itself any
@@ -204,6 +248,7 @@ impl From<Policy> for Rules {
             effect,
             principals: None,
             actions: actions.without(|it| effect == Effect::Allow && it.is_beyond_basic()),
+            denied_below_table: Vec::new(),
             resources: Element {
                 values: resources.into_iter().map(ArnPattern::basic).collect(),
                 is_negated: false,

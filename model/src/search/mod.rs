@@ -56,11 +56,11 @@ impl SearchVectors {
     pub(crate) fn parse_expressions(&self) -> Result<(Option<Condition>, Option<Projection>)> {
         let (names, values) = (&self.expression_attribute_names, &self.expression_attribute_values);
         let mut substitutions = Substitutions::new(names, values)?;
-        let condition = (self.search_condition_expression.as_deref())
-            .map(|text| search_condition::parse(text, &mut substitutions))
-            .transpose()?;
         let projection = (self.projection_expression.as_deref())
             .map(|text| Projection::parse(text, &mut substitutions))
+            .transpose()?;
+        let condition = (self.search_condition_expression.as_deref())
+            .map(|text| search_condition::parse(text, &mut substitutions))
             .transpose()?;
         substitutions.finish()?;
         Ok((condition, projection))
@@ -163,8 +163,10 @@ pub fn backfilling(name: &str) -> Error {
         .with_code(ErrorCode::IndexNotReady)
 }
 
-/// The error for another operation that reads a vector index.
+/// The error for another operation that reads a vector index. DynamoDB's text for Scan has no full
+/// stop.
 #[must_use]
 pub fn unsupported_read(operation: &str) -> Error {
-    Error::validation(format!("{operation} operation not supported on this index type."))
+    let end = if operation == "Scan" { "" } else { "." };
+    Error::validation(format!("{operation} operation not supported on this index type{end}"))
 }

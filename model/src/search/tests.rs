@@ -97,14 +97,19 @@ fn a_test_of_the_hash_attribute_needs_no_filter() {
 
 #[test]
 fn invalid_conditions_are_refused_in_order() {
-    const ONE_EQUAL: &str = "needs exactly one = condition";
+    const ONE_EQUAL: &str = "SearchConditionExpression must use = on the HASH attribute, not inside \
+        OR or NOT; HASH attribute: h";
+    const NESTED: &str = "Invalid SearchConditionExpression: SearchConditionExpression cannot have \
+        conditions on nested attributes";
     for (condition, expected) in [
         ("", "must be provided when SearchSchema has a HASH key"),
         ("x = ", "Invalid SearchConditionExpression: Syntax error"),
         ("x = :a", "must have all HASH attributes"),
         ("h <> :a", ONE_EQUAL),
         ("h IN (:a)", ONE_EQUAL),
-        ("h = :a AND h = :a", ONE_EQUAL),
+        ("h = :a AND h = :b", "must contain only one condition on the HASH attribute; to search"),
+        ("h = :a AND h < :b", ONE_EQUAL),
+        ("h = :a OR h = :b", ONE_EQUAL),
         ("h = :a OR s = :a", ONE_EQUAL),
         ("s = :a OR h = :a", ONE_EQUAL),
         ("h = :a AND n = :1 OR s = :a", ONE_EQUAL),
@@ -112,23 +117,35 @@ fn invalid_conditions_are_refused_in_order() {
         ("NOT (h = :a AND s = :a)", ONE_EQUAL),
         ("NOT (NOT h = :a)", ONE_EQUAL),
         ("h = :empty", "has 0 bytes"),
-        ("h = :1", "Attribute 'h' type mismatch. Expected: S, Actual: N."),
+        (
+            "h = :1",
+            "Type of 'h' attribute in SearchConditionExpression (N) does not match type in search schema (S)",
+        ),
         ("h = :a AND x = :a AND s < :a", "not in SearchSchema. Invalid attribute: x"),
-        ("h = :a AND s < :1 AND x = :a", "The operator < needs an attribute of type N"),
-        ("h = :a AND n IN (:1, :a)", "Attribute 'n' type mismatch"),
-        ("h = :a AND s.x = :a", "Nested attributes"),
-        ("h = s", "must compare one attribute with values"),
-        ("h = :a AND :a = :b", "must compare one attribute with values"),
-        ("h = :a AND begins_with(s, :a)", "function: begins_with"),
+        (
+            "h = :a AND s < :1 AND x = :a",
+            "attributes; operator: <, attribute: s, attribute type: S",
+        ),
+        ("h = :a AND n IN (:1, :a)", "Type of 'n' attribute"),
+        ("h = :a AND s.x = :a", NESTED),
+        ("h < :a AND attribute_exists(x[0])", NESTED),
+        ("h = :a AND s IN (:a, n)", "The IN operator list must contain only expression attribute"),
+        ("n BETWEEN :1 AND s", "The BETWEEN operator bounds must be expression attribute values"),
+        ("h = s", "in SearchConditionExpression: Multiple attribute names used in one condition"),
+        ("h = :a AND :a = :b", "No attribute names used in a condition"),
+        ("begins_with(s, :a)", "is not allowed in a search condition; function: begins_with"),
         ("h = :a AND size(s) = :2", "function: size"),
     ] {
         assert_refused(&search(condition), expected);
     }
     let with_filters = |count| search(&format!("h = :a{}", " AND s = :a".repeat(count)));
     with_filters(49).prepare(&index()).unwrap();
-    assert_refused(&with_filters(50), "has 51 conditions");
-    let first = Request::from(search("x = ")).first_error(no_such_index("similar"));
-    assert!(first.message().contains("Syntax error"), "{first}");
+    assert_refused(&with_filters(50), "too many conditions; number of conditions: 51, maximum: 50");
+    let projection_expression = Some("a,,b".to_owned());
+    let both = SearchVectors { projection_expression, ..search("x = ") };
+    assert_refused(&both, "Invalid ProjectionExpression");
+    let first = Request::from(search("s.x = :a")).first_error(no_such_index("similar"));
+    assert_eq!(first.message(), NESTED);
 }
 
 #[test]

@@ -103,7 +103,9 @@ pub fn check_indexes(table: &KeySchema, all: &[&GlobalIndex]) -> Result<()> {
             return Err(conflict(attribute, "A vector cannot be part of a key or a SearchSchema."));
         }
         if indexes.iter().any(|it| it.attribute == *attribute && it.dimensions != *dimensions) {
-            return Err(conflict(attribute, "Its indexes must have the same dimensions."));
+            let cause =
+                "All VectorIndexes on the same vector attribute must use the same dimensions.";
+            return Err(conflict(attribute, cause));
         }
         for own in index.schema_attributes() {
             if scalars.iter().any(|it| it.name == own.name && it.key_type != own.key_type) {

@@ -10,7 +10,8 @@ use super::VectorIndex;
 use super::elements::{ELEMENT_BYTES, is_in_range, parse_stored};
 use crate::codec::EncodedItem;
 use crate::codec::stored::{Malformed, StoredValue};
-use crate::error::{Error, ErrorCode, Result, invalid_parameter};
+use crate::error::{Error, ErrorCode, Result};
+use crate::key::empty_index_key;
 use crate::limits::{PARTITION_KEY_BYTES_MAX, TOP_LEVEL, VECTOR_FILTER_BYTES_MAX};
 use crate::schema::{IndexProjection, KeyAttribute, KeySchema};
 use crate::value::{AttributeType, AttributeValue, Item};
@@ -49,8 +50,7 @@ impl VectorIndex {
         let (name, dimensions) = (&self.attribute, self.dimensions);
         if vector.kind != AttributeType::L {
             return self.refuse(format_args!(
-                "Invalid type for parameter {name}, Expected: L, Actual: {}.",
-                vector.kind.name()
+                "Invalid type for parameter {name}, Expected: 32-bit floating point number list"
             ));
         }
         let (mut length, mut first_invalid) = (0_u32, None);
@@ -63,7 +63,7 @@ impl VectorIndex {
         }
         if length != dimensions {
             return self.refuse(format_args!(
-                "Invalid size for parameter {name}, Expected: {dimensions}, Actual: {length}."
+                "Invalid size for parameter {name}, Expected: {dimensions}, Actual: {length}"
             ));
         }
         let Some((at, element)) = first_invalid else { return Ok(()) };
@@ -97,14 +97,21 @@ impl VectorIndex {
         if (min..=max).contains(&size) {
             return Ok(());
         }
+        if size == 0 {
+            let kind = if expected == AttributeType::B { "binary" } else { "string" };
+            let error = Error::validation(empty_index_key(&self.name, name, kind));
+            return Err(error.with_code(ErrorCode::IndexKeyMismatch));
+        }
         self.refuse(format_args!(
-            "Invalid size for parameter {name}, Expected: {min} to {max} bytes, Actual: {size}."
+            "Invalid size for parameter {name}, Expected: {min} to {max} bytes, Actual: {size}"
         ))
     }
 
+    /// In these texts, DynamoDB has a full stop after `invalid`, and not always one after `what`.
     fn refuse(&self, what: impl Display) -> Result<()> {
-        let error = invalid_parameter(format_args!("{what} IndexName: {}", self.name));
-        Err(error.with_code(ErrorCode::IndexKeyMismatch))
+        let text =
+            format!("One or more parameter values were invalid. {what} IndexName: {}", self.name);
+        Err(Error::validation(text).with_code(ErrorCode::IndexKeyMismatch))
     }
 
     /// Builds the entry of a valid item. If it has no valid vector, the result has none either.

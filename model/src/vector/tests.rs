@@ -67,7 +67,10 @@ fn invalid_definitions_are_refused() {
         (vec![index(2); 6], "per-table limit of 5"),
         (vec![named("by-g", 2)], "Duplicate index name: by-g"),
         (vec![named("a:b", 2)], "Invalid index name"),
-        (vec![index(2), named("other", 3)], "definition for 'v'"),
+        (
+            vec![index(2), named("other", 3)],
+            "'v'. All VectorIndexes on the same vector attribute must",
+        ),
         (vec![index(2).filtered_by("v", KeyType::B)], "definition for 'v'"),
         (vec![index(2).filtered_by("s", KeyType::N)], "definition for 's'"),
         (vec![of("g")], "definition for 'g'"),
@@ -86,8 +89,12 @@ fn invalid_definitions_are_refused() {
 fn an_invalid_value_is_refused_unless_the_item_had_it() {
     let stored = with_schema().to_global(&table());
     for (name, value, expected) in [
-        ("v", text(1), "type for parameter v, Expected: L, Actual: S."),
-        ("v", list(&["1"]), "size for parameter v, Expected: 2, Actual: 1."),
+        (
+            "v",
+            text(1),
+            "invalid. Invalid type for parameter v, Expected: 32-bit floating point number list",
+        ),
+        ("v", list(&["1"]), "invalid. Invalid size for parameter v, Expected: 2, Actual: 1"),
         (
             "v",
             AttributeValue::L(vec![1.into(), text(1)]),
@@ -95,9 +102,8 @@ fn an_invalid_value_is_refused_unless_the_item_had_it() {
         ),
         ("v", list(&["0", "3.4028236e38"]), "valid range [-3.4028235E38, 3.4028235E38]."),
         ("f", 1.into(), "Attribute 'f' type mismatch. Expected: S, Actual: N."),
-        ("f", text(10_241), "0 to 10240 bytes, Actual: 10241."),
-        ("h", text(0), "1 to 2048 bytes, Actual: 0."),
-        ("h", text(2049), "1 to 2048 bytes, Actual: 2049."),
+        ("f", text(10_241), "0 to 10240 bytes, Actual: 10241"),
+        ("h", text(2049), "1 to 2048 bytes, Actual: 2049"),
     ] {
         let old = item(&[(name, value.clone())]);
         let error = stored.check_write(&key(&old), None, &old).expect_err(expected);
@@ -106,6 +112,13 @@ fn an_invalid_value_is_refused_unless_the_item_had_it() {
         assert_eq!(stored.check_write(&key(&new), Some(&old), &new), Ok(()), "{expected}");
         assert_eq!(stored.key_of(&key(&new), &new), Err(error));
     }
+}
+
+#[test]
+fn an_empty_hash_value_gets_the_text_for_a_global_index() {
+    let item = item(&[("h", text(0))]);
+    let error = with_schema().check_write(None, &item).unwrap_err();
+    assert_eq!(error.message(), crate::key::empty_index_key("near", "h", "string"));
 }
 
 #[test]

@@ -6,7 +6,7 @@ mod tests;
 use std::collections::BTreeSet;
 use std::sync::OnceLock;
 
-use stator_model::policy::{Element, RuleText, Rules};
+use stator_model::policy::{Action, Element, RuleText, Rules};
 use stator_model::{Error, Result};
 
 use super::json::Json;
@@ -56,6 +56,18 @@ pub fn check_for_resource(text: &str, is_enforced: bool) -> Result<()> {
     read_statements(text, RESOURCE_POLICY_BYTES_MAX, |json, _| {
         rule_text(json, true, true).map(drop)
     })
+}
+
+/// The actions that AWS refuses in this policy of a stream, or else of a table.
+#[must_use]
+pub fn misplaced_actions(text: &str, is_of_stream: bool) -> BTreeSet<String> {
+    let mut found = BTreeSet::new();
+    let read = read_statements(text, RESOURCE_POLICY_BYTES_MAX, |json, _| {
+        let actions = rule_text(json, true, true)?.actions.values.into_iter();
+        found.extend(actions.filter(|it| Action::is_misplaced(it, is_of_stream)).map(String::from));
+        Ok(())
+    });
+    read.map(|()| found).unwrap_or_default()
 }
 
 /// The form in which the catalog stores a key's policy with IAM's meaning.

@@ -33,6 +33,8 @@ pub const WITH_LEADER_PROGRESS: u32 = 7;
 pub const WITH_BUNDLES: u32 = 7;
 /// The format from which leaders confirm that a global index has their writes (R83).
 pub const WITH_STRONG_INDEX_READS: u32 = 7;
+/// The format from which streams have tags of their own, which policies test.
+pub const WITH_STREAM_TAGS: u32 = 8;
 /// The format from which tables have policies, and those of keys have IAM's whole grammar (S1).
 pub const WITH_IAM_POLICIES: u32 = 7;
 /// The format from which zones may be strict, and tables may have a placement (R82).

@@ -1,9 +1,13 @@
 //! `stator table tags`: shows and changes the tags of a table.
 
+use std::collections::BTreeSet;
+
 use serde_json::json;
+use stator_client::Client;
+use stator_model::setting_tags::{split_index, warnings};
 
 use crate::cli::endpoints::Endpoints;
-use crate::cli::output::{Failure, Format, Output, print, print_fields};
+use crate::cli::output::{Failure, Format, Output, note, print, print_fields};
 
 /// Show or change the tags of a table
 #[derive(Debug, clap::Args)]
@@ -27,6 +31,14 @@ fn tag(text: &str) -> Result<(String, String), &'static str> {
     Ok((key.to_owned(), value.to_owned()))
 }
 
+/// The names of a table's global and vector indexes. `None` if the caller may not read them.
+async fn index_names(client: &Client, table: &str) -> Option<BTreeSet<String>> {
+    let global = client.describe_table().table_name(table).send().await.ok()?.table.global_indexes;
+    let vector = client.vector_indexes(table).await.ok()?;
+    let global = global.into_iter().map(|it| it.index.name);
+    Some(global.chain(vector.into_iter().map(|it| it.index.name)).collect())
+}
+
 impl Tags {
     pub(super) async fn run(self) -> Result<(), Failure> {
         let connection = self.endpoints.connect()?.about(&self.table);
@@ -42,6 +54,12 @@ impl Tags {
         }
         let listed =
             client.list_tags_of_resource().table_name(name).send().await.map_err(failed)?;
+        let names_index = listed.tags.keys().any(|key| split_index(key).is_some());
+        let indexes = if names_index { index_names(client, name).await } else { None };
+        let has_index = |index: &str| indexes.as_ref().is_none_or(|all| all.contains(index));
+        for warning in warnings(&listed.tags, has_index) {
+            note(format_args!("WARNING: {warning}"));
+        }
         let tags = json!(listed.tags);
         if self.output.json(Format::Text) { print(tags) } else { print_fields(&tags) }
     }

@@ -201,7 +201,7 @@ pub(crate) async fn invalid_reads_of_a_vector_index_are_refused(deployment: Depl
         );
     }
     let scan = client.scan().table_name(&table).index_name(INDEX);
-    let expected = "Scan operation not supported on this index type.";
+    let expected = "Scan operation not supported on this index type";
     assert_refused(scan.clone().send().await, ErrorKind::Validation, expected);
     scan.select(Select::AllProjectedAttributes).send().await.expect("the stored entries");
 }

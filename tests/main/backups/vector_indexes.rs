@@ -264,13 +264,13 @@ async fn an_invalid_value_cancels_a_transaction_with_its_reason() {
     let put = |item: Value| json!({"Put": {"TableName": "music", "Item": item}});
     let vector = |second: Value| json!({"L": [{"N": "1"}, second]});
     for (name, value, end) in [
-        ("v", json!({"S": "x"}), "v, Expected: L, Actual: S. IndexName: near"),
-        ("v", json!({"L": []}), "v, Expected: 2, Actual: 0. IndexName: near"),
+        ("v", json!({"S": "x"}), "v, Expected: 32-bit floating point number list IndexName: near"),
+        ("v", json!({"L": []}), "v, Expected: 2, Actual: 0 IndexName: near"),
         ("v", vector(json!({"S": "x"})), "floating point number, Actual: S. IndexName: near"),
         ("v", vector(json!({"N": "1e39"})), "[-3.4028235E38, 3.4028235E38]. IndexName: near"),
         ("shop", json!({"S": "x"}), "mismatch. Expected: N, Actual: S. IndexName: near"),
         // An empty key of a global index would refuse the request instead.
-        ("tag", json!({"S": ""}), "1 to 2048 bytes, Actual: 0. IndexName: tagged"),
+        ("tag", json!({"S": ""}), "empty string value. IndexName: tagged, IndexKey: tag"),
     ] {
         let update = json!({"Update": {
             "TableName": "music", "Key": {"id": {"N": "1"}}, "UpdateExpression": "SET #a = :a",

@@ -151,7 +151,8 @@ async fn each_condition_key_decides_as_the_table_says() {
                     }
                     _ => None,
                 };
-                if is_denied != Some(letters.contains(letter)) {
+                let is_unallowed = effect == "Allow" && letters.to_uppercase().contains(letter);
+                if is_denied != Some(letters.contains(letter) || is_unallowed) {
                     wrong.push(format!("{effect} on {name}: {operation} {body}: {answer}"));
                 }
             }

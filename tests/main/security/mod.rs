@@ -16,6 +16,7 @@ mod resource_policies;
 mod restores;
 mod revocation;
 mod table_settings;
+mod tags;
 mod triggers;
 
 use std::path::{Path, PathBuf};

@@ -75,14 +75,31 @@ async fn the_policy_of_a_table_allows_and_denies_on_every_node() {
     let resource = json!({"ResourceArn": TABLE});
     let stored = cluster.expect(&owner, "GetResourcePolicy", &resource, "").await;
     assert_eq!(stored["Policy"], first);
-    let mut put = json!({"ResourceArn": TABLE, "Policy": first, "ExpectedRevisionId": "NO_POLICY"});
-    cluster.expect(&owner, "PutResourcePolicy", &put, NO_POLICY).await;
+    let mut put = json!({"ResourceArn": TABLE, "Policy": first});
+    let revision = stored["RevisionId"].as_str().expect("a revision");
+    for (expected, text) in [
+        (
+            "NO_POLICY",
+            "policy update expecting none to be present for table music, but a policy exists with",
+        ),
+        (
+            "1",
+            "update for policy with revision id 1, but the policy associated to target table music has",
+        ),
+    ] {
+        put["ExpectedRevisionId"] = expected.into();
+        let answer = cluster.expect(&owner, "PutResourcePolicy", &put, NO_POLICY).await;
+        let start = "Resource-based policy not found for the provided ResourceArn: Requested";
+        assert_eq!(answer["message"], format!("{start} {text} revision id {revision}."));
+    }
     put["ExpectedRevisionId"] = stored["RevisionId"].clone();
     for operation in ["PutResourcePolicy", "DeleteResourcePolicy"] {
         let answer = cluster.expect(&owner, operation, &put, "").await;
         assert_eq!(answer["RevisionId"], stored["RevisionId"], "{operation}");
     }
     cluster.expect(&owner, "GetResourcePolicy", &resource, NO_POLICY).await;
+    let answer = cluster.expect(&owner, "DeleteResourcePolicy", &put, NO_POLICY).await;
+    assert!(answer.to_string().contains("but table music has no associated policy."), "{answer}");
     for node in 0..3 {
         cluster.await_get(node, &guest, "music", DENIED).await;
         cluster.await_get(node, &reader, "music", "").await;

@@ -138,7 +138,7 @@ fn read_schema(
         Error::validation(what).with_code(ErrorCode::IndexNotFound)
     })?;
     if index.is_vector() {
-        return Err(unsupported_read("Select"));
+        return Err(unsupported_read("Scan"));
     }
     if options.consistent_read {
         return Err(Error::validation(

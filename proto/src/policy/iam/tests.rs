@@ -1,3 +1,5 @@
+mod doubts;
+
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 use serde_json::{Value, json};
@@ -45,9 +47,14 @@ fn allows(rules: &Rules, demand: Demand<'_>) -> bool {
 
 /// Whether a statement applies as an `Allow`, and as a `Deny`.
 fn applies(statement: Value, demand: Demand<'_>) -> [bool; 2] {
+    applies_to(statement, &Facts::new(sample_call(), demand))
+}
+
+fn applies_to(statement: Value, facts: &Facts<'_>) -> [bool; 2] {
+    let allows = |statements: &[Value]| of_key(statements).decide(None, facts) == Verdict::Allowed;
     let mut deny = statement.clone();
     deny["Effect"] = "Deny".into();
-    [allows(&of_key(&[statement]), demand), !allows(&of_key(&[json!({}), deny]), demand)]
+    [allows(&[statement]), !allows(&[json!({}), deny])]
 }
 
 const YES: [bool; 2] = [true, true];
@@ -84,7 +91,7 @@ fn operators_decide_as_in_iam() {
         ("NotIpAddress", "aws:SourceIp", json!("192.0.2.7"), NO),
         ("Bool", "aws:SecureTransport", json!(false), NO),
         ("ArnLike", "aws:PrincipalArn", json!("arn:aws:iam::123456789012:role/a*"), YES),
-        ("ArnLike", "aws:PrincipalArn", json!("arn:aws:iam::*:user/admins/*"), NO),
+        ("ArnLike", "aws:PrincipalArn", json!("arn:aws:iam::*:user/admins/*"), IN_DOUBT),
         ("StringEquals", "aws:ResourceAccount", json!("${aws:PrincipalAccount}"), YES),
     ] {
         let statement = json!({"Condition": {operator: {key: value}}});
@@ -127,6 +134,9 @@ fn exceptions_and_conditions_on_items_allow_nothing_unnamed() {
         (&json!({"NotResource": arn("table/other")}), Kind::CreateKey, IN_DOUBT),
         (&tenant, Kind::DescribeTable, YES),
         (&tenant, Kind::GetRecords, IN_DOUBT),
+        (&tenant, Kind::DescribeImport, IN_DOUBT),
+        (&tenant, Kind::ListImports, IN_DOUBT),
+        (&tenant, Kind::DescribeBulkOperation, IN_DOUBT),
         (&tenant, Kind::ExportTableToPointInTime, IN_DOUBT),
         (&tenant, Kind::PutResourcePolicy, IN_DOUBT),
         (&tenant, Kind::CreateKey, IN_DOUBT),
@@ -137,9 +147,13 @@ fn exceptions_and_conditions_on_items_allow_nothing_unnamed() {
 }
 
 #[test]
-fn a_deny_of_deleting_items_forbids_a_truncation() {
+fn a_deny_of_deleting_items_or_the_table_forbids_a_truncation() {
     let request = Request::from(TruncateTable::new("app"));
-    for (denied, expected) in [("dynamodb:DeleteItem", false), ("dynamodb:DeleteTable", true)] {
+    for (denied, expected) in [
+        ("dynamodb:DeleteItem", false),
+        ("dynamodb:DeleteTable", false),
+        ("dynamodb:PutItem", true),
+    ] {
         let deny = json!({"Effect": "Deny", "Action": denied});
         let rules = of_key(&[json!({"Action": "stator:TruncateTable"}), deny]);
         assert_eq!(request.demands().iter().all(|it| allows(&rules, *it)), expected, "{denied}");

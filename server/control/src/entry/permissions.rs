@@ -87,7 +87,8 @@ pub(super) fn allows(
     match identity {
         Identity::Key(name) => node.access.valid_key(name).is_some_and(|key| {
             let (call, demand) = (node.access.key_call(&key, address), Demand::from(*need));
-            let cached = demand.governing_table().and_then(|it| node.catalog.tables.last_known(it));
+            let cached =
+                need.resource.table_name().and_then(|it| node.catalog.tables.last_known(it));
             let table = table.or_else(|| Some(&cached.as_ref()?.record));
             // This permission shows hot keys without a request, so the table's policy must be known.
             (table.is_some() || need.action != OperationKind::Scan.need(None).action)

@@ -95,6 +95,12 @@ impl TableOperations {
             self.create_record(&table, |first| first, options, copies, cx).await
         };
         let record = self.await_rival_creation(&table.table_name, created.await, cx).await?;
+        if let Some(options) = options {
+            crate::tags::warn_of_settings(&record, &options.tags);
+            if let Some(policy) = options.policies.get(OF_TABLE) {
+                super::policies::warn_of_actions(&record.name, OF_TABLE, &policy.text);
+            }
+        }
         self.complete(&record, cx).await;
         Ok(TableAnswer { table: record.describe(), record, old_options: None })
     }

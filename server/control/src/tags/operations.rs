@@ -7,10 +7,11 @@ use stator_model::api::{
     ListTagsOfResource, ListTagsOfResourceAnswer, TagResource, TagResourceAnswer, UntagResource,
     UntagResourceAnswer, UpdatePlacement,
 };
+use stator_model::setting_tags::has_prefix;
 use stator_model::stream::table_arn;
 use stator_server_data::context::CallContext;
 
-use super::name_missing_arn;
+use super::{name_missing_arn, warn_of_settings};
 use crate::tables::TableOperations;
 use crate::tables::placement_requests::apply_placement;
 
@@ -27,6 +28,11 @@ impl TableOperations {
             check_count(options.tags.len())
         });
         changed.await.map_err(|error| name_missing_arn(error, &table_arn(&request.table_name)))?;
+        if request.tags.keys().any(|key| has_prefix(key))
+            && let Ok(table) = self.existing_table(&request.table_name, cx).await
+        {
+            warn_of_settings(&table, &request.tags);
+        }
         Ok(TagResourceAnswer::default())
     }
 

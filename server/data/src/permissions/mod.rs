@@ -12,7 +12,7 @@ use std::sync::Arc;
 use stator_catalog::options::policies::{self, OF_TABLE};
 use stator_catalog::records::TableRecord;
 use stator_catalog::settings::label;
-use stator_model::api::{DescribeTable, OperationKind, Request, Select};
+use stator_model::api::{DescribeTable, OperationKind, Request, Select, Tags};
 use stator_model::policy::{
     CallFacts, Demand, Facts, Need, Parameters, Resource, Rules, TableFacts, Verdict, user_arn,
 };
@@ -100,6 +100,13 @@ fn may_be_vector_index(table: &TableRecord, name: &str) -> bool {
     table.key_schema.local_index(name).is_none() && found.is_none_or(|it| it.index.is_vector())
 }
 
+/// Whether a table existed when a backup was created, and is not a later one with the same name.
+/// The id of a backup begins with its time.
+fn is_source_of(table: &TableRecord, backup_id: &str) -> bool {
+    let created_ms = backup_id.split('-').next().and_then(|it| it.parse::<u64>().ok());
+    created_ms.is_some_and(|it| table.created_ms <= it)
+}
+
 impl Permissions {
     pub const fn new(service: Arc<Service>, parsed: Arc<ParsedCache>) -> Self {
         Self { service, parsed }
@@ -117,7 +124,7 @@ impl Permissions {
             demand.proposed_policy.is_none()
                 && index_of_entry_scan(demand).is_none()
                 && call.allows(demand)
-                && demand.governing_table().is_none_or(has_no_policy)
+                && demand.need.resource.table_name().is_none_or(has_no_policy)
         })
     }
 
@@ -133,14 +140,15 @@ impl Permissions {
         invalid: Option<Error>,
         cx: &CallContext,
     ) -> Result<()> {
-        let names: BTreeSet<_> = demands.iter().filter_map(Demand::governing_table).collect();
+        let names: BTreeSet<_> =
+            demands.iter().filter_map(|it| it.need.resource.table_name()).collect();
         if names.len() > TABLES_MAX {
             let text = format!("A request can use at most {TABLES_MAX} tables");
             return Err(invalid.unwrap_or_else(|| Error::validation(text)));
         }
         let mut tables: BTreeMap<&str, Option<Arc<Table>>> = BTreeMap::new();
         for demand in demands {
-            let name = demand.governing_table().unwrap_or_default();
+            let name = demand.need.resource.table_name().unwrap_or_default();
             let table = match tables.get(name) {
                 Some(table) => table.clone(),
                 None => self.find_table(name, cx).await?,
@@ -201,12 +209,23 @@ impl Permissions {
         let mut facts = Facts::new(call.facts, *demand);
         facts.table = (table.filter(|_| invalid.is_none()))
             .map(|table| TableFacts { schema: &table.key_schema, indexes: &indexes });
-        (facts.tags, facts.enabled_stream) = (Some(&options.tags), enabled_stream.as_deref());
-        let stored = if is_stream {
-            let label = demand.resource_id(facts.enabled_stream).filter(|it| it != OF_TABLE);
-            label.and_then(|label| options.policies.get(&label))
-        } else {
-            options.policies.get(OF_TABLE)
+        facts.enabled_stream = enabled_stream.as_deref();
+        let (id, no_tags) = (demand.resource_id(facts.enabled_stream), Tags::new());
+        let of_table = options.policies.get(OF_TABLE);
+        facts.tags = Some(&options.tags);
+        let stored = match demand.need.resource {
+            Resource::Stream(_) => {
+                let label = id.filter(|it| it != OF_TABLE).unwrap_or_default();
+                facts.stream_tags = Some(options.stream_tags.get(&label).unwrap_or(&no_tags));
+                options.policies.get(&label)
+            }
+            Resource::Backup(_) => {
+                // The tags of a deleted table are unknown.
+                let has_source = table.zip(id).is_some_and(|(it, id)| is_source_of(it, &id));
+                facts.tags = facts.tags.filter(|_| has_source);
+                None
+            }
+            _ => of_table,
         };
         // The handler refuses a proposed policy that is invalid.
         let proposed = demand.proposed_policy.and_then(|text| iam::parse_for_resource(text).ok());
@@ -219,7 +238,12 @@ impl Permissions {
                 demand.need.resource,
                 why.message()
             )),
-            (Verdict::Allowed, ..) => Ok(()),
+            (Verdict::Allowed, ..) => match of_table {
+                Some(Ok(rules)) if rules.denies_below_table(&facts) => {
+                    Err(call.denial(demand, Verdict::DeniedByResource))
+                }
+                _ => Ok(()),
+            },
             _ if proposed.is_some() => refusal(
                 "The new resource policy will not allow you to update the resource policy in the \
                  future. Set ConfirmRemoveSelfResourceAccess to put it anyway."

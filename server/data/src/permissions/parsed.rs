@@ -22,6 +22,7 @@ pub(super) struct ParsedOptions {
     /// The stored options that these were read from.
     json: Option<String>,
     pub(super) tags: Tags,
+    pub(super) stream_tags: BTreeMap<String, Tags>,
     /// A cluster without certificates may have stored a policy that cannot be evaluated.
     pub(super) policies: BTreeMap<String, Result<Rules>>,
 }
@@ -51,12 +52,13 @@ impl ParsedCache {
         if let Some(cached) = cached.filter(|it| it.json == table.options) {
             return Ok(cached);
         }
-        let TableOptions { tags, policies, .. } = TableOptions::of(table)?;
+        let TableOptions { tags, stream_tags, policies, .. } = TableOptions::of(table)?;
         let policies = policies
             .into_iter()
             .map(|(key, it)| (key, iam::parse_for_resource(&it.text)))
             .collect();
-        let parsed = Arc::new(ParsedOptions { json: table.options.clone(), tags, policies });
+        let json = table.options.clone();
+        let parsed = Arc::new(ParsedOptions { json, tags, stream_tags, policies });
         let mut all = self.0.write();
         if all.len() >= TABLES_MAX {
             all.clear();

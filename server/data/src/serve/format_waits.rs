@@ -130,6 +130,20 @@ impl Service {
         self.require_format(WITH_IAM_POLICIES, features, "0.1.3", timeout, cx).await
     }
 
+    /// Waits until no node would ignore the tags of a stream.
+    ///
+    /// # Errors
+    /// `ValidationException` if a node runs an older version.
+    pub async fn await_stream_tags_format(&self, cx: &CallContext) -> Result<()> {
+        // As for policies.
+        if self.router.peers.is_none() {
+            return Ok(());
+        }
+        let (format, features) = (crate::formats::WITH_STREAM_TAGS, "Tags of streams");
+        let timeout = POLICY_TIMEOUT.min(cx.left(cx.arrived_ns) / 2);
+        self.require_format(format, features, "0.1.4", timeout, cx).await
+    }
+
     async fn require_format(
         &self,
         wanted: u32,

@@ -62,7 +62,10 @@ impl Service {
         let is_readable = |table: &Table| -> Result<bool> {
             let is_vector = global_index(table, index_name).is_some_and(|it| it.index.is_vector());
             if is_vector && !read.may_read_vector_entries(cx) {
-                return Err(unsupported_read(read.operation.name()));
+                return Err(match read.operation {
+                    OperationKind::Query if is_strong => no_consistent_reads(),
+                    operation => unsupported_read(operation.name()),
+                });
             }
             Ok(readable_index(table, index_name, needs_opt_in)?.is_some())
         };
@@ -265,8 +268,11 @@ fn readable_index<'a>(
         return Err(Error::validation(what).with_code(ErrorCode::IndexNotReady));
     }
     if needs_opt_in && !table.has_opted_in(name) {
-        let what = "Consistent reads are not supported on global secondary indexes";
-        return Err(Error::validation(what));
+        return Err(no_consistent_reads());
     }
     Ok(Some(index))
+}
+
+fn no_consistent_reads() -> Error {
+    Error::validation("Consistent reads are not supported on global secondary indexes")
 }

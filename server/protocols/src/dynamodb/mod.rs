@@ -50,6 +50,7 @@ mod replica_updates;
 mod restores;
 mod schema;
 mod search;
+mod stream_tags;
 mod streams;
 mod table_call;
 mod tables;
@@ -89,6 +90,7 @@ use self::partiql::JsonAnswer;
 use self::policies::PolicyCall;
 use self::region::GivenArn;
 pub use self::region::Region;
+use self::stream_tags::StreamTagsCall;
 use self::table_call::TableCall;
 
 /// A parsed DynamoDB request.
@@ -131,6 +133,7 @@ enum Work {
     Backup(Box<BackupCall>),
     Bulk(Box<BulkCall>),
     Policy(Box<PolicyCall>),
+    StreamTags(Box<StreamTagsCall>),
     Insights(InsightsCall),
     Kinesis(Box<KinesisCall>),
     Statement(ExecuteStatement),
@@ -152,9 +155,13 @@ impl Call {
         };
         let kind =
             OperationKind::from_name(operation).ok_or_else(|| operations::refused(operation))?;
-        let (fields, arns) = reader::read(shape, body)?;
+        let first_error = |refusal| match kind {
+            OperationKind::SearchVectors => search::strict_error(body).unwrap_or(refusal),
+            _ => refusal,
+        };
+        let (fields, arns) = reader::read(shape, body).map_err(first_error)?;
         streams::check_arn(operation, &fields)?;
-        check(operation, &fields)?;
+        check(operation, &fields).map_err(|error| first_error(error.into()))?;
         let detail = detail::of_parameters(kind, &fields);
         let mut fields = Fields::new(fields);
         let capacity = fields.text("ReturnConsumedCapacity");
@@ -214,6 +221,7 @@ impl Call {
             Work::Insights(call) => call.scope(self.kind),
             Work::Kinesis(call) => call.scope(),
             Work::Policy(call) => call.scope(),
+            Work::StreamTags(call) => call.scope(),
             Work::Statement(it) => return Action::of_statements(it, body_bytes),
             Work::Statements(it) => return Action::of_statements(it, body_bytes),
             Work::Transaction(it) => return Action::of_statements(it, body_bytes),
@@ -268,6 +276,7 @@ impl Call {
                     _ => self.legacy.reword(error),
                 }),
             },
+            Work::StreamTags(call) => Box::pin(call.answer(&node.tables, cx)).await,
             Work::Insights(call) => Box::pin(call.answer(&node.tables, cx)).await,
             Work::Kinesis(call) => Box::pin(call.answer(&node.triggers, cx)).await,
             Work::Statement(statement) => Box::pin(execute(statement, node, cx)).await,
@@ -394,6 +403,10 @@ fn convert_others(kind: OperationKind, mut fields: Fields<'_>) -> Result<Work> {
     }
     if let Some(call) = BackupCall::read(kind, &mut fields)? {
         return Ok(Work::Backup(call.into()));
+    }
+    if let Some(arn) = stream_tags::arn_in(kind, &fields) {
+        let call = StreamTagsCall { arn, request: typed::read(kind, fields)? };
+        return Ok(Work::StreamTags(call.into()));
     }
     match kind {
         OperationKind::ExecuteStatement => {

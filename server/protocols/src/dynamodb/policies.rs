@@ -2,7 +2,9 @@
 
 use serde_json::json;
 use stator_catalog::options::TableOptions;
-use stator_catalog::options::policies::{OF_TABLE, PolicyChange, PolicyOutcome, has_resource};
+use stator_catalog::options::policies::{
+    NO_POLICY, OF_TABLE, PolicyChange, PolicyOutcome, has_resource,
+};
 use stator_model::Result;
 use stator_model::api::OperationKind::{
     self, DeleteResourcePolicy, GetResourcePolicy, PutResourcePolicy,
@@ -73,22 +75,39 @@ impl PolicyCall {
         }
         let answer = if self.kind == GetResourcePolicy {
             let policy = TableOptions::of(&table)?.policies.remove(&self.change.resource);
-            let policy = policy.ok_or_else(|| self.no_policy())?;
+            let policy = policy.ok_or_else(|| no_policy(&self.arn))?;
             json!({"Policy": policy.text, "RevisionId": policy.revision.to_string()})
         } else {
             match tables.change_policy(&self.table_name, &self.change, cx).await? {
-                PolicyOutcome::Done(Some(revision)) => json!({"RevisionId": revision.to_string()}),
-                PolicyOutcome::Done(None) => json!({}),
-                PolicyOutcome::OtherRevision => return Err(self.no_policy()),
+                (PolicyOutcome::Done(Some(revision)), _) => {
+                    json!({"RevisionId": revision.to_string()})
+                }
+                (PolicyOutcome::Done(None), _) => json!({}),
+                (PolicyOutcome::OtherRevision, current) => return Err(self.other_revision(current)),
             }
         };
         Ok(answer.to_string().into_bytes())
     }
 
-    fn no_policy(&self) -> Refusal {
-        let expected = self.change.expected_revision.as_ref();
-        let revision = expected.map(|it| format!(" and RevisionId: {it}")).unwrap_or_default();
-        let text = "Resource-based policy not found for the provided ResourceArn";
-        Refusal::Named("PolicyNotFoundException", format!("{text}: {}{revision}", self.arn))
+    fn other_revision(&self, current: Option<u64>) -> Refusal {
+        let table = &self.table_name;
+        let expected = self.change.expected_revision.as_deref().unwrap_or_default();
+        let requested = format!("Requested update for policy with revision id {expected}");
+        no_policy(&match current {
+            Some(current) if expected == NO_POLICY => format!(
+                "Requested policy update expecting none to be present for table {table}, but a \
+                 policy exists with revision id {current}."
+            ),
+            Some(current) => format!(
+                "{requested}, but the policy associated to target table {table} has revision id \
+                 {current}."
+            ),
+            None => format!("{requested}, but table {table} has no associated policy."),
+        })
     }
+}
+
+fn no_policy(detail: &str) -> Refusal {
+    let text = format!("Resource-based policy not found for the provided ResourceArn: {detail}");
+    Refusal::Named("PolicyNotFoundException", text)
 }

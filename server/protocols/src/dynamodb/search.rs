@@ -1,15 +1,51 @@
 //! Reads SearchVectors, and writes its answer.
 
-use serde::Serialize;
+use serde::de::IgnoredAny;
+use serde::{Deserialize, Serialize};
 use stator_model::api::{ReturnConsumedCapacity, SearchVectors, SearchVectorsAnswer};
 use stator_model::search::invalid_element;
 use stator_model::shape::Document;
 use stator_model::vector::unpack;
-use stator_model::{AttributeValue, Result};
+use stator_model::{AttributeValue, Error, Result};
 use stator_proto::json::vector_element;
 
 use super::answer::{Stored, to_json_with};
+use super::error::Refusal;
 use super::fields::{Fields, SEARCH_VECTOR};
+
+/// The required members, in the order in which DynamoDB reports missing ones.
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+#[expect(dead_code, reason = "only the errors of reading it are used")]
+struct RequiredMembers {
+    index_name: IgnoredAny,
+    search_vector: IgnoredAny,
+    table_name: IgnoredAny,
+    top_k: IgnoredAny,
+}
+
+/// Their types.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+struct MemberTypes {
+    index_name: String,
+    search_vector: Vec<IgnoredAny>,
+    table_name: String,
+    top_k: i32,
+}
+
+/// DynamoDB's error for a required member that is null, has another type or is missing. It comes
+/// before any other error, and has the text of `serde_json`. Only refused requests are read so.
+pub(super) fn strict_error(body: &[u8]) -> Option<Refusal> {
+    if !body.trim_ascii_start().starts_with(b"{") {
+        return None;
+    }
+    if let Err(error) = serde_json::from_slice::<MemberTypes>(body) {
+        return error.is_data().then(|| Refusal::Serialization(error.to_string().into()));
+    }
+    let missing = serde_json::from_slice::<RequiredMembers>(body).err()?;
+    Some(Error::validation(missing.to_string()).into())
+}
 
 pub(super) fn read(mut fields: Fields<'_>) -> Result<SearchVectors> {
     let vector: Vec<f32> = match fields.take(SEARCH_VECTOR) {

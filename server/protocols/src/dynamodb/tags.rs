@@ -51,12 +51,9 @@ pub(super) fn take_arn(fields: &mut Fields<'_>) -> Result<String> {
     arn.ok_or_else(|| Error::validation("Invalid TableArn"))
 }
 
+/// `stream_tags` applies the request to the stream if the ARN names one.
 fn tagged_table(arn: &str) -> Result<String> {
-    match table_of(arn)? {
-        // Streams have no tags of their own.
-        (_, true) => Err(not_found(arn)),
-        (table_name, false) => Ok(table_name),
-    }
+    table_of(arn).map(|(table_name, _)| table_name)
 }
 
 /// Returns the name of the table in an ARN, and whether the ARN is that of a stream.

@@ -59,9 +59,12 @@ async fn indexes_are_limited_rebuilt_and_truncated() {
         client.add_vector_index(TABLE, index(name)).send().await.expect(name);
         client.wait_until_indexed(TABLE, name).await.expect(name);
     }
-    for (name, kind) in [("sixth", ErrorKind::LimitExceeded), ("near", ErrorKind::Validation)] {
-        let added = client.add_vector_index(TABLE, index(name)).send().await;
-        assert_eq!(added.expect_err(name).kind(), kind);
+    let limit = "Subscriber limit exceeded: Number of vector secondary indexes exceeds per-table";
+    for (name, kind, text) in
+        [("sixth", ErrorKind::LimitExceeded, limit), ("near", ErrorKind::Validation, "Attempting")]
+    {
+        let error = client.add_vector_index(TABLE, index(name)).send().await.expect_err(name);
+        assert!(error.kind() == kind && error.message().starts_with(text), "{error}");
     }
     let rebuilt = client.rebuild_vector_index(TABLE, "fifth").send().await.expect("begun");
     assert_eq!(rebuilt.vector_indexes[4].status.name(), "CREATING");

@@ -122,13 +122,15 @@ pub(super) async fn decompress(head: &RequestHead<'_>, body: Bytes) -> Result<By
 }
 
 /// Chooses the coding of an answer by `Accept-Encoding`: the first one with the highest weight.
-/// As in DynamoDB, a named coding wins over `*`, and `identity` is ignored.
+/// As in DynamoDB, a named coding wins over `*`, `identity` is ignored, and a weight that cannot
+/// be read is 1.
 fn accepted(head: &RequestHead<'_>) -> Option<Coding> {
     let weighted = || {
         head.elements("accept-encoding").map(|element| {
             let (name, weight) = element.split_once(';').unwrap_or((element, "q=1"));
             let weight = weight.trim().strip_prefix(['q', 'Q']).and_then(|it| it.strip_prefix('='));
-            (name.trim(), weight.and_then(|weight| weight.parse::<f32>().ok()).unwrap_or(0.0))
+            let weight = weight.and_then(|it| it.parse::<f32>().ok()).filter(|it| it.is_finite());
+            (name.trim(), weight.unwrap_or(1.0))
         })
     };
     let mut best = (None, 0.0);
@@ -215,10 +217,13 @@ mod tests {
             "identity, *;q=0.1",
             "x-gzip;q=0, *",
             "gzip;q=0.1, *;q=0.2",
+            "gzip;q=x",
+            "gzip;q=NaN",
+            "deflate;q=0.9, gzip; q = 0.5",
         ];
         let deflate =
             ["deflate", "deflate,gzip ; q=1", "*, gzip;q=0", "*, deflate", "x-gzip, deflate"];
-        let none = ["identity", "gzip;q=0", "", "br", "*;q=0", "x-gzip", "gzip;q=x"];
+        let none = ["identity", "gzip;q=0", "", "br", "*;q=0", "x-gzip"];
         for (values, expected) in [
             (&gzip[..], Some(Coding::Gzip)),
             (&deflate[..], Some(Coding::Deflate)),

@@ -1,0 +1,76 @@
+//! The tags of streams. A new stream has none, and those of an expired stream are deleted with the
+//! next change.
+
+use stator_catalog::options::TableOptions;
+use stator_catalog::options::policies::{OF_TABLE, has_resource};
+use stator_catalog::records::TableRecord;
+use stator_model::api::Tags;
+use stator_model::api::tags::check_count;
+use stator_model::setting_tags::has_prefix;
+use stator_model::stream::StreamArn;
+use stator_model::{Error, Result};
+use stator_server_data::context::CallContext;
+
+use super::not_found;
+use crate::tables::TableOperations;
+
+/// The limit for the tags of all streams of a table, whose record must fit into an item.
+const TOTAL_BYTES_MAX: usize = 40 << 10;
+
+fn check_exists(table: &TableRecord, stream: &StreamArn) -> Result<()> {
+    if stream.label != OF_TABLE && has_resource(table, &stream.label) {
+        return Ok(());
+    }
+    Err(not_found(&stream.to_string()))
+}
+
+impl TableOperations {
+    pub async fn stream_tags(&self, stream: &StreamArn, cx: &CallContext) -> Result<Tags> {
+        let table = self.existing_table(&stream.table_name, cx).await?;
+        check_exists(&table, stream)?;
+        Ok(TableOptions::of(&table)?.stream_tags.remove(&stream.label).unwrap_or_default())
+    }
+
+    pub async fn tag_stream(&self, stream: &StreamArn, new: &Tags, cx: &CallContext) -> Result<()> {
+        self.service.await_stream_tags_format(cx).await?;
+        self.change_stream_tags(stream, cx, |tags| tags.extend(new.clone())).await?;
+        for key in new.keys().filter(|key| has_prefix(key)) {
+            tracing::warn!(table = stream.table_name, "the tag {key} has no effect on a stream");
+        }
+        Ok(())
+    }
+
+    pub async fn untag_stream(
+        &self,
+        stream: &StreamArn,
+        keys: &[String],
+        cx: &CallContext,
+    ) -> Result<()> {
+        self.change_stream_tags(stream, cx, |tags| tags.retain(|key, _| !keys.contains(key))).await
+    }
+
+    async fn change_stream_tags(
+        &self,
+        stream: &StreamArn,
+        cx: &CallContext,
+        edit: impl Fn(&mut Tags),
+    ) -> Result<()> {
+        let change = |options: &mut TableOptions, table: &TableRecord| {
+            check_exists(table, stream)?;
+            let all = &mut options.stream_tags;
+            let tags = all.entry(stream.label.clone()).or_default();
+            edit(tags);
+            check_count(tags.len())?;
+            all.retain(|label, tags| !tags.is_empty() && has_resource(table, label));
+            let bytes = all.values().flatten().map(|(key, value)| key.len() + value.len());
+            if bytes.sum::<usize>() > TOTAL_BYTES_MAX {
+                return Err(Error::validation(format!(
+                    "The tags of a table's streams can have {TOTAL_BYTES_MAX} bytes together: \
+                     remove those of a disabled stream"
+                )));
+            }
+            Ok(())
+        };
+        self.change_options(&stream.table_name, cx, change).await
+    }
+}

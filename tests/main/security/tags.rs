@@ -1,0 +1,140 @@
+//! The tags of tables and streams, in conditions and as settings.
+
+use serde_json::{Value, json};
+use stator::AccessKey;
+use stator_test_support::secure::{Signed, dialer, exchange};
+
+use super::{Secure, body_of, exception, until};
+
+const DENIED: &str = "AccessDeniedException";
+
+fn all_but_secrets() -> Value {
+    let condition = json!({"StringEquals": {"aws:ResourceTag/class": "secret"}});
+    json!([
+        {"Effect": "Allow", "Action": "dynamodb:*", "Resource": "*"},
+        {"Effect": "Deny", "Action": "dynamodb:*", "Resource": "*", "Condition": condition},
+    ])
+}
+
+fn class(arn: &Value, value: &str) -> Value {
+    json!({"ResourceArn": arn, "Tags": [{"Key": "class", "Value": value}], "TagKeys": ["class"]})
+}
+
+impl Secure {
+    async fn ok(&self, key: &AccessKey, operation: &str, body: &Value) -> Value {
+        let answer = self.call(key, operation, body).await;
+        assert_eq!(exception(&answer), "", "{operation} {body}: {answer}");
+        answer
+    }
+
+    /// Creates a table with a stream, and returns both ARNs.
+    async fn streamed_table(&self, owner: &AccessKey, name: &str) -> [Value; 2] {
+        self.table(name, "--stream NEW_IMAGE");
+        let described = self.ok(owner, "DescribeTable", &json!({"TableName": name})).await;
+        ["TableArn", "LatestStreamArn"].map(|it| described["Table"][it].clone())
+    }
+
+    async fn may_read_stream(&self, key: &AccessKey, arn: &Value) -> bool {
+        let (key, body) = ((key.id(), key.secret()), &json!({"StreamArn": arn}).to_string());
+        let target = "DynamoDBStreams_20120810.DescribeStream";
+        let request = Signed { key, target, body, covers_body: true }.text("keep-alive");
+        let answer = exchange(&dialer(&self.certs, false), &self.addresses[0], &request).await;
+        let answer = body_of(&answer);
+        assert!(["", DENIED].contains(&exception(&answer)), "{answer}");
+        exception(&answer).is_empty()
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_deny_on_a_tag_covers_a_stream_unless_that_has_its_own_value() {
+    let cluster = Secure::start(1, &[]);
+    let (owner, key) =
+        (cluster.key("owner --role admin"), cluster.key_with("app", &all_but_secrets()));
+    let [table, stream] = cluster.streamed_table(&owner, "wages").await;
+    for (operation, arn, value, may_read) in [
+        ("TagResource", &table, "secret", false),
+        ("TagResource", &stream, "open", true),
+        ("UntagResource", &stream, "", false),
+        ("UntagResource", &table, "", true),
+        ("TagResource", &stream, "secret", false),
+    ] {
+        cluster.ok(&owner, operation, &class(arn, value)).await;
+        assert_eq!(cluster.may_read_stream(&key, &stream).await, may_read, "{operation} {arn}");
+        if !may_read {
+            let answer = cluster.call(&key, "TagResource", &class(&stream, "open")).await;
+            assert_eq!(exception(&answer), DENIED);
+        }
+    }
+    for (arn, tags) in [(&table, json!([])), (&stream, class(&stream, "secret")["Tags"].take())] {
+        let listed = cluster.ok(&owner, "ListTagsOfResource", &class(arn, "")).await;
+        assert_eq!(listed["Tags"], tags);
+    }
+    for label in ["table", "2020-01-01T00:00:00.000"] {
+        let arn = format!("{}/stream/{label}", table.as_str().expect("an ARN"));
+        let answer = cluster.call(&owner, "TagResource", &class(&arn.into(), "a")).await;
+        assert_eq!(exception(&answer), "ResourceNotFoundException");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_deny_on_a_tag_covers_backups_also_after_their_table_is_replaced() {
+    let cluster = Secure::start(1, &[]);
+    let (owner, key) =
+        (cluster.key("owner --role admin"), cluster.key_with("app", &all_but_secrets()));
+    cluster.table("wages", "");
+    let backup =
+        cluster.ok(&key, "CreateBackup", &json!({"TableName": "wages", "BackupName": "one"})).await;
+    let body =
+        json!({"BackupArn": backup["BackupDetails"]["BackupArn"], "TargetTableName": "copy"});
+    let is_available =
+        async || cluster.ok(&key, "DescribeBackup", &body).await.to_string().contains("AVAILABLE");
+    until("the backup", is_available).await;
+    let restore = async || cluster.call(&key, "RestoreTableFromBackup", &body).await;
+    cluster.run("table tags wages --set class=secret").ok();
+    assert_eq!(exception(&restore().await), DENIED);
+    cluster.ok(&owner, "DeleteTable", &json!({"TableName": "wages"})).await;
+    until("the deletion", async || !cluster.run("table list").ok().contains("wages")).await;
+    assert_eq!(exception(&restore().await), DENIED);
+    cluster.table("wages", "");
+    assert_eq!(exception(&restore().await), DENIED);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_deny_of_a_stream_in_the_policy_of_its_table_applies_and_is_logged() {
+    let cluster = Secure::start(1, &[]);
+    let owner = cluster.key("owner --role admin");
+    let [table, stream] = cluster.streamed_table(&owner, "wages").await;
+    for (action, may_read) in [("dynamodb:Describe*", true), ("dynamodb:DescribeStream", false)] {
+        let deny = json!({"Effect": "Deny", "Principal": "*", "Action": action, "Resource": table});
+        let put = json!({"ResourceArn": table, "Policy": json!({"Statement": deny}).to_string()});
+        cluster.ok(&owner, "PutResourcePolicy", &put).await;
+        assert_eq!(cluster.may_read_stream(&owner, &stream).await, may_read, "{action}");
+    }
+    await_log(&cluster, "AWS refuses dynamodb:DescribeStream in the policy of a table").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_tag_that_sets_nothing_is_stored_with_a_warning() {
+    let cluster = Secure::start(1, &[]);
+    cluster.table("songs", "--global-index teams=team:S --vector-index near=v:1");
+    let valid = "--set stator:consistent-read:teams=true --set stator:search-effort:near=9";
+    let set = cluster.run(&format!("table tags songs {valid}"));
+    assert!(set.code == Some(0) && !set.err.contains("no effect"), "{set:?}");
+    let warnings = [
+        "the tag stator:lable has no effect: did you mean stator:label?",
+        "the tag stator:search-effort:far has no effect: the table has no index far",
+    ];
+    for flags in ["--set stator:lable=eu --set stator:search-effort:far=9", "-o json"] {
+        let shown = cluster.run(&format!("table tags songs {flags}"));
+        assert!(warnings.iter().all(|it| shown.err.contains(it)), "{shown:?}");
+        assert!(shown.ok().contains("lable"));
+    }
+    for warning in warnings {
+        await_log(&cluster, warning).await;
+    }
+}
+
+async fn await_log(cluster: &Secure, text: &str) {
+    let log = cluster.certs.with_file_name("node-1/node.log");
+    until(text, async || std::fs::read_to_string(&log).is_ok_and(|it| it.contains(text))).await;
+}
