@@ -193,7 +193,8 @@ impl LocalOptions {
 
     /// Prepares a database that has just started.
     async fn prepare(&self, database: &Database) -> Result<(), OpenError> {
-        self.init.run(database).await.map_err(OpenError::new)?;
+        let has_kinesis = self.triggers.kinesis_endpoint.is_some();
+        self.init.run(database, has_kinesis).await.map_err(OpenError::new)?;
         if let Some(seed) = self.realistic_seed {
             database.faults().add_realistic(seed);
         }

@@ -13,7 +13,8 @@
 //! [`folder`] finds the data files in the folders that other programs write, and [`export`] those
 //! of a DynamoDB export to S3. [`Packer`] compresses a dump, and `mark` identifies one in CSV.
 //! `templates` reads the definitions of tables for `stator local --init`. `parquet` has its own
-//! steps and bounds, and shares only the last step.
+//! steps and bounds, and shares only the last step. `user_json` reads JSON that is small enough for
+//! memory, such as arguments and definitions.
 //!
 //! # Invariants
 //! - A file of text is read once, from start to end, so that it can be a pipe.
@@ -47,6 +48,8 @@ pub mod templates;
 #[cfg(test)]
 mod tests;
 mod text;
+#[doc(hidden)]
+pub mod user_json;
 #[doc(hidden)]
 pub mod vector;
 

@@ -3,12 +3,15 @@
 const { spawn } = require("node:child_process");
 const { existsSync } = require("node:fs");
 const { join } = require("node:path");
+const { createInterface } = require("node:readline");
 // A test may replace the global timers.
 const { clearTimeout, setTimeout } = require("node:timers");
 
 const START_MS = 60_000;
 const STOP_MS = 10_000;
 const OUTPUT_LENGTH_MAX = 65_536;
+// The log's lines about the flags and the files of `stator local`.
+const WARNING = / WARN stator::local\S*: (.*)/;
 
 /** The server did not start. */
 class StartError extends Error {
@@ -39,6 +42,10 @@ async function start(flags) {
   let log = "";
   child.stderr.setEncoding("utf8").on("data", (text) => {
     log = (log + text).slice(-OUTPUT_LENGTH_MAX);
+  });
+  createInterface({ input: child.stderr }).on("line", (line) => {
+    const warning = WARNING.exec(line)?.[1];
+    if (warning) console.warn(`stator local: ${warning}`);
   });
   child.on("error", (error) => {
     log += error.message;

@@ -142,7 +142,13 @@ class Server {
       call.end(body && JSON.stringify(body));
     });
     const answer = await text(response);
-    if (response.statusCode === 200) return JSON.parse(answer);
+    if (response.statusCode === 200) {
+      const result = JSON.parse(answer);
+      for (const warning of result.warnings ?? []) {
+        console.warn(`stator local: ${warning}`);
+      }
+      return result;
+    }
     const reason = answer.startsWith("{") ? JSON.parse(answer).message : answer;
     throw new RequestError(
       `${method} ${path} got status ${response.statusCode}: ${reason}`,

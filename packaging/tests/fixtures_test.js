@@ -30,6 +30,23 @@ test("a failed start names the reason", async () => {
   await expect(local("--wrong")).rejects.toThrow("--wrong");
 });
 
+test("warnings are passed on", async () => {
+  const [warn, warnings] = [console.warn, []];
+  console.warn = (text) => warnings.push(text);
+  try {
+    const flags = ["--init", `${__dirname}/init`, "--init-parameter", "A=b"];
+    const server = await local(...flags);
+    await server.addFault({ kind: "throttle", table: "musics" });
+    await server.stop();
+  } finally {
+    console.warn = warn;
+  }
+  expect(warnings.sort()).toEqual([
+    expect.stringContaining("--init-parameter A is ignored"),
+    expect.stringContaining("musics does not exist"),
+  ]);
+});
+
 describe("a server with flags", () => {
   const flags = ["--init", `${__dirname}/init`, "--separate-databases"];
   const server = fixture({ beforeAll, afterAll }, ...flags);

@@ -26,6 +26,16 @@ def test_a_reset_empties_one_database(stator: stator_db.Server) -> None:
         stator.reset("missing")
 
 
+def test_warnings_are_passed_on(tmp_path: Path) -> None:
+    (tmp_path / "musics.csv").write_text("artist\nAcme\n")
+    flags = ["--init", Path(__file__).parent / "init", "--init", tmp_path]
+    with pytest.warns(stator_db.ServerWarning) as caught, stator_db.local(*flags) as server:
+        server.add_fault("throttle", table="musics")
+    seed, fault = (str(it.message) for it in caught)
+    assert "musics.csv is left out" in seed
+    assert "musics does not exist" in fault
+
+
 def test_the_client_retries_a_fault(stator: stator_db.Server) -> None:
     fault = stator.add_fault("throttle", operation="Scan", count=2)
     assert count() == 1

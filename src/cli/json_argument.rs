@@ -6,7 +6,7 @@ use std::path::Path;
 
 use serde_json::Value;
 use stator_files::item;
-use stator_proto::json;
+use stator_files::user_json::{self, JsonError, Mistake};
 use stator_server::text;
 
 use super::output::Failure;
@@ -46,16 +46,34 @@ pub(super) fn parse(flag: &str, argument: &str, text: &str) -> Result<Value, Fai
     if !item::may_fit(text, 1) {
         return Err(too_large(flag, "it has too many values"));
     }
+    user_json::read_value(text).map_err(|error| invalid(flag, argument, &error))
+}
+
+/// Reads an argument whose JSON the node parses, and checks its syntax.
+pub(super) fn read_checked(flag: &str, argument: &str) -> Result<String, Failure> {
+    let text = read_text(flag, argument)?;
+    user_json::check(&text).map_err(|error| invalid(flag, argument, &error))?;
+    Ok(text)
+}
+
+/// Adds the causes that only a command line has.
+fn invalid(flag: &str, argument: &str, error: &JsonError) -> Failure {
     let is_text = !argument.starts_with('@') && argument != "-";
-    json::parse(text.as_bytes()).map_err(|error| {
-        let cause = cause(text, is_text.then_some(flag));
-        let why = cause.unwrap_or_else(|| error.message().to_owned());
-        if is_text {
-            Failure::usage(format!("{flag}: {why}"))
-        } else {
-            refused(flag, argument, why)
+    let why = match error.mistake {
+        _ if is_text && Path::new(argument).is_file() => {
+            format!(
+                "{argument:?} is the name of a file. To read the file, write {flag} @{argument}"
+            )
         }
-    })
+        Mistake::Unquoted if is_text => format!(
+            "{error}; in a shell, put single quotes around all of it, as in '{{\"artist\": \"a\"}}'"
+        ),
+        Mistake::SecondObject if flag == ITEM => {
+            format!("{error}. `stator load` writes several items")
+        }
+        _ => error.to_string(),
+    };
+    if is_text { Failure::usage(format!("{flag}: {why}")) } else { refused(flag, argument, why) }
 }
 
 fn refused(flag: &str, argument: &str, why: impl std::fmt::Display) -> Failure {
@@ -84,73 +102,6 @@ pub(super) fn read_all(from: impl Read) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// Finds the likely cause why a text is not JSON. `flag` is set if the text was typed on the
-/// command line, where the user may have meant a file name.
-pub(super) fn cause(text: &str, flag: Option<&str>) -> Option<String> {
-    if !item::may_fit(text, 1) {
-        return None;
-    }
-    let error = serde_json::from_str::<Value>(text).err()?;
-    let text_of_line = text.lines().nth(error.line().saturating_sub(1)).unwrap_or("");
-    // Find the character at the error. serde_json's column counts bytes from 1, and may point
-    // inside a UTF-8 sequence.
-    let at = (0..error.column().min(text_of_line.len()))
-        .rev()
-        .find(|at| text_of_line.is_char_boundary(*at));
-    let found = at.and_then(|at| text_of_line[at..].chars().next());
-    if text.trim().is_empty() {
-        return Some(
-            "it is empty; expected JSON, as in '{\"artist\": \"No One You Know\"}'".to_owned(),
-        );
-    }
-    let is_start = !text.trim_start().starts_with(['{', '[']);
-    if let Some(flag) = flag.filter(|_| is_start && Path::new(text).is_file()) {
-        return Some(format!(
-            "{text:?} is the name of a file. To read the file, write {flag} @{text}"
-        ));
-    }
-    let location = format!("line {} column {}", error.line(), error.column());
-    if error.is_eof() {
-        return Some(format!(
-            "not JSON: it ends too early, at {location}: a closing quote or bracket is missing"
-        ));
-    }
-    match found? {
-        quote @ ('\u{2018}'..='\u{201f}'
-        | '\u{ab}'
-        | '\u{bb}'
-        | '\u{2032}'
-        | '\u{2033}'
-        | '\u{ff02}') => Some(format!(
-            "not JSON: {quote} at {location} is a typographic quote; JSON needs the straight one, \""
-        )),
-        '`' => Some(format!(
-            "not JSON: a code fence of Markdown (```) is at {location}. Remove the lines with it"
-        )),
-        '/' | '#' if error.is_syntax() && flag.is_none_or(|_| !is_start) => Some(format!(
-            "not JSON: a comment starts at {location}, and JSON has no comments. Remove it"
-        )),
-        '{' if serde_json::Deserializer::from_str(text)
-            .into_iter::<Value>()
-            .take(2)
-            .filter(Result::is_ok)
-            .count()
-            == 2 =>
-        {
-            Some(format!(
-                "a second object starts at {location}, but only one is allowed. `stator load` writes several items"
-            ))
-        }
-        '\'' => {
-            Some(format!("not JSON: single quote at {location}; JSON needs double quotes (\")"))
-        }
-        letter if letter.is_alphabetic() && error.is_syntax() => Some(format!(
-            "not JSON: {error}. Names and texts need double quotes; in a shell, put single quotes around all of it, as in '{{\"artist\": \"a\"}}'"
-        )),
-        _ => None,
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -165,22 +116,11 @@ mod tests {
     fn invalid_json_is_refused_with_its_cause() {
         for (text, part) in [
             ("", "it is empty"),
-            ("{\u{201c}a\u{201d}: 1}", "\u{201c} at line 1 column 2 is a typographic quote"),
-            ("{\"a\": \u{201c}b\u{201d}}", "typographic quote"),
-            ("\u{2018}{\"a\": 1}\u{2019}", "typographic quote"),
-            ("{'a': 1}", "JSON needs double quotes"),
-            ("{\"a\": 'b'}", "JSON needs double quotes"),
             ("{artist: a}", "in a shell, put single quotes around all of it"),
             ("{\"artist\": a}", "in a shell, put single quotes around all of it"),
-            // The typographic quote is inside a string, so it is not the cause.
-            ("{\"a\": \"it\u{2019}s\" 1}", "expected `,` or `}`"),
-            ("{\"a\": 1 // one\n}", "a comment starts at line 1 column 9"),
-            ("{\n/* one */\"a\": 1}", "a comment starts at line 2 column 1"),
             ("```json\n{}\n```", "a code fence"),
-            ("{}\n{}", "a second object starts at line 2"),
-            ("{\"a\": 1,}", "trailing comma"),
-            ("{\"a\": 1", "it ends too early"),
-            ("{\"a\": 1, \"a\": 2}", "duplicate key"),
+            ("{}\n{}", "`stator load` writes several items"),
+            ("Cargo.toml", "write --item @Cargo.toml"),
         ] {
             let why = read("--item", text).expect_err(text).to_string();
             assert!(why.starts_with("--item: ") && why.contains(part), "{text}: {why}");

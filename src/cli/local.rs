@@ -61,8 +61,9 @@ pub(crate) struct Local {
 
     /// Create tables at the start from this file or folder, and load their items
     ///
-    /// Reads CreateTable requests, triggers, and templates of CloudFormation or SAM, in JSON or
-    /// YAML. Data files are named after their table, as in orders.csv. Can be given several times.
+    /// Reads CreateTable requests, the output of describe-table, triggers, serverless.yml, and
+    /// templates of CloudFormation or SAM, in JSON or YAML. Data files are named after their table,
+    /// as in orders.csv. Can be given several times.
     #[arg(long, value_name = "PATH")]
     init: Vec<PathBuf>,
 

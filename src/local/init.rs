@@ -7,7 +7,7 @@ use std::sync::{Arc, OnceLock};
 
 use stator_client::{Client, TableDescription, TableStatus};
 use stator_files::mark::{self, Mark};
-use stator_files::templates::{Parameters, Plan, Table, Trigger};
+use stator_files::templates::{ENABLE_KINESIS, Parameters, Plan, Table, Trigger};
 use stator_files::{Change, Columns, Options, Record, Source};
 use stator_model::EncodedItem;
 use stator_model::api::{CreateTrigger, ListTriggers, WriteRequest};
@@ -30,10 +30,10 @@ pub(super) struct Init {
 }
 
 impl LocalOptions {
-    /// Creates tables at the start, from a file or a folder with CreateTable requests, or with
-    /// templates of CloudFormation or SAM. Data files that are named after a table are loaded into
-    /// it. Triggers in these files are created last. A table or trigger that exists stays as it is.
-    /// This can be called several times.
+    /// Creates tables at the start, from a file or a folder with CreateTable requests, descriptions
+    /// of tables, or templates of CloudFormation, SAM or the Serverless Framework. Data files that
+    /// are named after a table are loaded into it. Triggers in these files are created last. A
+    /// table or trigger that exists stays as it is. This can be called several times.
     #[must_use]
     pub fn init(mut self, path: impl Into<PathBuf>) -> Self {
         self.init.paths.push(path.into());
@@ -55,7 +55,7 @@ impl Init {
         self.paths.is_empty()
     }
 
-    pub(super) async fn run(&self, database: &Database) -> Result<(), String> {
+    pub(super) async fn run(&self, database: &Database, has_kinesis: bool) -> Result<(), String> {
         if self.is_empty() {
             return Ok(());
         }
@@ -69,8 +69,14 @@ impl Init {
                 client.wait_until_deleted(name).await.map_err(text)?;
             }
             let place = format!("{}: table {name}", source.display());
-            let created = database.node().call_json("CreateTable", &table.request).await;
-            created.map_err(|why| format!("{place}: {why}"))?;
+            match database.node().call_json("CreateTable", &table.request).await {
+                Ok(()) => {}
+                Err(why) if table.is_optional => {
+                    tracing::warn!("{place} is left out: {why}");
+                    continue;
+                }
+                Err(why) => return Err(format!("{place}: {why}")),
+            }
             if let Err(why) = fill(&client, table).await {
                 // The next start would take a table with half of its items for complete.
                 _ = client.update_table().table_name(name).deletion_protection(false).send().await;
@@ -78,7 +84,12 @@ impl Init {
                 return Err(why);
             }
             for (operation, body) in &table.updates {
-                if let Err(why) = database.node().call_json(operation, body).await {
+                // A test must not write to the real stream that its template names.
+                if *operation == ENABLE_KINESIS && !has_kinesis {
+                    tracing::warn!(
+                        "{place}: the Kinesis destination is left out: it needs --kinesis-endpoint"
+                    );
+                } else if let Err(why) = database.node().call_json(operation, body).await {
                     tracing::warn!("{place}: {operation} is left out: {why}");
                 }
             }
@@ -165,7 +176,7 @@ fn read_items(
     options.table.clone_from(&table.table_name);
     options.from_dump = mark::find(file).map_err(text)? == Mark::Valid;
     let Some(source) = Source::open_with(File::open(file).map_err(text)?, None, options)? else {
-        return Ok(Vec::new());
+        return Ok(vec!["the file is empty".to_owned()]);
     };
     source.read(&Columns::of_table(&table.key_schema, &table.global_indexes), &mut |record| {
         let write =

@@ -7,6 +7,7 @@ use stator::{Client, LocalOptions};
 use stator_test_support::process::{Running, directory, finish};
 use stator_test_support::wait::Wait;
 
+use crate::console::Port;
 use crate::local::local;
 
 const ORDERS: &str = "orders-test";
@@ -154,6 +155,60 @@ fn a_folder_is_seeded_once_and_emptied_by_the_admin_port_or_the_command() {
     assert_eq!([count(&server, "orders-prod"), count(&server, "Users")], [2, 0]);
     server.database().run(&["table", "truncate", "--all", "--yes"]).ok();
     assert_eq!(count(&server, "orders-prod"), 0);
+}
+
+#[test]
+fn a_fault_without_its_table_or_index_gets_a_warning() {
+    let dir = directory();
+    write_shop(dir.path());
+    let server = Running::start(local(dir.path(), &["--init", "."]));
+    for (query, fields, part) in [
+        ("", r#""throttle", "table": "Users""#, ""),
+        ("", r#""index_lag", "index": "by-total""#, ""),
+        ("", r#""throttle", "table": "new", "operation": "CreateTable""#, ""),
+        ("", r#""throttle", "table": "users""#, "the table users does not exist"),
+        ("", r#""throttle", "table": "Users", "index": "by-total""#, "has no index by-total"),
+        ("", r#""index_lag", "table": "Users""#, "has no global or vector index"),
+        ("", r#""stale_read", "index": "by-total""#, "no table has the local index"),
+        ("?table=Users", r#""throttle""#, "is ignored"),
+    ] {
+        let (line, body) = (format!("POST /faults{query}"), format!(r#"{{"kind": {fields}}}"#));
+        let answer = Port::of(&server, "admin").send(&line, "host: localhost\r\n", &body);
+        let found = (answer.status, answer.body.contains("warnings"), answer.body.contains(part));
+        assert_eq!(found, (200, !part.is_empty(), true), "{answer:?}");
+    }
+}
+
+#[test]
+fn a_description_creates_its_table_again_and_an_empty_seed_is_named() {
+    let (dir, other) = (directory(), directory());
+    write_shop(dir.path());
+    let describe = |server: &Running, table: &str| {
+        Port::of(server, "endpoint").call(
+            "DescribeTable",
+            "",
+            &serde_json::json!({"TableName": table}),
+        )
+    };
+    let first = Running::start(local(dir.path(), &["--init", "."]));
+    let tables = [describe(&first, ORDERS), describe(&first, "Users")];
+    let write = |name: &str, text: &str| std::fs::write(other.path().join(name), text).expect(name);
+    write("tables.json", &format!("{}\n{}", tables[0], tables[1]));
+    write("Users.csv", "");
+    let second = Running::start(local(other.path(), &["--init", "."]));
+    for (name, before) in [ORDERS, "Users"].into_iter().zip(&tables) {
+        let after = describe(&second, name);
+        for part in [
+            "KeySchema",
+            "StreamSpecification",
+            "ProvisionedThroughput",
+            "DeletionProtectionEnabled",
+        ] {
+            assert_eq!(after["Table"][part], before["Table"][part], "{after}");
+        }
+    }
+    let (_, log) = second.terminate();
+    assert!(log.contains("Users.csv: the file is empty") && !log.contains("left out"), "{log}");
 }
 
 #[test]

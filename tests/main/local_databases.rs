@@ -92,7 +92,24 @@ fn each_database_has_its_own_seeds_resets_and_faults() {
     order("POST /faults", r#"{"kind": "throttle"}"#);
     assert_eq!(counts(), json!([null, 1]));
     order("DELETE /faults/1", "");
-    order("POST /reset", "{}");
+    let reset = |query: &str| {
+        let line = format!("POST /reset{query}");
+        Port::of(&server, "admin").send(&line, "host: localhost\r\n", "")
+    };
+    let ann = "?database=ann_us-east-1";
+    for query in [
+        "?databse=a_b",
+        "?database=",
+        &format!("{ann}&table=other"),
+        &format!("?database=a_b&{}", &ann[1..]),
+    ] {
+        assert_eq!(reset(query).status, 400, "{query}");
+    }
+    let plain = reset("").body;
+    assert!(plain.contains(r#""database":"default""#) && plain.contains("?database="), "{plain}");
+    assert_eq!(counts(), json!([1, 1]));
+    let answer: Value = reset(ann).body.parse().expect("JSON");
+    assert_eq!(answer, json!({"database": "ann_us-east-1", "tables": ["songs"]}));
     assert_eq!(counts(), json!([0, 1]));
 }
 

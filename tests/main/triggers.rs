@@ -151,6 +151,9 @@ async fn a_refused_trigger_changes_nothing() {
     let error = run(database, &format!("{create} --url {}", endpoint.url)).refused(1);
     assert!(error.contains("--trigger-hosts"), "{error}");
     assert!(run(database, create).refused(2).contains("--url"));
+    let error =
+        run(database, &format!("{create} --url {} --filter {{}}//all", endpoint.url)).refused(2);
+    assert!(error.contains("--filter: not JSON: a comment"), "{error}");
     assert!(!run(database, "table describe orders").ok().contains("NEW_AND_OLD_IMAGES"));
     assert_eq!(run(database, "trigger list orders -o json").json(), json!([]));
 }
@@ -192,6 +195,28 @@ async fn init_creates_triggers_that_survive_a_reset_and_a_restart() {
     assert!(error.contains("hooks.json: the trigger other"), "{error}");
     write("more.json", &list("other", &endpoint.url));
     assert!(finish(command(), "").refused(1).contains("the trigger other is already defined"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn init_adds_a_kinesis_destination_only_with_an_endpoint() {
+    let (endpoint, dir) = (Endpoint::start().await, directory());
+    let template = json!({"Resources": {
+        "Changes": {"Type": "AWS::Kinesis::Stream"},
+        "orders": {"Type": "AWS::Serverless::SimpleTable", "Properties": {
+            "KinesisStreamSpecification": {"StreamArn": {"Fn::GetAtt": ["Changes", "Arn"]}},
+        }},
+    }});
+    fs::write(dir.path().join("template.json"), template.to_string()).expect("written");
+    for flags in [&["--kinesis-endpoint", &endpoint.url][..], &[]] {
+        let mut command = local(dir.path(), &["--init", "."]);
+        command.args(flags).env("AWS_EC2_METADATA_DISABLED", "true");
+        command.env("AWS_ACCESS_KEY_ID", "any").env("AWS_SECRET_ACCESS_KEY", "any");
+        let (server, table) = (Running::start(command), json!({"TableName": "orders"}));
+        let port = crate::console::Port::of(&server, "endpoint");
+        let found = port.call("DescribeKinesisStreamingDestination", "", &table).to_string();
+        assert_eq!(found.contains("stream/Changes"), !flags.is_empty(), "{found}");
+        assert_eq!(server.terminate().1.contains("needs --kinesis-endpoint"), flags.is_empty());
+    }
 }
 
 /// The table has no stream, so no trigger is created, and nothing connects.

@@ -3,10 +3,15 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
 
+use super::resources::is_table;
+use super::serverless::UNRESOLVED;
+use super::stacks::Stacks;
 use super::{DEPTH_MAX, EXPANSION_BYTES_MAX, Parameters, VALUE_BYTES, boolean, scalar_text};
 use crate::message::quoted;
+
+pub(super) const SAM_FUNCTION: &str = "AWS::Serverless::Function";
 
 const PSEUDO_PARAMETERS: [(&str, &str); 5] = [
     ("AWS::AccountId", "000000000000"),
@@ -20,20 +25,36 @@ fn no_value(name: &str) -> String {
     format!("{name:.300} has no value (use --init-parameter {name:.300}=VALUE)")
 }
 
+/// Removes the start of an ARN, and an alias or a version.
+fn function_name(reference: &str) -> &str {
+    let rest = reference.split_once(":function:").map_or(reference, |it| it.1);
+    rest.split(':').next().unwrap_or(rest)
+}
+
 pub(super) struct Resolver<'a> {
     template: &'a Value,
     parameters: &'a Parameters,
-    used: BTreeSet<String>,
+    stacks: &'a Stacks,
+    /// The parameters that it has read.
+    pub(super) used: BTreeSet<String>,
+    /// The functions whose resources it has read.
+    pub(super) functions: BTreeSet<String>,
     depth: usize,
     bytes_left: usize,
 }
 
 impl<'a> Resolver<'a> {
-    pub(super) const fn new(template: &'a Value, parameters: &'a Parameters) -> Self {
+    pub(super) const fn new(
+        template: &'a Value,
+        parameters: &'a Parameters,
+        stacks: &'a Stacks,
+    ) -> Self {
         Self {
             template,
             parameters,
+            stacks,
             used: BTreeSet::new(),
+            functions: BTreeSet::new(),
             depth: 0,
             bytes_left: EXPANSION_BYTES_MAX,
         }
@@ -96,9 +117,11 @@ impl<'a> Resolver<'a> {
             // An export belongs to another stack, even if this one has the same name for something.
             ("Fn::ImportValue", [name]) => {
                 let name = self.text(name)?;
-                let given = self.read_parameter(&name).ok_or_else(|| no_value(&name))?;
-                self.resolve(&Value::String(given))
+                let given = self.read_parameter(&name).map(|it| Ok(Value::String(it)));
+                let found = given.or_else(|| self.stacks.exports.get(&name).cloned());
+                self.resolve(&found.ok_or_else(|| no_value(&name))??)
             }
+            (UNRESOLVED, [Value::String(why)]) => Err(why.clone()),
             ("Ref" | "Fn::GetAtt", parts) => {
                 let name = self.join(".", parts)?;
                 self.reference(&name)
@@ -160,10 +183,10 @@ impl<'a> Resolver<'a> {
         self.is_true(found.ok_or_else(|| format!("Conditions has no {}", quoted(&name)))?)
     }
 
-    /// The value of a parameter, or the name of a table. The user can give any other value.
+    /// The value of a parameter, or an attribute of a resource. The user can give any other value.
     fn reference(&mut self, name: &str) -> Result<Value, String> {
         let template = self.template;
-        let (declared, resource) = (&template["Parameters"][name], &template["Resources"][name]);
+        let declared = &template["Parameters"][name];
         let kind = declared["Type"].as_str().unwrap_or_default();
         // The default of such a parameter is a path in AWS's store, not a value.
         let default = scalar_text(&declared["Default"]).filter(|_| !kind.contains("::Value<"));
@@ -172,12 +195,72 @@ impl<'a> Resolver<'a> {
             Some(text) if kind.contains("List") => self.collect(text.split(',').map(str::trim)),
             Some(text) => self.resolve(&Value::String(text)),
             None if name == "AWS::NoValue" => Ok(Value::Null),
-            None if super::resources::is_table(resource) => {
-                let given = self.resolve(&resource["Properties"]["TableName"])?;
-                Ok(if given.is_null() { name.into() } else { given })
-            }
-            None => Err(no_value(name)),
+            None => self.attribute(name).map(Value::String),
         }
+    }
+
+    /// The name or the ARN of a resource that triggers and destinations use. `path` is its logical
+    /// id, and may have an attribute after a dot.
+    fn attribute(&mut self, path: &str) -> Result<String, String> {
+        let (id, attribute) = path.split_once('.').unwrap_or((path, ""));
+        let template = self.template;
+        let resource = &template["Resources"][id];
+        let properties = &resource["Properties"];
+        let kind = resource["Type"].as_str().unwrap_or_default();
+        let (service, name) = match (kind, attribute) {
+            (_, "") if is_table(resource) => return self.name_of(id, "TableName"),
+            (_, "StreamArn") if is_table(resource) => {
+                ("dynamodb", format!("table/{}/stream/local", self.name_of(id, "TableName")?))
+            }
+            ("AWS::Kinesis::Stream", "") => return self.name_of(id, "Name"),
+            ("AWS::Kinesis::Stream", "Arn") => {
+                ("kinesis", format!("stream/{}", self.name_of(id, "Name")?))
+            }
+            ("AWS::SQS::Queue", "Arn") => ("sqs", self.name_of(id, "QueueName")?),
+            ("AWS::Lambda::Function" | SAM_FUNCTION, "" | "Arn" | "Alias" | "Version") => {
+                let name = self.name_of(id, "FunctionName")?;
+                self.functions.insert(name.clone());
+                if attribute.is_empty() {
+                    return Ok(name);
+                }
+                ("lambda", format!("function:{name}"))
+            }
+            ("AWS::Lambda::Version", "Version") => return Ok("1".to_owned()),
+            ("AWS::Lambda::Alias" | "AWS::Lambda::Version", "" | "AliasArn" | "FunctionArn") => {
+                let function = self.text(&properties["FunctionName"])?;
+                let name = function_name(&function);
+                self.functions.insert(name.to_owned());
+                ("lambda", format!("function:{name}"))
+            }
+            _ => return Err(no_value(path)),
+        };
+        let prefix =
+            format!("arn:${{AWS::Partition}}:{service}:${{AWS::Region}}:${{AWS::AccountId}}");
+        Ok(format!("{}:{name}", self.text(&json!({"Fn::Sub": prefix}))?))
+    }
+
+    /// A resource without a name is named after its logical id.
+    pub(super) fn name_of(&mut self, id: &str, property: &str) -> Result<String, String> {
+        let template = self.template;
+        let given = self.resolve(&template["Resources"][id]["Properties"][property])?;
+        Ok(scalar_text(&given).unwrap_or_else(|| format!("{id:.255}")))
+    }
+
+    /// Shortens a reference to a function of the templates to its name. A local endpoint has no
+    /// aliases and versions.
+    pub(super) fn function(&mut self, reference: &Value) -> Result<String, String> {
+        let given = self.text(reference)?;
+        let name = function_name(&given);
+        let is_known = self.functions.contains(name) || self.stacks.functions.contains(name);
+        Ok(if is_known { name.to_owned() } else { given })
+    }
+
+    /// Follows `Fn::If` to the chosen value, and leaves the functions in that value as they are.
+    pub(super) fn branch<'v>(&mut self, mut value: &'v Value) -> Result<&'v Value, String> {
+        while let Some([name, yes, no]) = value["Fn::If"].as_array().map(Vec::as_slice) {
+            value = if self.condition(name)? { yes } else { no };
+        }
+        Ok(value)
     }
 
     fn substitute(&mut self, text: &Value, variables: &Value) -> Result<Value, String> {

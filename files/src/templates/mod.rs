@@ -1,24 +1,44 @@
-//! Reads the definitions of tables for `stator local --init`: CreateTable requests, and templates
-//! of CloudFormation and SAM.
+//! Reads the definitions of tables for `stator local --init`: CreateTable requests, descriptions of
+//! tables, and templates of CloudFormation, SAM and the Serverless Framework.
 //!
-//! `plan` sorts files into definitions and data. `yaml` converts YAML to JSON values, `functions`
-//! evaluates a template's intrinsic functions, and `resources` turns its tables into requests of
-//! DynamoDB's API. The server validates those like any other request. `triggers` reads triggers.
+//! | module | job |
+//! |---|---|
+//! | `plan` | sorts files into definitions and data |
+//! | `yaml`, `yaml_layout` | convert YAML to JSON values |
+//! | `descriptions`, `serverless` | convert their kinds of files to requests and templates |
+//! | `functions`, `stacks` | evaluate intrinsic functions, also across templates |
+//! | `resources`, `replicas`, `updates` | turn tables into requests, which the server validates |
+//! | `triggers` | reads triggers |
+//! | `members` | finds unknown properties |
+//!
+//! # Invariants
+//! Each property of a table or a trigger is applied, or named in a note or an error.
 
+mod descriptions;
 mod functions;
+mod members;
 mod plan;
+mod replicas;
 mod resources;
+mod serverless;
+mod stacks;
 #[cfg(test)]
 mod tests;
 mod triggers;
+mod updates;
 mod yaml;
+mod yaml_layout;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use serde_json::Value;
 
+use self::members::{conform, name_unknown};
+use self::stacks::Stacks;
 pub use self::triggers::Trigger;
+pub use self::updates::ENABLE_KINESIS;
+use crate::user_json;
 
 /// The deepest nesting of values, and of functions.
 const DEPTH_MAX: usize = 64;
@@ -29,6 +49,8 @@ const VALUE_BYTES: usize = 64;
 
 /// The user's values for the parameters of templates, by name.
 pub type Parameters = BTreeMap<String, String>;
+
+type Properties = serde_json::Map<String, Value>;
 
 /// The tables and triggers to create.
 #[derive(Debug, Default)]
@@ -57,36 +79,97 @@ pub struct Table {
     pub updates: Vec<(&'static str, String)>,
     /// The files of its items.
     pub data: Vec<PathBuf>,
+    /// Whether the server starts without it.
+    pub is_optional: bool,
     logical_id: Option<String>,
 }
 
-/// Reads the text of one file. Returns `None` if it has no template, request or trigger.
-fn parse(text: &str, is_json: bool, parameters: &Parameters) -> Result<Option<Plan>, String> {
-    let documents = if is_json {
-        let values = serde_json::Deserializer::from_str(text).into_iter::<Value>();
-        values.collect::<Result<Vec<_>, _>>().map_err(|why| format!("invalid JSON: {why}"))?
-    } else {
-        yaml::parse(text).map_err(|why| format!("invalid YAML: {why}"))?
-    };
-    let mut plan = None;
-    for document in &documents {
-        let list = document.as_array().or_else(|| document["tables"].as_array());
-        let requests = list.map_or(std::slice::from_ref(document), Vec::as_slice);
-        if is_template(document) {
-            resources::add_tables(document, parameters, plan.get_or_insert_with(Plan::default))?;
-        } else if requests.iter().any(|request| request["KeySchema"].is_array()) {
-            for request in requests {
-                plan.get_or_insert_with(Plan::default).tables.push(Table::of(request.clone())?);
-            }
+/// The content of one file, before its functions are evaluated.
+#[derive(Default)]
+struct Definitions {
+    templates: Vec<Value>,
+    requests: Vec<Value>,
+    triggers: Vec<Value>,
+    /// Whether it has only descriptions and services, which a folder may contain for other reasons.
+    is_incidental: bool,
+    notes: Vec<String>,
+    used_parameters: BTreeSet<String>,
+}
+
+impl Definitions {
+    /// Returns `None` if the text has no template, request or trigger.
+    fn parse(text: &str, is_json: bool, parameters: &Parameters) -> Result<Option<Self>, String> {
+        let mut found = Self { is_incidental: true, ..Self::default() };
+        let documents = if is_json {
+            let values = user_json::read_sequence(text).map_err(|why| why.to_string())?;
+            let repeated = (values.len() == 1).then(|| user_json::read_value(text).err()).flatten();
+            found.notes.extend(repeated.map(|why| format!("only the last value applies: {why}")));
+            values
+        } else {
+            yaml::parse(text, &mut found.notes).map_err(|why| format!("invalid YAML: {why}"))?
+        };
+        for document in documents {
+            found.add(document, parameters);
         }
+        let parts = [&found.templates, &found.requests, &found.triggers];
+        Ok(parts.iter().any(|it| !it.is_empty()).then_some(found))
+    }
+
+    fn add(&mut self, mut document: Value, parameters: &Parameters) {
         // An item of a data file can have an attribute `triggers` too.
-        let list = document["triggers"].as_array();
-        let list = list.filter(|all| all.iter().any(|it| it["TriggerName"].is_string()));
-        for element in list.into_iter().flatten() {
-            plan.get_or_insert_with(Plan::default).triggers.push(triggers::listed(element)?);
+        let has_triggers = elements(&document["triggers"]).any(|it| it["TriggerName"].is_string());
+        if let Some(all) = document.as_object_mut().filter(|_| has_triggers) {
+            self.triggers.extend(all.remove("triggers").iter().flat_map(elements).cloned());
+            self.is_incidental = false;
+        }
+        let list = document.as_array().or_else(|| document["tables"].as_array());
+        let tables = list.map_or(std::slice::from_ref(&document), Vec::as_slice);
+        if is_template(&document) {
+            self.templates.push(document);
+            self.is_incidental = false;
+        } else if tables
+            .iter()
+            .any(|it| it["KeySchema"].is_array() || descriptions::find(it).is_some())
+        {
+            if list.is_some() {
+                name_unknown("", &document, &["tables"], &mut self.notes);
+            }
+            for table in tables {
+                let described = descriptions::find(table).map(descriptions::request_of);
+                self.is_incidental &= described.is_some();
+                self.requests.push(described.unwrap_or_else(|| table.clone()));
+            }
+        } else if serverless::is_service(&document) {
+            let (used, notes) = (&mut self.used_parameters, &mut self.notes);
+            self.templates.push(serverless::template_of(&document, parameters, used, notes));
+        } else if has_triggers {
+            name_unknown("", &document, &[], &mut self.notes);
+        } else if !document.is_null() {
+            self.notes.push("a document is left out: it defines no table or trigger".to_owned());
         }
     }
-    Ok(plan)
+
+    fn evaluate(self, parameters: &Parameters, stacks: &Stacks) -> Result<Plan, String> {
+        let (notes, known_parameters) = (self.notes, self.used_parameters);
+        let mut plan = Plan { notes, known_parameters, ..Plan::default() };
+        for template in &self.templates {
+            resources::add_tables(template, parameters, stacks, &mut plan)?;
+        }
+        for request in self.requests {
+            plan.tables.push(Table::of(None, request, &mut plan.notes)?);
+        }
+        for element in &self.triggers {
+            plan.triggers.push(triggers::listed(element, &mut plan.notes)?);
+        }
+        Ok(plan)
+    }
+}
+
+/// Reads a text on its own.
+fn parse(text: &str, is_json: bool, parameters: &Parameters) -> Result<Option<Plan>, String> {
+    let Some(found) = Definitions::parse(text, is_json, parameters)? else { return Ok(None) };
+    let stacks = Stacks::of(&Vec::from_iter(&found.templates), parameters);
+    found.evaluate(parameters, &stacks).map(Some)
 }
 
 fn is_template(document: &Value) -> bool {
@@ -96,31 +179,21 @@ fn is_template(document: &Value) -> bool {
 }
 
 impl Table {
-    fn of(request: Value) -> Result<Self, String> {
+    fn of(
+        logical_id: Option<String>,
+        request: Value,
+        notes: &mut Vec<String>,
+    ) -> Result<Self, String> {
         let name = scalar_text(&request["TableName"]).ok_or("a table has no TableName")?;
-        Ok(Self { name, request: typed("", request).to_string(), ..Self::default() })
+        let path = format!("{:.255}", logical_id.as_ref().unwrap_or(&name));
+        let request = conform("CreateTable", &path, request, notes).to_string();
+        Ok(Self { name, request, logical_id, ..Self::default() })
     }
 }
 
-/// Gives each scalar the type that DynamoDB's API has for the member `name`. Templates mix strings,
-/// numbers and booleans freely.
-fn typed(name: &str, value: Value) -> Value {
-    let is_number = ["Units", "PerSecond", "InDays", "Partitions", "Dimensions"]
-        .iter()
-        .any(|it| name.ends_with(*it));
-    match (scalar_text(&value), value) {
-        (Some(text), value) if is_number => text.parse::<u64>().map_or(value, Value::from),
-        (Some(text), value) if name.ends_with("Enabled") => {
-            boolean(&text).map_or(value, Value::Bool)
-        }
-        (Some(text), _) => Value::String(text),
-        (_, Value::Array(list)) => list.into_iter().map(|it| typed(name, it)).collect(),
-        (_, Value::Object(map)) => {
-            let members = map.into_iter().filter(|(_, it)| !it.is_null());
-            Value::Object(members.map(|(name, it)| (name.clone(), typed(&name, it))).collect())
-        }
-        (_, value) => value,
-    }
+/// Other values than lists have no elements.
+fn elements(list: &Value) -> impl Iterator<Item = &Value> {
+    list.as_array().into_iter().flatten()
 }
 
 fn scalar_text(value: &Value) -> Option<String> {

@@ -4,7 +4,9 @@ use std::fs::{self, File};
 use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 
-use super::{Parameters, Plan, Table, Trigger, parse};
+use super::serverless::PACKAGE;
+use super::stacks::Stacks;
+use super::{Definitions, Parameters, Plan, Table, Trigger};
 use crate::{Options, text};
 
 /// CloudFormation accepts templates of up to 1 MB.
@@ -28,19 +30,44 @@ impl Plan {
                 }
             }
         }
+        let mut definitions = Vec::new();
         for file in files {
+            if is_tool_file(&file) && !paths.contains(&file) {
+                others.push(file);
+                continue;
+            }
             match read_definitions(&file, parameters).map_err(|why| located(&file, &why))? {
-                Some(found) => plan.add(found, &file)?,
+                Some(found) => {
+                    definitions.push((found.is_incidental && !paths.contains(&file), found, file))
+                }
                 None => others.push(file),
             }
         }
+        // An optional definition gives way to another one of its table.
+        definitions.sort_by_key(|it| it.0);
+        let templates: Vec<_> = definitions.iter().flat_map(|it| &it.1.templates).collect();
+        let file_names = definitions.iter().map(|it| file_name(&it.2).to_owned()).collect();
+        let stacks = Stacks { file_names, ..Stacks::of(&templates, parameters) };
+        plan.known_parameters.clone_from(&stacks.parameters);
+        for (is_optional, found, file) in definitions {
+            match found.evaluate(parameters, &stacks) {
+                Ok(found) => plan.add(found, &file, is_optional)?,
+                Err(why) if is_optional => plan.notes.push(left_out(&file, &why)),
+                Err(why) => return Err(located(&file, &why)),
+            }
+        }
         for file in others {
-            let why =
-                "it defines no table or trigger, and is no data file that is named after a table";
+            let why = if file_name(&file).starts_with("serverless.") {
+                format!("it defines no table itself: {PACKAGE}")
+            } else {
+                "it defines no table or trigger, and is no data file that is named after a table"
+                    .to_owned()
+            };
             match plan.table_of(&file) {
                 Some(table) => table.data.push(file),
                 None if paths.contains(&file) => return Err(located(&file, &why)),
-                None => plan.notes.push(format!("{} is left out: {why}", file.display())),
+                None if is_tool_file(&file) => {}
+                None => plan.notes.push(left_out(&file, &why)),
             }
         }
         let unknown = parameters.keys().filter(|name| !plan.known_parameters.contains(*name));
@@ -55,7 +82,7 @@ impl Plan {
         Ok(plan)
     }
 
-    fn add(&mut self, found: Self, file: &Path) -> Result<(), String> {
+    fn add(&mut self, found: Self, file: &Path, is_optional: bool) -> Result<(), String> {
         self.notes.extend(found.notes.iter().map(|note| located(file, note)));
         self.known_parameters.extend(found.known_parameters);
         for trigger in found.triggers {
@@ -77,9 +104,13 @@ impl Plan {
                 self.tables.iter().find(|it| it.name == table.name)
             {
                 let why = format!("the table {name} is already defined in {}", source.display());
-                return Err(located(file, &why));
+                if !is_optional {
+                    return Err(located(file, &why));
+                }
+                self.notes.push(located(file, &why));
+                continue;
             }
-            self.tables.push(Table { source: file.to_owned(), ..table });
+            self.tables.push(Table { source: file.to_owned(), is_optional, ..table });
         }
         Ok(())
     }
@@ -99,6 +130,26 @@ impl Plan {
 
 fn located(path: &Path, why: &impl std::fmt::Display) -> String {
     format!("{}: {why}", path.display())
+}
+
+fn left_out(file: &Path, why: &str) -> String {
+    format!("{} is left out: {why}", file.display())
+}
+
+fn file_name(file: &Path) -> &str {
+    file.file_name().and_then(|it| it.to_str()).unwrap_or_default()
+}
+
+/// Whether CDK or the Serverless Framework has written the file beside its templates.
+fn is_tool_file(file: &Path) -> bool {
+    let (name, has) = (file_name(file), |other: &str| file.with_file_name(other).is_file());
+    let stack = name.strip_suffix(".assets.json").or_else(|| name.strip_suffix(".metadata.json"));
+    match name {
+        "serverless-state.json" => true,
+        "manifest.json" | "tree.json" => has("cdk.out") || has("manifest.json") && has("tree.json"),
+        _ if name.starts_with("asset.") => has("cdk.out"),
+        _ => stack.is_some_and(|it| has(&format!("{it}.template.json"))),
+    }
 }
 
 fn has_ending(file: &Path, endings: &[&str]) -> bool {
@@ -126,7 +177,7 @@ fn list(path: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(files)
 }
 
-fn read_definitions(file: &Path, parameters: &Parameters) -> Result<Option<Plan>, String> {
+fn read_definitions(file: &Path, parameters: &Parameters) -> Result<Option<Definitions>, String> {
     if has_ending(file, &DATA_ENDINGS) {
         return Ok(None);
     }
@@ -142,8 +193,9 @@ fn read_definitions(file: &Path, parameters: &Parameters) -> Result<Option<Plan>
         );
     }
     let is_json = has_ending(file, &["json"])
-        || !has_ending(file, &["yaml", "yml"]) && text.trim_start().starts_with(['{', '[']);
-    parse(&text, is_json, parameters)
+        || !has_ending(file, &["yaml", "yml"])
+            && ["{", "[", "//", "/*"].iter().any(|it| text.trim_start().starts_with(it));
+    Definitions::parse(&text, is_json, parameters)
 }
 
 /// Reads one byte more than a definition can have, as UTF-8 without a byte order mark.

@@ -1,15 +1,34 @@
 //! Turns the tables of a template into requests of DynamoDB's API.
 
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
 use super::functions::Resolver;
+use super::members::{name_misplaced, name_unknown, unknown};
+use super::replicas::{apply_replica, join_limits};
+use super::serverless::UNRESOLVED;
+use super::stacks::Stacks;
 use super::triggers::add_triggers;
-use super::{Parameters, Plan, Table, typed};
+use super::updates::take_updates;
+use super::{Parameters, Plan, Properties, Table, boolean, scalar_text};
 
 const TABLE: &str = "AWS::DynamoDB::Table";
 const GLOBAL_TABLE: &str = "AWS::DynamoDB::GlobalTable";
 const SIMPLE_TABLE: &str = "AWS::Serverless::SimpleTable";
 const STACKS: [&str; 2] = ["AWS::CloudFormation::Stack", "AWS::Serverless::Application"];
+const SECTIONS: [&str; 12] = [
+    "AWSTemplateFormatVersion",
+    "Conditions",
+    "Description",
+    "Globals",
+    "Hooks",
+    "Mappings",
+    "Metadata",
+    "Outputs",
+    "Parameters",
+    "Resources",
+    "Rules",
+    "Transform",
+];
 
 /// The properties that must be resolved, because requests for items depend on them.
 const REQUIRED: [&str; 12] = [
@@ -27,18 +46,18 @@ const REQUIRED: [&str; 12] = [
     "VectorIndexes",
 ];
 /// The properties that are left out if they cannot be resolved.
-const OPTIONAL: [&str; 8] = [
+const OPTIONAL: [&str; 10] = [
     "ContributorInsightsSpecification",
     "DeletionProtectionEnabled",
+    "KinesisStreamSpecification",
     "PointInTimeRecoverySpecification",
     "ResourcePolicy",
     "SSESpecification",
     "TableClass",
     "Tags",
     "WarmThroughput",
+    "WriteOnDemandThroughputSettings",
 ];
-
-type Properties = Map<String, Value>;
 
 pub(super) fn is_table(resource: &Value) -> bool {
     matches!(resource["Type"].as_str(), Some(TABLE | GLOBAL_TABLE | SIMPLE_TABLE))
@@ -49,62 +68,104 @@ pub(super) fn is_table(resource: &Value) -> bool {
 pub(super) fn add_tables(
     template: &Value,
     parameters: &Parameters,
+    stacks: &Stacks,
     plan: &mut Plan,
 ) -> Result<(), String> {
-    let (mut resolver, mut errors) = (Resolver::new(template, parameters), Vec::new());
+    let (mut resolver, mut errors) = (Resolver::new(template, parameters, stacks), Vec::new());
+    let notes = &mut plan.notes;
+    name_unknown("", template, &SECTIONS, notes);
     for (id, resource) in template["Resources"].as_object().into_iter().flatten() {
         let (id, kind) = (format!("{id:.255}"), resource["Type"].as_str().unwrap_or_default());
-        if id.starts_with("Fn::") {
-            plan.notes.push(format!("{id} is not supported, so its tables are left out"));
-        } else if STACKS.contains(&kind) {
-            plan.notes.push(format!("{id} is a nested stack: pass its template to --init too"));
-        }
         if !is_table(resource) {
+            notes.extend(note_on_other(&id, resource, stacks));
             continue;
         }
         match resource.get("Condition").map(|name| resolver.condition(name)) {
             Some(Ok(false)) => {
-                plan.notes.push(format!("{id} is left out: its Condition is false"));
+                notes.push(format!("{id} is left out: its Condition is false"));
                 continue;
             }
             Some(Err(why)) => errors.push(format!("{id}.Condition: {why}")),
             Some(Ok(true)) | None => {}
         }
+        name_misplaced(&id, resource, notes);
+        let globals =
+            template["Globals"]["SimpleTable"].as_object().filter(|_| kind == SIMPLE_TABLE);
         let mut properties = Properties::new();
-        for (name, value) in resource["Properties"].as_object().into_iter().flatten() {
+        for (name, value) in globals.into_iter().chain(resource["Properties"].as_object()).flatten()
+        {
             let is_required = REQUIRED.contains(&name.as_str());
-            let resolved = match is_required || OPTIONAL.contains(&name.as_str()) {
-                true => resolver.resolve(value),
-                false => Err("it is not supported".to_owned()),
-            };
-            match resolved {
-                Ok(value) => drop(properties.insert(name.clone(), value)),
-                Err(why) if is_required => errors.push(format!("{id}.{name}: {why}")),
-                Err(why) => plan.notes.push(format!("{id}.{name} is left out: {why}")),
+            if is_required || OPTIONAL.contains(&name.as_str()) {
+                match resolver.resolve(value) {
+                    Ok(value) => drop(properties.insert(name.clone(), value)),
+                    Err(why) if is_required => errors.push(format!("{id}.{name}: {why}")),
+                    Err(why) => notes.push(format!("{id}.{name} is left out: {why}")),
+                }
+            } else if let Some(why) = value.as_str().filter(|_| name == UNRESOLVED) {
+                errors.push(format!("{id}.Properties: {why}"));
+            } else if name != "Replicas" || kind != GLOBAL_TABLE {
+                notes.push(unknown(&id, name));
             }
         }
-        plan.tables.push(table(id, kind, properties)?);
+        if let Some(replicas) =
+            resource["Properties"].get("Replicas").filter(|_| kind == GLOBAL_TABLE)
+            && let Err(why) = apply_replica(&id, replicas, &mut resolver, &mut properties, notes)
+        {
+            notes.push(format!("{id}.Replicas is left out: {why}"));
+        }
+        plan.tables.push(table(id, kind, properties, notes)?);
     }
     add_triggers(template, &mut resolver, plan);
     plan.known_parameters.extend(parameters.keys().filter(|name| resolver.knows(name)).cloned());
     if errors.is_empty() { Ok(()) } else { Err(format!("cannot resolve {}", errors.join("; "))) }
 }
 
-fn table(id: String, kind: &str, mut request: Properties) -> Result<Table, String> {
+/// The note for an entry of `Resources` that is not a table, but may stand for one.
+fn note_on_other(id: &str, resource: &Value, stacks: &Stacks) -> Option<String> {
+    let why = match (resource["Type"].as_str(), resource[UNRESOLVED].as_str()) {
+        _ if id.starts_with("Fn::") => {
+            return Some(format!("{id} is not supported, so its tables are left out"));
+        }
+        (Some(kind), _) if STACKS.contains(&kind) => {
+            // CDK names the file of a nested stack.
+            let file = resource["Metadata"]["aws:asset:path"].as_str();
+            let is_given = file.is_some_and(|it| stacks.file_names.contains(it));
+            return (!is_given)
+                .then(|| format!("{id} is a nested stack: pass its template to --init too"));
+        }
+        (Some(kind), _) if kind.to_ascii_lowercase().contains("::dynamo") => {
+            format!("the type {kind:.255} is misspelt or not supported")
+        }
+        (Some(_), _) => return None,
+        (None, why) => why.unwrap_or("it has no Type. Check its indentation").to_owned(),
+    };
+    Some(format!("{id} is left out: {why}"))
+}
+
+fn table(
+    id: String,
+    kind: &str,
+    mut request: Properties,
+    notes: &mut Vec<String>,
+) -> Result<Table, String> {
     request.retain(|_, it| !it.is_null() && !it.as_array().is_some_and(Vec::is_empty));
-    let name = request.entry("TableName").or_insert_with(|| id.as_str().into()).clone();
+    request.entry("TableName").or_insert_with(|| id.as_str().into());
     if kind == SIMPLE_TABLE {
-        expand_simple_table(&mut request);
+        expand_simple_table(&id, &mut request, notes);
     }
     // The capacity of a global table depends on auto scaling.
     if kind != TABLE && !request.contains_key("ProvisionedThroughput") {
         request.insert("BillingMode".into(), "PAY_PER_REQUEST".into());
     }
     if request.get("BillingMode").and_then(Value::as_str) == Some("PAY_PER_REQUEST") {
-        remove_throughput(&mut request);
+        remove_throughput(&id, &mut request, notes);
+        join_limits(&mut request);
     }
-    if let Some(Value::Object(stream)) = request.get_mut("StreamSpecification") {
-        stream.insert("StreamEnabled".into(), true.into());
+    if let Some(Value::Object(stream)) = request.get_mut("StreamSpecification")
+        && let Some(given) = stream.insert("StreamEnabled".into(), true.into())
+        && scalar_text(&given).and_then(|it| boolean(&it)) != Some(true)
+    {
+        notes.push(unknown(&format!("{id}.StreamSpecification"), "StreamEnabled"));
     }
     if let Some(Value::Object(encryption)) = request.get_mut("SSESpecification")
         && let Some(is_enabled) = encryption.remove("SSEEnabled")
@@ -112,16 +173,18 @@ fn table(id: String, kind: &str, mut request: Properties) -> Result<Table, Strin
         encryption.insert("Enabled".into(), is_enabled);
     }
     if let Some(policy) = request.get_mut("ResourcePolicy") {
+        name_unknown(&format!("{id}.ResourcePolicy"), policy, &["PolicyDocument"], notes);
         let document = &policy["PolicyDocument"];
         *policy = document.as_str().map_or_else(|| document.to_string(), str::to_owned).into();
     }
-    let updates = take_updates(&mut request, &name);
-    Ok(Table { updates, logical_id: Some(id), ..Table::of(Value::Object(request))? })
+    let updates = take_updates(&id, &mut request, notes);
+    Ok(Table { updates, ..Table::of(Some(id), Value::Object(request), notes)? })
 }
 
 /// Replaces SAM's short forms of the key and the tags.
-fn expand_simple_table(request: &mut Properties) {
+fn expand_simple_table(id: &str, request: &mut Properties, notes: &mut Vec<String>) {
     let key = request.remove("PrimaryKey").unwrap_or_else(|| json!({"Name": "id"}));
+    name_unknown(&format!("{id}.PrimaryKey"), &key, &["Name", "Type"], notes);
     let kind = match key["Type"].as_str() {
         Some("String") | None => "S",
         Some("Number") => "N",
@@ -129,8 +192,10 @@ fn expand_simple_table(request: &mut Properties) {
         Some(other) => other,
     };
     let definitions = json!([{"AttributeName": key["Name"], "AttributeType": kind}]);
-    request.insert("AttributeDefinitions".into(), definitions);
-    request.insert("KeySchema".into(), json!([{"AttributeName": key["Name"], "KeyType": "HASH"}]));
+    let schema = json!([{"AttributeName": key["Name"], "KeyType": "HASH"}]);
+    for (name, value) in [("AttributeDefinitions", definitions), ("KeySchema", schema)] {
+        notes.extend(request.insert(name.into(), value).map(|_| unknown(id, name)));
+    }
     if let Some(Value::Object(tags)) = request.remove("Tags") {
         let tags = tags.iter().map(|(key, value)| json!({"Key": key, "Value": value}));
         request.insert("Tags".into(), tags.collect());
@@ -138,34 +203,15 @@ fn expand_simple_table(request: &mut Properties) {
 }
 
 /// Templates give an on-demand table a throughput of 0, which CreateTable refuses.
-fn remove_throughput(owner: &mut Properties) {
-    owner.remove("ProvisionedThroughput");
-    if let Some(Value::Array(indexes)) = owner.get_mut("GlobalSecondaryIndexes") {
-        indexes.iter_mut().filter_map(Value::as_object_mut).for_each(remove_throughput);
+fn remove_throughput(path: &str, owner: &mut Properties, notes: &mut Vec<String>) {
+    let removed = owner.remove("ProvisionedThroughput").unwrap_or_default();
+    if removed.as_object().is_some_and(|it| it.values().filter_map(scalar_text).any(|it| it != "0"))
+    {
+        notes.push(format!("{path}.ProvisionedThroughput is left out: the billing is on demand"));
     }
-}
-
-/// Removes the settings that have operations of their own, and returns those that are enabled.
-fn take_updates(request: &mut Properties, table: &Value) -> Vec<(&'static str, String)> {
-    let mut enabled = |name: &str, switch: &str| {
-        let setting = typed("", request.remove(name)?);
-        (setting[switch] == Value::Bool(true)).then_some(setting)
-    };
-    let expiry = enabled("TimeToLiveSpecification", "Enabled")
-        .map(|it| ("UpdateTimeToLive", json!({"TableName": table, "TimeToLiveSpecification": it})));
-    let insights = enabled("ContributorInsightsSpecification", "Enabled").map(|it| {
-        let body = json!({
-            "TableName": table,
-            "ContributorInsightsAction": "ENABLE",
-            "ContributorInsightsMode": it["Mode"],
-        });
-        ("UpdateContributorInsights", body)
-    });
-    let recovery = enabled("PointInTimeRecoverySpecification", "PointInTimeRecoveryEnabled");
-    let recovery = recovery.map(|it| {
-        let body = json!({"TableName": table, "PointInTimeRecoverySpecification": it});
-        ("UpdateContinuousBackups", body)
-    });
-    let all = [expiry, insights, recovery].into_iter().flatten();
-    all.map(|(operation, body)| (operation, typed("", body).to_string())).collect()
+    if let Some(Value::Array(indexes)) = owner.get_mut("GlobalSecondaryIndexes") {
+        for (at, index) in indexes.iter_mut().filter_map(Value::as_object_mut).enumerate() {
+            remove_throughput(&format!("{path}.GlobalSecondaryIndexes[{at}]"), index, notes);
+        }
+    }
 }

@@ -7,14 +7,14 @@ use std::str::FromStr;
 use serde_json::Value;
 use stator_model::api::CreateTrigger;
 
-use super::functions::Resolver;
+use super::functions::{Resolver, SAM_FUNCTION};
+use super::members::{name_misplaced, name_unknown, unknown};
 use super::resources::is_table;
-use super::{Plan, boolean, scalar_text};
+use super::{Plan, boolean, elements, scalar_text};
 use crate::message::quoted;
+use crate::user_json;
 
 const MAPPING: &str = "AWS::Lambda::EventSourceMapping";
-const FUNCTION: &str = "AWS::Lambda::Function";
-const SAM_FUNCTION: &str = "AWS::Serverless::Function";
 const NAME_CHARS_MAX: usize = 64;
 
 /// A trigger to create.
@@ -30,7 +30,7 @@ pub struct Trigger {
 }
 
 /// Reads an element of the list `triggers`.
-pub(super) fn listed(element: &Value) -> Result<Trigger, String> {
+pub(super) fn listed(element: &Value, notes: &mut Vec<String>) -> Result<Trigger, String> {
     let mut request = CreateTrigger::default();
     for (name, value) in element.as_object().into_iter().flatten() {
         if !set(&mut request, name, value)? {
@@ -40,6 +40,11 @@ pub(super) fn listed(element: &Value) -> Result<Trigger, String> {
     if request.table_name.is_empty() || request.trigger_name.is_empty() {
         return Err("a trigger needs a TableName and a TriggerName".to_owned());
     }
+    name_unknown_in_filters(
+        &format!("{:.255}", request.trigger_name),
+        &element["FilterCriteria"],
+        notes,
+    );
     Ok(Trigger { request, ..Trigger::default() })
 }
 
@@ -82,8 +87,11 @@ fn set(request: &mut CreateTrigger, name: &str, value: &Value) -> Result<bool, S
             _ => return Err(invalid("[ReportBatchItemFailures]")),
         },
         "FilterCriteria" => {
-            options.filters =
-                Some(patterns(value).ok_or_else(|| invalid("{Filters: [{Pattern: ...}]}"))?);
+            let patterns = patterns(value).ok_or_else(|| invalid("{Filters: [{Pattern: ...}]}"))?;
+            for pattern in &patterns {
+                user_json::check(pattern).map_err(|why| format!("invalid Pattern: {why}"))?;
+            }
+            options.filters = Some(patterns);
         }
         _ => return Ok(false),
     }
@@ -95,8 +103,37 @@ fn patterns(criteria: &Value) -> Option<Vec<String>> {
     if criteria.as_object()?.is_empty() {
         return Some(Vec::new());
     }
-    let text = |pattern: &Value| scalar_text(pattern).unwrap_or_else(|| pattern.to_string());
+    let text = |it: &Value| scalar_text(it).unwrap_or_else(|| typed_pattern("", it).to_string());
     criteria["Filters"].as_array()?.iter().map(|it| it.get("Pattern").map(text)).collect()
+}
+
+/// Gives the scalars of a pattern the types that the event has at `field`. Their spelling in YAML
+/// cannot decide: the number in `N: [5]` is a string in the event.
+fn typed_pattern(field: &str, value: &Value) -> Value {
+    match (value, field) {
+        (Value::Array(list), _) => list.iter().map(|it| typed_pattern(field, it)).collect(),
+        (Value::Object(map), _) => {
+            let members = map.iter().map(|(name, it)| {
+                (name.clone(), typed_pattern(if name == "anything-but" { field } else { name }, it))
+            });
+            members.collect()
+        }
+        (Value::String(text), "BOOL" | "NULL" | "exists") => {
+            boolean(text).map_or_else(|| value.clone(), Value::Bool)
+        }
+        (Value::String(text), "numeric" | "SizeBytes" | "ApproximateCreationDateTime") => {
+            text.parse().map_or_else(|_| value.clone(), Value::Number)
+        }
+        _ => value.clone(),
+    }
+}
+
+fn name_unknown_in_filters(trigger: &str, criteria: &Value, notes: &mut Vec<String>) {
+    let path = format!("{trigger}.FilterCriteria");
+    name_unknown(&path, criteria, &["Filters"], notes);
+    for (at, filter) in elements(&criteria["Filters"]).enumerate() {
+        name_unknown(&format!("{path}.Filters[{at}]"), filter, &["Pattern"], notes);
+    }
 }
 
 /// Adds the triggers of a template to `plan`. One that cannot be resolved becomes a note.
@@ -105,17 +142,27 @@ pub(super) fn add_triggers(template: &Value, resolver: &mut Resolver<'_>, plan: 
     for (id, owner) in resources.as_object().into_iter().flatten() {
         let (properties, mut found) = (&owner["Properties"], Vec::new());
         if owner["Type"] == MAPPING {
-            found.push((format!("{id:.255}"), properties, &properties["EventSourceArn"]));
+            found.push((format!("{id:.255}"), owner, "EventSourceArn"));
         } else if owner["Type"] == SAM_FUNCTION {
-            let events = properties["Events"].as_object().into_iter().flatten();
-            for (name, event) in events.filter(|it| it.1["Type"] == "DynamoDB") {
-                let properties = &event["Properties"];
-                found.push((format!("{id:.255}{name:.255}"), properties, &properties["Stream"]));
+            if owner.get("Events").is_some() {
+                name_misplaced(&format!("{id:.255}"), owner, &mut plan.notes);
+            }
+            for (name, event) in properties["Events"].as_object().into_iter().flatten() {
+                let name = format!("{id:.255}{name:.255}");
+                match event["Type"].as_str() {
+                    Some("DynamoDB") => found.push((name, event, "Stream")),
+                    Some(kind) if !kind.to_ascii_lowercase().starts_with("dynamo") => {}
+                    _ => plan
+                        .notes
+                        .push(format!("the event {name} is left out: its Type is not DynamoDB")),
+                }
             }
         }
-        for (name, properties, stream) in found {
+        for (name, declaration, source) in found {
+            name_misplaced(&name, declaration, &mut plan.notes);
+            let properties = &declaration["Properties"];
             let mapping =
-                Mapping { name: &name, resources, owner_id: id, owner, properties, stream };
+                Mapping { name: &name, resources, owner_id: id, owner, properties, source };
             if let Err(why) = mapping.add_to(plan, resolver) {
                 plan.notes.push(format!("the trigger {name} is left out: {why}"));
             }
@@ -131,7 +178,8 @@ struct Mapping<'a> {
     owner: &'a Value,
     owner_id: &'a str,
     properties: &'a Value,
-    stream: &'a Value,
+    /// The property that names the stream.
+    source: &'a str,
 }
 
 impl Mapping<'_> {
@@ -153,10 +201,16 @@ impl Mapping<'_> {
                 "EventSourceArn" | "Stream" | "FunctionName" => true,
                 // These refer to resources that only AWS has.
                 "DestinationConfig" | "KmsKeyArn" | "Tags" => false,
-                _ => set(&mut request, name, &resolver.resolve(value)?)?,
+                _ => {
+                    let value = resolver.resolve(value)?;
+                    if name == "FilterCriteria" {
+                        name_unknown_in_filters(self.name, &value, &mut plan.notes);
+                    }
+                    set(&mut request, name, &value)?
+                }
             };
             if !is_supported {
-                plan.notes.push(format!("{}.{name} is left out: it is not supported", self.name));
+                plan.notes.push(unknown(self.name, name));
             }
         }
         plan.triggers.push(Trigger { request, is_optional: true, ..Trigger::default() });
@@ -173,39 +227,24 @@ impl Mapping<'_> {
 
     /// Returns `None` for other sources, such as queues.
     fn table(&self, resolver: &mut Resolver<'_>) -> Result<Option<String>, String> {
-        match self.referenced(self.stream) {
-            Some((id, it)) if is_table(it) => name_of(id, it, "TableName", resolver).map(Some),
-            Some(_) => Ok(None),
-            None => {
-                let arn = resolver.resolve(self.stream)?;
-                let path = arn.as_str().and_then(|it| it.split_once(":table/"));
-                Ok(path.and_then(|it| it.1.split('/').next()).map(str::to_owned))
-            }
+        let stream = &self.properties[self.source];
+        if stream.is_null() && self.properties.get("SelfManagedEventSource").is_none() {
+            return Err(format!("it has no {}", self.source));
         }
+        let arn = match self.referenced(stream) {
+            Some((id, it)) if is_table(it) => return resolver.name_of(id, "TableName").map(Some),
+            Some((_, it)) if it["Type"] != "AWS::CloudFormation::Stack" => return Ok(None),
+            _ => resolver.resolve(stream)?,
+        };
+        let path = arn.as_str().and_then(|it| it.split_once(":table/"));
+        Ok(path.and_then(|it| it.1.split('/').next()).map(str::to_owned))
     }
 
     fn function(&self, resolver: &mut Resolver<'_>) -> Result<String, String> {
         const NAME: &str = "FunctionName";
         if self.owner["Type"] == SAM_FUNCTION {
-            return name_of(self.owner_id, self.owner, NAME, resolver);
+            return resolver.name_of(self.owner_id, NAME);
         }
-        match self.referenced(&self.properties[NAME]) {
-            Some((id, it)) if it["Type"] == FUNCTION || it["Type"] == SAM_FUNCTION => {
-                name_of(id, it, NAME, resolver)
-            }
-            _ => scalar_text(&resolver.resolve(&self.properties[NAME])?)
-                .ok_or_else(|| format!("it has no {NAME}")),
-        }
+        resolver.function(self.properties.get(NAME).ok_or_else(|| format!("it has no {NAME}"))?)
     }
-}
-
-/// A resource without a name is named after its logical id.
-fn name_of(
-    id: &str,
-    resource: &Value,
-    property: &str,
-    resolver: &mut Resolver<'_>,
-) -> Result<String, String> {
-    let given = resolver.resolve(&resource["Properties"][property])?;
-    Ok(scalar_text(&given).unwrap_or_else(|| format!("{id:.255}")))
 }

@@ -2,39 +2,64 @@
 //!
 //! Scalars stay strings, so that the attribute type `N` and the name `007` keep their meaning.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::str::Chars;
 
 use serde_json::{Map, Value};
 use yaml_rust2::parser::{Event, Parser};
 use yaml_rust2::scanner::TScalarStyle;
 
-use super::{DEPTH_MAX, EXPANSION_BYTES_MAX, VALUE_BYTES};
+use super::{DEPTH_MAX, EXPANSION_BYTES_MAX, VALUE_BYTES, yaml_layout};
+use crate::message::quoted;
 
 struct Reader<'a> {
     parser: Parser<Chars<'a>>,
     anchors: BTreeMap<usize, Value>,
     bytes_left: usize,
     line: usize,
+    notes: Vec<String>,
 }
 
-/// Returns the documents in a text.
-pub(super) fn parse(text: &str) -> Result<Vec<Value>, String> {
-    let (parser, anchors) = (Parser::new_from_str(text), BTreeMap::new());
-    let mut reader = Reader { parser, anchors, bytes_left: EXPANSION_BYTES_MAX, line: 1 };
+/// Returns the documents in a text, and adds a note for each repeated key.
+pub(super) fn parse(text: &str, notes: &mut Vec<String>) -> Result<Vec<Value>, String> {
+    let read = parse_strictly(text, notes);
+    read.or_else(|why| parse_strictly(&yaml_layout::repair(text).ok_or(why)?, notes)).map_err(
+        |why| match text.lines().position(|line| line.starts_with("```")) {
+            Some(at) => format!(
+                "a code fence of Markdown (```) is at line {}. Remove the lines with it",
+                at + 1
+            ),
+            None => why,
+        },
+    )
+}
+
+fn parse_strictly(text: &str, notes: &mut Vec<String>) -> Result<Vec<Value>, String> {
+    let mut reader = Reader {
+        parser: Parser::new_from_str(text),
+        anchors: BTreeMap::new(),
+        bytes_left: EXPANSION_BYTES_MAX,
+        line: 1,
+        notes: Vec::new(),
+    };
     let mut documents = Vec::new();
     loop {
         match reader.event()? {
-            Event::StreamEnd => return Ok(documents),
+            Event::StreamEnd => break,
             Event::DocumentStart => documents.extend(reader.value(0)?),
             _ => {}
         }
     }
+    notes.append(&mut reader.notes);
+    Ok(documents)
 }
 
 impl Reader<'_> {
     fn event(&mut self) -> Result<Event, String> {
-        let (event, marker) = self.parser.next_token().map_err(|why| why.to_string())?;
+        let (event, marker) = self.parser.next_token().map_err(|why| {
+            // The repair of the layout changes columns.
+            format!("{} at line {}", why.info(), why.marker().line())
+        })?;
         self.line = marker.line();
         Ok(event)
     }
@@ -84,9 +109,13 @@ impl Reader<'_> {
     }
 
     fn map(&mut self, depth: usize) -> Result<Value, String> {
-        let mut map = Map::new();
+        let (mut map, mut own_keys) = (Map::new(), BTreeSet::new());
         while let Some(key) = self.value(depth)? {
             let key = key.as_str().map_or_else(|| "null".to_owned(), str::to_owned);
+            if key != "<<" && !own_keys.insert(key.clone()) {
+                let why = format!("only the last value applies: duplicate key {}", quoted(&key));
+                self.notes.push(self.error(&why));
+            }
             let value = self.value(depth)?.unwrap_or_default();
             if key != "<<" {
                 map.insert(key, value);

@@ -3,20 +3,33 @@
 import contextlib
 import json
 import os
+import re
 import select
 import shutil
 import subprocess
 import tempfile
+import warnings
 from collections.abc import Iterator
 from importlib import metadata
 from pathlib import Path
 
-from ._server import FaultKind, RequestError, Server
+from ._server import FaultKind, RequestError, Server, ServerWarning
 
-__all__ = ["FaultKind", "RequestError", "Server", "StartError", "local", "program"]
+__all__ = [
+    "FaultKind",
+    "RequestError",
+    "Server",
+    "ServerWarning",
+    "StartError",
+    "local",
+    "program",
+]
 
 _START_SECONDS = 60
 _STOP_SECONDS = 10
+_LOG_BYTES_MAX = 1 << 20
+# The log's lines about the flags and the files of `stator local`.
+_WARNING = re.compile(r" WARN stator::local\S*: (.*)")
 
 
 class StartError(RuntimeError):
@@ -52,10 +65,13 @@ def local(*arguments: str | Path) -> Iterator[Server]:
             poll = select.poll()
             poll.register(process.stdout, select.POLLIN)
             line = process.stdout.readline() if poll.poll(_START_SECONDS * 1000) else b""
+            # The server writes at the file's position, so the read must not move it.
+            logged = os.pread(log.fileno(), _LOG_BYTES_MAX, 0).decode(errors="replace")
             if not line.startswith(b"{"):
-                log.seek(0)
-                reason = log.read().decode(errors="replace").strip() or "it printed no address"
+                reason = logged.strip() or "it printed no address"
                 raise StartError(f"stator local did not start: {reason}")
+            for warning in _WARNING.findall(logged):
+                warnings.warn(warning, ServerWarning, stacklevel=3)
             ready = json.loads(line)
             yield Server(ready["endpoint"], ready["admin"])
         finally:

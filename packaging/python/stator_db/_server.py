@@ -3,6 +3,7 @@
 import contextlib
 import json
 import os
+import warnings
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from http.client import HTTPConnection
@@ -26,6 +27,10 @@ FaultKind = Literal[
 
 class RequestError(RuntimeError):
     """The server has refused a reset or a fault."""
+
+
+class ServerWarning(UserWarning):
+    """The server has left out a part of `--init`, or a fault has no effect."""
 
 
 @dataclass(frozen=True)
@@ -105,6 +110,9 @@ class Server:
             response = admin.getresponse()
             answer = response.read().decode()
         if response.status == 200:
-            return json.loads(answer)
+            result = json.loads(answer)
+            for warning in result.get("warnings", []):
+                warnings.warn(warning, ServerWarning, stacklevel=3)
+            return result
         reason = json.loads(answer).get("message") if answer.startswith("{") else answer
         raise RequestError(f"{method} {path} got status {response.status}: {reason}")

@@ -3,9 +3,10 @@
 use std::fs::File;
 use std::path::PathBuf;
 
+use stator_files::user_json;
 use stator_proto::policy::{self, policy_of_roles};
 
-use crate::cli::json_argument::{cause, read_all};
+use crate::cli::json_argument::read_all;
 use crate::cli::number;
 use crate::cli::output::{Failure, note};
 
@@ -65,10 +66,10 @@ impl Grant {
                 File::open(file).and_then(read_all).map_err(|it| refused(&it.to_string()))?;
             let text = stator_server::text::decode(bytes).map_err(|why| refused(&why))?;
             let parsed = policy::iam::parse_for_key(&text);
-            let (_, skipped) = parsed.map_err(|error| match cause(&text, None) {
+            let (_, skipped) = parsed.map_err(|error| match user_json::check(&text) {
                 _ if text.trim().is_empty() => refused("the file is empty"),
-                Some(why) => refused(&why),
-                None => refused(error.message()),
+                Err(why) => refused(&why.to_string()),
+                Ok(()) => refused(error.message()),
             })?;
             if !skipped.is_empty() {
                 let services = Vec::from_iter(skipped).join(", ");

@@ -3,7 +3,7 @@
 use stator_client::api::TriggerOptions;
 use stator_server::config::parse_duration;
 
-use crate::cli::json_argument::read_text;
+use crate::cli::json_argument::read_checked;
 use crate::cli::output::Failure;
 
 /// Lambda's value for a limit that is not set.
@@ -73,7 +73,7 @@ impl OptionFlags {
         options.retries_max = self.max_retries;
         options.age_max_s = self.max_age;
         for pattern in &self.filter {
-            options.filters.get_or_insert_default().push(read_text("--filter", pattern)?);
+            options.filters.get_or_insert_default().push(read_checked("--filter", pattern)?);
         }
         Ok(options)
     }

@@ -73,7 +73,7 @@ impl AdminSource for Source {
 
 /// Creates the admin routes of one database, and an endless task for its metrics.
 pub(super) fn routes(node: Arc<NodeParts>, entry: Arc<Entry>) -> (Router, BoxFuture<'static, ()>) {
-    let routes = super::faults::router(&entry)
+    let routes = super::faults::router(entry.clone())
         .merge(super::reset::router(&node, entry.clone()))
         .merge(crate::console::router(entry))
         .merge(super::may_stop::router(node.clone()));

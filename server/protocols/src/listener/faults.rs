@@ -13,26 +13,34 @@ use std::sync::Arc;
 
 use axum::Router;
 use axum::extract::{DefaultBodyLimit, Path, Request, State};
-use axum::http::{StatusCode, header};
+use axum::http::{StatusCode, Uri, header};
 use axum::middleware::{Next, from_fn};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::{delete, get};
 use bytes::Bytes;
 use serde_json::{Value, json};
+use stator_files::user_json;
+use stator_model::{Error, Result};
 use stator_server_control::entry::Entry;
 use stator_server_data::local_faults::{Fault, Faults};
+
+use super::fault_targets::missing_target;
+use super::reset::unknown_parameter;
 
 const BODY_BYTES_MAX: usize = 16 << 10;
 
 /// Other nodes have none of the routes.
-pub(super) fn router(entry: &Entry) -> Router {
-    let Some(faults) = entry.faults() else { return Router::new() };
+pub(super) fn router(entry: Arc<Entry>) -> Router {
+    let Some(faults) = entry.faults().cloned() else { return Router::new() };
+    let post = move |State(faults): State<Arc<Faults>>, uri: Uri, body: Bytes| {
+        add(entry, faults, uri, body)
+    };
     Router::new()
-        .route("/faults", get(list).post(add).delete(clear))
+        .route("/faults", get(list).post(post).delete(clear))
         .route("/faults/{id}", delete(remove))
         .route_layer(DefaultBodyLimit::max(BODY_BYTES_MAX))
         .route_layer(from_fn(refuse_web_pages))
-        .with_state(faults.clone())
+        .with_state(faults)
 }
 
 async fn refuse_web_pages(request: Request, next: Next) -> Response {
@@ -45,27 +53,47 @@ async fn refuse_web_pages(request: Request, next: Next) -> Response {
     next.run(request).await
 }
 
-async fn add(State(faults): State<Arc<Faults>>, body: Bytes) -> Response {
-    match Fault::from_json(&body).and_then(|fault| faults.add(fault)) {
-        Ok(added) => answer(StatusCode::OK, &json!(added)),
+async fn add(entry: Arc<Entry>, faults: Arc<Faults>, uri: Uri, body: Bytes) -> Response {
+    match read_fault(&body).and_then(|fault| faults.add(fault)) {
+        Ok(added) => success(json!(added), &uri, missing_target(&entry, &added.fault).await),
         Err(error) => refusal(StatusCode::BAD_REQUEST, error.message()),
     }
 }
 
-async fn list(State(faults): State<Arc<Faults>>) -> Response {
-    answer(StatusCode::OK, &json!({"faults": faults.list()}))
+fn read_fault(body: &[u8]) -> Result<Fault> {
+    let checked = user_json::check(&String::from_utf8_lossy(body));
+    checked.map_err(|why| Error::validation(format!("invalid fault: {why}")))?;
+    Fault::from_json(body)
 }
 
-async fn clear(State(faults): State<Arc<Faults>>) -> Response {
+async fn list(State(faults): State<Arc<Faults>>, uri: Uri) -> Response {
+    success(json!({"faults": faults.list()}), &uri, None)
+}
+
+async fn clear(State(faults): State<Arc<Faults>>, uri: Uri) -> Response {
     faults.clear();
-    answer(StatusCode::OK, &json!({}))
+    success(json!({}), &uri, None)
 }
 
-async fn remove(State(faults): State<Arc<Faults>>, Path(id): Path<String>) -> Response {
+async fn remove(State(faults): State<Arc<Faults>>, Path(id): Path<String>, uri: Uri) -> Response {
     if id.parse::<u64>().is_ok_and(|id| faults.remove(id)) {
-        return answer(StatusCode::OK, &json!({}));
+        return success(json!({}), &uri, None);
     }
     refusal(StatusCode::NOT_FOUND, "no fault has this id: GET /faults lists them")
+}
+
+/// Adds the warnings to an answer, and logs them.
+fn success(mut body: Value, uri: &Uri, warning: Option<String>) -> Response {
+    let ignored =
+        unknown_parameter(uri).map(|name| format!("the URL's parameter {name} is ignored"));
+    let warnings = Vec::from_iter(ignored.into_iter().chain(warning));
+    for warning in &warnings {
+        tracing::warn!("{warning}");
+    }
+    if !warnings.is_empty() {
+        body["warnings"] = warnings.into();
+    }
+    answer(StatusCode::OK, &body)
 }
 
 fn refusal(status: StatusCode, message: &str) -> Response {

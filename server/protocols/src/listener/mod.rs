@@ -9,6 +9,7 @@ pub mod client;
 pub mod connections;
 mod databases;
 mod date;
+mod fault_targets;
 mod faults;
 mod fuzz;
 mod gauges;

@@ -6,12 +6,13 @@ use std::sync::Arc;
 use axum::Router;
 use axum::body::{Body, to_bytes};
 use axum::extract::State;
-use axum::http::{StatusCode, header};
+use axum::http::{StatusCode, Uri, header};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::post;
 use futures::future::{BoxFuture, join_all};
 use serde::Deserialize;
 use serde_json::json;
+use stator_files::user_json;
 use stator_model::api::{DescribeTimeToLive, ListTables, Operation, TruncateTable};
 use stator_model::{Error, ErrorKind, Request, Result};
 use stator_server_control::entry::Entry;
@@ -20,9 +21,12 @@ use stator_server_data::context::{Caller, REQUEST_TIME_MAX};
 use stator_server_data::routing::answer_of;
 
 use crate::admin::Remote;
+use crate::console::databases::DatabaseChoice;
 
 const BODY_BYTES_MAX: usize = 1 << 20;
 const TABLES_AT_ONCE: usize = 32;
+const DATABASE: &str = "database";
+const BODIES: &str = r#"Send the body {} or {"tables": ["NAME"]}"#;
 
 #[derive(Default, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -62,7 +66,7 @@ async fn truncate(entry: &Entry, name: &str) -> Result<()> {
     }
 }
 
-async fn list(entry: &Entry) -> Result<Vec<String>> {
+pub(super) async fn list(entry: &Entry) -> Result<Vec<String>> {
     let (mut names, mut request) = (Vec::new(), ListTables::default());
     loop {
         let page = call(entry, request.clone()).await?;
@@ -74,7 +78,7 @@ async fn list(entry: &Entry) -> Result<Vec<String>> {
     }
 }
 
-async fn call<O: Operation>(entry: &Entry, request: O) -> Result<O::Answer> {
+pub(super) async fn call<O: Operation>(entry: &Entry, request: O) -> Result<O::Answer> {
     let request: Request = request.into();
     let cx = entry.context(Caller::Embedder, "reset".into(), Some(REQUEST_TIME_MAX));
     answer_of::<O>(entry.answer(&request, 0, &cx).await?)
@@ -98,7 +102,7 @@ async fn respond(State(entry): State<Arc<Entry>>, request: axum::extract::Reques
     } else if !is_near && entry.config().listen.ip().is_loopback() {
         Err(Error::new(ErrorKind::AccessDenied, "Only this machine can use the server's data"))
     } else {
-        read_and_reset(&entry, body).await
+        read_and_reset(&entry, &head.uri, body).await
     };
     let status = match result.as_ref().map_err(Error::kind) {
         Ok(_) => StatusCode::OK,
@@ -109,20 +113,49 @@ async fn respond(State(entry): State<Arc<Entry>>, request: axum::extract::Reques
         Err(_) => StatusCode::SERVICE_UNAVAILABLE,
     };
     let body = match result {
-        Ok(tables) => json!({"tables": tables}),
+        Ok(tables) => {
+            let choice = head.extensions.get::<DatabaseChoice>();
+            let name = choice.map(|it| it.name.clone()).unwrap_or_default();
+            let mut body = json!({"database": name.to_string(), "tables": tables});
+            if choice.is_some() && parameters(&head.uri).next().is_none() {
+                body["warnings"] = json!(["SDKs use other databases: add ?database=KEY_REGION"]);
+            }
+            body
+        }
         Err(error) => json!({"message": error.message()}),
     };
     (status, [(header::CONTENT_TYPE, "application/json")], format!("{body}\n")).into_response()
 }
 
-async fn read_and_reset(entry: &Entry, body: Body) -> Result<Vec<String>> {
-    let invalid = |why: String| {
-        Error::validation(format!(r#"Invalid body: {why}. Send {{}} or {{"tables": ["NAME"]}}"#))
+fn parameters(uri: &Uri) -> form_urlencoded::Parse<'_> {
+    form_urlencoded::parse(uri.query().unwrap_or_default().as_bytes())
+}
+
+/// The quoted name of the first parameter that does not choose the database.
+pub(super) fn unknown_parameter(uri: &Uri) -> Option<String> {
+    let (name, _) = parameters(uri).find(|it| it.0 != DATABASE)?;
+    Some(format!("{:?}", format!("{name:.100}")))
+}
+
+/// An ignored parameter would empty other tables than the caller means.
+fn check_parameters(uri: &Uri) -> Result<()> {
+    let why = if let Some(name) = unknown_parameter(uri) {
+        format!("Unknown parameter {name}: the URL takes only `{DATABASE}`. {BODIES}")
+    } else if parameters(uri).count() > 1 || parameters(uri).any(|it| it.1.is_empty()) {
+        format!("Invalid parameter `{DATABASE}`: expected one name, as in test_us-east-1")
+    } else {
+        return Ok(());
     };
+    Err(Error::validation(why))
+}
+
+async fn read_and_reset(entry: &Entry, uri: &Uri, body: Body) -> Result<Vec<String>> {
+    check_parameters(uri)?;
+    let invalid = |why: String| Error::validation(format!("Invalid body: {why}. {BODIES}"));
     let body = to_bytes(body, BODY_BYTES_MAX).await.map_err(|why| invalid(why.to_string()))?;
-    let Parameters { tables } = match body.trim_ascii() {
-        [] => Parameters::default(),
-        json => serde_json::from_slice(json).map_err(|why| invalid(why.to_string()))?,
+    let Parameters { tables } = match &*String::from_utf8_lossy(body.trim_ascii_end()) {
+        "" => Parameters::default(),
+        json => user_json::read(json).map_err(|why| invalid(why.to_string()))?,
     };
     reset(entry, tables.filter(|names| !names.is_empty())).await
 }

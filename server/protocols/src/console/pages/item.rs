@@ -4,6 +4,7 @@
 
 use maud::html;
 use stator_files::item::{from_dynamodb_json, from_plain_json, is_plain, may_fit, too_large};
+use stator_files::user_json;
 use stator_model::api::{DeleteItem, GetItem, PutItem};
 use stator_model::schema::{KeySchema, KeyType};
 use stator_model::{AttributeValue, EncodedItem, Error, ErrorKind, Item, Result};
@@ -70,7 +71,8 @@ impl Draft<'_> {
         if !may_fit(self.text, 1) {
             return Err(Error::validation(too_large()));
         }
-        let json = parse(self.text.as_bytes())?;
+        let json =
+            user_json::read_value(self.text).map_err(|why| Error::validation(why.to_string()))?;
         let item = if self.is_typed { from_dynamodb_json(&json) } else { from_plain_json(&json) };
         item.map_err(Error::validation)
     }

@@ -3,6 +3,7 @@
 use std::str::FromStr;
 
 use maud::{Markup, html};
+use stator_files::user_json;
 use stator_model::api::{
     CreateTrigger, DeleteTrigger, TriggerDescription, TriggerOptions, UpdateTrigger,
 };
@@ -67,6 +68,10 @@ fn read_options(form: &Form) -> Result<TriggerOptions> {
     options.retries_max = Some(number(form, "retries", UNLIMITED)?);
     options.age_max_s = Some(number(form, "age", UNLIMITED)?);
     let patterns = form.get("filters").lines().map(str::trim).filter(|it| !it.is_empty());
+    for (number, pattern) in (1..).zip(patterns.clone()) {
+        let invalid = |why| Error::validation(format!("Invalid filter pattern {number}: {why}"));
+        user_json::check(pattern).map_err(invalid)?;
+    }
     options.filters = Some(patterns.map(str::to_owned).collect());
     options.reports_item_failures = Some(form.given("reports").is_some());
     options.bisects = Some(form.given("bisects").is_some());

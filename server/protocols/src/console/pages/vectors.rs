@@ -3,12 +3,13 @@
 use maud::{Markup, html};
 use serde_json::Value;
 use stator_files::grid::columns;
+use stator_files::user_json;
 use stator_files::vector::{self, SCORE_COLUMN};
 use stator_model::api::{DescribeVectorIndexes, SearchVectors};
 use stator_model::schema::KeyType;
 use stator_model::vector::VectorIndex;
 use stator_model::{Error, Item, Result};
-use stator_proto::json::{parse, value_to_plain_json};
+use stator_proto::json::value_to_plain_json;
 use stator_server_data::advice::counted;
 use tokio::time::Instant;
 
@@ -132,8 +133,10 @@ fn search_form(form: &Form, table: &str, index: &VectorIndex) -> Markup {
 }
 
 fn read_request(form: &Form, table: &str, index: &VectorIndex) -> Result<SearchVectors> {
-    let near =
-        vector::from_json(&parse(form.get("vector").as_bytes())?).map_err(Error::validation)?;
+    let near = user_json::read_value(form.get("vector"))
+        .map_err(|why| why.to_string())
+        .and_then(|it| vector::from_json(&it))
+        .map_err(Error::validation)?;
     let top = form.given("top").unwrap_or(DEFAULT_TOP).trim().parse::<u32>();
     let top = top.map_err(|_| Error::validation("The number of results must be a whole number"))?;
     let (mut request, mut tests) = (SearchVectors::new(table, &index.name, near, top), Vec::new());

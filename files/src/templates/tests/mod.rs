@@ -1,17 +1,25 @@
+mod properties;
+mod tools;
+
 use proptest::prelude::*;
 use proptest::sample::{Index, select};
 use proptest::test_runner::RngSeed;
 use serde_json::{Value, json};
 
 use super::functions::Resolver;
+use super::stacks::Stacks;
 use super::{Parameters, Plan, fuzz_template, parse, yaml};
 
-const SHOP: &str = include_str!("shop.yaml");
-const TRIGGERS: &str = include_str!("triggers.yaml");
+const SHOP: &str = include_str!("../shop.yaml");
+const TRIGGERS: &str = include_str!("../triggers.yaml");
 
 fn shop(parameters: &[(&str, &str)]) -> Result<Plan, String> {
     let parameters = parameters.iter().map(|it| (it.0.to_owned(), it.1.to_owned())).collect();
     parse(SHOP, false, &parameters).map(Option::unwrap_or_default)
+}
+
+fn read_yaml(text: &str) -> Result<Vec<Value>, String> {
+    yaml::parse(text, &mut Vec::new())
 }
 
 fn names(plan: &Plan) -> Vec<&str> {
@@ -47,7 +55,7 @@ fn mappings_and_events_of_streams_become_triggers() {
     assert_eq!((&*ship.table_name, &*ship.trigger_name), ("orders", "ShipNew"));
     assert!(ship.starts_at_oldest && ship.options.reports_item_failures == Some(true));
     assert_eq!(ship.options.filters, Some(vec![r#"{"eventName": ["INSERT"]}"#.to_owned()]));
-    assert_eq!(plan.notes, ["AuditOrders.DestinationConfig is left out: it is not supported"]);
+    assert_eq!(plan.notes, [super::members::unknown("AuditOrders", "DestinationConfig")]);
 }
 
 #[test]
@@ -57,6 +65,7 @@ fn a_listed_trigger_names_its_mistake() {
         ("URL: u", "unknown property"),
         ("BatchSize: many", "invalid BatchSize"),
         ("FilterCriteria: {Pattern: p}", "invalid FilterCriteria"),
+        ("FilterCriteria: {Filters: [{Pattern: '{} // all'}]}", "a comment starts"),
     ] {
         let text = format!("triggers: [{{TriggerName: ship, {property}}}]");
         let why = parse(&text, false, &Parameters::new()).expect_err(property);
@@ -97,8 +106,11 @@ fn functions_are_evaluated_or_named() {
         ("!If [Loop, a, b]", Err("refers to itself")),
         ("!Cidr [a, b, c]", Err("Fn::Cidr")),
     ] {
-        let value = &yaml::parse(text).expect(text)[0];
-        match (Resolver::new(&template, &Parameters::new()).resolve(value), expected) {
+        let value = &read_yaml(text).expect(text)[0];
+        match (
+            Resolver::new(&template, &Parameters::new(), &Stacks::default()).resolve(value),
+            expected,
+        ) {
             (Ok(found), Ok(expected)) => assert_eq!(found, expected, "{text}"),
             (Err(why), Err(part)) => assert!(why.contains(part), "{text}: {why}"),
             (found, _) => panic!("{text}: {found:?}"),
@@ -112,10 +124,14 @@ fn expansion_is_bounded() {
     let lines: Vec<_> = (1..40).map(|at| format!("- &a{at} [*a{0}, *a{0}]", at - 1)).collect();
     for text in [format!("- &a0 {long}\n{}", lines.join("\n")), "- ".repeat(1000), "&a [*a]".into()]
     {
-        assert!(yaml::parse(&text).is_err(), "{text:.40}");
+        assert!(read_yaml(&text).is_err(), "{text:.40}");
     }
     let doubled = (0..40).fold(json!(long), |it, _| json!({"Fn::Sub": ["${A}${A}", {"A": it}]}));
-    assert!(Resolver::new(&Value::Null, &Parameters::new()).resolve(&doubled).is_err());
+    assert!(
+        Resolver::new(&Value::Null, &Parameters::new(), &Stacks::default())
+            .resolve(&doubled)
+            .is_err()
+    );
 }
 
 #[test]
@@ -141,7 +157,7 @@ fn a_folder_is_sorted_into_definitions_and_data() {
     }
     write("z.json", "// A comment\n{\"KeySchema\": []}");
     let why = read("z.json").expect_err("a comment");
-    assert!(why.contains("invalid JSON") && why.contains("line 1"), "{why}");
+    assert!(why.contains("a comment starts at line 1"), "{why}");
 }
 
 #[test]
@@ -168,9 +184,9 @@ proptest! {
 
     #[test]
     fn a_changed_template_never_panics(
-        template in select(vec![SHOP, TRIGGERS]),
+        template in select(vec![SHOP, TRIGGERS, tools::DATA_STACK, tools::SERVICE]),
         at in any::<Index>(),
-        word in select(vec!["[]", "{}", "~", "!Ref Orders", "!Sub ${", "*units", "!If []", "é", ":"]),
+        word in select(vec!["[]", "{}", "~", "!Ref Orders", "!Sub ${", "*units", "!If []", "é", ":", "[", "'", "${self:custom}"]),
     ) {
         let mut lines: Vec<String> = template.lines().map(str::to_owned).collect();
         let line = at.get_mut(&mut lines);
@@ -181,6 +197,6 @@ proptest! {
     #[test]
     fn json_means_the_same_as_yaml(map in prop::collection::btree_map("[a-z]{1,4}", "[ -~é]{0,9}", 0..5)) {
         let value = json!([map]);
-        prop_assert_eq!(yaml::parse(&value.to_string()), Ok(vec![value]));
+        prop_assert_eq!(read_yaml(&value.to_string()), Ok(vec![value]));
     }
 }

@@ -1,0 +1,182 @@
+//! What CDK, the Serverless Framework and the AWS CLI write.
+
+use serde_json::{Value, json};
+
+use super::{Parameters, Plan, SHOP, names, parse};
+
+pub(super) const DATA_STACK: &str = "
+Resources:
+  Changes: {Type: AWS::Kinesis::Stream}
+  Orders:
+    Type: AWS::DynamoDB::GlobalTable
+    Properties:
+      TableName: orders
+      AttributeDefinitions: [{AttributeName: id, AttributeType: S}]
+      KeySchema: [{AttributeName: id, KeyType: HASH}]
+      GlobalSecondaryIndexes: [{IndexName: by-id, Projection: {ProjectionType: ALL}}]
+      WriteOnDemandThroughputSettings: {MaxWriteRequestUnits: 2}
+      Replicas:
+        - Region: !Ref AWS::Region
+          DeletionProtectionEnabled: true
+          PointInTimeRecoverySpecification: {PointInTimeRecoveryEnabled: true}
+          ReadOnDemandThroughputSettings: {MaxReadRequestUnits: 1}
+          Tags: [{Key: team, Value: shop}]
+          KinesisStreamSpecification: {StreamArn: !GetAtt Changes.Arn}
+          GlobalSecondaryIndexes:
+            - {IndexName: by-id, ContributorInsightsSpecification: {Enabled: true}}
+Outputs:
+  Stream:
+    Value: !GetAtt Orders.StreamArn
+    Export: {Name: 'Data:Stream'}
+";
+
+pub(super) const SERVICE: &str = "
+service: shop
+provider:
+  name: aws
+  stage: ${opt:stage, 'dev'}
+  environment:
+    TABLE: ${self:service}-${self:custom.names.${sls:stage}, 'other'}
+custom:
+  names: {dev: orders}
+  secret: ${ssm:/secret}
+functions:
+  ship: {events: [{stream: {type: dynamodb}}]}
+resources:
+  - ${file(queues.yml)}
+  - Resources:
+      Orders:
+        Type: AWS::DynamoDB::Table
+        Properties:
+          TableName: !Sub ${self:provider.environment.TABLE}-${AWS::Region}
+          KeySchema: [{AttributeName: id, KeyType: HASH}]
+          TableClass: ${self:custom.secret}
+";
+
+fn read_folder(files: &[(&str, &str)]) -> Result<Plan, String> {
+    let folder = tempfile::tempdir().expect("a folder");
+    for (name, text) in files {
+        std::fs::write(folder.path().join(name), text).expect(name);
+    }
+    Plan::read(&[folder.path().to_owned()], &Parameters::new())
+}
+
+fn json_of(text: &str) -> Value {
+    text.parse().expect("JSON")
+}
+
+#[test]
+fn the_settings_of_one_replica_apply() {
+    let other = DATA_STACK.replace("Replicas:", "Replicas:\n        - {Region: eu-west-1}");
+    for (text, notes) in [(DATA_STACK, 0), (other.as_str(), 1)] {
+        let plan = parse(text, false, &Parameters::new()).expect("valid").expect("a template");
+        assert_eq!(plan.notes.len(), notes, "{:?}", plan.notes);
+        let request = json_of(&plan.tables[0].request);
+        assert_eq!(request["DeletionProtectionEnabled"], true);
+        assert_eq!(request["Tags"], json!([{"Key": "team", "Value": "shop"}]));
+        let limits = json!({"MaxReadRequestUnits": 1, "MaxWriteRequestUnits": 2});
+        assert_eq!(request["OnDemandThroughput"], limits);
+        let [recovery, insights, kinesis] = &plan.tables[0].updates[..] else { panic!("{plan:?}") };
+        assert_eq!(recovery.0, "UpdateContinuousBackups");
+        assert_eq!(json_of(&insights.1)["IndexName"], "by-id");
+        let arn = "arn:aws:kinesis:us-east-1:000000000000:stream/Changes";
+        assert_eq!(json_of(&kinesis.1), json!({"TableName": "orders", "StreamArn": arn}));
+    }
+}
+
+#[test]
+fn a_mapping_finds_its_stream_and_function_in_the_output_of_cdk() {
+    const FOREIGN: &str = "arn:aws:lambda:us-east-1:123456789012:function:other:live";
+    for (function, expected) in [
+        ("!Ref Live", "Ship"),
+        ("!Ref Version", "Ship"),
+        ("!Join ['', [!Select [6, !Split [':', !Ref Live]], ':live']]", "Ship"),
+        ("!Join [':', [!GetAtt Ship.Arn, !GetAtt Version.Version]]", "Ship"),
+        ("!ImportValue Alias", "Ship"),
+        (FOREIGN, FOREIGN),
+    ] {
+        let app = format!(
+            "Resources:
+  Ship: {{Type: AWS::Lambda::Function}}
+  Version: {{Type: AWS::Lambda::Version, Properties: {{FunctionName: !Ref Ship}}}}
+  Live: {{Type: AWS::Lambda::Alias, Properties: {{FunctionName: !Ref Ship, Name: live}}}}
+  Data: {{Type: AWS::CloudFormation::Stack, Metadata: {{'aws:asset:path': Data.yaml}}}}
+  Mapping:
+    Type: AWS::Lambda::EventSourceMapping
+    Properties:
+      EventSourceArn: !ImportValue Again
+      FunctionName: {function}
+Outputs:
+  Alias: {{Value: !Ref Live, Export: {{Name: Alias}}}}
+  Again: {{Value: !ImportValue 'Data:Stream', Export: {{Name: Again}}}}"
+        );
+        let tree = format!("{{\"AWS::\": \"{}\"}}", "x".repeat(4 << 20));
+        let plan = read_folder(&[
+            ("App.yaml", &app),
+            ("Data.yaml", DATA_STACK),
+            ("Empty.template.json", r#"{"Resources": {"A": {"Type": "AWS::CDK::Metadata"}}}"#),
+            ("Empty.assets.json", "{}"),
+            ("manifest.json", "{}"),
+            ("tree.json", &tree),
+        ]);
+        let plan = plan.expect(function);
+        assert_eq!(plan.notes, [""; 0], "{function}");
+        let request = &plan.triggers[0].request;
+        assert_eq!(
+            (&*request.table_name, request.options.function.as_deref()),
+            ("orders", Some(expected))
+        );
+    }
+}
+
+#[test]
+fn a_service_of_the_serverless_framework_has_its_tables() {
+    let read = |text: &str, stage: &[&str]| {
+        let given = stage.iter().map(|it| ("opt:stage".to_owned(), (*it).to_owned()));
+        parse(text, false, &given.collect()).map(Option::unwrap_or_default)
+    };
+    let plan = read(SERVICE, &[]).expect("valid");
+    assert_eq!(names(&plan), ["shop-orders-us-east-1"]);
+    for (note, part) in plan.notes.iter().zip(["file(queues.yml)", "events of ship", "ssm:/secret"])
+    {
+        assert!(note.contains(part) && note.contains("serverless package"), "{note}");
+    }
+    assert_eq!(plan.notes.len(), 3);
+    assert_eq!(names(&read(SERVICE, &["prod"]).expect("valid")), ["shop-other-us-east-1"]);
+
+    let circular = SERVICE.replace("dev: orders", "dev: '${self:provider.environment.TABLE}'");
+    assert!(read(&circular, &[]).expect_err("a loop").contains("refers to itself"));
+    let doubling = SERVICE.replace("dev: orders", "dev: ['${self:custom}', '${self:custom}']");
+    assert!(format!("{:?}", read(&doubling, &[])).contains("expand too far"));
+    // A project's folder may have a service beside the definitions for its tests.
+    let repeated =
+        SERVICE.replace("!Sub ${self:provider.environment.TABLE}-${AWS::Region}", "Users");
+    for text in [circular, repeated] {
+        let plan = read_folder(&[("serverless.yml", &text), ("shop.yml", SHOP)]).expect("valid");
+        assert_eq!(names(&plan), ["orders-test", "Users"]);
+    }
+}
+
+#[test]
+fn a_description_becomes_a_request() {
+    let keys = json!([{"AttributeName": "id", "KeyType": "HASH"}]);
+    let units =
+        json!({"NumberOfDecreasesToday": 0, "ReadCapacityUnits": 0, "WriteCapacityUnits": 0});
+    let table = json!({
+        "TableName": "orders", "KeySchema": keys, "TableStatus": "ACTIVE", "ItemCount": 3,
+        "ProvisionedThroughput": units, "BillingModeSummary": {"BillingMode": "PAY_PER_REQUEST"},
+        "GlobalSecondaryIndexes": [{"IndexName": "i", "IndexArn": "a", "ProvisionedThroughput": units}],
+        "TableClassSummary": {"TableClass": "STANDARD"}, "Replicas": [],
+    });
+    let expected = json!({
+        "TableName": "orders", "KeySchema": keys, "BillingMode": "PAY_PER_REQUEST",
+        "GlobalSecondaryIndexes": [{"IndexName": "i"}], "TableClass": "STANDARD",
+    });
+    for document in [json!({"Table": table}), json!([{"TableDescription": table}]), table] {
+        for is_json in [true, false] {
+            let plan = parse(&document.to_string(), is_json, &Parameters::new());
+            let plan = plan.expect("valid").expect("a table");
+            assert_eq!((json_of(&plan.tables[0].request), plan.notes), (expected.clone(), vec![]));
+        }
+    }
+}
