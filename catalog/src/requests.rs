@@ -12,7 +12,6 @@ use crate::records::{
     CATALOG_NAME, PartitionRecord, TableRecord, layout_of, number, partitions_to_value, record_key,
 };
 use crate::regions::RegionRecord;
-use crate::saved::RecordKind;
 use crate::splits::SplitState;
 
 fn name() -> String {
@@ -31,7 +30,6 @@ pub fn create(item: &Item) -> PutItem {
 
 /// Writes a record, and replaces an existing one.
 pub fn put(item: &Item) -> PutItem {
-    debug_assert!(RecordKind::of(item).is_some(), "add this kind to `RecordKind`: {item:?}");
     PutItem { table_name: name(), item: EncodedItem::encode(item), ..PutItem::default() }
 }
 

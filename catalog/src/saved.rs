@@ -74,7 +74,7 @@ impl RecordKind {
         None
     }
 
-    pub(crate) fn of(item: &Item) -> Option<Self> {
+    pub fn of(item: &Item) -> Option<Self> {
         Self::named(Fields(item).text("kind").ok()?)
     }
 

@@ -131,6 +131,6 @@ mod tests {
             a.of(1, AT, &change(100, "l")),
         ];
         assert_eq!(BTreeSet::from_iter(&ids).len(), ids.len());
-        assert_eq!(ids[0], "GOLDEN");
+        assert_eq!(ids[0], "dbf053192257ae4a89069d739d096e7000000003");
     }
 }

@@ -25,7 +25,7 @@ fn a_table_follows_its_label_and_its_leader_zone() {
     let run = |line: &str| database.run(&Vec::from_iter(line.split(' ')));
     let status =
         || -> Value { serde_json::from_str(&run("status -o json").out).unwrap_or_default() };
-    assert!(run("admin zones strict").refused(1).contains("zones"));
+    assert!(run("admin zones strict").refused(1).contains("in a zone other than a"));
     assert_eq!(run("admin zones").ok(), "best-effort\n");
 
     let join = first.endpoint().replace("http://", "--join ");

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use serde_json::json;
+use serde_json::{Value, json};
 use stator_test_support::cluster::cluster;
 use stator_test_support::process::{Database, Running, directory, eventually, serve, texts};
 use tempfile::TempDir;
@@ -82,7 +82,7 @@ fn has_alarm(database: &Database, text: &str) -> bool {
 fn a_stuck_index_shows_everywhere_but_stops_no_upgrade() {
     let faults = Faults::new();
     let (node, database) = faults.serve(&[]);
-    run(&database, "table update music --add-global-index by-year=year:N --wait");
+    run(&database, "table update music --add-index by-year=year:N --wait");
     faults.stop("index");
     let (admin, mut numbers) = (Port::of(&node, "admin"), 0..);
     let stuck = "the index by-year of music is stuck";
@@ -99,8 +99,9 @@ fn a_stuck_index_shows_everywhere_but_stops_no_upgrade() {
     assert!(work.iter().any(|it| it["name"] == "by-year" && it["state"] == "stuck"), "{status}");
     assert_eq!(admin.get("/readyz").status, 200);
     assert!(!admin.get("/may-stop").body.contains("stuck"));
-    faults.stop("");
-    database.wait_until_healthy();
+    // A split needs the index to catch up.
+    run(&database, "table split music");
+    faults.check(&database, "index", |_| (), "the split of music");
     assert!(node.has_printed("background work is stuck"));
 }
 
@@ -113,7 +114,7 @@ fn stopped_rounds_and_a_stopped_supervisor_are_named() {
     }
     faults.stop("the supervisor of leaders");
     assert!(eventually(|| node.has_printed("the supervisor of leaders")));
-    run(&database, "table update music --add-global-index late=year:N");
+    run(&database, "table update music --add-index late=year:N");
     faults.check(&database, "the supervisor of leaders", |_| (), "the index late of music");
 }
 
@@ -153,14 +154,19 @@ fn stopped_uploads_restores_and_exports_are_named() {
     let mut restore = database.start(&["restore", "--backup", "first", "--as", "copy"]);
     faults.check(&database, "archive", |_| (), "the restore of copy");
     assert!(restore.wait().expect("it ends").success());
-    let job = "the control of exports and imports";
-    faults.check(&database, job, |_| (), job);
+    faults.stop("archive");
+    assert!(eventually(|| has_alarm(&database, "the upload of music is stuck")));
+    let mut export = database.start(&["export", "music", "--to", "lake"]);
+    assert!(eventually(|| has_alarm(&database, "ALARM: the export ")));
+    faults.stop("");
+    export.wait().expect("it ends");
+    database.wait_until_healthy();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_stopped_trigger_is_named_and_a_paused_one_only_near_its_loss() {
+async fn a_stopped_trigger_is_named() {
     let (faults, endpoint) = (Faults::new(), Endpoint::start().await);
-    let (_node, database) = faults.serve(&["--trigger-hosts=127.0.0.1", "--stream-retention=24s"]);
+    let (_node, database) = faults.serve(&["--trigger-hosts=127.0.0.1"]);
     let url = &endpoint.url;
     run(&database, &format!("trigger create music ship --url {url}/ship --call-timeout 1s"));
     faults.check(
@@ -169,18 +175,59 @@ async fn a_stopped_trigger_is_named_and_a_paused_one_only_near_its_loss() {
         |number| put(&database, number),
         "the trigger ship of music",
     );
+}
 
-    run(&database, "trigger pause music ship");
-    put(&database, 0);
-    let mut states = Vec::new();
-    assert!(eventually(|| {
+#[test]
+fn a_paused_trigger_is_an_alarm_only_near_a_loss() {
+    let start = |faults: &Faults, limit: &str| {
+        let (node, database) = faults.serve(&["--trigger-hosts=127.0.0.1", limit]);
+        run(&database, "trigger create music ship --url http://127.0.0.1:9/ --paused");
+        (node, database)
+    };
+    let report = |database: &Database, state: &str| {
         let status = database.run(&["status", "--output", "json"]).json();
-        let work = status["work"].as_array().expect("a list");
-        states.extend(work.iter().filter(|it| it["name"] == "ship").map(|it| it["state"].clone()));
-        ["near_loss", "lost"].iter().any(|state| states.last().is_some_and(|it| it == state))
-    }));
-    assert!(states.iter().all(|it| it != "stuck"), "{states:?}");
-    assert!(eventually(|| has_alarm(&database, "the trigger ship of music has lost changes")));
+        let mut work = status["work"].as_array().expect("a list").iter();
+        work.find(|it| it["name"] == "ship" && it["state"] == state).cloned()
+    };
+    let faults = Faults::new();
+    let (_node, database) = start(&faults, "--change-log-budget=1MiB");
+    for number in 1..=9 {
+        let item = json!({"id": number.to_string(), "text": "x".repeat(100_000)});
+        database.run(&["item", "put", "music", "--item", &item.to_string()]).ok();
+        if number == 7 {
+            let is_old = |it: Value| it["workers"] == 1 && it["lag_ms"].as_u64() > Some(5000);
+            assert!(eventually(|| report(&database, "paused").is_some_and(is_old)));
+        }
+    }
+    assert!(eventually(|| has_alarm(&database, "the trigger ship of music lags by")));
+
+    // Without trimming, the state before the loss lasts.
+    let faults = Faults::new();
+    faults.stop("the trimming of changes");
+    let (_node, database) = start(&faults, "--stream-retention=8s");
+    put(&database, 0);
+    assert!(eventually(|| report(&database, "near_loss").is_some()));
+    assert!(report(&database, "near_loss").is_some_and(|it| it["lag_ms"].as_u64() >= Some(6000)));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn an_abandoned_batch_and_an_ended_trigger_are_alarms_until_they_are_resolved() {
+    let (faults, endpoint) = (Faults::new(), Endpoint::start().await);
+    let (_node, database) = faults.serve(&["--trigger-hosts=127.0.0.1"]);
+    let url = &endpoint.url;
+    run(&database, &format!("trigger create music ship --url {url}/picky --max-retries 0"));
+    run(&database, r#"item put music --item {"id":"bad"}"#);
+    let is_lost = || has_alarm(&database, "ship of music has lost changes (1 batch abandoned)");
+    assert!(eventually(is_lost));
+    run(&database, "table split music --wait");
+    assert!(eventually(is_lost));
+    run(&database, "trigger resend music ship --discard --yes");
+    database.wait_until_healthy();
+
+    run(&database, "table update music --stream off");
+    assert!(eventually(|| has_alarm(&database, "ship of music gets no changes")));
+    run(&database, "trigger delete music ship --yes");
+    database.wait_until_healthy();
 }
 
 #[test]
@@ -196,7 +243,7 @@ fn a_stopped_feed_to_a_region_is_named() {
 }
 
 #[test]
-fn a_stopped_snapshot_is_named() {
+fn a_stopped_snapshot_and_a_stopped_move_are_named() {
     let faults = Faults::new();
     let (first, database) = faults.serve(&[]);
     faults.stop("the sending of snapshots");
@@ -206,7 +253,8 @@ fn a_stopped_snapshot_is_named() {
         command.arg(format!("--join={}", Port::of(&first, "endpoint").0));
         Running::start(command)
     });
-    faults.check(&database, "the sending of snapshots", |_| (), "a snapshot of music");
+    assert!(eventually(|| has_alarm(&database, "a snapshot of music is stuck")));
+    faults.check(&database, "the moves of replicas", |_| (), "a move of a replica of music");
 }
 
 #[test]

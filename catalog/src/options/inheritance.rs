@@ -48,6 +48,7 @@ impl TableOptions {
             rest,
             class,
             tags,
+            stream_tags,
             policies,
             backup_schedule,
             // The new table has no earlier moments.
@@ -70,7 +71,8 @@ impl TableOptions {
             Heir::Copy => copy,
             Heir::Successor { streams } => {
                 let policies = for_new_stream(policies, streams);
-                Self { class, tags, policies, backup_schedule, ..copy }
+                let stream_tags = for_new_stream(stream_tags, streams);
+                Self { class, tags, stream_tags, policies, backup_schedule, ..copy }
             }
         }
     }

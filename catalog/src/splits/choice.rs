@@ -189,9 +189,23 @@ impl Chooser {
                 hot.median
             ));
         }
+        self.refusal(table, timing).or_else(|| {
+            let hash = table.partitions.iter().find_map(|it| self.large_keys.get(&it.group))?;
+            (!table.lineage.state.is_manual).then(|| {
+                format!(
+                    "one partition key of table {name} (hash {hash:016x}) makes its partition too \
+                     large, and no split can divide it: spread its items over more keys"
+                )
+            })
+        })
+    }
+
+    /// Describes the lasting refusal of a split that a table needs.
+    pub fn refusal(&self, table: &TableRecord, timing: &SplitTiming) -> Option<String> {
+        let name = &table.name;
         let reserved = table.lineage.state.reservations.iter().map(|it| (it.parent, it.reason));
         let needed = self.needed(table).into_iter().map(|it| (it.parent, it.reason));
-        let refused = needed.chain(reserved).find_map(|(parent, reason)| {
+        needed.chain(reserved).find_map(|(parent, reason)| {
             let why = match obstacle(table, reason, timing) {
                 Some(it @ (Obstacle::FixedStream | Obstacle::PartitionLimit))
                     if reason != SplitReason::Command =>
@@ -211,15 +225,6 @@ impl Chooser {
                 }
             };
             Some(format!("table {name} cannot split by {}: {why}", reason.name()))
-        });
-        refused.or_else(|| {
-            let hash = table.partitions.iter().find_map(|it| self.large_keys.get(&it.group))?;
-            (!table.lineage.state.is_manual).then(|| {
-                format!(
-                    "one partition key of table {name} (hash {hash:016x}) makes its partition too \
-                     large, and no split can divide it: spread its items over more keys"
-                )
-            })
         })
     }
 

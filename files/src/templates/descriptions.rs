@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use super::{Properties, scalar_text};
 
 /// The members that report a state, at any depth.
-const STATE: [&str; 19] = [
+const STATE: [&str; 20] = [
     "Backfilling",
     "CreationDateTime",
     "GlobalTableSettingsReplicationMode",
@@ -25,6 +25,7 @@ const STATE: [&str; 19] = [
     "TableId",
     "TableSizeBytes",
     "TableStatus",
+    "TableThroughputModeSummary",
 ];
 
 /// The description in a document, with or without the member around it.
@@ -53,16 +54,19 @@ pub(super) fn request_of(description: &Properties) -> Value {
     Value::Object(table)
 }
 
-/// Removes the state, and what CreateTable refuses: empty lists, and the throughput 0 that stands
-/// for on-demand billing.
+/// Removes the state, and what CreateTable refuses: empty parts, the throughput 0 that stands for
+/// on-demand billing, and the limit -1 that stands for no limit.
 fn clean(value: &mut Value) {
     match value {
         Value::Array(list) => list.iter_mut().for_each(clean),
         Value::Object(map) => map.retain(|name, it| {
             clean(it);
-            !STATE.contains(&name.as_str())
-                && !it.as_array().is_some_and(Vec::is_empty)
-                && scalar_text(&it["ReadCapacityUnits"]).is_none_or(|units| units != "0")
+            let is_dropped = STATE.contains(&name.as_str())
+                || it.as_array().is_some_and(Vec::is_empty)
+                || it.as_object().is_some_and(Properties::is_empty)
+                || name.starts_with("Max") && scalar_text(it).is_some_and(|limit| limit == "-1")
+                || scalar_text(&it["ReadCapacityUnits"]).is_some_and(|units| units == "0");
+            !is_dropped
         }),
         _ => {}
     }

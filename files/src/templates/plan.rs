@@ -38,7 +38,7 @@ impl Plan {
             }
             match read_definitions(&file, parameters).map_err(|why| located(&file, &why))? {
                 Some(found) => {
-                    definitions.push((found.is_incidental && !paths.contains(&file), found, file))
+                    definitions.push((found.is_incidental && !paths.contains(&file), found, file));
                 }
                 None => others.push(file),
             }

@@ -122,7 +122,9 @@ pub(super) fn add_tables(
 
 /// The note for an entry of `Resources` that is not a table, but may stand for one.
 fn note_on_other(id: &str, resource: &Value, stacks: &Stacks) -> Option<String> {
-    let why = match (resource["Type"].as_str(), resource[UNRESOLVED].as_str()) {
+    let unresolved =
+        resource[UNRESOLVED].as_str().or_else(|| resource["Type"][UNRESOLVED].as_str());
+    let why = match (resource["Type"].as_str(), unresolved) {
         _ if id.starts_with("Fn::") => {
             return Some(format!("{id} is not supported, so its tables are left out"));
         }

@@ -71,7 +71,7 @@ impl Scanner {
             }
             match letter {
                 '\\' if self.quote == Some('"') => {
-                    self.output.extend(letters.next().map(|it| it.1))
+                    self.output.extend(letters.next().map(|it| it.1));
                 }
                 _ if self.quote == Some(letter) => self.quote = None,
                 _ if self.quote.is_some() => {}

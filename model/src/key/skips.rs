@@ -9,6 +9,7 @@ use bytes::Bytes;
 
 use super::Key;
 use crate::codec::EncodedItem;
+use crate::codec::stored::Malformed;
 use crate::error::{ErrorKind, Result};
 use crate::schema::{GlobalIndex, KeyAttribute};
 use crate::value::AttributeValue;
@@ -55,22 +56,22 @@ impl GlobalIndex {
     /// # Errors
     /// The item is malformed.
     pub fn fit(&self, item: &EncodedItem) -> Result<IndexFit> {
-        if let Some(has_entry) = self.has_entry(item)? {
-            return Ok(if has_entry { IndexFit::Indexed } else { IndexFit::Absent });
-        }
+        let mut has_all = true;
         for name in self.required_attributes() {
-            if item.attribute(&name)?.is_none() {
-                return Ok(IndexFit::AbsentAndInvalid);
-            }
+            has_all &= item.as_stored().find(name.as_bytes()).map_err(Malformed::error)?.is_some();
         }
-        Ok(IndexFit::Skipped)
+        Ok(match (has_all, self.is_valid(item)?) {
+            (true, true) => IndexFit::Indexed,
+            (false, true) => IndexFit::Absent,
+            (false, false) => IndexFit::AbsentAndInvalid,
+            (true, false) => IndexFit::Skipped,
+        })
     }
 
-    /// `None` if a value is invalid.
-    fn has_entry(&self, item: &EncodedItem) -> Result<Option<bool>> {
+    fn is_valid(&self, item: &EncodedItem) -> Result<bool> {
         match self.key_of(&Key::new(Bytes::new(), 0), item) {
-            Err(error) if error.kind() == ErrorKind::Validation => Ok(None),
-            key => Ok(Some(key?.is_some())),
+            Err(error) if error.kind() == ErrorKind::Validation => Ok(false),
+            key => key.map(|_| true),
         }
     }
 
@@ -81,7 +82,7 @@ impl GlobalIndex {
     /// The item is malformed.
     pub fn skip_reason(&self, item: &EncodedItem) -> Result<String> {
         for name in self.checked_attributes() {
-            if self.has_entry(&item.select(&[name.as_str()].into())?)?.is_none()
+            if !self.is_valid(&item.select(&[name.as_str()].into())?)?
                 && let Some(value) = item.attribute(&name)?
             {
                 return Ok(format!("the attribute {name} {}", self.fault_of(&name, &value)));
@@ -105,7 +106,9 @@ impl GlobalIndex {
             };
         }
         let type_of = |key: &KeyAttribute| key.key_type.attribute_type().name();
-        match (self.keys().filter(|key| key.name == name).last().map(type_of), value) {
+        let filters = self.to_vector().map(|it| it.filters).unwrap_or_default();
+        let declared = self.keys().chain(&filters).filter(|key| key.name == name).last();
+        match (declared.map(type_of), value) {
             (Some(expected), _) if expected != value.type_name() => wrong_type(expected),
             (_, AttributeValue::S(text)) if text.is_empty() => "is empty".to_owned(),
             (_, AttributeValue::B(bytes)) if bytes.is_empty() => "is empty".to_owned(),

@@ -40,6 +40,8 @@ const PAUSE_MIN: Duration = Duration::from_millis(50);
 const PAUSE_MAX: Duration = Duration::from_secs(2);
 /// The most partitions of a node that hold an object in memory at a time, for each kind of work.
 const AT_ONCE: usize = 4;
+/// Distinguishes the wait for a copy from that for an upload of changes.
+const BASE_WORKER: u64 = 1;
 
 /// When and in which portions a node uploads.
 #[derive(Clone, Copy, Debug)]
@@ -91,6 +93,8 @@ pub struct Archives {
     problems: Mutex<BTreeMap<GroupId, String>>,
     /// The last restorable moment of each archived partition.
     latest: Mutex<BTreeMap<GroupId, u64>>,
+    /// The runs that the current copy of each partition has uploaded.
+    base_chunks: Mutex<BTreeMap<GroupId, u64>>,
     has_work: Notify,
     uploads: Semaphore,
     bases: Semaphore,
@@ -109,6 +113,7 @@ impl Archives {
             latest: Mutex::default(),
             wanted: Mutex::default(),
             problems: Mutex::default(),
+            base_chunks: Mutex::default(),
             has_work: Notify::new(),
             uploads: Semaphore::new(AT_ONCE),
             bases: Semaphore::new(1),
@@ -171,6 +176,7 @@ impl Duty for ArchiveDuty {
 
     fn observe(&self, replica: &Replica, settings: &Settings, all: &mut Vec<Work>) {
         all.extend(self.pending(replica, settings));
+        all.extend(self.pending_base(replica, settings));
     }
 
     fn after_poll(&self, led: &LedPartitions) {
@@ -179,6 +185,7 @@ impl Duty for ArchiveDuty {
         let works = |group: &GroupId| led.get(group).is_some_and(|it| it.runs(TASK));
         archives.problems.lock().retain(|group, _| works(group));
         archives.latest.lock().retain(|group, _| works(group));
+        archives.base_chunks.lock().retain(|group, _| works(group));
         let oldest_ms = archives.latest.lock().values().copied().min().unwrap_or(u64::MAX);
         let age = Duration::from_millis(node.runtime.clock.wall_ms().saturating_sub(oldest_ms));
         node.recorder.archive(ArchiveEvent::Age(age));

@@ -26,7 +26,7 @@ use stator_storage::partition::{ArchiveStep, ChangeLog, Closed, PartitionOutcome
 
 use self::handover::ParentProgress;
 use super::reading::{self, NextChanges};
-use super::{ArchiveEvent, Failure, Leader, PAUSE_MIN, POLL_INTERVAL};
+use super::{ArchiveEvent, BASE_WORKER, Failure, Leader, PAUSE_MIN, POLL_INTERVAL};
 use crate::bulk;
 use crate::runtime::{Instant, until};
 use crate::work::WorkKind;
@@ -118,7 +118,11 @@ impl Uploader {
                 };
                 let Some(range) = rest else { return self.complete_base(leader, archive).await };
                 // Changes are uploaded in time, however many partitions wait for their turn.
-                let turn = until(has_work, archives.bases.acquire());
+                let (queues, worker) = (
+                    &leader.upkeep.node.replicas.work.queues,
+                    (WorkKind::Archive, group, BASE_WORKER),
+                );
+                let turn = until(has_work, queues.wait(worker, archives.bases.acquire()));
                 let Some(_permit) = runtime.timeout(left, turn).await.flatten() else {
                     return Ok(());
                 };
@@ -204,6 +208,8 @@ impl Uploader {
             copy.base.chunks.push(Chunk { object, items: items.count, last_hash });
         }
         copy.rest = items.rest;
+        let chunks = copy.base.chunks.len() as u64;
+        leader.archives.base_chunks.lock().insert(leader.replica.spec.group, chunks);
         Ok(())
     }
 

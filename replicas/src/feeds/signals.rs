@@ -11,8 +11,10 @@ use super::FeedProgress;
 use super::progress::Receiver;
 use crate::{Clock, Replica};
 
-/// An index has a backlog if it lags by more than this, and readers have waited as long in vain.
+/// An index has a backlog if it lags by more than this, and readers have waited for `STALL_MS`.
 const BACKLOG_MS: u64 = 1000;
+/// A reader waits this long for an index that splits.
+const STALL_MS: u64 = 3000;
 /// A failed wait is forgotten if no reader follows within this time.
 const STALL_KEPT_MS: u64 = 5000;
 
@@ -125,7 +127,7 @@ impl FeedProgress {
                     let now_ms = clock.wall_ms();
                     let waited_ms = signals.stalls.lock().extend(index, targets.len(), now_ms);
                     let lag_ms = oldest_ms.map_or(0, |ms| now_ms.saturating_sub(ms));
-                    if lag_ms.min(waited_ms) > BACKLOG_MS {
+                    if lag_ms > BACKLOG_MS && waited_ms > STALL_MS {
                         return false;
                     }
                 }

@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
+use stator_storage::partition::change_log;
 use stator_storage::partition::trigger::{Trigger, TriggerStage};
-use stator_storage::partition::{ChangeLog, change_log};
 
 use super::TriggerDuty;
 use crate::Replica;
@@ -31,8 +31,7 @@ impl TriggerDuty {
         work.oldest_ms = oldest.ok().flatten();
         let lag_ms = work.oldest_ms.map_or(0, |ms| clock.wall_ms().saturating_sub(ms));
         let by_age = u128::from(lag_ms) * 100 / retention.age.as_millis().max(1);
-        let log = ChangeLog::read(engine, group).unwrap_or_default();
-        let by_size = budget_percent(log, trigger.next, applied, retention.budget_bytes);
+        let by_size = budget_percent(engine, replica, trigger.next, retention.budget_bytes);
         work.loss_percent = u64::try_from(by_age).unwrap_or(u64::MAX).max(by_size);
 
         let statuses = self.triggers.statuses.lock();

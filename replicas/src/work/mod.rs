@@ -10,9 +10,11 @@
 mod members;
 mod queues;
 
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use stator_storage::partition::{ChangeLog, ChangePosition};
+use stator_storage::engine::Reader;
+use stator_storage::partition::{ChangeLog, ChangePosition, change_log};
 
 pub(crate) use self::members::{SnapshotPhase, Transfers};
 pub(crate) use self::queues::Queues;
@@ -170,17 +172,35 @@ pub(crate) struct WorkSignals {
     pub(crate) transfers: Transfers,
 }
 
-/// Estimates the percentage of `budget_bytes` that the changes from `next` on take. It assumes that
-/// all entries have the same size.
+/// Estimates the percentage of `budget_bytes` that a partition's changes from `next` on take.
 pub(crate) fn budget_percent(
-    log: ChangeLog,
+    engine: &dyn Reader,
+    replica: &Replica,
     next: ChangePosition,
-    applied: u64,
     budget_bytes: u64,
 ) -> u64 {
-    let kept = u128::from(applied.saturating_sub(log.trimmed).max(1));
-    let pending = u128::from(applied.saturating_add(1).saturating_sub(next.index)).min(kept);
-    let bytes = u128::from(log.size_bytes) * pending / kept;
+    let estimate = || {
+        let (group, applied) = (replica.spec.group, replica.view.applied());
+        let log = ChangeLog::read(engine, group).ok()?;
+        let oldest =
+            change_log::read(engine, group, ChangePosition::default(), applied, 1, 0).ok()?;
+        let entries =
+            oldest.changes.first()?.0.index..=change_log::last_entry(engine, group, log).ok()?;
+        Some(percent_from(next.index, &entries, log.size_bytes, budget_bytes))
+    };
+    estimate().unwrap_or(0)
+}
+
+/// Assumes that all `entries`, from the first change to the last, have the same size.
+fn percent_from(
+    next: u64,
+    entries: &RangeInclusive<u64>,
+    size_bytes: u64,
+    budget_bytes: u64,
+) -> u64 {
+    let count_from = |first: u64| u128::from(entries.end().saturating_add(1).saturating_sub(first));
+    let kept = count_from(*entries.start()).max(1);
+    let bytes = u128::from(size_bytes) * count_from(next).min(kept) / kept;
     u64::try_from(100 * bytes / u128::from(budget_bytes.max(1))).unwrap_or(u64::MAX)
 }
 
@@ -190,8 +210,7 @@ mod tests {
 
     #[test]
     fn only_the_pending_changes_count_against_the_budget() {
-        let log = ChangeLog { trimmed: 100, changes: 100, size_bytes: 1000 };
-        let percent = |next, budget| budget_percent(log, ChangePosition::of(next), 200, budget);
+        let percent = |next, budget| percent_from(next, &(101..=200), 1000, budget);
         assert_eq!([0, 101, 121, 201].map(|next| percent(next, 1000)), [100, 100, 80, 0]);
         assert_eq!(percent(101, 4000), 25);
     }

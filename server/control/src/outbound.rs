@@ -74,7 +74,7 @@ pub(crate) fn former_source_of(
 ) -> Option<Source> {
     let own = format!("\"{}\"", config.region);
     let names_region =
-        |it: &String| it.contains(":local:") || (it.contains("awsRegion") && it.contains(&own));
+        |it: &String| it.contains(":local") || (it.contains("awsRegion") && it.contains(&own));
     let is_named = trigger.filters.iter().any(names_region);
     is_named.then(|| local_source(config, table_name, trigger, view))
 }

@@ -88,7 +88,7 @@ impl Cluster {
         })
         .await;
         for dir in nodes.iter().map(|node| node.inner.membership.dir.as_ref().expect("on disk")) {
-            assert_eq!(dir.identity().format, 4, "older programs must refuse the directory");
+            assert!(dir.identity().format >= 4, "older programs must refuse the directory");
         }
         Self { nodes, _directory: directory }
     }

@@ -132,7 +132,7 @@ impl Plan {
         let Some((name, definition)) = found else {
             return Ok(Self { schema: key.cloned(), ..Self::default() });
         };
-        let Definition { schema, mut global_indexes, vector_indexes, partitions, layout } =
+        let Definition { schema, mut global_indexes, vector_indexes, partitions, layout, .. } =
             definition;
         if key.is_some_and(|key| *key != schema.ordered_by(None)) {
             return Err(Failure::usage(format!(

@@ -143,7 +143,8 @@ impl StoredRestore<'_> {
 
     /// Adds the policies and triggers that the restore of a table could not authenticate.
     async fn add_withheld(&self, name: &str) -> Result<(), Failure> {
-        if self.existing(name).await.is_none_or(|it| it.withheld.is_none()) {
+        let described = self.connection.client.describe_restore().table_name(name).send().await;
+        if described.map_err(|error| self.connection.backup_failure(error))?.withheld.is_none() {
             return Ok(());
         }
         let request = (self.connection.client.restore_stored_table())

@@ -289,10 +289,11 @@ fn a_restore_to_a_moment_keeps_expired_items_on_request() {
     old.1.terminate();
 
     let new = Cluster::start(dir.path(), "new", "--backup-store=store");
-    new.run("restore --all --no-backups").ok();
-    assert_eq!(new.dump("sessions").len(), 1);
+    let restored = new.run("restore --all --no-backups --to now");
+    has(&restored.err, &["--no-expiry keeps them"]);
+    assert_eq!((restored.code, new.dump("sessions").len()), (Some(0), 1));
     let refused = new.run(&format!("restore --all --to {moment}")).refused(1);
-    has(&refused, &["--no-expiry keeps them", "as of a later moment"]);
+    has(&refused, &["as of a later moment"]);
     new.run("table delete sessions --yes --wait").ok();
     let restored = new.run(&format!("restore --all --to {moment} --no-expiry"));
     has(&restored.err, &[r#"stator table ttl sessions --by "ends" --hide"#]);

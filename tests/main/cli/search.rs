@@ -21,10 +21,10 @@ fn indexed() -> Node {
     }
     put(&node.database, &json!({ "artist": "x", "song": "bare" }));
     let output =
-        run(&node, &format!("table update music --add-vector-index {INDEX} --wait -o json"));
-    assert_eq!(output.json()["vector_indexes"], json!([INDEX]));
+        run(&node, &format!("table update music --add-vector-index {INDEX} --wait -o json")).json();
+    assert_eq!(output["vector_indexes"], json!([INDEX]));
     let skipped = json!([{ "index": "near", "count": 1, "reason": REASON }]);
-    assert_eq!(output.json()["skipped_items"], skipped);
+    assert_eq!(output["skipped_items"], skipped);
     node
 }
 

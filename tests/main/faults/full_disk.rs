@@ -121,12 +121,13 @@ fn refusals_name_their_cause_and_advise_no_retry() {
         assert!(refused.err.contains(cause) && !refused.err.contains("Try again"), "{refused:?}");
     };
     assert_lasting(run("table create other --key id:S --label eu"), "no node has the label eu");
+    run("table create small --key id:S --partitions 1 --wait").ok();
     node.disk.fill_to(MIN_FREE - (2 << 20));
     node.await_refusal();
     assert_lasting(node.put("refused"), "disk is nearly full");
 
-    run("table split music").ok();
-    let splits = || run("table splits music --output json").json();
+    run("table split small").ok();
+    let splits = || run("table splits small --output json").json();
     let cause = "the disk is full on node 1";
     assert!(splits()["obstacle"].as_str().is_some_and(|it| it.contains(cause)), "{}", splits());
     assert!(eventually(|| run("status").out.contains(cause)), "{:?}", run("status"));
@@ -351,7 +352,7 @@ fn a_node_starts_and_ends_on_a_full_disk() {
     assert!(eventually(|| node.put("after").code == Some(0)));
 }
 
-/// Another program has also taken the space of the spare file.
+/// Another program has also taken the space of the spare file. Each start has a new address.
 #[test]
 fn a_node_starts_and_serves_reads_without_one_free_byte() {
     let Some(mut node) = Node::start(128, |_| {}) else { return };

@@ -59,10 +59,11 @@ fn the_page_of_metrics_is_current_and_its_alerts_use_real_metrics() {
     let put = r#"item put songs --item {"id":"a","n":1}"#;
     assert!(eventually(|| run(us, put).code == Some(0)));
 
-    // A running node has no conflict to count.
+    // A running node has no conflict to count, and no pending work.
     let mut families = BTreeMap::new();
     let metrics = Metrics::new(1, 0);
     metrics.conflicts("songs", "us", 1);
+    metrics.cluster.work(&[Default::default()]);
     add_families(&mut families, &metrics.encode());
     // Some series appear only after their first measurement. To add such a metric to the page,
     // name it there by hand.

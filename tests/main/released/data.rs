@@ -84,7 +84,7 @@ pub(super) fn stored_items(cluster: &Cluster, name: &str) -> BTreeSet<String> {
 
 /// The items of a table, without the first and the last line of the dump.
 pub(super) fn dump(database: &Database, table: &str) -> BTreeSet<String> {
-    items(&database.run(&["dump", table]).ok())
+    items(&database.run(&["dump", table, "--timeout", "60"]).ok())
 }
 
 pub(super) fn items(dump: &str) -> BTreeSet<String> {
@@ -101,6 +101,7 @@ fn by_label(database: &Database) -> BTreeSet<String> {
 /// Checks the items, the indexes, the stream, the expiry and the questions against the recorded answers.
 pub(super) fn assert_has_all_data(cluster: &Cluster) {
     let database = &cluster.database;
+    assert_answers(cluster);
     assert_has_tables(cluster, "", &["music", "sessions", "blobs"]);
     assert_eq!(by_label(database), stored_items(cluster, "by-label.json"));
     let artist = ["query", "music", "--key-condition", "artist = :a", "--values"];
@@ -118,7 +119,6 @@ pub(super) fn assert_has_all_data(cluster: &Cluster) {
     assert_eq!(output.lines().map(ToOwned::to_owned).collect::<BTreeSet<_>>(), changes);
     let ttl = database.run(&["table", "ttl", "sessions", "--output", "json"]).json();
     assert_eq!((&ttl["status"], &ttl["attribute"]), (&json!("ENABLED"), &json!("ends")));
-    assert_answers(cluster);
 }
 
 /// Checks that the cluster accepts writes, and that it updates its global index.
@@ -173,7 +173,9 @@ pub(super) fn contains(answer: &Value, released: &Value) -> bool {
             answer.len() == released.len()
                 && answer.iter().zip(released).all(|(answer, released)| contains(answer, released))
         }
-        (Value::String(answer), Value::String(released)) if released.starts_with("arn:") => {
+        (Value::String(answer), Value::String(released))
+            if released.starts_with("arn:aws:dynamodb:") =>
+        {
             answer.starts_with("arn:aws:dynamodb:")
                 && answer.splitn(5, ':').nth(4) == released.splitn(5, ':').nth(4)
         }

@@ -44,7 +44,8 @@ fn list(value: &Value) -> Vec<Value> {
 /// Returns the lines of an answer. `command` distinguishes questions that have the same name.
 fn ask(database: &Database, name: &str, command: &str) -> Vec<Value> {
     let run = |line: &str| {
-        database.run(&line.split(' ').chain(["--output", "json"]).collect::<Vec<_>>()).lines()
+        let flags = ["--output", "json", "--timeout", "60"];
+        database.run(&line.split(' ').chain(flags).collect::<Vec<_>>()).lines()
     };
     let field = |line: &str, name: &str| run(line).iter().map(|it| it[name].clone()).collect();
     let search = |line: &str| -> Vec<Value> { field(&format!("search products {line}"), "item") };

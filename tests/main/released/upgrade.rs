@@ -205,7 +205,7 @@ async fn rolling_upgrade_and_downgrade_under_load() {
     let mut old = program_at(&released, dir.path());
     old.args(["serve", "--admin-listen", "off", "--listen", ADDRESSES[1], "--data-dir", "node-1"]);
     let error = finish(old, "").refused(1);
-    assert!(error.contains("a newer version") && error.contains("format 4"), "{error}");
+    assert!(error.contains("a newer version") && error.contains("format 5"), "{error}");
 }
 
 /// The current program creates the first node's directory, and takes over the second one's.

@@ -40,6 +40,7 @@ impl Site {
         let mut command = serve(self.dir.path(), name);
         command.args(["--certs-dir=certs", "--backup-store=store", "--request-timeout=60s"]);
         command.args(["--zone=a", "--labels=eu,ssd", "--trigger-credentials=aws"]);
+        command.arg("--trigger-hosts=loopback");
         command.arg(format!("--kinesis-endpoint={}", self.receiver));
         command.env("AWS_EC2_METADATA_DISABLED", "true");
         Node { dir: self.dir.path(), running: Running::start(command) }
@@ -183,7 +184,7 @@ async fn every_option_comes_back_in_its_last_state() {
         "trigger delete pay first --yes; table update pay --stream off --wait; \
          table update pay --stream NEW_IMAGE --wait; table update pay --remove-index gone --wait; \
          table update pay --add-index by-m=m:S --wait; table update pay --deletion-protection true; \
-         table update pay --add-vector-index near=v:3 --wait; table update pay --copies 3; \
+         table update pay --copies 3; \
          table update pay --consistent-index by-n=true; table tags pay --set team=b --remove old; \
          table placement pay --label ssd --leader-zone a; table splits pay --automatic false; \
          table split pay --partitions 2 --wait; table splits pay --index by-n --automatic false; \

@@ -1,4 +1,4 @@
-//! The parts of Parquet's encodings that the library cannot be left to decode. `None` means that the bytes are invalid.
+//! The parts of Parquet's encodings that Stator decodes itself. `None` means invalid bytes.
 
 use bytes::{Buf, Bytes};
 

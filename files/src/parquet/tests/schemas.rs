@@ -35,7 +35,8 @@ fn misfits(schema: &Schema, items: &[Item]) -> (u64, Vec<String>) {
 
 #[test]
 fn outliers_do_not_change_the_type_of_a_column() {
-    let nests: [(fn(AttributeValue) -> AttributeValue, &str); 3] = [
+    type Nest = fn(AttributeValue) -> AttributeValue;
+    let nests: [(Nest, &str); 3] = [
         (|it| it, "a long"),
         (|it| item("x", it).into(), "a struct<x long>"),
         (|it| vec![it].into(), "a list<long>"),

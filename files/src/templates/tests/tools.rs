@@ -167,6 +167,8 @@ fn a_description_becomes_a_request() {
         "ProvisionedThroughput": units, "BillingModeSummary": {"BillingMode": "PAY_PER_REQUEST"},
         "GlobalSecondaryIndexes": [{"IndexName": "i", "IndexArn": "a", "ProvisionedThroughput": units}],
         "TableClassSummary": {"TableClass": "STANDARD"}, "Replicas": [],
+        "TableThroughputModeSummary": {"TableThroughputMode": "PAY_PER_REQUEST"},
+        "OnDemandThroughput": {"MaxReadRequestUnits": -1, "MaxWriteRequestUnits": -1},
     });
     let expected = json!({
         "TableName": "orders", "KeySchema": keys, "BillingMode": "PAY_PER_REQUEST",

@@ -120,6 +120,8 @@ spec:
             httpGet: {port: admin, path: /livez}
             timeoutSeconds: 5
             failureThreshold: 6
+            # A node that hangs must not get the long grace period of a planned stop.
+            terminationGracePeriodSeconds: {{ add .Values.stopDelaySeconds 30 }}
           {{- if $stopWait }}
           lifecycle:
             preStop:

@@ -185,7 +185,8 @@ fn a_newer_format_is_refused_whatever_else_it_holds() {
     drop(open(dir.path()).expect("made"));
     let newer = format!("format = {}\nflux = 'capacitor'\n", FORMAT + 1);
     fs::write(dir.path().join("node.toml"), newer).expect("written");
-    assert_refused(dir.path(), Fjall, Mode::Cluster, "has format 5, which a newer version");
+    let why = format!("has format {}, which a newer version", FORMAT + 1);
+    assert_refused(dir.path(), Fjall, Mode::Cluster, &why);
 }
 
 #[test]

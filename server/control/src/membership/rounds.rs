@@ -85,12 +85,17 @@ impl Membership {
         }
     }
 
+    /// Whether this node alone decides the catalog's writes.
+    fn is_only_voter(&self) -> bool {
+        let catalog = self.service.catalog_configuration();
+        catalog.voters().all(|voter| voter.node == self.record.id)
+    }
+
     /// Logs why this node has not connected to the catalog yet.
     fn log_wait(&self, error: &Error) {
-        let catalog = self.service.catalog_configuration();
         if let Some(why) = self.resources.disk_space.reads_refusal() {
             tracing::warn!(why, "waiting for free disk space to read the catalog");
-        } else if catalog.voters().map(|voter| voter.node).eq([self.record.id]) {
+        } else if self.is_only_voter() {
             tracing::info!(%error, "waiting for this node's replica of the catalog");
         } else {
             let others = self.catalog_addresses();
@@ -207,7 +212,12 @@ impl Membership {
             self.state.fail(&what);
             return Err(Error::internal(what));
         }
-        if known.as_ref() != Some(own) {
+        // A write that the only replica cannot apply would block all strong reads of the catalog.
+        // A later round stores the new address or version.
+        let must_wait = known.is_some()
+            && self.is_only_voter()
+            && !self.resources.disk_space.has_room_to_open();
+        if known.as_ref() != Some(own) && !must_wait {
             self.service.records(cx).put(&own.to_item()).await?;
         }
         Ok(())

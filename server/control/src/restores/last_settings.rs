@@ -84,7 +84,12 @@ fn trigger_notes(old: &TableRecord, name: &str, new: &SettingsRecord) -> Vec<Str
 
 impl Source {
     /// Replaces all settings but the expiry. Returns notes for the operator.
-    fn adopt(&mut self, saved: SavedTable<TableRecord>, name: &str) -> Vec<String> {
+    fn adopt(
+        &mut self,
+        saved: SavedTable<TableRecord>,
+        request: &RestoreStoredTable,
+    ) -> Vec<String> {
+        let name = &request.target_table_name;
         let SavedTable { partitions, recovery_days, regions, record, .. } = saved;
         let old = std::mem::replace(&mut self.table, record).settings;
         let settings = &mut self.table.settings;
@@ -94,7 +99,8 @@ impl Source {
         // A deletion ends the recovery, but that is no choice of the operator.
         self.job.recovery_days = recovery_days.or(self.job.recovery_days);
         let mut notes = Vec::new();
-        if (&last_by, last_hides) != (&settings.expires_by, settings.hides_expired) {
+        let differs = (&last_by, last_hides) != (&settings.expires_by, settings.hides_expired);
+        if differs && !request.omits_expiry {
             let hide = if last_hides { " --hide" } else { "" };
             let flags =
                 last_by.map_or_else(|| "--off".to_owned(), |by| format!("--by {by:?}{hide}"));
@@ -196,7 +202,7 @@ impl Backups {
         // Unreadable settings may have further policies and triggers.
         let is_unknown = matches!(last, LastSettings::Unreadable(_));
         let mut notes = match last {
-            LastSettings::Found { saved, .. } => source.adopt(*saved, name),
+            LastSettings::Found { saved, .. } => source.adopt(*saved, request),
             _ => vec![source.outdated_note(name)],
         };
         if distrust.is_some() && (source.withhold()? || is_unknown) {
@@ -255,6 +261,10 @@ impl Backups {
                 for (resource, policy) in stored.policies {
                     options.policies.entry(resource).or_insert(policy);
                 }
+                // A `Deny` may depend on a tag that is newer than the backup.
+                options.tags.extend(stored.tags);
+                options.stream_tags.extend(stored.stream_tags);
+                new.deletion_protection |= old.deletion_protection;
                 new.options = Some(options.to_json()?);
                 add_paused_triggers(&old, &mut new);
             }

@@ -45,8 +45,10 @@ pub(super) struct StoredStalls {
     stalls: BTreeMap<String, (u64, Duration)>,
     /// When this process last wrote its record, and how many workers were stuck then.
     written: Option<(Duration, usize)>,
-    /// Whether the catalog has a record of this process.
+    /// Whether the catalog may have a record that this process must maintain.
     has_record: bool,
+    started: Option<Duration>,
+    has_cleared: bool,
     stuck: usize,
 }
 
@@ -59,6 +61,11 @@ impl StoredStalls {
             let known = self.stalls.entry(key_of(id)).or_default();
             *known = (millis(still).max(if known.1 == now { known.0 } else { 0 }), now);
             self.stuck += usize::from(is_stuck);
+        }
+        // After its handover, the record of an earlier run would only describe stalls that have ended.
+        let started = *self.started.get_or_insert(now);
+        if !self.has_cleared && now.saturating_sub(started) >= HANDOVER {
+            (self.has_cleared, self.has_record) = (true, true);
         }
         match self.written {
             _ if self.stalls.is_empty() => self.has_record,
@@ -87,7 +94,7 @@ impl StoredStalls {
         let document = Document { kind: STALLS_KIND, id, revision, json };
         self.has_record = true;
         if self.stalls.is_empty() {
-            self.has_record = !records.delete_document(&document).await?;
+            self.has_record = revision > 0 && !records.delete_document(&document).await?;
             self.written = None;
         } else if records.store_document(&document).await? {
             self.written = Some((now, self.stuck));

@@ -62,7 +62,9 @@ impl Service {
             let has_timed_out = begun.elapsed() + Duration::from_millis(1) >= limit;
             if !has_timed_out
                 || repeats == SPLIT_REPEATS
-                || !Box::pin(self.is_splitting(table, index, limit / 8)).await
+                // The read itself keeps half of the time.
+                || cx.left(self.clock.monotonic_ns()) < 3 * limit
+                || !Box::pin(self.is_splitting(table, index, limit / 4)).await
             {
                 break false;
             }

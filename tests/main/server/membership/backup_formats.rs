@@ -74,7 +74,7 @@ async fn an_archive_of_format_6_continues_with_compressed_objects() {
 /// Starts a node that knows only this format, with the table `music`.
 async fn start_in_format(format: u32, store: &std::path::Path) -> Cluster {
     let cluster = Cluster::start(1, |config| {
-        (config.newest_format, config.zone) = (format, "a".to_owned());
+        (config.newest_format, config.zone) = (format, Some("a".to_owned()));
         config.backup_store = Some(store.display().to_string());
         config.request_timeout = TEST_TIMEOUT;
     })
@@ -114,7 +114,8 @@ async fn placement_and_schedules_wait_for_format_7() {
             transport.set_strict_zones(false),
             client.execute(schedule.clone()),
         );
-        [results.0.map(drop), results.1.map(drop), results.2, results.3.map(drop)]
+        let strict = results.2.map_err(stator::Error::from);
+        [results.0.map(drop), results.1.map(drop), strict, results.3.map(drop)]
     };
     for result in attempts(&cluster).await {
         let error = result.expect_err("refused");

@@ -34,9 +34,17 @@ pub(crate) async fn run(client: &Client) -> stator::Result<()> {
     change_options(client).await?;
     wrap(client).await?;
     build_requests(client);
-    client.truncate_table().table_name("products").send().await?;
-    client.wait_until_active("products").await?;
-    assert_eq!(client.scan().table_name("products").consistent_read(true).send().await?.count, 0);
+    truncate(client).await
+}
+
+async fn truncate(client: &Client) -> stator::Result<()> {
+    let create = client.create_table().table_name("carts").partition_key("id", KeyType::N);
+    create.partitions(1).send().await?;
+    client.wait_until_active("carts").await?;
+    client.put_item().table_name("carts").item("id", 1).send().await?;
+    client.truncate_table().table_name("carts").send().await?;
+    client.wait_until_active("carts").await?;
+    assert_eq!(client.scan().table_name("carts").consistent_read(true).send().await?.count, 0);
     Ok(())
 }
 

@@ -151,7 +151,11 @@ async fn children_expire_the_items_of_their_parent_with_their_index_entries() {
     cluster.split(FIRST).await;
     let supervisor = Supervisor::new(upkeep.node.clone(), Arc::default());
     tokio::spawn(
-        supervisor.with_round("expiry", |led| crate::upkeep::expiry::run(upkeep, led)).run(),
+        supervisor
+            .with_round("expiry", std::time::Duration::ZERO, |led| {
+                crate::upkeep::expiry::run(upkeep, led)
+            })
+            .run(),
     );
     cluster.expect_items(&FIRST.children, 0).await;
     for range in parent.spec.ranges().of_hashes::<Vec<_>>() {

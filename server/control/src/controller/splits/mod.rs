@@ -103,7 +103,7 @@ impl Job for SplitJob {
         let timing = SplitTiming::new(now_ms, service.stream_retention_ms());
         let chooser = self.chooser.lock();
         let work = |table: &Arc<TableRecord>| {
-            let (problem, indexes) = (chooser.problem(table, &timing), &table.settings.indexes);
+            let (problem, indexes) = (chooser.refusal(table, &timing), &table.settings.indexes);
             let has_begun = problem.is_some() || !table.lineage.state.reservations.is_empty();
             let is_filling = indexes.iter().any(|it| it.status == IndexStatus::Creating);
             let work = Work::new(WorkKind::Split, &table.name, "", table.partitions.len() as u64);

@@ -46,6 +46,13 @@ impl CatalogTransport for CatalogRoute<'_> {
     }
 
     fn put(&self, request: PutItem) -> ItemFuture<'_> {
+        debug_assert!(
+            request
+                .item
+                .decode()
+                .is_ok_and(|item| stator_catalog::saved::RecordKind::of(&item).is_some()),
+            "add this kind to `RecordKind`: {request:?}"
+        );
         Box::pin(async move { Ok(self.service.write(&request, &self.cx).await?.attributes) })
     }
 

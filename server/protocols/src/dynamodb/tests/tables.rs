@@ -329,7 +329,7 @@ fn tags_are_checked_together() {
 }
 
 #[test]
-fn only_arns_of_tables_have_tags() {
+fn only_arns_of_tables_and_streams_have_tags() {
     let invalid =
         |problem: &str| Some(format!("One or more parameter values were invalid: {problem}"));
     let index = "arn:aws:dynamodb:local:000000000000:table/music/index/by-year";
@@ -351,8 +351,8 @@ fn only_arns_of_tables_have_tags() {
     let arn = "arn:aws:dynamodb:local:000000000000:table/music";
     let found = read("ListTagsOfResource", &json!({"ResourceArn": arn}).to_string());
     assert_eq!(found.expect("valid").table_name(), "music");
-    // The ARNs of an index's internal table and of a stream are both reported as not found.
-    for rest in [":by-year", "/stream/2026-01-31T08:00:00.000"] {
+    // The ARNs of an index's internal table and of its stream are reported as not found.
+    for rest in [":by-year", ":by-year/stream/2026-01-31T08:00:00.000"] {
         let arn = format!("{arn}{rest}");
         let text = format!("Requested resource not found: ResourceArn: {arn} not found");
         let kind = "com.amazonaws.dynamodb.v20120810#ResourceNotFoundException".to_owned();
