@@ -49,7 +49,7 @@ impl TableOperations {
         Some(())
     }
 
-    /// The last upload, unless there is none or it has failed.
+    /// Returns `None` before the first upload, and if the last one has failed.
     async fn working_upload(&self, cx: &CallContext) -> Option<SettingsUpload> {
         let key = record_key(SETTINGS_UPLOAD, SETTINGS_UPLOAD);
         let item = self.service.records(cx).get(key).await.ok()??;
