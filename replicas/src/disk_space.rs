@@ -212,6 +212,12 @@ impl DiskSpace {
         self.free().is_none_or(|free| free >= self.min_free / 16)
     }
 
+    /// Whether the engine can store a small write, if need be in the space of the spare file.
+    #[doc(hidden)]
+    pub fn has_room_to_apply(&self) -> bool {
+        self.has_room_to_open() || self.dir.as_ref().is_some_and(|dir| dir.join(SPARE).exists())
+    }
+
     /// Whether less than half of `min-free` is free, so that followers here refuse entries, too.
     /// Leaders here stop earlier, at the reserve, so there is space for the entries that they have
     /// already proposed.

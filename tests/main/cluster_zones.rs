@@ -16,7 +16,8 @@ fn run(cluster: &Cluster, line: &str) -> CommandResult {
     finish(command, "")
 }
 
-/// Also checks that the put has waited for another zone. A slow machine cannot fail that.
+/// Also checks that the put has waited for another zone. A slow machine cannot fail that. The key
+/// must be new, because a leader answers a put without an effect by itself.
 fn put(cluster: &Cluster, key: u32) {
     let (line, begun) = (format!(r#"item put music --item {{"id":{key}}}"#), Instant::now());
     let mut last = None;
@@ -51,9 +52,9 @@ fn distant_zones_outlast_a_restart_and_the_loss_of_one() {
 fn the_status_explains_slow_requests_with_the_distance() {
     let cluster = Cluster::start(&["--zones=a,b,c", "--delay=250ms"]);
     run(&cluster, "table create music --key id:N --partitions 1 --wait").ok();
-    let mut status = String::new();
+    let (mut status, mut keys) = (String::new(), 0..);
     let is_explained = eventually(|| {
-        (0..5).for_each(|key| put(&cluster, key));
+        keys.by_ref().take(5).for_each(|key| put(&cluster, key));
         status = run(&cluster, "status").out;
         status.contains("a round trip from node")
     });

@@ -371,6 +371,9 @@ fn a_node_starts_and_serves_reads_without_one_free_byte() {
         node.database = node.process.database();
         node.assert_reads("early");
         assert!(node.await_refusal().is_empty());
+        // In the log, this write would keep the next start from reading the catalog.
+        let refused = node.database.run(&["table", "ttl", "music", "--by", "ends"]);
+        assert!(refused.err.contains("disk is nearly full"), "{refused:?}");
         assert!(metric(&node.process, "stator_engine_failures_total") > 0);
     }
     node.disk.free_space();

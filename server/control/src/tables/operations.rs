@@ -9,17 +9,25 @@ use stator_catalog::options::{OptionsChange, TableOptions};
 use stator_catalog::records::TableRecord;
 use stator_model::api::{
     CreateTable, CreateTableAnswer, DeleteTable, DeleteTableAnswer, DescribeTable,
-    DescribeTableAnswer, ListTables, ListTablesAnswer, UpdatePlacement, UpdateTable,
+    DescribeTableAnswer, ListTables, ListTablesAnswer, Tags, UpdatePlacement, UpdateTable,
     UpdateTableAnswer,
 };
 use stator_model::error::ErrorCode;
 use stator_model::limits::LIST_TABLES_MAX;
 use stator_model::schema::{IndexStatus, ReplicaStatus, TableDescription, TableStatus};
-use stator_model::{AttributeValue, Error, ErrorKind, Result};
+use stator_model::{AttributeValue, Error, ErrorKind, Result, setting_tags};
 use stator_server_data::context::CallContext;
 
 use super::placement_requests::apply_placement;
 use super::{TableOperations, busy};
+
+/// Logs the new tags of a table that look like settings, but have no effect.
+pub(crate) fn warn_of_setting_tags(table: &TableRecord, tags: &Tags) {
+    let has_index = |name: &str| table.settings.indexes.iter().any(|it| it.index.name == name);
+    for warning in setting_tags::warnings(tags, has_index) {
+        tracing::warn!(table = table.name, "{warning}");
+    }
+}
 
 /// The parameters of a new table that [`CreateTable`] lacks.
 #[derive(Default)]
@@ -96,7 +104,7 @@ impl TableOperations {
         };
         let record = self.await_rival_creation(&table.table_name, created.await, cx).await?;
         if let Some(options) = options {
-            crate::tags::warn_of_settings(&record, &options.tags);
+            warn_of_setting_tags(&record, &options.tags);
             if let Some(policy) = options.policies.get(OF_TABLE) {
                 super::policies::warn_of_actions(&record.name, OF_TABLE, &policy.text);
             }

@@ -3,17 +3,7 @@
 mod operations;
 mod streams;
 
-use stator_catalog::records::TableRecord;
-use stator_model::api::Tags;
-use stator_model::{Error, ErrorKind, setting_tags};
-
-/// Logs the new tags of a table that look like settings, but have no effect.
-pub(crate) fn warn_of_settings(table: &TableRecord, tags: &Tags) {
-    let has_index = |name: &str| table.settings.indexes.iter().any(|it| it.index.name == name);
-    for warning in setting_tags::warnings(tags, has_index) {
-        tracing::warn!(table = table.name, "{warning}");
-    }
-}
+use stator_model::{Error, ErrorKind};
 
 /// The error for the ARN of a table that does not exist.
 pub fn not_found(arn: &str) -> Error {

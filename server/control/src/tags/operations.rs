@@ -11,8 +11,9 @@ use stator_model::setting_tags::has_prefix;
 use stator_model::stream::table_arn;
 use stator_server_data::context::CallContext;
 
-use super::{name_missing_arn, warn_of_settings};
+use super::name_missing_arn;
 use crate::tables::TableOperations;
+use crate::tables::operations::warn_of_setting_tags;
 use crate::tables::placement_requests::apply_placement;
 
 impl TableOperations {
@@ -31,7 +32,7 @@ impl TableOperations {
         if request.tags.keys().any(|key| has_prefix(key))
             && let Ok(table) = self.existing_table(&request.table_name, cx).await
         {
-            warn_of_settings(&table, &request.tags);
+            warn_of_setting_tags(&table, &request.tags);
         }
         Ok(TagResourceAnswer::default())
     }
