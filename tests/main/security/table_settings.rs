@@ -288,6 +288,16 @@ async fn without_a_signature_only_denials_come_back_until_the_store_is_trusted()
     let has_trigger = |node: &Node<'_>| node.run("trigger list pay").ok().contains("ship");
 
     let stored = fs::read_to_string(&object).expect("read");
+    fs::remove_file(&object).expect("removed");
+    let bare = site.start("bare");
+    let refused = bare.run(&restore).refused(1);
+    assert!(refused.contains("settings.json is missing"), "{refused}");
+    let new_eve = bare.key("create eve --role monitor");
+    assert!(!bare.can_scan(&new_eve).await);
+    bare.run(&format!("{restore} --trust-store")).ok();
+    assert!(bare.can_scan(&new_eve).await);
+    drop(bare);
+
     let changed = stored.lines().nth(1).expect("a document").replace("/ship", "/else");
     let changed = stator_backup::document::encode(&changed.parse::<Value>().expect("JSON"));
     fs::write(&object, changed.expect("encoded")).expect("written");

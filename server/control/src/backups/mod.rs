@@ -64,7 +64,7 @@ pub(crate) use self::moments::MomentObjects;
 pub(crate) use self::operations::in_use;
 pub(crate) use self::pitr::pitr_not_enabled;
 pub use self::pitr::table_not_found;
-use self::record::{ArchiveRecord, Definition};
+use self::record::ArchiveRecord;
 use self::run::BackupJob;
 use self::schedules::run::ScheduleJob;
 use self::store::BackupStore;
@@ -244,7 +244,7 @@ impl Backups {
         self.tables.check_store_label(&table.name, &TablePlacement::of(table)?)?;
         let (store, cluster) = (self.store()?, self.cluster_folder(cx).await?);
         let folder = names::archive(&cluster, &table.name, self.clock.wall_ms(), random() as u32);
-        let table = Definition::of(table);
+        let table = self.definition_of(table);
         let record =
             ArchiveRecord { folder: folder.clone(), table, recovery: None, ended_ms: None };
         let name = names::description(&folder);

@@ -19,7 +19,7 @@ use stator_server_data::catalog::table::Table;
 use stator_server_data::context::CallContext;
 use stator_server_data::errors::unavailable;
 
-use super::record::{BackupRecord, BackupState, Definition, Stored};
+use super::record::{BackupRecord, BackupState, Stored};
 use super::{Backups, SMALL_ITEMS_MAX, show_time};
 use crate::jobs::records::restore::RestoreRecord;
 
@@ -137,7 +137,7 @@ impl Backups {
                 .as_ref()
                 .map(|it| it.folder.clone())
                 .unwrap_or_default(),
-            table: Definition::of(table),
+            table: self.definition_of(table),
             item_count,
             size_bytes,
             state: BackupState::Creating,

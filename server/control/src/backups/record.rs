@@ -36,6 +36,10 @@ pub struct Definition {
     pub partitions: u32,
     /// The catalog's record, without what belongs to the running table.
     record: Value,
+    /// Whether its cluster uploads the last settings of tables, so that a restore notices their
+    /// loss. Needs format 8.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) has_saved_settings: bool,
 }
 
 impl Definition {
@@ -48,6 +52,7 @@ impl Definition {
             name: table.name.clone(),
             partitions,
             record: item_to_dynamodb_json(&record.to_item()),
+            has_saved_settings: false,
         }
     }
 
@@ -207,6 +212,12 @@ pub(crate) fn invalid_json(error: serde_json::Error) -> Error {
 }
 
 impl Backups {
+    /// The definition for a new record of a backup or an archive.
+    pub(super) fn definition_of(&self, table: &TableRecord) -> Definition {
+        let has_saved_settings = self.tables.uploads_table_settings();
+        Definition { has_saved_settings, ..Definition::of(table) }
+    }
+
     pub async fn read<T: Record>(&self, key: &str, cx: &CallContext) -> Result<Option<Stored<T>>> {
         let item = self.service.records(cx).get(record_key(T::KIND, key)).await?;
         item.as_ref().map(Stored::from_item).transpose()

@@ -18,7 +18,7 @@ use stator_server_data::context::CallContext;
 use self::completion::RunningChecks;
 use super::Backups;
 use super::plan::{self, ArchiveStep, LAST};
-use super::record::{ArchiveRecord, BackupRecord, Definition, Stored};
+use super::record::{ArchiveRecord, BackupRecord, Stored};
 use crate::jobs::{self, CATALOG_TIMEOUT, Job};
 use crate::status::backups::DAY_MS;
 
@@ -152,7 +152,7 @@ impl ArchiveRun<'_> {
         let recovery = archive.recovery.map(|Recovery { days, since_ms }| (days, since_ms));
         let new = ArchiveRecord {
             folder: archive.folder.clone(),
-            table: Definition::of(self.table),
+            table: self.backups.definition_of(self.table),
             recovery,
             ended_ms,
         };

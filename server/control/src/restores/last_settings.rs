@@ -5,7 +5,8 @@
 //! - Triggers, and statements of policies that allow access, need this cluster's signature or a
 //!   caller who vouches for the store. Otherwise they are *withheld*, and a repeated request can add
 //!   them. A `Deny` grants nothing, so it always comes back.
-//! - Only the folder of an older version, which signs no policies, is exempt from that.
+//! - Only a backup of an older version, which signs no policies, is exempt from that, and only if
+//!   its folder has no settings of tables.
 
 use stator_backup::Error as StoreError;
 use stator_catalog::options::policies::keep_denials;
@@ -31,9 +32,9 @@ enum LastSettings {
         saved: Box<SavedTable<TableRecord>>,
         is_signed: bool,
     },
-    /// The folder has those of other tables.
+    /// The folder has those of other tables, or has lost them.
     Missing,
-    /// The folder is from an older version, or has no settings.
+    /// The backup is from a cluster that uploads no settings of tables.
     NotSaved,
     /// The settings are damaged or forged, as this text says.
     Unreadable(String),
@@ -47,7 +48,7 @@ impl LastSettings {
             Self::Unreadable(why) => return Some(format!("{why}. Repair it, and restore again")),
             _ if trusts_store => return None,
             Self::Found { .. } => "they are not signed with this cluster's cluster.secret",
-            Self::Missing => "only its backup has them, which is not signed",
+            Self::Missing => "settings.json is missing or lacks them, and its backup is not signed",
         };
         Some(format!("{why}. To accept them, restore again with --trust-store"))
     }
@@ -146,9 +147,10 @@ impl Backups {
     async fn last_settings(
         &self,
         folder: &ClusterFolder,
-        table: &TableRecord,
+        source: &Source,
         cx: &CallContext,
     ) -> Result<LastSettings> {
+        let table = &source.table;
         let read = async {
             match self.stored_settings(folder.store(), &folder.name).await {
                 Err(error) if error.is_temporary() => Err(error),
@@ -160,6 +162,7 @@ impl Backups {
             Err(StoreError::Missing(_)) => (None, false),
             Err(error) => return Ok(LastSettings::Unreadable(error.to_string())),
         };
+        let all = all.or_else(|| source.has_saved_settings.then(Vec::new));
         let Some(all) = all else { return Ok(LastSettings::NotSaved) };
         Ok(match all.iter().find(|it| it.is_of(table)).map(SavedTable::decode) {
             Some(Ok(saved)) if saved.record.key_schema == table.key_schema => {
@@ -178,7 +181,7 @@ impl Backups {
         request: &RestoreStoredTable,
         cx: &CallContext,
     ) -> Result<(Source, Vec<String>)> {
-        let mut last = self.last_settings(folder, &source.table, cx).await?;
+        let mut last = self.last_settings(folder, &source, cx).await?;
         let name = &request.target_table_name;
         if request.omits_settings {
             if let LastSettings::Found { saved, .. } = &last {
@@ -237,7 +240,7 @@ impl Backups {
         let mut first = request.clone();
         first.moment_ms = Some(origin.moment_ms);
         let source = self.stored_source(folder, &first, cx).await?;
-        let last = self.last_settings(folder, &source.table, cx).await?;
+        let last = self.last_settings(folder, &source, cx).await?;
         let distrust = match last {
             // The earlier restore has seen settings, so somebody has removed them.
             LastSettings::NotSaved => LastSettings::Missing.distrust(request.trusts_store),

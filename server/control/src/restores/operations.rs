@@ -34,6 +34,8 @@ pub(crate) struct Source {
     pub(super) partitions: u32,
     /// The text of a [`Locator`]. Without one, the controller chooses the objects.
     manifest: Option<String>,
+    /// Whether its folder should have the table's last settings.
+    pub(super) has_saved_settings: bool,
     /// Why the table lacks triggers, or statements of its policies.
     pub(super) withheld: Option<String>,
 }
@@ -86,7 +88,9 @@ impl Source {
             allows_partial: false,
             is_successor: false,
         };
-        Ok(Self { table, job, partitions: definition.partitions, manifest: None, withheld: None })
+        let (partitions, has_saved_settings) =
+            (definition.partitions, definition.has_saved_settings);
+        Ok(Self { table, job, partitions, manifest: None, has_saved_settings, withheld: None })
     }
 
     /// Makes the partitions read a store directly.
@@ -211,7 +215,7 @@ impl Backups {
         allows_partial: bool,
         cx: &CallContext,
     ) -> Result<RestoreAnswer> {
-        let Source { table, mut job, partitions, manifest, withheld } = source;
+        let Source { table, mut job, partitions, manifest, withheld, .. } = source;
         if allows_partial {
             self.await_sources(cx).await?;
             job.allows_partial = true;

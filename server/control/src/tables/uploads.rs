@@ -22,9 +22,14 @@ impl TableOperations {
         self.briefly(cx, self.access_uploaded(cx)).await;
     }
 
+    /// Whether the backup store gets the last settings of tables.
+    pub(crate) fn uploads_table_settings(&self) -> bool {
+        self.status.peers.is_some() && self.catalog.written_format() >= WITH_TABLE_SETTINGS
+    }
+
     /// Waits for the upload of all changes of tables so far.
     pub(crate) async fn await_table_upload(&self, cx: &CallContext) {
-        if self.status.peers.is_none() || self.catalog.written_format() < WITH_TABLE_SETTINGS {
+        if !self.uploads_table_settings() {
             return;
         }
         let wait = async {
