@@ -66,6 +66,9 @@ pub struct TriggerRecord {
     pub expired_ms: u64,
     /// The operator has dismissed the losses up to this time. Needs format 8.
     pub dismissed_ms: u64,
+    /// The identity of a restored trigger in its first cluster, under which its abandoned batches
+    /// are stored. Needs format 8.
+    pub origin: Option<String>,
 }
 
 impl TriggerRecord {
@@ -96,12 +99,13 @@ impl TriggerRecord {
             is_unordered: false,
             expired_ms: 0,
             dismissed_ms: 0,
+            origin: None,
         }
     }
 
     /// Whether an older program would drop a field of the record.
     pub const fn needs_format_8(&self) -> bool {
-        self.is_unordered || self.expired_ms > 0 || self.dismissed_ms > 0
+        self.is_unordered || self.expired_ms > 0 || self.dismissed_ms > 0 || self.origin.is_some()
     }
 
     pub fn for_partitions(&self) -> TableTrigger {
@@ -141,6 +145,7 @@ impl TriggerRecord {
             ("is_unordered", flag(self.is_unordered)),
             ("expired_ms", (self.expired_ms > 0).then(|| number(self.expired_ms))),
             ("dismissed_ms", (self.dismissed_ms > 0).then(|| number(self.dismissed_ms))),
+            ("origin", self.origin.as_ref().map(text)),
         ];
         let set = fields.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?)));
         AttributeValue::M(set.collect())
@@ -183,6 +188,7 @@ impl TriggerRecord {
             is_unordered: flag("is_unordered"),
             expired_ms: fields.optional("expired_ms", Fields::number)?.unwrap_or(0),
             dismissed_ms: fields.optional("dismissed_ms", Fields::number)?.unwrap_or(0),
+            origin: fields.optional("origin", Fields::text)?.map(ToOwned::to_owned),
         })
     }
 }
@@ -199,7 +205,8 @@ impl SettingsRecord {
         match new.triggers.iter_mut().find(|it| it.name == trigger.name) {
             Some(known) => {
                 let TriggerRecord { id, created_ms, stream, start, .. } = *known;
-                *known = TriggerRecord { id, created_ms, stream, start, ..trigger };
+                let origin = known.origin.take();
+                *known = TriggerRecord { id, created_ms, stream, start, origin, ..trigger };
             }
             None => new.triggers.push(TriggerRecord { id: new.version, ..trigger }),
         }
@@ -255,6 +262,7 @@ mod tests {
             is_unordered: true,
             expired_ms: 11,
             dismissed_ms: 12,
+            origin: Some("1-2-3".to_owned()),
             ..TriggerRecord::new("b".to_owned(), target, None, 8)
         };
         let settings = SettingsRecord::default().with_trigger(plain("a")).with_trigger(full);

@@ -232,19 +232,36 @@ async fn every_option_comes_back_in_its_last_state() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_restored_trigger_delivers_the_changes_since_the_restore_once_it_is_resumed() {
+async fn a_restored_trigger_delivers_new_changes_and_keeps_its_abandoned_batches() {
     let (site, endpoint) = (Site::new().await, crate::triggers::Endpoint::start().await);
     let mut old = site.start("old");
     old.run_all(&format!(
         "table create pay --key id:S --partitions 1 --wait; item put pay --item {{\"id\":\"old\"}}; \
-         backup create pay; trigger create pay ship --url {}/ship",
+         backup create pay; trigger create pay ship --url {}/picky --max-retries 0; \
+         item put pay --item {{\"id\":\"bad\"}}",
         endpoint.url
     ));
-    old.uploaded("/ship").await;
+    let has_batch =
+        |node: &Node<'_>| node.run("status -o json").json()["triggers"][0]["stored_failures"] == 1;
+    until("the abandoned batch", async || has_batch(&old)).await;
+    old.run("backup create stator.trigger-failures").ok();
+    old.uploaded("/picky").await;
     old.running.kill();
-    let new = site.start("new");
-    new.run_all(r#"restore --all; item put pay --item {"id":"new"}; trigger resume pay ship"#);
+
+    let mut new = site.start("new");
+    new.run_all(r#"restore --all; item put pay --item {"id":"new"}"#);
+    until("the restored batch", async || has_batch(&new)).await;
+    new.run(&format!("trigger update pay ship --url {}/ship", endpoint.url)).ok();
+    new.run("trigger resume pay ship").ok();
     endpoint.receives("/ship", &["new"]);
+    let folder = new.uploaded("/ship").await.with_file_name("");
+    new.running.kill();
+
+    // A second restore has the receiver that was set after the last backup, and the batch.
+    let last = site.start("last");
+    last.run(&format!("restore --all --no-backups --from {}", folder.display())).ok();
+    assert!(last.run("trigger resend pay ship").ok().contains("1 of 1"));
+    endpoint.receives("/ship", &["new", "bad"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -266,8 +283,17 @@ async fn a_deleted_table_keeps_its_last_policy_and_gets_none_of_a_later_table() 
 
     let new = site.start("new");
     new.run("restore --all").ok();
-    let policy = new.call(admin, "GetResourcePolicy", json!({"ResourceArn": TABLE})).await;
-    assert!(policy.to_string().contains("ConditionCheckItem") && !new.can_scan(&eve).await);
+    assert!(!new.can_scan(&eve).await);
+    // The settings follow the source, whatever name it is restored under.
+    let transport = GrpcTransport::builder().endpoint(new.running.endpoint());
+    let transport = transport.ca_file(site.dir.path().join("certs/ca.crt"));
+    let client = client_of(transport.access_key(new.key("create drill --policy admin.json")));
+    let request = client.restore_stored_table().source_table_name("pay");
+    request.target_table_name("pay2").send().await.expect("started");
+    for arn in [TABLE.to_owned(), format!("{TABLE}2")] {
+        let get = || new.call(admin, "GetResourcePolicy", json!({"ResourceArn": arn}));
+        until(&arn, async || get().await.to_string().contains("ConditionCheckItem")).await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

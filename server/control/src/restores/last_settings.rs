@@ -14,7 +14,7 @@ use stator_catalog::options::{Heir, TableOptions};
 use stator_catalog::records::TableRecord;
 use stator_catalog::settings::SettingsRecord;
 use stator_catalog::triggers::{TRIGGERS_MAX, TriggerRecord};
-use stator_model::api::{RestoreDescription, RestoreStoredTable};
+use stator_model::api::{RestoreDescription, RestoreStoredTable, TRIGGER_FAILURES_TABLE};
 use stator_model::limits::TABLE_PARTITIONS_MAX;
 use stator_model::{Error, Result};
 use stator_server_data::context::CallContext;
@@ -25,6 +25,7 @@ use crate::backups::settings::tables::SavedTable;
 use crate::backups::sources::ClusterFolder;
 use crate::backups::{Backups, show_time};
 use crate::jobs::records::restore::RestoreRecord;
+use crate::status::abandoned::origin_of;
 
 /// What a folder has of a table's last settings.
 enum LastSettings {
@@ -66,6 +67,7 @@ pub(super) fn add_paused_triggers(old: &TableRecord, new: &mut TableRecord) {
                 stream: trigger.stream.and(stream),
                 created_ms: new.created_ms,
                 is_paused: true,
+                origin: Some(origin_of(old.id, trigger)),
                 ..trigger.clone()
             });
         }
@@ -212,6 +214,12 @@ impl Backups {
             source.withheld = distrust;
         }
         notes.extend(trigger_notes(&source.table, name, &source.table.settings));
+        if name == TRIGGER_FAILURES_TABLE {
+            notes.push(format!(
+                "`stator trigger failures` lists the abandoned batches of a restored trigger. Those \
+                 of other triggers cannot be resent: read them from {name} before they expire"
+            ));
+        }
         Ok((source, notes))
     }
 

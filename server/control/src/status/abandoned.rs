@@ -42,10 +42,15 @@ impl AbandonedBatches {
 }
 
 /// The partition key of a trigger's batches. A later table or trigger with the same name has
-/// another one.
+/// another one, and so has a table that is restored under another name.
 pub(crate) fn source_key(table_name: &str, table_id: u32, trigger: &TriggerRecord) -> String {
-    let TriggerRecord { name, id, created_ms, .. } = trigger;
-    format!("{table_name}/{name}/{table_id}-{id}-{created_ms}")
+    format!("{table_name}/{}/{}", trigger.name, origin_of(table_id, trigger))
+}
+
+/// Distinguishes triggers of the same name. A restore keeps it, and with it the trigger's batches.
+pub(crate) fn origin_of(table_id: u32, trigger: &TriggerRecord) -> String {
+    let TriggerRecord { id, created_ms, origin, .. } = trigger;
+    origin.clone().unwrap_or_else(|| format!("{table_id}-{id}-{created_ms}"))
 }
 
 /// Reads a page of a trigger's batches, the oldest first, without their records.

@@ -46,7 +46,7 @@ struct Owners {
     /// Each trigger by its source, with its table.
     triggers: BTreeMap<String, (Arc<TableRecord>, usize)>,
     /// The batches of triggers from before this time have come with a restore of the table. They
-    /// stay until they expire, although their triggers do not exist here.
+    /// stay until they expire, because their triggers may be restored later.
     restored_ms: u64,
 }
 
@@ -56,6 +56,8 @@ enum Action {
     Delete,
     /// Record the loss in the trigger, then delete the summary.
     Expire,
+    /// Report the loss of a restored batch whose trigger has not come back, then delete the summary.
+    ExpireOrphan,
     /// Version 0.1.3 has given the summary a time at which it would vanish without a record.
     Retain,
 }
@@ -85,7 +87,10 @@ impl Owners {
         match self.triggers.contains_key(source) {
             true if is_expired => Action::Expire,
             true if failed_ms.is_some() && item.contains_key("expires") => Action::Retain,
-            false if is_expired || created_ms >= self.restored_ms => Action::Delete,
+            false if created_ms >= self.restored_ms => Action::Delete,
+            // The trigger was restored, has abandoned this batch here, and was deleted.
+            false if failed_ms >= Some(self.restored_ms) => Action::Delete,
+            false if is_expired => Action::ExpireOrphan,
             _ => Action::Keep,
         }
     }
@@ -180,7 +185,16 @@ impl FailureCleanupJob {
                     self.record_expiry(table, &table.settings.triggers[*at]).await?;
                     source.clone_into(&mut recorded);
                 }
-                Action::Expire | Action::Delete => {}
+                Action::ExpireOrphan if recorded != source => {
+                    let text = format!(
+                        "abandoned batches of the trigger {source} have expired: a restore had \
+                         brought them back, and the trigger does not exist"
+                    );
+                    let clock = &*self.0.tables.clock;
+                    jobs::report(service, clock, TABLE, text, &self.context()).await?;
+                    source.clone_into(&mut recorded);
+                }
+                Action::Expire | Action::ExpireOrphan | Action::Delete => {}
             }
             service.write(&deletion(key(source, id)), &self.context()).await?;
         }
@@ -218,18 +232,20 @@ mod tests {
     use crate::status::testing::table;
 
     #[test]
-    fn only_a_batch_without_a_trigger_is_deleted_without_a_record() {
+    fn only_a_batch_of_a_deleted_trigger_is_deleted_without_a_record() {
         let live = ("songs/a-1/1-2-70".to_owned(), (Arc::new(table("songs", 1, 3)), 0));
-        let owners = Owners { triggers: [live].into(), restored_ms: 50 };
+        let owners = Owners { triggers: [live].into(), restored_ms: 150 };
         for (source, failed_ms, expires, expected) in [
             ("songs/a-1/1-2-70", Some(100), false, Action::Keep),
             ("songs/a-1/1-2-70", Some(100), true, Action::Retain),
             ("songs/a-1/1-2-70", Some(99), false, Action::Expire),
             ("songs/a-1/1-2-70/5-6-7", None, true, Action::Keep),
-            ("songs/a-1/1-1-60", Some(100), false, Action::Delete),
-            ("songs/a-1/1-1-60/5-6-7", None, true, Action::Delete),
+            ("songs/a-1/1-1-160", Some(100), false, Action::Delete),
+            ("songs/a-1/1-1-160/5-6-7", None, true, Action::Delete),
             ("songs/restored/1-1-40", Some(100), false, Action::Keep),
-            ("songs/restored/1-1-40", Some(99), false, Action::Delete),
+            ("songs/restored/1-1-40", Some(99), false, Action::ExpireOrphan),
+            ("songs/restored/1-1-40", Some(150), false, Action::Delete),
+            ("songs/restored/1-1-40/5-6-7", None, true, Action::Keep),
             ("my/own/item", Some(99), false, Action::Keep),
         ] {
             let mut item = key(source, "id");
