@@ -46,6 +46,14 @@ fn copies_of_a_table_get_its_label() {
         assert_eq!(placement["label"].as_str(), label, "{line}");
     }
 
+    run(database, "table create fast --key id:N --partitions 1 --label ssd --wait");
+    run(database, "table update fast --recovery 1");
+    run(database, "export fast --to files/a --wait");
+    let mixed = ["import", "mixed", "--from", "files/a/AWSDynamoDB/", "--key", "id:N"];
+    let refused = database.run(&mixed).refused(1);
+    assert!(refused.contains("different labels (eu, ssd)"), "{refused}");
+    run(database, &format!("{} --label eu", mixed.join(" ")));
+
     let plain = start(dir.path(), "plain", "--zone=a");
     let loaded = plain.database().run(&["load", "music", &dump.display().to_string()]);
     assert!(loaded.code == Some(0) && loaded.err.contains("label eu"), "{loaded:?}");

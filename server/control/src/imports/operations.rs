@@ -1,16 +1,18 @@
 //! ImportTable, DescribeImport, ListImports and StartBulkPutItems.
 
+use std::collections::BTreeSet;
+
 use serde_json::{Value, json};
 use stator_catalog::archives::Filling;
 use stator_catalog::options::TableOptions;
 use stator_catalog::records::TableRecord;
 use stator_catalog::rules::TablePlacement;
 use stator_catalog::settings::SettingsRecord;
-use stator_model::Result;
 use stator_model::api::validate::csv_separator;
 use stator_model::api::{
     DescribeImport, ImportCompression, ImportFormat, ImportTable, ListImports,
 };
+use stator_model::{Error, Result};
 use stator_proto::json::definitions::table_parameters;
 use stator_server_data::context::CallContext;
 
@@ -95,6 +97,9 @@ impl Backups {
     }
 
     /// The label of a table whose export an import from `from` reads, if the cluster still has both.
+    ///
+    /// # Errors
+    /// The tables have several labels, and no single one confines all their items.
     async fn label_of_export(&self, from: &Location, cx: &CallContext) -> Result<Option<String>> {
         let is_read = |job: &BulkRecord| {
             let Work::Export(export) = &job.work else { return false };
@@ -102,15 +107,22 @@ impl Backups {
             export.to.bucket == from.bucket
                 && (data.starts_with(&from.prefix) || from.prefix.starts_with(&data))
         };
+        let mut labels = BTreeSet::new();
         for Stored(job, _) in self.find((None, usize::MAX), is_read, cx).await? {
             let table = self.service.table_record(&job.table_name, cx).await?;
-            if let Some(table) = table.filter(|it| it.created_ms <= job.started_ms)
-                && let Some(label) = TablePlacement::of(&table)?.label
-            {
-                return Ok(Some(label));
+            if let Some(table) = table.filter(|it| it.created_ms <= job.started_ms) {
+                labels.extend(TablePlacement::of(&table)?.label);
             }
         }
-        Ok(None)
+        if labels.len() > 1 {
+            return Err(Error::validation(format!(
+                "The prefix {:?} covers exports of tables with different labels ({}): import one \
+                 export's folder data/, or choose the label with `stator import --label`",
+                from.prefix,
+                Vec::from_iter(labels).join(", ")
+            )));
+        }
+        Ok(labels.pop_first())
     }
 
     pub async fn start_bulk_put(
