@@ -7,6 +7,7 @@ use stator_model::api::{
 };
 use stator_model::{Answer, Request};
 use stator_server::Node;
+use stator_test_support::process::Database;
 use stator_test_support::wait::{PATIENCE, Wait, until};
 
 use crate::backups::{files, moment};
@@ -158,4 +159,24 @@ async fn the_settings_of_tables_are_saved_and_restored_only_in_format_8() {
     until("the upload", async || has("settings.json", "table_settings")).await;
     let refused = request.target_table_name("late").send().await.expect_err("refused");
     assert!(refused.message().contains("version 0.1.4"), "{refused}");
+}
+
+/// No request shows these fields, and some exist only briefly. The log has every written record.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_records_of_backups_and_imports_get_new_fields_only_in_format_8() {
+    for format in [7, 8] {
+        let store = tempfile::tempdir().expect("a directory");
+        let cluster = start_in_format(format, store.path()).await;
+        let arn = back_up(&cluster.node(0), "first").await;
+        retry(&cluster.node(0), RestoreTableFromBackup::new(arn, "copy")).await;
+        let import = ["import", "other", "--from", "none", "--key", "id:N", "--wait"];
+        let failed = Database::at(cluster.endpoint(0)).run(&import).refused(1);
+        assert!(failed.contains("has failed"), "{failed}");
+        let segments = files(&cluster.config(0).data_dir.join("log"));
+        let read = segments.iter().filter_map(|it| std::fs::read(it).ok());
+        let log = Vec::from_iter(read.map(|it| String::from_utf8_lossy(&it).into_owned()));
+        for field in ["holds_ms", "final_state", "has_saved_settings"] {
+            assert_eq!(log.iter().any(|it| it.contains(field)), format == 8, "{field} in {format}");
+        }
+    }
 }
