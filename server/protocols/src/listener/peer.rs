@@ -3,55 +3,43 @@
 
 mod bundles;
 mod forwarded;
+mod replicas;
+mod stream;
 
-use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use stator_catalog::reconcile::REPLICAS_AT_ONCE;
 use stator_catalog::records::CATALOG_GROUP;
-use stator_consensus::{Configuration, GroupId, ReplicaId};
+use stator_consensus::{Configuration, GroupId};
 use stator_model::limits::TABLE_PARTITIONS_MAX;
 use stator_proto::error::to_detail;
-use stator_proto::metadata::{PEER_FORWARD_LANE, PEER_LANE};
 use stator_proto::operation::Effect;
 use stator_proto::peer::v1 as wire;
 use stator_proto::peer::v1::forward_response::Result as Answered;
 use stator_proto::peer::v1::peer_server::Peer;
-use stator_replicas::lifecycle::{Inheritance, NewReplica, ReplicaName};
 use stator_server_control::entry::Entry;
 use stator_server_control::parts::NodeParts;
 use stator_server_control::verify::{Comparison, VERIFY_TIME_MAX, sum_to_wire};
 use stator_server_data::audit::{Event, Line};
 use stator_server_data::context::Identity;
-use stator_server_data::dir::runs::RUNS_MAX;
-use stator_server_data::identity::Transport;
-use stator_server_data::peers::PEER_FORMAT;
-use stator_server_data::peers::grpc::sign;
-use stator_server_data::peers::introduction::{CallerIdentity, Rejection};
+use stator_server_data::peers::introduction::CallerIdentity;
 use stator_server_data::wire::{
-    from_member_change, from_replica_spec, from_splits, from_suspects, from_table_settings,
-    to_configurations,
+    from_member_change, from_suspects, from_table_settings, to_configurations,
 };
 use stator_server_recovery::data_loss;
-use stator_server_recovery::lost_quorum::{raise_format, restore_here};
-use tokio_stream::Stream;
-use tonic::metadata::AsciiMetadataValue;
+use stator_server_recovery::lost_quorum::raise_format;
 use tonic::{Response, Status, Streaming};
 
+use self::replicas::check_replica_count;
+use self::stream::FrameStream;
 use super::budget::refusal;
 use super::client::{reserve_answer, response};
 use super::connections::ConnectionState;
-use super::messages::MessageReceiver;
 
 /// How long creating or removing some replicas, or adding a node, may take.
 const REPLICA_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long partitions may take to apply settings, or to answer a read.
 const PARTITION_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long the first frame of a stream may take to arrive. It is sent with the call.
-const HELLO_TIMEOUT: Duration = Duration::from_secs(10);
-/// The most listeners that are read from a hello.
-const LISTENERS_MAX: usize = 16;
 
 pub struct PeerService {
     node: Arc<NodeParts>,
@@ -67,76 +55,13 @@ impl PeerService {
 #[tonic::async_trait]
 #[deny(clippy::missing_trait_methods)]
 impl Peer for PeerService {
-    type MessagesStream = Pin<Box<dyn Stream<Item = Result<wire::PeerFrame, Status>> + Send>>;
+    type MessagesStream = FrameStream;
 
     async fn messages(
         &self,
         request: tonic::Request<Streaming<wire::PeerFrame>>,
     ) -> Result<Response<Self::MessagesStream>, Status> {
-        let transport = ConnectionState::of_call(request.extensions())?.transport.get().cloned();
-        let mut frames = request.into_inner();
-        let Some(peers) = &self.node.peers else {
-            return Err(Status::failed_precondition("this node has no peers"));
-        };
-        let first = tokio::time::timeout(HELLO_TIMEOUT, frames.message()).await;
-        let first = first.map_err(|_| {
-            Status::deadline_exceeded("the node did not introduce itself in time")
-        })??;
-        let first = first.and_then(|frame| frame.frame);
-        let Some(wire::peer_frame::Frame::Hello(hello)) = first else {
-            return Err(Status::invalid_argument("the first frame is not a hello"));
-        };
-        if hello.format_version < PEER_FORMAT {
-            return Err(Rejection::OldFormat(hello.format_version).into());
-        }
-        let from = peers.admit(&CallerIdentity::of_hello(&hello))?;
-        let runs: Vec<_> =
-            hello.runs.iter().rev().take(RUNS_MAX).rev().map(|run| (*run).into()).collect();
-        peers
-            .runs
-            .admit(from, hello.incarnation, &runs)
-            .inspect_err(|why| tracing::warn!("refused a node: {why}"))?;
-        if let Some(security) = &self.node.access.security
-            && let Some(Transport::Tls(Some(Identity::Node(name)))) = &transport
-            && let Some((_, serial)) = name.rsplit_once('#')
-        {
-            security.record_serial(from.0, serial);
-        }
-        let listeners = hello.listeners.iter().take(LISTENERS_MAX).filter_map(|it| it.parse().ok());
-        peers.listeners.write().insert(from, listeners.collect());
-        let (incarnation, own) = (hello.incarnation, peers.identity());
-        let (end, ended) = tokio::sync::mpsc::channel(1);
-        let ticket = peers.tickets.give(from, incarnation);
-        let lane = format!("{:x}", ticket.name);
-        let (node, peers) = (self.node.clone(), peers.clone());
-        tokio::spawn(async move {
-            let mut receiver = MessageReceiver { node, peers, from, incarnation, pinged_ns: 0 };
-            let node = receiver.node.clone();
-            loop {
-                let frame = tokio::select! {
-                    biased;
-                    () = ticket.stream.over.notified() => break,
-                    () = node.state.stopping() => break,
-                    frame = frames.message() => frame,
-                };
-                let Ok(Some(frame)) = frame else { break };
-                let Some(wire::peer_frame::Frame::Batch(batch)) = frame.frame else { break };
-                if !receiver.receive(batch).await {
-                    break;
-                }
-            }
-            receiver.peers.full.update(from, None);
-            // Dropping the sender ends the response stream, and so the whole call.
-            drop(end);
-        });
-        let nothing = tokio_stream::wrappers::ReceiverStream::new(ended);
-        let mut answer: Response<Self::MessagesStream> = Response::new(Box::pin(nothing));
-        sign(&mut answer, own);
-        if let Ok(lane) = lane.parse::<AsciiMetadataValue>() {
-            answer.metadata_mut().insert(PEER_FORWARD_LANE, lane.clone());
-            answer.metadata_mut().insert(PEER_LANE, lane);
-        }
-        Ok(answer)
+        self.accept_messages(request).await
     }
 
     async fn forward(
@@ -162,11 +87,7 @@ impl Peer for PeerService {
         &self,
         request: tonic::Request<wire::EnsureReplicasRequest>,
     ) -> Result<Response<wire::EnsureReplicasResponse>, Status> {
-        let specs = self.new_replicas(request.into_inner().specs)?;
-        let made = self.node.lifecycle.create_replicas(specs, true);
-        let made = tokio::time::timeout(REPLICA_TIMEOUT, made).await;
-        made.map_err(|_| Status::deadline_exceeded("the replicas were not created in time"))?
-            .map_err(Status::failed_precondition)?;
+        self.create_replicas(request.into_inner()).await?;
         Ok(Response::new(wire::EnsureReplicasResponse {}))
     }
 
@@ -241,39 +162,7 @@ impl Peer for PeerService {
         &self,
         request: tonic::Request<wire::RemoveReplicasRequest>,
     ) -> Result<Response<wire::RemoveReplicasResponse>, Status> {
-        let named = request.into_inner().replicas;
-        check_replica_count(named.len())?;
-        let names = named.iter().map(|name| ReplicaName {
-            group: GroupId(name.group),
-            added_at: ReplicaId(name.replica_id).added_at(),
-        });
-        let names: Vec<_> = names.collect();
-        // A replica of the catalog is removed only once this node knows itself that it has left the
-        // group.
-        let catalog = self.node.service.catalog_table();
-        let has_left =
-            |name: &ReplicaName| catalog.partitions()[0].has_removed(self.node.id(), name.added_at);
-        if names.iter().any(|name| name.group == CATALOG_GROUP && !has_left(name)) {
-            return Err(Status::invalid_argument("the catalog cannot be removed"));
-        }
-        let is_another = |name: &wire::ReplicaName| {
-            if let Some(node) = ReplicaId(name.replica_id).node() {
-                return node != self.node.id();
-            }
-            let own = self.node.resources.replicas.get(GroupId(name.group));
-            let own = own.map(|it| ReplicaId(it.spec.replica));
-            own.is_some_and(|own| own.0 != name.replica_id && own.added_at() == 0)
-        };
-        if named.iter().any(is_another) {
-            return Err(Status::failed_precondition(
-                "this node has another replica of the partition",
-            ));
-        }
-        let removed = self.node.lifecycle.remove_replicas(names);
-        let removed = tokio::time::timeout(REPLICA_TIMEOUT, removed).await;
-        removed
-            .map_err(|_| Status::deadline_exceeded("the replicas were not removed in time"))?
-            .map_err(Status::failed_precondition)?;
+        self.remove_named_replicas(request.into_inner().replicas).await?;
         Ok(Response::new(wire::RemoveReplicasResponse {}))
     }
 
@@ -316,18 +205,7 @@ impl Peer for PeerService {
         &self,
         request: tonic::Request<wire::RestoreQuorumRequest>,
     ) -> Result<Response<wire::ChangeMembersResponse>, Status> {
-        let wire::RestoreQuorumRequest { specs, settings, splits, heirs } = request.into_inner();
-        let settings = settings.as_ref().and_then(from_table_settings);
-        let settings = settings.ok_or_else(|| Status::invalid_argument("no settings"))?;
-        let inheritance = Inheritance {
-            splits: from_splits(&splits)
-                .ok_or_else(|| Status::invalid_argument("invalid split"))?,
-            heirs: self.new_replicas(heirs)?.into_iter().map(|heir| heir.spec).collect(),
-        };
-        let restored =
-            restore_here(&self.node.membership, self.new_replicas(specs)?, settings, inheritance)
-                .await;
-        Ok(Response::new(to_configurations(&restored.map_err(Status::failed_precondition)?)))
+        self.restore_replicas(request.into_inner()).await.map(Response::new)
     }
 
     async fn describe_members(
@@ -474,36 +352,4 @@ impl Peer for PeerService {
     ) -> Result<Response<wire::SnapshotReceipt>, Status> {
         self.node.snapshots.receive(request.into_inner()).await.map(Response::new)
     }
-}
-
-impl PeerService {
-    /// Checks and decodes the replicas that this node is asked to create.
-    fn new_replicas(&self, specs: Vec<wire::ReplicaSpec>) -> Result<Vec<NewReplica>, Status> {
-        if self.node.state.has_failed() {
-            return Err(Status::unavailable("this node has failed"));
-        }
-        check_replica_count(specs.len())?;
-        let replicas = specs.into_iter().map(|spec| {
-            let is_split = spec.is_split;
-            let (table, partition) = from_replica_spec(spec).map_err(Status::invalid_argument)?;
-            // Only the founders themselves create the catalog's founding replicas.
-            let founds_catalog = partition.group == CATALOG_GROUP && partition.version == 0;
-            if founds_catalog || partition.group.0 >> 32 != u64::from(table.id) {
-                return Err(Status::invalid_argument("the partition does not belong to the table"));
-            }
-            let replica = self.node.lifecycle.new_replica(&table, &partition);
-            Ok(NewReplica { is_split, ..replica.map_err(Status::failed_precondition)? })
-        });
-        replicas.collect()
-    }
-}
-
-/// Checks the number of replicas in a request.
-fn check_replica_count(count: usize) -> Result<(), Status> {
-    if count <= REPLICAS_AT_ONCE {
-        return Ok(());
-    }
-    Err(Status::invalid_argument(format!(
-        "at most {REPLICAS_AT_ONCE} replicas are allowed in a request"
-    )))
 }
