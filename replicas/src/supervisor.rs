@@ -104,6 +104,7 @@ impl Supervisor {
     #[must_use]
     pub fn observer(&self) -> Observer {
         Observer {
+            led: Vec::new(),
             node: self.node.clone(),
             duties: self.duties.clone(),
             rounds: self.rounds.iter().map(|(round, _)| round.clone()).collect(),

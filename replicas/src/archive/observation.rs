@@ -18,7 +18,7 @@ impl ArchiveDuty {
         let (group, queues) = (replica.spec.group, &self.upkeep.node.replicas.work.queues);
         let chunks = self.archives.base_chunks.lock().get(&group).copied().unwrap_or(0);
         let mut work = Work::of(replica, WorkKind::Archive, "first copy", chunks);
-        work.patience = BASE_PATIENCE;
+        (work.patience, work.stored_position) = (BASE_PATIENCE, None);
         let is_queued = queues.contains((WorkKind::Archive, group, BASE_WORKER));
         Some(work.with_error(self.archives.problem(group)).queued_if(is_queued))
     }

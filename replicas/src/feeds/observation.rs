@@ -1,12 +1,19 @@
 //! Lists the feeds that have changes to send, each pair of source and target by itself.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
 use bytes::Bytes;
+use stator_model::sync::Mutex;
 use stator_storage::partition::{ChangePosition, FeedPlace, Settings};
 
 use super::sending::feeds_in;
 use super::{FeedProgress, Receiver};
 use crate::Replica;
 use crate::work::{NOT_STARTED, Queues, Work, WorkKind};
+
+/// The histories of a feed, by target. Its task shares them with the observer.
+pub(super) type FeedHistories = Arc<Mutex<BTreeMap<u64, FeedHistory>>>;
 
 /// The advances of a feed to one target, through all its retries.
 #[derive(Default)]
@@ -50,15 +57,18 @@ impl FeedProgress {
                 }
             };
             let key = (group, to.name.clone());
-            let (feeds, histories) = (self.progress.lock(), self.histories.lock());
+            let histories = self.histories.lock().get(&key).cloned().unwrap_or_default();
+            let (feeds, histories) = (self.progress.lock(), histories.lock());
             let Some(targets) = feeds.get(&key).filter(|targets| !targets.is_empty()) else {
                 all.push(work(0).with_error(Some(NOT_STARTED.to_owned())));
                 continue;
             };
             for (target, status) in targets.iter().filter(|(_, it)| it.delivered < applied) {
-                let history = histories.get(&key).and_then(|all| all.get(target));
+                let history = histories.get(target);
                 let mut work = work(history.map_or(0, |it| it.advances));
                 (work.id.target, work.oldest_ms) = (Some(*target), status.oldest_ms);
+                let next_entry = history.map_or(0, |it| it.next.index).max(status.next_entry);
+                work.stored_position = (next_entry > 0).then_some(next_entry);
                 work.error = history.and_then(|it| it.error.clone());
                 let is_queued = status.delivered == 0
                     && to.is_index()

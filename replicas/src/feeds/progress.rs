@@ -11,7 +11,7 @@ use stator_model::sync::Mutex;
 use stator_storage::item::Region;
 use stator_storage::partition::{OtherRegion, TableIndex};
 
-use super::observation::FeedHistory;
+use super::observation::FeedHistories;
 use crate::Replicas;
 use crate::supervisor::Rechecks;
 
@@ -20,8 +20,8 @@ use crate::supervisor::Rechecks;
 pub struct FeedProgress {
     /// The progress of the feeds from partitions that this node leads.
     pub(super) progress: Mutex<FeedStatuses>,
-    /// Like `progress`, but kept when a feed starts again. Lock `progress` first.
-    pub(super) histories: Mutex<BTreeMap<(GroupId, Receiver), BTreeMap<u64, FeedHistory>>>,
+    /// Like `progress`, but kept when a feed starts again. Lock `progress` before a value.
+    pub(super) histories: Mutex<BTreeMap<(GroupId, Receiver), FeedHistories>>,
     /// Held during an index backfill step. Only one feed backfills at a time, to limit the impact
     /// on clients.
     pub(super) backfill: tokio::sync::Mutex<()>,

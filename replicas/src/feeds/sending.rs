@@ -40,7 +40,7 @@ use self::backfill::{BackfillPermit, PERMIT_TIME_MAX};
 use self::shared::Shared;
 pub(crate) use self::tasks::FeedDuty;
 pub(super) use self::tasks::{FeedSpec, feeds_in};
-use super::observation::FeedHistory;
+use super::observation::{FeedHistories, FeedHistory};
 use super::{FeedProgress, FeedTransport, Target};
 use crate::runtime::until;
 use crate::{Replica, Resources};
@@ -78,6 +78,7 @@ enum FeedEnd {
 struct Feeder {
     node: Arc<Resources>,
     feeds: Arc<FeedProgress>,
+    histories: FeedHistories,
     transport: Arc<dyn FeedTransport>,
     replica: Arc<Replica>,
     to: FeedSpec,
@@ -126,6 +127,7 @@ impl Feeder {
         let lag = |to: &Target| feed.get(&to.group).map_or(oldest_ms, |status| status.oldest_ms);
         let unknown = targets.iter().map(|to| (to.group, self.status(None, lag(to))));
         *feed = unknown.collect();
+        self.histories.lock().retain(|target, _| feed.contains_key(target));
         Ok(targets)
     }
 

@@ -20,15 +20,24 @@ pub struct Observer {
     pub(super) rounds: Vec<Round>,
     /// The settings of each led partition that has some, and the applied index before the read.
     pub(super) settings: BTreeMap<GroupId, (u64, Option<Box<Settings>>)>,
+    pub(super) led: Vec<GroupId>,
 }
 
 impl Observer {
+    /// The partitions that this node led at the last observation.
+    #[must_use]
+    pub fn led(&self) -> &[GroupId] {
+        &self.led
+    }
+
     pub fn observe(&mut self) -> Vec<Work> {
         let (node, mut all) = (self.node.clone(), Vec::new());
         let transfers = &node.replicas.work.transfers;
         transfers.expire(&node);
         let mut before = std::mem::take(&mut self.settings);
+        self.led.clear();
         for replica in node.replicas.matching(|replica| node.leads(replica)) {
+            self.led.push(replica.spec.group);
             transfers.observe(&node, &replica, &mut all);
             let known = before.remove(&replica.spec.group);
             let Some(read) = self.read_settings(&replica, known) else { continue };

@@ -37,12 +37,8 @@ pub async fn run(node: Arc<Resources>, dir: Option<PathBuf>) {
         for step in steps {
             let (builder, running) = (builder.clone(), step.clone());
             let result = node.runtime.run_blocking(move || builder.execute(running)).await;
-            match (result, step) {
-                (Err(error), BuildStep::Advance(cache)) => cache.fail(&error),
-                (Ok(()), BuildStep::Advance(cache)) => {
-                    cache.advanced_ns.store(node.runtime.clock.monotonic_ns(), Relaxed);
-                }
-                _ => {}
+            if let (Err(error), BuildStep::Advance(cache)) = (result, step) {
+                cache.fail(&error);
             }
         }
     }
@@ -70,11 +66,13 @@ impl Builder {
     /// Gives new replicas their caches, and returns the steps that are due.
     pub(super) fn plan(&self, now_ns: u64) -> Vec<BuildStep> {
         let vectors = &self.replicas.vectors;
+        let mut failed = std::mem::take(&mut *vectors.failed.lock());
         for replica in self.replicas.matching(|it| it.spec.key_schema.is_vector()) {
             // A cache is registered before it reads the engine, so it misses no write.
             if vectors.get(replica.spec.group).is_none()
                 && let Some(cache) = Cache::new(&replica, now_ns)
             {
+                *cache.history.lock() = failed.remove(&replica.spec.group).unwrap_or_default();
                 vectors.caches.write().insert(replica.spec.group, Arc::new(cache));
             }
         }
@@ -110,6 +108,11 @@ impl Builder {
                 let before = cache.progress();
                 let room = if before.is_loaded { 0 } else { self.room() };
                 cache.advance(self.engine.as_ref(), &self.files, room);
+                if !cache.has_failed() {
+                    let progress = cache.progress();
+                    let step = self.replicas.vectors.steps.fetch_add(1, Relaxed) + 1;
+                    cache.history.lock().record_step(step, progress);
+                }
                 if room > 0 {
                     let added = cache.progress().bytes.saturating_sub(before.bytes);
                     self.overshoot.store(added.saturating_sub(room), Relaxed);
@@ -117,7 +120,12 @@ impl Builder {
             }
             BuildStep::Save(cache) => cache.save(&self.files),
             BuildStep::Drop(cache) => {
-                self.replicas.vectors.caches.write().remove(&cache.spec.group);
+                let (vectors, group) = (&self.replicas.vectors, cache.spec.group);
+                if cache.has_failed() && self.is_current(&cache) {
+                    let history = cache.history.lock().for_reload();
+                    vectors.failed.lock().insert(group, history);
+                }
+                vectors.caches.write().remove(&group);
                 cache.close(&self.files);
             }
             BuildStep::DeleteFile(name) => self.files.delete(name),
@@ -126,17 +134,19 @@ impl Builder {
 
     fn next_to_drop<'a>(&self, caches: &'a [Arc<Cache>], now_ns: u64) -> Option<&'a Arc<Cache>> {
         let may_reload = |cache: &Cache| now_ns >= cache.created_ns + PAUSE_NS;
-        let useless = caches.iter().find(|cache| {
-            let is_current =
-                self.replicas.get(cache.spec.group).is_some_and(|it| cache.belongs_to(&it));
-            !is_current || (cache.has_failed() && may_reload(cache))
-        });
+        let useless = caches
+            .iter()
+            .find(|cache| !self.is_current(cache) || (cache.has_failed() && may_reload(cache)));
         let vectors = &self.replicas.vectors;
         let used = vectors.usage().bytes.saturating_sub(self.overshoot.load(Relaxed));
         if useless.is_some() || used <= vectors.budget.load(Relaxed) {
             return useless;
         }
         caches.iter().max_by_key(|cache| cache.progress().bytes).filter(|cache| may_reload(cache))
+    }
+
+    fn is_current(&self, cache: &Cache) -> bool {
+        self.replicas.get(cache.spec.group).is_some_and(|it| cache.belongs_to(&it))
     }
 
     /// The bytes that may still be loaded.

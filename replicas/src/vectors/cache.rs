@@ -30,6 +30,7 @@ use stator_storage::{Error, Result};
 use stator_vectors::VectorSet;
 
 use super::files::GraphFiles;
+use super::observation::GraphHistory;
 use super::sets::{ONLY_SET, Sets};
 use crate::Replica;
 
@@ -46,8 +47,7 @@ pub(super) struct Cache {
     pub(super) spec: Arc<PartitionSpec>,
     pub(super) created_ns: u64,
     pub(super) saved_ns: AtomicU64,
-    /// When the builder last finished a step for it.
-    pub(super) advanced_ns: AtomicU64,
+    pub(super) history: Mutex<GraphHistory>,
     data: Arc<DataGeneration>,
     ticket: GenerationTicket,
     index: VectorIndex,
@@ -75,6 +75,8 @@ struct Content {
 pub(super) struct CacheProgress {
     pub(super) bytes: u64,
     pub(super) backlog: u64,
+    /// The loaded vectors plus the linked ones. It grows with each step of a load.
+    pub(super) built: u64,
     /// The entries from the frontier on.
     pub(super) unloaded: u64,
     pub(super) is_loaded: bool,
@@ -105,7 +107,7 @@ impl Cache {
             spec: replica.spec.clone(),
             created_ns: now_ns,
             saved_ns: AtomicU64::new(now_ns),
-            advanced_ns: AtomicU64::new(0),
+            history: Mutex::default(),
             data: replica.data.clone(),
             ticket,
             content: Mutex::new(Content { sets: Sets::new(&index), frontier }),
@@ -315,6 +317,7 @@ impl Cache {
         *progress = CacheProgress {
             bytes: sets.sums.bytes,
             backlog: sets.sums.backlog,
+            built: sets.sums.vectors + sets.sums.vectors.saturating_sub(sets.sums.backlog),
             unloaded: stored.saturating_sub(sets.sums.vectors),
             is_loaded: frontier.is_none(),
             has_read_files: progress.has_read_files,

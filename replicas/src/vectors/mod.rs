@@ -22,7 +22,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-use stator_model::sync::RwLock;
+use stator_model::sync::{Mutex, RwLock};
 use stator_model::vector::VectorIndex;
 use stator_storage::machine::{Committed, GroupId};
 use stator_vectors::VectorSet;
@@ -30,6 +30,7 @@ use tokio::sync::Notify;
 
 pub use self::builder::run;
 use self::cache::Cache;
+use self::observation::GraphHistory;
 pub use self::search::{ReplicaSearch, SearchMethod};
 pub use self::sets::metric_of;
 use crate::Replica;
@@ -45,6 +46,10 @@ pub struct VectorCaches {
     /// Only the builder adds and removes caches.
     caches: RwLock<BTreeMap<GroupId, Arc<Cache>>>,
     budget: AtomicU64,
+    /// Counts the builder's steps for all caches.
+    steps: AtomicU64,
+    /// The histories of failed caches, until the builder's next plan replaces these caches.
+    failed: Mutex<BTreeMap<GroupId, GraphHistory>>,
     /// Wakes the builder.
     wake: Notify,
 }

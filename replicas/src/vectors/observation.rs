@@ -3,8 +3,36 @@
 use std::sync::atomic::Ordering::Relaxed;
 
 use super::VectorCaches;
+use super::cache::CacheProgress;
 use crate::Replicas;
 use crate::work::{NOT_STARTED, Work, WorkKind, WorkState};
+
+const RELOADING: &str = "its vectors must be loaded again";
+
+/// The advances of a replica's graph, through all reloads of its cache.
+#[derive(Clone, Copy, Default)]
+pub(super) struct GraphHistory {
+    /// The last step of the builder that was an advance.
+    position: u64,
+    /// The [`CacheProgress::built`] at that step.
+    built: u64,
+    /// Whether a cache has failed, and none has caught up since.
+    is_reload: bool,
+}
+
+impl GraphHistory {
+    /// A reload advances only beyond the point that the failed caches had reached.
+    pub(super) fn record_step(&mut self, step: u64, progress: CacheProgress) {
+        self.is_reload &= !progress.has_read_files || progress.backlog > 0;
+        if !self.is_reload || progress.built > self.built {
+            (self.position, self.built) = (step, progress.built);
+        }
+    }
+
+    pub(super) const fn for_reload(self) -> Self {
+        Self { is_reload: true, ..self }
+    }
+}
 
 impl VectorCaches {
     pub(crate) fn observe(&self, replicas: &Replicas, all: &mut Vec<Work>) {
@@ -29,9 +57,10 @@ impl VectorCaches {
                 }
                 all.push(work);
             } else if cache.has_failed() {
-                all.push(work(0, Some("its vectors must be loaded again")));
+                all.push(work(0, Some(RELOADING)));
             } else if !progress.has_read_files || progress.backlog + cache.written_count() > 0 {
-                all.push(work(cache.advanced_ns.load(Relaxed), None));
+                let history = *cache.history.lock();
+                all.push(work(history.position, history.is_reload.then_some(RELOADING)));
             }
         }
     }

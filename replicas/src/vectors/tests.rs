@@ -103,6 +103,24 @@ fn too_many_waiting_writes_reload_the_cache() {
 }
 
 #[test]
+fn a_reload_advances_only_beyond_its_failed_attempts() {
+    let mut node = Fixture::new(4);
+    node.put_all(0..400);
+    let mut position_after = |steps: usize| {
+        assert!((0..steps).all(|_| node.build_once()));
+        let mut all = Vec::new();
+        node.caches().observe(&node.builder.replicas, &mut all);
+        node.caches().get(GROUP).expect("a cache").fail(&"a test");
+        node.now_ns += PAUSE_NS;
+        assert!(node.build_once(), "it drops the cache");
+        all[0].position
+    };
+    let first = position_after(3);
+    assert_eq!([position_after(1), position_after(3)], [first; 2]);
+    assert!(position_after(4) > first);
+}
+
+#[test]
 fn expired_entries_do_not_shorten_an_answer() {
     let mut node = loaded(400);
     assert_eq!(node.check(Conditions { now: Some(200), ..ALL }), Exact);

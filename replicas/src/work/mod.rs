@@ -38,7 +38,7 @@ pub enum WorkKind {
     Restore,
     /// An export, an import or a bulk put.
     Transfer,
-    /// The backups of a schedule.
+    /// The overdue backup of a schedule.
     Schedule,
     /// The graph of a vector index.
     Graph,
@@ -54,6 +54,29 @@ pub enum WorkKind {
 }
 
 impl WorkKind {
+    const ALL: [Self; 14] = [
+        Self::Index,
+        Self::Region,
+        Self::Trigger,
+        Self::Archive,
+        Self::Restore,
+        Self::Transfer,
+        Self::Schedule,
+        Self::Graph,
+        Self::Snapshot,
+        Self::Move,
+        Self::Split,
+        Self::Table,
+        Self::Upkeep,
+        Self::Job,
+    ];
+
+    /// The kind with this name. Returns `None` for a kind of a later version.
+    #[must_use]
+    pub fn named(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|kind| kind.name() == name)
+    }
+
     /// The name in metrics and JSON.
     #[must_use]
     pub const fn name(self) -> &'static str {
@@ -66,6 +89,26 @@ impl WorkKind {
         Duration::from_secs(60 * self.definition().1)
     }
 
+    /// Whether the position comes from replicated data. Other kinds count in their node's memory.
+    const fn has_stored_position(self) -> bool {
+        match self {
+            Self::Trigger
+            | Self::Archive
+            | Self::Restore
+            | Self::Transfer
+            | Self::Move
+            | Self::Split
+            | Self::Table => true,
+            Self::Index
+            | Self::Region
+            | Self::Schedule
+            | Self::Graph
+            | Self::Snapshot
+            | Self::Upkeep
+            | Self::Job => false,
+        }
+    }
+
     const fn definition(self) -> (&'static str, u64) {
         match self {
             Self::Index => ("index", 1),
@@ -74,7 +117,8 @@ impl WorkKind {
             Self::Archive => ("archive", 1),
             Self::Restore => ("restore", 5),
             Self::Transfer => ("transfer", 15),
-            Self::Schedule => ("schedule", 1),
+            // A schedule is pending only after its own grace period.
+            Self::Schedule => ("schedule", 0),
             Self::Graph => ("graph", 2),
             Self::Snapshot => ("snapshot", 5),
             Self::Move => ("move", 10),
@@ -118,6 +162,8 @@ pub struct Work {
     pub state: WorkState,
     /// Only a number above all earlier ones is an advance, so a retry that repeats its steps is not.
     pub position: u64,
+    /// A position that compares with those of other nodes, if one is known.
+    pub stored_position: Option<u64>,
     /// The usual time between two advances, such as a trigger's window.
     pub interval: Duration,
     /// How long it may stand still beyond `interval`.
@@ -139,6 +185,7 @@ impl Work {
             id: WorkId { kind, table, name, group: None, target: None },
             state: WorkState::Running,
             position,
+            stored_position: kind.has_stored_position().then_some(position),
             interval: Duration::ZERO,
             patience: kind.patience(),
             oldest_ms: None,

@@ -357,6 +357,7 @@ fn an_overdue_schedule_names_its_cause() {
     let line =
         || cluster.run("status").out.lines().find(|it| it.contains("overdue")).map(str::to_owned);
     assert!(eventually(|| line().is_some_and(|it| it.contains("Not a directory"))), "{:?}", line());
+    assert!(eventually(|| cluster.run("status --output json").out.contains(r#""schedule""#)));
 }
 
 #[test]

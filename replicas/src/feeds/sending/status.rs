@@ -91,8 +91,6 @@ impl Feeder {
     }
 
     pub(super) fn update_history(&self, target: u64, update: impl FnOnce(&mut FeedHistory)) {
-        let mut all = self.feeds.histories.lock();
-        let feed = all.entry((self.replica.spec.group, self.to.name.clone())).or_default();
-        update(feed.entry(target).or_default());
+        update(self.histories.lock().entry(target).or_default());
     }
 }

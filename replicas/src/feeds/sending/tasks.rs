@@ -32,7 +32,20 @@ impl Duty for FeedDuty {
                 let (replica, to) = (replica.clone(), to.clone());
                 let (shared, has_advanced) = Default::default();
                 let reads = tokio::sync::Semaphore::new(super::READS_MAX);
-                Feeder { node, feeds, transport, replica, to, shared, has_advanced, reads }.run()
+                let name = (replica.spec.group, to.name.clone());
+                let histories = feeds.histories.lock().entry(name).or_default().clone();
+                Feeder {
+                    node,
+                    feeds,
+                    histories,
+                    transport,
+                    replica,
+                    to,
+                    shared,
+                    has_advanced,
+                    reads,
+                }
+                .run()
             });
         }
     }

@@ -3,6 +3,7 @@
 use stator_proto::v1::{DescribeClusterResponse, NodeDescription, TableBackups};
 use stator_replicas::disk_space::DiskSpace;
 
+use super::work::repeats_alarm;
 use super::{Finding, Level, counted, time};
 
 /// The start and the end of a table's last gap.
@@ -34,7 +35,7 @@ pub(super) fn findings(cluster: &DescribeClusterResponse) -> Vec<Finding> {
         all.extend(backup_warnings(table).map(|warning| Level::Warning.of(warning)));
     }
     all.extend(settings_warning(cluster).map(|warning| Level::Warning.of(warning)));
-    for risk in &cluster.backup_risks {
+    for risk in cluster.backup_risks.iter().filter(|risk| !repeats_alarm(cluster, &risk.text)) {
         all.push(if risk.is_urgent { Level::Alarm } else { Level::Note }.of(&risk.text));
     }
     all.extend(ignored_jump(cluster).map(|text| Level::Warning.of(text)));

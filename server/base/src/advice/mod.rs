@@ -37,7 +37,7 @@ pub use self::tables::unavailable_tables;
 #[doc(hidden)]
 pub use self::triggers::{TRIGGER_LAG_MS, trigger_problems, trigger_report};
 #[doc(hidden)]
-pub use self::work::work_state_name;
+pub use self::work::{SCHEDULED_BACKUP, work_state_name};
 
 /// How urgent a finding is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use stator_proto::v1::{
     DescribeClusterResponse, PartitionDescription, ReplicaDescription, TableCopies,
 };
+use stator_replicas::work::WorkKind;
 
 use super::work::has_alarm;
 use super::{ADD_NODE, Finding, Level, region_lags};
@@ -102,7 +103,7 @@ fn of_feeds(cluster: &DescribeClusterResponse) -> impl Iterator<Item = String> {
     let indexes =
         indexes.filter_map(|(name, ms)| {
             let ((table, index), seconds) = (name.split_once(':').unwrap_or_default(), ms / 1000);
-            (!has_alarm(cluster, ["index", table, index])).then(|| format!(
+            (!has_alarm(cluster, WorkKind::Index, [table, index])).then(|| format!(
             "the index {index} of {table} lags by {seconds} s: reduce the writes, or {ADD_NODE}"
         ))
         });

@@ -1,6 +1,7 @@
 //! Describes the triggers, and their part of the account of work.
 
 use stator_proto::v1::{DescribeClusterResponse, TriggerHealth, WorkReport, WorkState};
+use stator_replicas::work::WorkKind;
 
 use super::work::{alarm, has_alarm, is_problem};
 use super::{Finding, Level, counted};
@@ -14,7 +15,7 @@ const LINES_MAX: usize = 10;
 pub(super) fn findings(cluster: &DescribeClusterResponse) -> impl Iterator<Item = Finding> {
     let without_alarm = cluster.triggers.iter();
     let without_alarm = without_alarm
-        .filter(|it| !has_alarm(cluster, ["trigger", &it.table_name, &it.trigger_name]));
+        .filter(|it| !has_alarm(cluster, WorkKind::Trigger, [&it.table_name, &it.trigger_name]));
     let lines = without_alarm.clone().take(LINES_MAX).map(|it| {
         let state = match (it.is_paused, it.is_failing) {
             (true, _) => "paused, ",
@@ -46,7 +47,7 @@ pub fn trigger_report(it: &TriggerHealth) -> WorkReport {
         _ => WorkState::Running,
     };
     WorkReport {
-        kind: "trigger".to_owned(),
+        kind: WorkKind::Trigger.name().to_owned(),
         table_name: it.table_name.clone(),
         name: it.trigger_name.clone(),
         state: state.into(),

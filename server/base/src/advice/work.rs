@@ -2,11 +2,15 @@
 
 use stator_consensus::GroupId;
 use stator_proto::v1::{DescribeClusterResponse, WorkReport, WorkState};
+use stator_replicas::work::WorkKind;
 
 use super::{Finding, Level, counted};
 
 /// So many problems get a line each.
 const LINES_MAX: usize = 20;
+/// Begins the alarm and the backup risk of an overdue schedule.
+#[doc(hidden)]
+pub const SCHEDULED_BACKUP: &str = "the scheduled backup of the table";
 
 /// The name of a state in metrics and JSON.
 #[doc(hidden)]
@@ -30,14 +34,33 @@ pub(super) fn is_problem(report: &WorkReport) -> bool {
     report.state >= WorkState::NearLoss as i32
 }
 
+fn kind_of(report: &WorkReport) -> Option<WorkKind> {
+    WorkKind::named(&report.kind)
+}
+
 /// Whether this work has an alarm, so that advice about its lag would mislead.
-pub(super) fn has_alarm(cluster: &DescribeClusterResponse, subject: [&str; 3]) -> bool {
-    cluster.work.iter().any(|it| is_problem(it) && [&it.kind, &it.table_name, &it.name] == subject)
+pub(super) fn has_alarm(
+    cluster: &DescribeClusterResponse,
+    kind: WorkKind,
+    subject: [&str; 2],
+) -> bool {
+    problems_of(cluster, kind).any(|it| [&it.table_name, &it.name] == subject)
+}
+
+/// Whether a backup risk only repeats the alarms of the account.
+pub(super) fn repeats_alarm(cluster: &DescribeClusterResponse, risk: &str) -> bool {
+    risk.starts_with(SCHEDULED_BACKUP) && problems_of(cluster, WorkKind::Schedule).next().is_some()
+}
+
+fn problems_of(
+    cluster: &DescribeClusterResponse,
+    kind: WorkKind,
+) -> impl Iterator<Item = &WorkReport> {
+    cluster.work.iter().filter(move |it| is_problem(it) && it.kind == kind.name())
 }
 
 pub(super) fn findings(cluster: &DescribeClusterResponse) -> Vec<Finding> {
-    // An overdue schedule is among the backup risks, which older programs read, too.
-    let mut problems = cluster.work.iter().filter(|it| is_problem(it) && it.kind != "schedule");
+    let mut problems = cluster.work.iter().filter(|it| is_problem(it));
     let mut all: Vec<_> = problems.by_ref().take(LINES_MAX).map(alarm).collect();
     let others = problems.count();
     if others > 0 {
@@ -66,11 +89,15 @@ pub(super) fn alarm(report: &WorkReport) -> Finding {
             "{subject} gets no changes, because its stream was disabled: run {}, and create it again",
             command("delete")
         ),
-        WorkState::NearLoss if report.kind == "trigger" => format!(
+        WorkState::NearLoss if kind_of(report) == Some(WorkKind::Trigger) => format!(
             "{subject} lags by {lag} s, and its changes expire soon: resume it, or speed its receiver up"
         ),
         WorkState::NearLoss => {
             format!("{subject} lags by {lag} s, and its changes expire soon{error}: {remedy}")
+        }
+        _ if kind_of(report) == Some(WorkKind::Schedule) => {
+            let cause = report.error.as_deref().unwrap_or(&remedy);
+            format!("{subject} is overdue: {cause}")
         }
         _ => format!(
             "{subject} is stuck: no advance for {} s {}{error}. To mend it, {remedy}",
@@ -86,27 +113,34 @@ fn subject_and_remedy(report: &WorkReport) -> (String, String) {
     const QUORUM: &str =
         "give each partition a quorum: start the stopped nodes, or remove the lost ones";
     let (table, name) = (&report.table_name, &report.name);
-    let (subject, remedy) = match report.kind.as_str() {
-        "trigger" => {
+    let (subject, remedy) = match kind_of(report) {
+        Some(WorkKind::Trigger) => {
             let remedy =
                 format!("repair the cause that `stator trigger show {table} {name}` names");
             return (format!("the trigger {name} of {table}"), remedy);
         }
-        "index" => (format!("the index {name} of {table}"), LOG),
-        "region" => (format!("the replication of {table} to region {name}"), "check that region"),
-        "archive" => (format!("the upload of {table}"), STORE),
-        "restore" => (format!("the restore of {table}"), STORE),
-        "transfer" => (format!("the {name} of {table}"), "check its bucket"),
-        "graph" => {
+        Some(WorkKind::Index) => (format!("the index {name} of {table}"), LOG),
+        Some(WorkKind::Region) => {
+            (format!("the replication of {table} to region {name}"), "check that region")
+        }
+        Some(WorkKind::Archive) => (format!("the upload of {table}"), STORE),
+        Some(WorkKind::Schedule) => (format!("{SCHEDULED_BACKUP} {table}"), STORE),
+        Some(WorkKind::Restore) => (format!("the restore of {table}"), STORE),
+        Some(WorkKind::Transfer) => (format!("the {name} of {table}"), "check its bucket"),
+        Some(WorkKind::Graph) => {
             (format!("the graph of {table}"), "raise --vector-memory, or read that node's log")
         }
-        "snapshot" => (format!("a snapshot of {table}"), "check the network and the nodes' disks"),
-        "move" => (format!("a move of a replica of {table}"), "check the node that gets it"),
-        "split" => {
+        Some(WorkKind::Snapshot) => {
+            (format!("a snapshot of {table}"), "check the network and the nodes' disks")
+        }
+        Some(WorkKind::Move) => {
+            (format!("a move of a replica of {table}"), "check the node that gets it")
+        }
+        Some(WorkKind::Split) => {
             let remedy = format!("remove the obstacle that `stator table splits {table}` names");
             return (format!("the split of {table}"), remedy);
         }
-        "table" => (format!("the {name} of the table {table}"), QUORUM),
+        Some(WorkKind::Table) => (format!("the {name} of the table {table}"), QUORUM),
         _ if table.is_empty() => (name.clone(), LOG),
         _ => (format!("{name} in {table}"), LOG),
     };
@@ -119,7 +153,7 @@ fn place(report: &WorkReport) -> String {
     let mut text = format!("on node {}", report.node_id);
     let source = report.group.map(|group| GroupId(group).name_in(table));
     match (source, report.target_group.filter(|group| *group > 0)) {
-        (Some(source), Some(target)) if report.kind == "index" => {
+        (Some(source), Some(target)) if kind_of(report) == Some(WorkKind::Index) => {
             let target = GroupId(target).name_in(&format!("{table}:{}", report.name));
             text += &format!(", from partition {source} to {target}");
         }
@@ -161,5 +195,24 @@ mod tests {
         let wanted = "ALARM: the index year of music is stuck: no advance for 61 s on node 3, from \
                       partition music/0 to music:year/31, like 1 more (no leader).";
         assert!(alarm.to_string().starts_with(wanted), "{alarm}");
+    }
+
+    #[test]
+    fn each_overdue_schedule_has_one_alarm() {
+        let mut cluster = healthy();
+        let text = format!("{SCHEDULED_BACKUP} music and 1 more is overdue: why");
+        cluster.backup_risks.push(stator_proto::v1::BackupRisk { text, is_urgent: true });
+        cluster.work.extend(["music", "notes"].map(|table| WorkReport {
+            kind: WorkKind::Schedule.name().into(),
+            table_name: table.into(),
+            state: WorkState::Stuck.into(),
+            error: Some("why".into()),
+            ..WorkReport::default()
+        }));
+        let texts =
+            Vec::from_iter(crate::advice::findings(&cluster, 0).into_iter().map(|it| it.text));
+        let wanted =
+            |table: &str| format!("the scheduled backup of the table {table} is overdue: why");
+        assert_eq!(texts, ["music", "notes"].map(wanted));
     }
 }

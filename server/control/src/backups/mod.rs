@@ -153,7 +153,7 @@ impl Backups {
 
     pub fn tasks(self: &Arc<Self>, jobs: &Runner) -> Vec<Task> {
         let config = &self.tables.config;
-        let rounds = |scan_pace| RoundJob { backups: self.clone(), scan_pace };
+        let rounds = |scan_pace| RoundJob { backups: self.clone(), scan_pace, visits: 0.into() };
         let mut tasks = vec![
             ("the size of the backups", self.clone().measure_store().boxed()),
             jobs.task("the surveys of backups", rounds(None)),

@@ -29,6 +29,8 @@ const STEP_TIME: Duration = Duration::from_millis(100);
 const PAGE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The pause after a scan, for each of its pages.
 const REST_PER_PAGE: Duration = Duration::from_secs(4);
+/// More indexes rest for longer, so that all rescans together read at most two pages a second.
+const INDEXES_AT_FULL_RATE: usize = 8;
 
 /// Counts the skipped items of all global and vector indexes.
 pub struct SkippedItemsJob {
@@ -121,7 +123,8 @@ impl Job for SkippedItemsJob {
                 return Ok(false);
             }
         }
-        counting.rests_until = Instant::now().checked_add(REST_PER_PAGE.saturating_mul(pages));
+        let indexes = self.listed.lock().1.len();
+        counting.rests_until = Instant::now().checked_add(rest_after(pages, indexes));
         Ok(true)
     }
 
@@ -129,6 +132,12 @@ impl Job for SkippedItemsJob {
     fn pending(&self, _: &TableMirror) -> Vec<jobs::Work> {
         Vec::new()
     }
+}
+
+/// The pause after a scan of `pages`, while so many indexes are counted.
+fn rest_after(pages: u32, indexes: usize) -> Duration {
+    let factor = u32::try_from(indexes.div_ceil(INDEXES_AT_FULL_RATE)).unwrap_or(u32::MAX);
+    REST_PER_PAGE.saturating_mul(pages).saturating_mul(factor.max(1))
 }
 
 fn indexes_to_count(tables: &TableMirror) -> IndexList {
@@ -167,4 +176,17 @@ fn with_items(
         }
     }
     Ok(count)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn all_rescans_together_read_at_most_two_pages_a_second() {
+        assert_eq!(
+            [1, 8, 9, 1000].map(|indexes| rest_after(3, indexes).as_secs()),
+            [12, 12, 24, 1500]
+        );
+    }
 }

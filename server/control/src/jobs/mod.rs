@@ -51,7 +51,8 @@ pub trait Job: Send + Sync + 'static {
     /// Whether a client may be waiting for the job. If so, a write to the catalog wakes it, and
     /// the pauses after that write are short until nothing is left to do.
     const IS_URGENT: bool = false;
-    /// A step that runs for longer is stuck, unless it runs [`Concurrency::AcrossPasses`].
+    /// A step that runs for longer without [`Job::progress`] is stuck, unless it runs
+    /// [`Concurrency::AcrossPasses`].
     const STEP_TIME_MAX: Duration = Duration::from_secs(300);
     const CONCURRENCY: Concurrency = Concurrency::AtMost(16);
 
@@ -68,6 +69,11 @@ pub trait Job: Send + Sync + 'static {
     /// Lists the work that steps leave pending without an error, because they wait for something.
     /// The account calls this each second, also while the job's task hangs.
     fn pending(&self, tables: &TableMirror) -> Vec<Work>;
+
+    /// A number that grows while a long step advances.
+    fn progress(&self) -> u64 {
+        0
+    }
 
     /// Called when this node has lost the leadership.
     fn resign(&self) {}

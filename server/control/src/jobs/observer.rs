@@ -56,7 +56,7 @@ impl<J> ObservedJob<J> {
 impl<J: Job> JobObserver for ObservedJob<J> {
     fn observe_steps(&self, all: &mut Vec<Work>) {
         let state = self.state.lock();
-        let mut task = Work::new(WorkKind::Job, "", self.name, state.beats);
+        let mut task = Work::new(WorkKind::Job, "", self.name, state.beats + self.job.progress());
         task.interval = J::INTERVAL;
         if state.is_in_pass {
             task.patience = J::STEP_TIME_MAX;

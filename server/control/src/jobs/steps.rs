@@ -185,6 +185,10 @@ mod tests {
         fn pending(&self, _: &TableMirror) -> Vec<Work> {
             Vec::new()
         }
+
+        fn progress(&self) -> u64 {
+            self.0.borrow().len() as u64
+        }
     }
 
     fn scripted<const IS_LONG: bool>(records: &[&'static str]) -> ObservedJob<Scripted<IS_LONG>> {
@@ -226,6 +230,15 @@ mod tests {
             steps.pass().await;
             assert_eq!(failures.get(), count, "after {seconds} s");
         }
+    }
+
+    #[test]
+    fn a_job_advances_without_the_end_of_a_step() {
+        let (job, mut all) = (scripted::<false>(&[]), Vec::new());
+        job.observe_steps(&mut all);
+        job.job.0.send_replace(vec!["sleep"]);
+        job.observe_steps(&mut all);
+        assert!(all[1].position > all[0].position);
     }
 
     #[tokio::test(start_paused = true)]

@@ -122,22 +122,23 @@ impl Account {
     }
 
     /// Continues the stalls that earlier leaders have stored.
-    pub(super) fn inherit(&mut self, stored: impl Fn(&WorkId) -> Option<Duration>) {
-        for (id, entry) in self.entries.iter_mut().filter(|(_, it)| it.awaits_inheritance()) {
-            entry.still += stored(id).unwrap_or_default();
+    pub(super) fn inherit(&mut self, stored: impl Fn(&Work) -> Option<Duration>) {
+        for entry in self.entries.values_mut().filter(|it| it.awaits_inheritance()) {
+            entry.still += stored(&entry.work).unwrap_or_default();
             entry.may_inherit = false;
         }
     }
 
     /// The stalls that the next leader must continue: the time without an advance, and whether the
-    /// worker is stuck. The rounds of a node and its graphs have no next leader.
-    pub(super) fn stalls(&self) -> impl Iterator<Item = (&WorkId, Duration, bool)> {
+    /// worker is stuck. The rounds of a node and its graphs have no next leader, and a schedule is
+    /// stuck at once under any leader.
+    pub(super) fn stalls(&self) -> impl Iterator<Item = (&Work, Duration, bool)> {
         let stalled = self.entries.iter().filter(|(id, it)| {
-            let is_local =
-                id.kind == WorkKind::Graph || id.kind == WorkKind::Upkeep && id.group.is_none();
+            let is_local = matches!(id.kind, WorkKind::Graph | WorkKind::Schedule)
+                || id.kind == WorkKind::Upkeep && id.group.is_none();
             !is_local && it.stalled() >= it.work.patience / STORED_FROM_DIVISOR
         });
-        stalled.map(|(id, entry)| (id, entry.still, entry.is_stuck()))
+        stalled.map(|(_, entry)| (&entry.work, entry.still, entry.is_stuck()))
     }
 
     /// Omits the jobs and rounds that merely run.

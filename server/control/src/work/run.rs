@@ -16,7 +16,7 @@ use stator_server_data::formats::WITH_WORK_REPORTS;
 use stator_server_data::serve::Service;
 
 use super::Account;
-use super::stalls::{HANDOVER, StoredStalls, key_of};
+use super::stalls::{HANDOVER, StoredStalls};
 
 const INTERVAL: Duration = Duration::from_secs(1);
 /// The timeout of a call to the catalog. The account continues without its answer.
@@ -44,8 +44,8 @@ pub struct Accounting {
 impl Accounting {
     /// Runs until it is cancelled.
     pub async fn run(mut self) {
-        let (mut of_records, mut stored) = (Vec::new(), StoredStalls::default());
-        let mut led_since = BTreeMap::new();
+        let (mut of_records, mut stored) = (Vec::new(), StoredStalls::new(self.now()));
+        let mut led_since = BTreeMap::<GroupId, Duration>::new();
         loop {
             let mut all = Vec::new();
             if self.service.leads_catalog() {
@@ -60,7 +60,9 @@ impl Accounting {
             let divisor = self.service.faults.patience_divisor();
             all.iter_mut().for_each(|work| work.patience /= divisor);
             let now = self.now();
-            led_since = self.leaderships(&led_since, now);
+            let with_start =
+                |group: &GroupId| (*group, led_since.get(group).copied().unwrap_or(now));
+            led_since = self.replicas.led().iter().map(with_start).collect();
             let has_new_leader = |id: &WorkId| {
                 let since = led_since.get(&id.group.map_or(CATALOG_GROUP, GroupId));
                 since.is_some_and(|since| now.saturating_sub(*since) < HANDOVER)
@@ -88,17 +90,6 @@ impl Accounting {
         Duration::from_nanos(self.resources.runtime.clock.monotonic_ns())
     }
 
-    /// Since when this node leads each of its partitions.
-    fn leaderships(
-        &self,
-        before: &BTreeMap<GroupId, Duration>,
-        now: Duration,
-    ) -> BTreeMap<GroupId, Duration> {
-        let led = self.resources.replicas.matching(|it| it.is_led_by(self.resources.own));
-        let groups = led.iter().map(|replica| replica.spec.group);
-        groups.map(|group| (group, before.get(&group).copied().unwrap_or(now))).collect()
-    }
-
     async fn observe_records(&self) -> Result<Vec<Work>> {
         let observe = |tables: &TableMirror| {
             let mut all = Vec::new();
@@ -118,7 +109,7 @@ impl Accounting {
             (service.background_context(CATALOG_TIMEOUT), self.resources.runtime.clock.wall_ms());
         if self.account.lock().awaits_inheritance() {
             let earlier = stored.read(service, own, now_ms, &cx).await?;
-            self.account.lock().inherit(|id| earlier.get(&key_of(id)).copied());
+            self.account.lock().inherit(|work| earlier.continued_by(work));
         }
         let now = self.now();
         if stored.update(&self.account.lock(), now) {

@@ -9,6 +9,7 @@ use tokio::time::Instant;
 /// A [`Pacer`] with a rate and the runtime's clock. All users share it.
 pub struct Pace {
     bytes_per_second: AtomicU64,
+    reservations: AtomicU64,
     created: Instant,
     pacer: Mutex<Pacer>,
 }
@@ -17,6 +18,7 @@ impl Pace {
     pub fn new(bytes_per_second: u64) -> Self {
         Self {
             bytes_per_second: AtomicU64::new(bytes_per_second.max(1)),
+            reservations: AtomicU64::new(0),
             created: Instant::now(),
             pacer: Mutex::default(),
         }
@@ -25,6 +27,11 @@ impl Pace {
     /// Returns the rate limit.
     pub fn bytes_per_second(&self) -> u64 {
         self.bytes_per_second.load(Relaxed)
+    }
+
+    /// Counts the reservations so far. It grows while a user advances.
+    pub fn reservations(&self) -> u64 {
+        self.reservations.load(Relaxed)
     }
 
     /// Changes the rate limit for later reservations.
@@ -39,6 +46,7 @@ impl Pace {
 
     /// Makes later users wait for `bytes` more, and returns when these may begin.
     pub fn reserve(&self, bytes: usize) -> Instant {
+        self.reservations.fetch_add(1, Relaxed);
         let mut pacer = self.pacer.lock();
         let now = Instant::now();
         now + pacer.reserve(bytes as u64, self.bytes_per_second(), now - self.created)

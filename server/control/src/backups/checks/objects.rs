@@ -219,6 +219,7 @@ mod tests {
         store.objects().insert(name.below("p"), run.bytes);
         let begun = tokio::time::Instant::now();
         read_run(&store, &pace, "p", &object, None).await.expect("intact");
+        assert!(pace.reservations() > 0, "a read is an advance of its job");
         assert_eq!((pace.reserve(0) - begun).as_secs(), 10);
     }
 }

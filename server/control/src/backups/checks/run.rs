@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use stator_model::Result;
@@ -28,6 +29,8 @@ pub(crate) struct RoundJob {
     pub(crate) backups: Arc<Backups>,
     /// The rate of scans. Without one, the task surveys.
     pub(crate) scan_pace: Option<Pace>,
+    /// Counts the archives that its rounds have begun.
+    pub(crate) visits: AtomicU64,
 }
 
 impl RoundJob {
@@ -41,6 +44,7 @@ impl RoundJob {
             if !backups.service.leads_catalog() {
                 break;
             }
+            self.visits.fetch_add(1, Relaxed);
             match backups.survey(&archive, Some(listed.remove(&archive).unwrap_or_default())).await
             {
                 // One record is enough for an outage of the store.
@@ -60,8 +64,8 @@ impl Job for RoundJob {
     /// When the next round is due.
     type Memory = Option<Instant>;
     const INTERVAL: Duration = Duration::from_secs(1);
-    /// A scan reads the whole store at a limited rate.
-    const STEP_TIME_MAX: Duration = Duration::from_secs(30 * 24 * 3600);
+    /// The time to list an archive, or to read one object at a low rate.
+    const STEP_TIME_MAX: Duration = Duration::from_secs(3600);
 
     async fn list(&self) -> Result<Vec<(String, ())>> {
         Ok(jobs::whole_cluster())
@@ -80,6 +84,7 @@ impl Job for RoundJob {
         }
         let pause_max = if let Some(pace) = &self.scan_pace {
             for archive in rotated(archives) {
+                self.visits.fetch_add(1, Relaxed);
                 if let Err(error) = backups.scan(&archive, pace).await {
                     tracing::debug!(archive, %error, "cannot complete a scan");
                 }
@@ -97,6 +102,11 @@ impl Job for RoundJob {
     /// A step waits for nothing.
     fn pending(&self, _: &jobs::TableMirror) -> Vec<jobs::Work> {
         Vec::new()
+    }
+
+    fn progress(&self) -> u64 {
+        let pace = self.scan_pace.as_ref().unwrap_or(&*self.backups.checks.pace);
+        self.visits.load(Relaxed) + pace.reservations()
     }
 }
 
@@ -152,6 +162,10 @@ impl Job for DamageJob {
     /// Damage has an alarm until its check ends.
     fn pending(&self, _: &jobs::TableMirror) -> Vec<jobs::Work> {
         Vec::new()
+    }
+
+    fn progress(&self) -> u64 {
+        self.0.checks.pace.reservations()
     }
 
     fn resign(&self) {

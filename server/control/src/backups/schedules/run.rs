@@ -18,6 +18,7 @@ use stator_model::limits::BACKUPS_MAX;
 use stator_model::schema::TableStatus;
 use stator_model::sync::Mutex;
 use stator_model::{Error, ErrorKind, Result};
+use stator_server_data::advice::SCHEDULED_BACKUP;
 use stator_server_data::errors::unavailable;
 
 use super::{TableKey, scheduled};
@@ -38,8 +39,6 @@ pub(crate) struct ScheduleJob {
     cached: Mutex<Option<Arc<ScheduleRecords>>>,
     /// Why the backup of a table does not start. Such an attempt leaves no record.
     refusals: Mutex<BTreeMap<String, String>>,
-    /// The schedules that were overdue at the last pass.
-    overdue: Mutex<Vec<jobs::Work>>,
 }
 
 struct ScheduleRecords {
@@ -48,8 +47,23 @@ struct ScheduleRecords {
     tables: BTreeMap<TableKey, ScheduledTable>,
     /// How many more scheduled backups the cluster may have.
     free: usize,
-    /// The line in `stator status`.
+    /// The stored [`overdue_line`].
     shown: Option<String>,
+}
+
+impl ScheduleRecords {
+    /// The tables whose backup is overdue, each with the cause. It needs no pass of the job, so the
+    /// account also names the schedules that a hanging job misses.
+    fn overdue(&self, refusals: &BTreeMap<String, String>, now_ms: u64) -> Vec<(&str, String)> {
+        let mut all = Vec::new();
+        for ((name, _), table) in self.tables.iter().filter(|(_, it)| it.is_active) {
+            if table.schedule.is_some_and(|it| it.is_overdue(&table.backups, now_ms)) {
+                let cause = refusals.get(name).map_or(table.cause(), String::as_str);
+                all.push((name.as_str(), cause.to_owned()));
+            }
+        }
+        all
+    }
 }
 
 /// A table with a schedule or with scheduled backups. It may be deleted.
@@ -80,7 +94,7 @@ pub(crate) enum ScheduleStep {
     Refuse,
     /// Delete the backups with these ARNs.
     Delete(Vec<String>),
-    /// Replace or remove the line in `stator status`.
+    /// Replace or remove the stored [`overdue_line`].
     Report(Option<String>),
 }
 
@@ -92,12 +106,12 @@ fn listed_id(archive: &ArchiveSetting) -> Option<String> {
     archive.backups.iter().find(|id| id.ends_with(SCHEDULED)).cloned()
 }
 
-/// Each table comes with the cause.
+/// The entry of `backup_risks`, for the nodes and programs that do not know the account of work.
 fn overdue_line(tables: &[(&str, String)]) -> Option<String> {
     let ((first, cause), others) = tables.split_first()?;
     let more =
         if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
-    Some(format!("the scheduled backup of the table {first}{more} is overdue: {cause}"))
+    Some(format!("{SCHEDULED_BACKUP} {first}{more} is overdue: {cause}"))
 }
 
 fn too_many() -> Error {
@@ -117,7 +131,7 @@ impl Job for ScheduleJob {
     async fn list(&self) -> Result<Vec<(String, ScheduleStep)>> {
         let records = self.records().await?;
         let (now_ms, mut free) = (self.backups.clock.wall_ms(), records.free);
-        let (mut steps, mut overdue, mut due) = (Vec::new(), Vec::new(), BTreeSet::new());
+        let (mut steps, mut due) = (Vec::new(), BTreeSet::new());
         for ((name, created_ms), table) in &records.tables {
             let older_than = |age_ms| self.backups.time.older_than(age_ms);
             let mut arns = expired(&table.backups, table.schedule.is_some(), now_ms, older_than);
@@ -127,14 +141,10 @@ impl Job for ScheduleJob {
                 steps.push((what, ScheduleStep::Delete(arns)));
             }
             let Some(schedule) = table.schedule.filter(|_| table.is_active) else { continue };
-            let mut refusal = None;
             if schedule.is_due(&table.backups, now_ms) {
-                refusal = match free {
-                    0 => Some(too_many().message().to_owned()),
-                    _ => self.refusals.lock().get(name).cloned(),
-                };
                 due.insert(name);
                 let step = if free == 0 {
+                    self.refusals.lock().insert(name.clone(), too_many().message().to_owned());
                     ScheduleStep::Refuse
                 } else {
                     ScheduleStep::Start(name.clone())
@@ -142,16 +152,10 @@ impl Job for ScheduleJob {
                 free = free.saturating_sub(1);
                 steps.push((format!("the table {name}"), step));
             }
-            if schedule.is_overdue(&table.backups, now_ms) {
-                overdue.push((name.as_str(), refusal.unwrap_or_else(|| table.cause().to_owned())));
-            }
         }
         self.refusals.lock().retain(|name, _| due.contains(name));
+        let overdue = records.overdue(&self.refusals.lock(), now_ms);
         self.backups.metrics.backups.overdue_schedules.set(overdue.len() as u64);
-        let work = |(table, cause): &(&str, String)| {
-            jobs::Work::new(jobs::WorkKind::Schedule, table, "", 0).with_error(Some(cause.clone()))
-        };
-        *self.overdue.lock() = overdue.iter().map(work).collect();
         let line = overdue_line(&overdue);
         if line != records.shown {
             steps.insert(0, ("the status".to_owned(), ScheduleStep::Report(line)));
@@ -178,22 +182,29 @@ impl Job for ScheduleJob {
         Ok(true)
     }
 
-    fn pending(&self, _: &jobs::TableMirror) -> Vec<jobs::Work> {
-        self.overdue.lock().clone()
+    fn pending(&self, tables: &jobs::TableMirror) -> Vec<jobs::Work> {
+        let Some(records) = self.cached.lock().clone() else { return Vec::new() };
+        let mut overdue = records.overdue(&self.refusals.lock(), self.backups.clock.wall_ms());
+        overdue.retain(|(name, _)| {
+            tables.get(name).is_some_and(|it| BackupSchedule::of(it).is_some())
+        });
+        let work = |(table, cause): (&str, String)| {
+            jobs::Work::new(jobs::WorkKind::Schedule, table, "", 0).with_error(Some(cause))
+        };
+        overdue.into_iter().map(work).collect()
     }
 
     fn resign(&self) {
         *self.cached.lock() = None;
         self.refusals.lock().clear();
-        self.overdue.lock().clear();
         self.backups.metrics.backups.overdue_schedules.set(0);
     }
 }
 
 impl ScheduleJob {
     pub(crate) fn new(backups: Arc<Backups>) -> Self {
-        let (cached, refusals, overdue) = Default::default();
-        Self { backups, cached, refusals, overdue }
+        let (cached, refusals) = Default::default();
+        Self { backups, cached, refusals }
     }
 
     async fn records(&self) -> Result<Arc<ScheduleRecords>> {
@@ -278,5 +289,26 @@ impl ScheduleJob {
             }
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_schedule_becomes_overdue_by_the_clock_alone() {
+        let table = |(name, interval_ms): (&str, u64)| {
+            let schedule = BackupSchedule::new(interval_ms, interval_ms, 0).ok();
+            let table = ScheduledTable { schedule, is_active: true, ..ScheduledTable::default() };
+            ((name.to_owned(), 0), table)
+        };
+        let tables = [("music", 60_000), ("notes", 120_000)].map(table).into();
+        let records = ScheduleRecords { applied: None, tables, free: 1, shown: None };
+        let refusals = BTreeMap::from([("notes".to_owned(), "no store".to_owned())]);
+        let music = ("music", "it has not started yet".to_owned());
+        assert!(records.overdue(&refusals, 30_000).is_empty());
+        assert_eq!(records.overdue(&refusals, 30_001), std::slice::from_ref(&music));
+        assert_eq!(records.overdue(&refusals, 60_001), [music, ("notes", "no store".to_owned())]);
     }
 }

@@ -90,7 +90,8 @@ fn a_new_leader_continues_a_stall_unless_it_has_advanced() {
         let mut new = Clocked::default();
         new.state(4, |second| feed(1, u64::from(advances && second > 0)));
         assert_eq!(new.account.awaits_inheritance(), !advances);
-        new.account.inherit(|id| old.account.stalls().find(|it| it.0 == id).map(|it| it.1));
+        new.account
+            .inherit(|work| old.account.stalls().find(|it| it.0.id == work.id).map(|it| it.1));
         assert_eq!(new.state(1, |_| feed(1, u64::from(advances))), expected);
         assert!(!new.account.awaits_inheritance());
     }
