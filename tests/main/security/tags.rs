@@ -46,15 +46,17 @@ impl Secure {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_deny_on_a_tag_covers_a_stream_unless_that_has_its_own_value() {
+async fn a_deny_on_a_tag_covers_a_stream_with_its_own_or_its_tables_value() {
     let cluster = Secure::start(1, &[]);
     let (owner, key) =
         (cluster.key("owner --role admin"), cluster.key_with("app", &all_but_secrets()));
     let [table, stream] = cluster.streamed_table(&owner, "wages").await;
     for (operation, arn, value, may_read) in [
         ("TagResource", &table, "secret", false),
-        ("TagResource", &stream, "open", true),
-        ("UntagResource", &stream, "", false),
+        ("TagResource", &stream, "open", false),
+        ("TagResource", &table, "internal", true),
+        ("TagResource", &stream, "secret", false),
+        ("UntagResource", &stream, "", true),
         ("UntagResource", &table, "", true),
         ("TagResource", &stream, "secret", false),
     ] {

@@ -231,7 +231,20 @@ impl Permissions {
         let proposed = demand.proposed_policy.and_then(|text| iam::parse_for_resource(text).ok());
         let of_resource = proposed.as_ref().or_else(|| stored?.as_ref().ok());
         let refusal = |text: String| Err(Error::new(ErrorKind::AccessDenied, text));
-        match (call.policy.decide(of_resource, &facts), stored, invalid) {
+        // A stream has the items of its table, so its own tag must not lift a `Deny` on the table's.
+        let inherited = facts.stream_tags.and_then(|own| with_table_values(own, &options.tags));
+        let as_table = inherited.as_ref().map(|tags| {
+            let mut unless_denied = *demand;
+            unless_denied.needs_allow = false;
+            let mut other = Facts::new(call.facts, unless_denied);
+            (other.table, other.enabled_stream) = (facts.table, facts.enabled_stream);
+            (other.tags, other.stream_tags) = (facts.tags, Some(tags));
+            other
+        });
+        let readings = || std::iter::once(&facts).chain(as_table.as_ref());
+        let mut verdicts = readings().map(|it| call.policy.decide(of_resource, it));
+        let verdict = verdicts.find(|it| *it != Verdict::Allowed).unwrap_or(Verdict::Allowed);
+        match (verdict, stored, invalid) {
             (Verdict::Allowed, Some(Err(why)), _) => refusal(format!(
                 "The policy of {} cannot be evaluated, so it denies all keys. Delete it with a key \
                  that has the role admin. {}",
@@ -239,7 +252,7 @@ impl Permissions {
                 why.message()
             )),
             (Verdict::Allowed, ..) => match of_table {
-                Some(Ok(rules)) if rules.denies_below_table(&facts) => {
+                Some(Ok(rules)) if readings().any(|it| rules.denies_below_table(it)) => {
                     Err(call.denial(demand, Verdict::DeniedByResource))
                 }
                 _ => Ok(()),
@@ -253,4 +266,16 @@ impl Permissions {
             (verdict, ..) => Err(call.denial(demand, verdict)),
         }
     }
+}
+
+/// The tags of a stream and its table together, with the table's value where both have a key.
+/// `None` if they share no key. Conditions ignore the case of keys.
+fn with_table_values(of_stream: &Tags, of_table: &Tags) -> Option<Tags> {
+    if of_stream.is_empty() {
+        return None;
+    }
+    let keys: BTreeSet<_> = of_table.keys().map(|key| key.to_lowercase()).collect();
+    let mut tags = of_stream.clone();
+    tags.retain(|key, _| !keys.contains(&key.to_lowercase()));
+    (tags.len() < of_stream.len()).then(|| tags.into_iter().chain(of_table.clone()).collect())
 }
