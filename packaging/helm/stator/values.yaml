@@ -24,7 +24,7 @@ storage:
   size: 20Gi
 
 # required: a pod waits for a machine without another node, and with zones.strict for a zone of its own. preferred: pods may share a machine.
-# Empty selects required for a new installation, and keeps the choice of an existing one.
+# Empty selects required for a new installation, and keeps the choice of an existing one. Under `helm template` it selects preferred.
 spread: ""
 
 zones:

@@ -8,8 +8,12 @@ CHART = "packaging/helm/stator"
 VALID = {
     "zones.strict=true,zones.whenUnsatisfiable=DoNotSchedule": "admin zones strict",
     "zones.nodeLabelFrom=country": '"country"',
-    "spread=preferred": '"weight":100',
-    "stopWaitSeconds=0": "terminationGracePeriodSeconds: 35",
+    # `helm template` cannot see whether the release exists.
+    "replicas=3": "preferredDuringScheduling",
+    "spread=required": "requiredDuringScheduling",
+    # The liveness probe has the same field, with more indentation.
+    "stopWaitSeconds=0": "\n      terminationGracePeriodSeconds: 35",
+    "stopDelaySeconds=7": "\n            terminationGracePeriodSeconds: 37",
     "ipv6=true": "--listen=[::]:7400",
     "podAnnotations.mesh=off": 'annotations: {"mesh":"off"}',
     "replicas=64,zones.enabled=false": "db-stator-63.",

@@ -67,6 +67,10 @@ def uninstall() -> None:
 
 
 def check() -> None:
+    flags = ("--namespace=new", "--create-namespace", "--dry-run=server")
+    manifests = run("helm", "template", "db", CHART, *flags)
+    assert "stator/spread: required" in manifests, "a release in a new namespace is not new"
+
     # Without a rule, the large machine gets all pods.
     for name, cpus in (("large", 64), ("small-1", 1), ("small-2", 1)):
         add_machine(name, cpus)

@@ -1,4 +1,4 @@
-{{/* required or preferred. Existing volumes can tie pods to one machine, so only a new installation gets `required` by default. */}}
+{{/* required or preferred. Existing volumes can tie pods to one machine, so only an installation that is certainly new gets `required` by default. */}}
 {{- define "stator.spread" -}}
 {{- if .Values.spread -}}
 {{ .Values.spread }}
@@ -6,7 +6,13 @@
 {{- $name := include "stator.name" . -}}
 {{- $set := lookup "apps/v1" "StatefulSet" .Release.Namespace $name -}}
 {{- $claim := lookup "v1" "PersistentVolumeClaim" .Release.Namespace (print "data-" $name "-0") -}}
-{{- $isNew := and .Release.IsInstall (not $set) (not $claim) -}}
+{{- /* Under `helm template`, each lookup is empty and each release is an install. So look up something that must exist. */ -}}
+{{- $seesCluster := lookup "v1" "ConfigMap" .Release.Namespace "kube-root-ca.crt" -}}
+{{- if not $seesCluster -}}
+{{- /* With --create-namespace, the namespace is still missing. Only this lookup needs a right outside it. */ -}}
+{{- $seesCluster = lookup "v1" "Namespace" "" "kube-system" -}}
+{{- end -}}
+{{- $isNew := and (not (empty $seesCluster)) .Release.IsInstall (not $set) (not $claim) -}}
 {{ dig "metadata" "annotations" "stator/spread" (ternary "required" "preferred" $isNew) $set }}
 {{- end -}}
 {{- end }}
