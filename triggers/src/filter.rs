@@ -54,6 +54,13 @@ impl Filter {
         let root = Field::Object(Object::new(Format::Lambda, source, record));
         self.0.is_empty() || self.0.iter().any(|pattern| pattern.matches(&root))
     }
+
+    /// Whether a condition on the region or the stream's ARN holds for `former`, but not for
+    /// `source`. Otherwise `source` selects every record that `former` does.
+    #[must_use]
+    pub fn needs_former(&self, former: &Source, source: &Source) -> bool {
+        self.0.iter().any(|pattern| pattern.needs_former(former, source))
+    }
 }
 
 impl Pattern {
@@ -120,6 +127,22 @@ impl Pattern {
             (Self::All(parts), _) => parts.iter().all(|it| it.matches(field)),
             (Self::Leaf(condition), _) => condition.matches(field),
         }
+    }
+
+    fn needs_former(&self, former: &Source, source: &Source) -> bool {
+        let (inner, texts) = match self {
+            Self::All(parts) | Self::Any(parts) => {
+                return parts.iter().any(|it| it.needs_former(former, source));
+            }
+            Self::Member(name, inner) if name == "awsRegion" => {
+                (inner, [&former.region, &source.region])
+            }
+            Self::Member(name, inner) if name == "eventSourceARN" => {
+                (inner, [&former.stream_arn, &source.stream_arn])
+            }
+            Self::Member(..) | Self::Leaf(_) => return false,
+        };
+        texts.map(|text| inner.matches(&Field::Text(text.as_str().into()))) == [true, false]
     }
 
     fn needs_only_absence(&self) -> bool {

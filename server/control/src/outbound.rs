@@ -64,19 +64,17 @@ pub(crate) fn source_of(
     local_source(config, table_name, trigger, view).in_region(region)
 }
 
-/// The source in the events of version 0.1.3, if a filter names its region. That filter must not
-/// begin to drop every change.
+/// The source in the events of version 0.1.3, if a filter depends on its region. That filter must
+/// not begin to drop changes.
 pub(crate) fn former_source_of(
     config: &NodeConfig,
     table_name: &str,
     trigger: &TriggerRecord,
     view: StreamView,
 ) -> Option<Source> {
-    let own = format!("\"{}\"", config.region);
-    let names_region =
-        |it: &String| it.contains(":local") || (it.contains("awsRegion") && it.contains(&own));
-    let is_named = trigger.filters.iter().any(names_region);
-    is_named.then(|| local_source(config, table_name, trigger, view))
+    let former = local_source(config, table_name, trigger, view);
+    let source = source_of(config, table_name, trigger, view);
+    Filter::parse(&trigger.filters).ok()?.needs_former(&former, &source).then_some(former)
 }
 
 /// The stream of a trigger, as the typed API names it.

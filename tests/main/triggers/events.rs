@@ -35,7 +35,7 @@ async fn two_servers_share_no_event_id_and_name_their_regions() {
         let (database, url) = (server.database(), format!("{}/{region}", endpoint.url));
         run(&database, "table create orders --key id:S --wait").ok();
         // A filter that was written for the events of version 0.1.3 still matches.
-        let filter = json!({"awsRegion": ["local"]});
+        let filter = json!({"awsRegion": [{"prefix": "loc"}]});
         run(&database, &format!("trigger create orders ship --url {url} --filter {filter}")).ok();
         put(&database, "a");
         let record = endpoint.receives(&format!("/{region}"), &["a"]).remove(0).records.remove(0);

@@ -15,6 +15,26 @@ fn selects(pattern: &str, record: &Record) -> bool {
 }
 
 #[test]
+fn each_condition_that_only_the_former_region_meets_is_found() {
+    let stream_arn = "arn:aws:dynamodb:local:000000000000:table/orders/stream/1".to_owned();
+    let former = Source { stream_arn, ..sample_source() };
+    let source = former.in_region("us-east-1");
+    for (pattern, expected) in [
+        (r#"{"awsRegion":["local"]}"#, true),
+        (r#"{"awsRegion":[{"prefix":"loc"}]}"#, true),
+        (r#"{"awsRegion":[{"equals-ignore-case":"LOCAL"}]}"#, true),
+        (r#"{"awsRegion":[{"anything-but":{"prefix":"us-"}}]}"#, true),
+        (r#"{"$or":[{"eventName":["REMOVE"]},{"eventSourceARN":[{"wildcard":"*cal:0*"}]}]}"#, true),
+        (r#"{"awsRegion":["local","us-east-1"]}"#, false),
+        (r#"{"awsRegion":["eu-west-1"]}"#, false),
+        (r#"{"dynamodb":{"NewImage":{"awsRegion":{"S":["local"]}}}}"#, false),
+    ] {
+        let filter = Filter::parse(&[pattern.to_owned()]).expect(pattern);
+        assert_eq!(filter.needs_former(&former, &source), expected, "{pattern}");
+    }
+}
+
+#[test]
 fn each_operator_accepts_and_refuses() {
     const NAME: &str = "NewImage.name.S";
     for (path, accepts, refuses) in [

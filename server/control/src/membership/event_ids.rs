@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use stator_catalog::records::number;
+use stator_consensus::NodeId;
 use stator_model::api::UpdateItem;
 use stator_model::{AttributeValue, Item};
 use stator_replicas::stream_record::EventIds;
@@ -26,14 +27,20 @@ pub(super) fn of_cluster(cluster: &Item) -> EventIds {
     EventIds::new(id, cluster.get(ATTRIBUTE).and_then(|it| it.as_n()?.to_u64()))
 }
 
+/// A founder that has not reported its newest format may run an older program.
+fn all_know_unique_ids(formats: impl IntoIterator<Item = Option<u32>>) -> bool {
+    formats.into_iter().all(|newest| newest.is_some_and(|it| it >= WITH_UNIQUE_EVENT_IDS))
+}
+
 impl Membership {
-    /// Gives a new cluster unique ids from its first change on, unless a founder is older. It cannot
-    /// wait for the format, because it takes writes before that.
-    pub(super) async fn found_with_unique_ids(&self, cluster: &mut Item) {
-        let others = self.catalog.founders.iter().filter(|it| **it != self.record.id);
-        let asked = others.map(|it| tokio::time::timeout(FOUNDER_TIMEOUT, self.newest_on(*it)));
-        let formats = join_all(asked).await.into_iter().flatten().flatten();
-        if formats.fold(self.config.newest_format, u32::min) >= WITH_UNIQUE_EVENT_IDS {
+    /// Gives a new cluster unique ids from its first change on, if all its `founders` know them. It
+    /// cannot wait for the format, because it takes writes before that. Otherwise the ids begin as
+    /// in an upgraded cluster.
+    pub(super) async fn found_with_unique_ids(&self, cluster: &mut Item, founders: u64) {
+        let others = (1..=founders).map(NodeId).filter(|it| *it != self.record.id);
+        let asked = others.map(|it| tokio::time::timeout(FOUNDER_TIMEOUT, self.newest_on(it)));
+        let formats = join_all(asked).await.into_iter().map(Result::unwrap_or_default);
+        if all_know_unique_ids(formats.chain([Some(self.config.newest_format)])) {
             cluster.insert(ATTRIBUTE.to_owned(), number(0));
         }
     }
@@ -47,5 +54,16 @@ impl Membership {
             change.expression_attribute_values.insert(":unique".to_owned(), number(from_ms));
         }
         change
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_silent_founder_counts_as_an_older_one() {
+        let (new, old) = (Some(WITH_UNIQUE_EVENT_IDS), Some(WITH_UNIQUE_EVENT_IDS - 1));
+        assert_eq!([new, old, None].map(|it| all_know_unique_ids([new, it])), [true, false, false]);
     }
 }

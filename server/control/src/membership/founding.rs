@@ -189,7 +189,7 @@ impl Membership {
                 let list = self.config.initial_nodes.iter().map(|node| node.as_str().into());
                 new.insert("initial_nodes".into(), AttributeValue::L(list.collect()));
             }
-            self.found_with_unique_ids(&mut new).await;
+            self.found_with_unique_ids(&mut new, founders as u64).await;
             self.service.records(cx).create(&new).await?;
             record = self.service.records(cx).get(key).await?;
         }
