@@ -49,10 +49,11 @@ pub(super) fn parse(flag: &str, argument: &str, text: &str) -> Result<Value, Fai
     user_json::read_value(text).map_err(|error| invalid(flag, argument, &error))
 }
 
-/// Reads an argument whose JSON the node parses, and checks its syntax.
+/// Reads an argument whose JSON the node parses, and checks its syntax. Invalid JSON has the exit
+/// code of the node's refusal.
 pub(super) fn read_checked(flag: &str, argument: &str) -> Result<String, Failure> {
     let text = read_text(flag, argument)?;
-    user_json::check(&text).map_err(|error| invalid(flag, argument, &error))?;
+    user_json::check(&text).map_err(|error| Failure::refused(invalid(flag, argument, &error)))?;
     Ok(text)
 }
 

@@ -18,6 +18,9 @@ impl LocalServer {
     /// Injects a fault into the requests of DynamoDB's SDKs, and returns its id. Stator's own
     /// client gets no faults, so a test can check the data with it.
     ///
+    /// The fault's table and index need not exist yet, and a wrong name causes no warning. Check
+    /// [`FaultStatus::injected`] to be sure that the test has met the fault.
+    ///
     /// ```
     /// use stator::{Fault, FaultKind};
     ///

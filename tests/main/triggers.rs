@@ -152,7 +152,7 @@ async fn a_refused_trigger_changes_nothing() {
     assert!(error.contains("--trigger-hosts"), "{error}");
     assert!(run(database, create).refused(2).contains("--url"));
     let error =
-        run(database, &format!("{create} --url {} --filter {{}}//all", endpoint.url)).refused(2);
+        run(database, &format!("{create} --url {} --filter {{}}//all", endpoint.url)).refused(1);
     assert!(error.contains("--filter: not JSON: a comment"), "{error}");
     assert!(!run(database, "table describe orders").ok().contains("NEW_AND_OLD_IMAGES"));
     assert_eq!(run(database, "trigger list orders -o json").json(), json!([]));

@@ -106,12 +106,8 @@ impl ParquetSource {
     }
 
     fn report_losses(&self, sink: &mut Sink<'_>) {
-        let losses = self.hints.losses.iter().map(|(path, loaded)| format!("{path} ({loaded})"));
-        let losses = Vec::from_iter(losses).join(", ");
-        if !losses.is_empty() {
-            sink.note(format!(
-                "these columns were loaded without their type: {losses}. To load other values, convert the columns first"
-            ));
+        if let Some(note) = self.hints.loss_note() {
+            sink.note(note);
         }
         for key in &self.hints.unreadable {
             sink.note(format!(

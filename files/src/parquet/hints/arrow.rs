@@ -68,19 +68,19 @@ impl Walk<'_> {
                         None => {
                             let kind = quoted(frequency);
                             let loaded = format!("a period {kind}, as its number since 1970");
-                            self.hints.lose(quoted(&path), &loaded);
+                            self.hints.lose(&path, &loaded);
                         }
                     }
                     continue;
                 }
                 Some(name) => {
                     let loaded = format!("the type {}, as its stored values", quoted(name));
-                    self.hints.lose(quoted(&path), &loaded);
+                    self.hints.lose(&path, &loaded);
                 }
                 None => {}
             }
             if let Some(loaded) = loss_of(field) {
-                self.hints.lose(quoted(&path), loaded);
+                self.hints.lose(&path, loaded);
             }
             self.fields(field.field(5), &path, depth + 1)?;
         }

@@ -19,6 +19,8 @@ const PANDAS_KEY: &str = "pandas";
 const SPARK_KEY: &str = "org.apache.spark.sql.parquet.row.metadata";
 /// Enough for the largest schema. Parsed JSON can need 30 times its size.
 const ENTRY_BYTES_MAX: usize = 4 << 20;
+/// The length of the list in a note. A much longer note would lose its middle.
+const LOSSES_BYTES_MAX: usize = 600;
 
 /// What the metadata adds to the columns.
 #[derive(Default)]
@@ -26,8 +28,8 @@ pub(super) struct Hints {
     pub(super) index: Option<RangeIndex>,
     /// The top-level columns whose numbers count periods.
     pub(super) periods: Vec<(String, Period)>,
-    /// The columns that lose a part of their meaning, by quoted path, each with what is loaded.
-    pub(super) losses: BTreeMap<String, String>,
+    /// The columns that lose a part of their meaning, by path, each with what is loaded.
+    losses: BTreeMap<String, String>,
     /// The keys of the entries that are invalid or too large.
     pub(super) unreadable: Vec<&'static str>,
 }
@@ -69,7 +71,7 @@ impl Hints {
     pub(super) fn of(reader: &Reader) -> Self {
         let mut hints = Self::default();
         for path in reader.newer_types() {
-            hints.lose(path.clone(), "a type of a newer Parquet, as its stored values");
+            hints.lose(path, "a type of a newer Parquet, as its stored values");
         }
         let mut copy = None;
         hints.read(ARROW_KEY, reader.property(ARROW_KEY), |hints, text| {
@@ -92,8 +94,27 @@ impl Hints {
         }
     }
 
-    fn lose(&mut self, quoted_path: String, loaded: &str) {
-        self.losses.entry(quoted_path).or_insert_with(|| loaded.to_owned());
+    fn lose(&mut self, path: &str, loaded: &str) {
+        self.losses.entry(path.to_owned()).or_insert_with(|| loaded.to_owned());
+    }
+
+    /// Names the first columns that lose a part of their meaning, and counts the others.
+    pub(super) fn loss_note(&self) -> Option<String> {
+        let mut all =
+            self.losses.iter().map(|(path, loaded)| format!("{} ({loaded})", quoted(path)));
+        let mut list = all.next()?;
+        let mut others = self.losses.len() - 1;
+        for next in all {
+            if list.len() + next.len() > LOSSES_BYTES_MAX {
+                break;
+            }
+            list.extend([", ", next.as_str()]);
+            others -= 1;
+        }
+        let more = if others == 0 { String::new() } else { format!(", and {others} more") };
+        Some(format!(
+            "these columns were loaded without their type: {list}{more}. To load other values, convert the columns first"
+        ))
     }
 
     fn read_pandas(&mut self, text: &str) -> Option<()> {
@@ -109,7 +130,7 @@ impl Hints {
             if let Some(name) = column["field_name"].as_str()
                 && column["pandas_type"] == "timedelta64"
             {
-                self.lose(quoted(name), "a duration, as a time of day");
+                self.lose(name, "a duration, as a time of day");
             }
         }
         Some(())
@@ -124,11 +145,11 @@ impl Hints {
     fn read_spark_type(&mut self, path: &str, kind: &Value) {
         match kind.as_str().and_then(|it| it.strip_prefix("interval ")) {
             Some(unit) if unit.starts_with("year") || unit.starts_with("month") => {
-                self.lose(quoted(path), "an interval, as a number of months");
+                self.lose(path, "an interval, as a number of months");
             }
-            Some(_) => self.lose(quoted(path), "an interval, as a number of microseconds"),
+            Some(_) => self.lose(path, "an interval, as a number of microseconds"),
             None if kind["type"] == "udt" => {
-                self.lose(quoted(path), "a user-defined type of Spark, as its stored values");
+                self.lose(path, "a user-defined type of Spark, as its stored values");
             }
             None => {}
         }
@@ -145,4 +166,24 @@ impl Hints {
 /// The path of a field, for a note. A long one is cut.
 fn join(parent: &str, name: &str) -> String {
     if parent.is_empty() { format!("{name:.1024}") } else { format!("{parent:.100}.{name:.100}") }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::message::shortened;
+
+    #[test]
+    fn each_column_that_loses_its_type_is_named_or_counted() {
+        // Long names look the same in a message.
+        for prefix in ["c".to_owned(), "c".repeat(70)] {
+            let mut hints = Hints::default();
+            for number in 100..400 {
+                hints.lose(&format!("{prefix}{number}"), "a duration");
+            }
+            let note = shortened(hints.loss_note().unwrap());
+            let named = note.matches("(a duration)").count();
+            assert!(named > 1 && note.contains(&format!(", and {} more.", 300 - named)), "{note}");
+        }
+    }
 }

@@ -3,7 +3,6 @@
 //! The library builds the schema by recursion, and copies each column's path. So a pass over the
 //! footer's Thrift first bounds the schema's depth and size. The library ignores the declared type
 //! of a field that it knows, so the pass refuses a wrong one: both must read the same values.
-//! The pass also refuses a repeated field, with which a row group could exceed the schema's columns.
 
 use parquet::file::metadata::{
     ParquetMetaData, ParquetMetaDataOptions, ParquetMetaDataReader, ParquetStatisticsPolicy,
@@ -12,7 +11,7 @@ use parquet::file::reader::{ChunkReader as _, Length as _};
 
 use super::encodings::{varint, zigzag};
 use super::guard::guarded;
-use super::shapes::{CHUNK, ENCRYPTION_FIELD, FILE, LOGICAL_TYPE, Shape};
+use super::shapes::{ENCRYPTION_FIELD, FILE, LOGICAL_TYPE, Shape};
 use super::{Storage, damaged};
 use crate::parquet::{ENCRYPTED, FOOTER_BYTES_MAX};
 
@@ -23,8 +22,6 @@ const NAME_BYTES_MAX: usize = 1024;
 const THRIFT_DEPTH_MAX: usize = 16;
 /// The library reserves about 100 bytes for an element that can have one byte in the file.
 const LIST_LENGTH_MAX: usize = 1 << 20;
-/// The columns of all row groups. The library needs about 400 bytes for one that can have 20.
-const CHUNKS_MAX: usize = 1 << 20;
 
 // Types of Thrift's compact protocol.
 const STOP: u8 = 0;
@@ -54,7 +51,7 @@ pub(super) fn read(storage: &Storage) -> Result<ParquetMetaData, String> {
         return Err(format!("its footer has more than {mib} MiB. Write several smaller files"));
     }
     let footer = guarded(|| storage.get_bytes(start, length))?;
-    Thrift(&footer, 0).check().ok_or_else(|| damaged("its footer is invalid"))??;
+    Thrift(&footer).check().ok_or_else(|| damaged("its footer is invalid"))??;
     // A load needs no statistics, and the library refuses those that it does not understand.
     let options = ParquetMetaDataOptions::new()
         .with_column_stats_policy(ParquetStatisticsPolicy::SkipAll)
@@ -68,12 +65,18 @@ pub(super) fn read(storage: &Storage) -> Result<ParquetMetaData, String> {
     if rows.is_none_or(|rows| ![0, rows].contains(&metadata.file_metadata().num_rows())) {
         return Err(damaged("its counts of rows differ"));
     }
+    // If a row group repeats its list of columns, the library appends them. A load skips those.
+    let columns = metadata.file_metadata().schema_descr().num_columns();
+    for group in metadata.row_groups().iter().filter(|group| group.num_rows() > 0) {
+        if group.columns().iter().skip(columns).any(|it| it.num_values() != 0) {
+            return Err(damaged("a row group has more columns than the schema"));
+        }
+    }
     Ok(metadata)
 }
 
-/// The bytes that are not read yet, and the number of column chunks before them. Methods return
-/// `None` for invalid bytes.
-struct Thrift<'a>(&'a [u8], usize);
+/// The bytes that are not read yet. Methods return `None` for invalid ones.
+struct Thrift<'a>(&'a [u8]);
 
 impl Thrift<'_> {
     /// Reads a `FileMetaData`, which starts with the version and the schema. Returns an error for
@@ -98,15 +101,7 @@ impl Thrift<'_> {
         }
         // This proves that the other lists are as long as they claim.
         let fields = self.skip_fields(FILE, 2, 0)?;
-        Some(if fields & (1 << ENCRYPTION_FIELD) != 0 {
-            Err(ENCRYPTED.to_owned())
-        } else if self.1 > CHUNKS_MAX {
-            Err(format!(
-                "its row groups together have more than {CHUNKS_MAX} columns. Write larger row groups, or several files"
-            ))
-        } else {
-            Ok(())
-        })
+        Some(if fields & (1 << ENCRYPTION_FIELD) == 0 { Ok(()) } else { Err(ENCRYPTED.to_owned()) })
     }
 
     /// Returns the length of the name and the number of children.
@@ -167,10 +162,6 @@ impl Thrift<'_> {
                 (0..length).try_for_each(|_| self.skip(kind, element, depth + 1))
             }
             (STRUCT, Shape::Any) => self.skip_fields(&[], 0, depth).map(drop),
-            (STRUCT, Shape::Chunk) => {
-                self.1 += 1;
-                self.skip_fields(CHUNK, 0, depth).map(drop)
-            }
             (STRUCT, Shape::Struct(fields)) => self.skip_fields(fields, 0, depth).map(drop),
             _ => None,
         }
@@ -187,9 +178,6 @@ impl Thrift<'_> {
             }
             let shape = usize::try_from(id).ok().and_then(|id| fields.get(id.checked_sub(1)?));
             let bit = shape.map_or(0, |_| 1 << id);
-            if found & bit != 0 {
-                return None;
-            }
             self.skip(kind, shape.copied().unwrap_or(Shape::Any), depth + 1)?;
             (previous, found) = (id, found | bit);
         }

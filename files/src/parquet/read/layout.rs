@@ -31,7 +31,7 @@ pub(super) enum Shape {
 #[derive(Default)]
 pub(super) struct Layout {
     pub(super) fields: Vec<(String, Node)>,
-    /// The quoted paths of the columns that are loaded without their unknown logical type.
+    /// The paths of the columns that are loaded without their unknown logical type.
     pub(super) newer_types: Vec<String>,
 }
 
@@ -96,7 +96,7 @@ impl<'a> Builder<'a> {
     fn node(&mut self, field: &'a Type, definition: i16, written: Option<&ColumnType>) -> Node {
         let first = self.columns;
         if has_newer_type(field) {
-            self.newer_types.push(quoted(&self.path.join(".")));
+            self.newer_types.push(format!("{:.1024}", self.path.join(".")));
         }
         let shape = self.shape(field, definition, written).unwrap_or_else(|why| {
             self.refuse(&why);

@@ -70,7 +70,7 @@ impl Reader {
         self.metadata.row_groups().iter().map(|group| group.num_rows().unsigned_abs()).sum()
     }
 
-    /// The quoted paths of the columns whose logical type is unknown.
+    /// The paths of the columns whose logical type is unknown.
     pub(super) fn newer_types(&self) -> &[String] {
         &self.layout.newer_types
     }
@@ -79,7 +79,8 @@ impl Reader {
     pub(super) fn read(&self, each: Each<'_>) -> Result<(), String> {
         for group in self.metadata.row_groups().iter().filter(|group| group.num_rows() > 0) {
             let memory = Arc::default();
-            let cursors = group.columns().iter().map(|it| Cursor::open(&self.storage, it, &memory));
+            let columns = group.columns().iter().take(group.schema_descr().num_columns());
+            let cursors = columns.map(|it| Cursor::open(&self.storage, it, &memory));
             let mut cursors = cursors.collect::<Result<Vec<_>, _>>()?;
             for _ in 0..group.num_rows() {
                 each(rows::read(&self.layout.fields, &mut cursors)?)?;

@@ -2,7 +2,7 @@
 //!
 //! Every field that the library decodes must be here. Compare them when you update the library.
 
-use self::Shape::{Any, Binary, Bool, Byte, Chunk, Double, Integer, List, Struct};
+use self::Shape::{Any, Binary, Bool, Byte, Double, Integer, List, Struct};
 
 /// The expected type of a value.
 #[derive(Clone, Copy)]
@@ -18,8 +18,6 @@ pub(super) enum Shape {
     List(&'static Shape),
     /// A struct or a union, with its fields from id 1 on. Further ones can have any type.
     Struct(&'static [Shape]),
-    /// A struct with the fields of [`CHUNK`]. These are counted.
-    Chunk,
 }
 
 const EMPTY: Shape = Struct(&[]);
@@ -74,10 +72,10 @@ const COLUMN: Shape = Struct(&[
     GEOSPATIAL_STATISTICS,
 ]);
 
-pub(super) const CHUNK: &[Shape] = &[Binary, Integer, COLUMN, Integer, Integer, Integer, Integer];
+const CHUNK: Shape = Struct(&[Binary, Integer, COLUMN, Integer, Integer, Integer, Integer]);
 const SORTING_COLUMN: Shape = Struct(&[Integer, Bool, Bool]);
 const ROW_GROUP: Shape =
-    Struct(&[List(&Chunk), Integer, Integer, List(&SORTING_COLUMN), Integer, Integer, Integer]);
+    Struct(&[List(&CHUNK), Integer, Integer, List(&SORTING_COLUMN), Integer, Integer, Integer]);
 const KEY_VALUE: Shape = Struct(&[Binary; 2]);
 const COLUMN_ORDER: Shape = Struct(&[EMPTY; 3]);
 

@@ -72,19 +72,24 @@ const ONE_COLUMN: &[u8] = b"\x15\x02\x19\x2c\x48\x01r\x15\x02\0\x15\x02\x25\0\x1
 const CHUNKS: &[u8] = b"\x1c\x26\0\x1c\x15\x02\x19\x05\x25\0\x16\0\x16\0\x16\0\x26\0\0\0";
 
 #[test]
-fn a_row_group_cannot_have_more_columns_than_the_schema() {
-    // The library appends the columns of each list. A load would open a reader for each one.
-    let group = [b"\x19", CHUNKS, b"\x09\x02", CHUNKS, b"\x16\0\x16\0\0"].concat();
-    let why = refusal_of(&[ONE_COLUMN, b"\x19\x1c", &group, b"\0"].concat());
-    assert!(why.contains("its footer is invalid"), "{why}");
+fn a_repeated_field_is_accepted_unless_it_adds_values() {
+    let footer = |second: &[u8], rows: u8| {
+        let group = [b"\x19", CHUNKS, b"\x09\x02", second, b"\x16\0\x16", &[2 * rows, 0]].concat();
+        [ONE_COLUMN, b"\x19\x1c", &group, b"\0"].concat()
+    };
+    assert_eq!(read_footer(&footer(CHUNKS, 0)), Ok(Vec::new()));
+    let mut with_value = CHUNKS.to_vec();
+    with_value[11] = 2;
+    let why = refusal_of(&footer(&with_value, 1));
+    assert!(why.contains("more columns than the schema"), "{why}");
 }
 
 #[test]
-fn the_chunks_of_all_row_groups_are_bounded() {
-    // Two row groups, each with 2^19 + 1 chunks.
+fn only_the_size_of_a_footer_limits_its_chunks() {
+    // Two row groups, each with 2^19 + 1 chunks. They reach the library, which expects one.
     let group = [&b"\x19\xfc\x81\x80\x20"[..], &vec![0; (1 << 19) + 2]].concat();
     let why = refusal_of(&[ONE_COLUMN, b"\x19\x2c", &group, &group, b"\0"].concat());
-    assert!(why.contains("more than 1048576 columns"), "{why}");
+    assert!(why.contains("Column count mismatch"), "{why}");
 }
 
 #[test]
