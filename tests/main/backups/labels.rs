@@ -49,10 +49,8 @@ fn copies_of_a_table_get_its_label() {
     run(database, "table create fast --key id:N --partitions 1 --label ssd --wait");
     run(database, "table update fast --recovery 1");
     run(database, "export fast --to files/a --wait");
-    let mixed = ["import", "mixed", "--from", "files/a/AWSDynamoDB/", "--key", "id:N"];
-    let refused = database.run(&mixed).refused(1);
-    assert!(refused.contains("different labels (eu, ssd)"), "{refused}");
-    run(database, &format!("{} --label eu", mixed.join(" ")));
+    run(database, "import mixed --from files/a/AWSDynamoDB/ --key id:N");
+    assert!(eventually(|| node.has_printed("different labels (eu, ssd)")));
 
     let plain = start(dir.path(), "plain", "--zone=a");
     let loaded = plain.database().run(&["load", "music", &dump.display().to_string()]);

@@ -8,11 +8,11 @@ use stator_catalog::options::TableOptions;
 use stator_catalog::records::TableRecord;
 use stator_catalog::rules::TablePlacement;
 use stator_catalog::settings::SettingsRecord;
+use stator_model::Result;
 use stator_model::api::validate::csv_separator;
 use stator_model::api::{
     DescribeImport, ImportCompression, ImportFormat, ImportTable, ListImports,
 };
-use stator_model::{Error, Result};
 use stator_proto::json::definitions::table_parameters;
 use stator_server_data::context::CallContext;
 
@@ -97,9 +97,6 @@ impl Backups {
     }
 
     /// The label of a table whose export an import from `from` reads, if the cluster still has both.
-    ///
-    /// # Errors
-    /// The tables have several labels, and no single one confines all their items.
     async fn label_of_export(&self, from: &Location, cx: &CallContext) -> Result<Option<String>> {
         let is_read = |job: &BulkRecord| {
             let Work::Export(export) = &job.work else { return false };
@@ -115,12 +112,12 @@ impl Backups {
             }
         }
         if labels.len() > 1 {
-            return Err(Error::validation(format!(
-                "The prefix {:?} covers exports of tables with different labels ({}): import one \
-                 export's folder data/, or choose the label with `stator import --label`",
-                from.prefix,
-                Vec::from_iter(labels).join(", ")
-            )));
+            tracing::warn!(
+                prefix = from.prefix,
+                "an import reads exports of tables with different labels ({}), and its table gets \
+                 only the first: import one export's folder data/, or use `stator import --label`",
+                Vec::from_iter(labels.iter().map(String::as_str)).join(", ")
+            );
         }
         Ok(labels.pop_first())
     }

@@ -20,7 +20,7 @@ const ATTRIBUTE: &str = "unique_ids_ms";
 /// The time for all nodes to read the record. They have just answered, and read it twice a second.
 const NOTICE_MS: u64 = 10_000;
 /// How long the founding waits for the version of a founder.
-const FOUNDER_TIMEOUT: Duration = Duration::from_millis(500);
+const FOUNDER_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(super) fn of_cluster(cluster: &Item) -> EventIds {
     let id = cluster.get("cluster_id").and_then(AttributeValue::as_s).unwrap_or_default();
