@@ -54,12 +54,11 @@ impl Router {
         }
     }
 
-    /// Until when a read of an index waits for the first leader of a child, or else 0. That leader
-    /// may accept writes before the local replica knows it.
-    pub(super) fn election_deadline(&self, here: Option<&Replica>) -> u64 {
-        let is_new =
-            |it: &Replica| it.splits().last().is_some_and(|split| it.view.applied() <= split.index);
-        if here.is_some_and(is_new) { self.clock.monotonic_ns() + TIMEOUT_MIN_NS } else { 0 }
+    /// Until when a read of an index waits for an election, or else 0. After a split or a handover,
+    /// the new leader may accept writes before the local replica knows it.
+    pub(super) fn election_deadline(&self, here: Option<&Replica>, cx: &CallContext) -> u64 {
+        let is_electing = here.is_some_and(|it| it.view.leader().is_none());
+        if is_electing { self.leader_deadline(cx) } else { 0 }
     }
 
     /// Until when a read waits for a write that this node has answered. `None` if the local replica
@@ -89,8 +88,13 @@ impl Router {
         if here.is_some_and(|it| !it.view.leader().is_some_and(is_reachable)) {
             return deadline_ns;
         }
+        deadline_ns.max(self.leader_deadline(cx))
+    }
+
+    /// Until when a leader may answer, so that half of the read's time remains for another replica.
+    fn leader_deadline(&self, cx: &CallContext) -> u64 {
         let now_ns = self.clock.monotonic_ns();
-        deadline_ns.max((now_ns + TIMEOUT_MIN_NS).min(now_ns.midpoint(cx.deadline_ns)))
+        (now_ns + TIMEOUT_MIN_NS).min(now_ns.midpoint(cx.deadline_ns))
     }
 
     /// The time that a read's next attempt gives the leader. `None` if any replica should serve it.

@@ -283,7 +283,7 @@ impl Router {
                             .own_write_deadline(partition.group, hash, here.as_deref(), cx)
                             .max(
                                 call.prefers_leader
-                                    .then(|| self.election_deadline(here.as_deref())),
+                                    .then(|| self.election_deadline(here.as_deref(), cx)),
                             )
                             .map(|deadline| self.with_time_to_answer(here.as_deref(), deadline, cx))
                             .map(|deadline| NonZeroU64::new(deadline).unwrap_or(NonZeroU64::MIN));

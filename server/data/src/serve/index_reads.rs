@@ -82,7 +82,10 @@ impl Service {
                 confirmed.map_or_else(of_table, |(table, of)| entries(&table, false, Some(of)))
             );
         }
-        Ok(entries(&table, self.await_index(&table, index_name, cx).boxed().await, None))
+        // A forwarded read gets here if this node has not started the child that it names.
+        let is_own = cx.target.is_none();
+        let prefers_leader = is_own && self.await_index(&table, index_name, cx).boxed().await;
+        Ok(entries(&table, prefers_leader, None))
     }
 
     /// Fetches a table's record again, and waits for the new indexes after a truncation.

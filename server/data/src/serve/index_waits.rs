@@ -13,7 +13,7 @@ use stator_catalog::records::TableRecord;
 use stator_consensus::{GroupId, NodeId};
 use stator_proto::peer::v1 as wire;
 use stator_replicas::Replica;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep, sleep_until};
 
 use super::recent_writes::PendingWrite;
 use crate::catalog::table::Table;
@@ -26,6 +26,8 @@ const WAIT_MAX: Duration = Duration::from_secs(1);
 const SPLIT_REPEATS: usize = 2;
 /// For this long after a split, feeds may still be connecting to its children.
 const SPLIT_SETTLES_MS: u64 = 5000;
+/// How often a waiting read checks whether a partition has another leader.
+const LEADER_POLL: Duration = Duration::from_millis(50);
 
 impl Service {
     /// Records a write to the partition at `index`, if this node answers the client. Drop the
@@ -72,7 +74,7 @@ impl Service {
         };
         self.metrics.index_awaited(is_current);
         let now_ns = self.clock.monotonic_ns();
-        self.recent_writes.record_wait(id, index, writes.last, (!is_current).then_some(now_ns));
+        self.recent_writes.record_wait(id, index, writes.last, is_current, now_ns);
         is_current
     }
 
@@ -87,7 +89,48 @@ impl Service {
     }
 
     /// Returns whether the index has received the writes of all these partitions within `limit`.
+    ///
+    /// Follows the leaders of local replicas: after an index has split, balancing can also move
+    /// the leaders of its table.
     async fn await_groups(
+        &self,
+        table: &Table,
+        index: &str,
+        groups: &[GroupId],
+        limit: Duration,
+    ) -> bool {
+        let deadline = Instant::now() + limit;
+        let local_leaders = || -> Vec<Option<NodeId>> {
+            groups.iter().filter_map(|it| Some(self.replicas.get(*it)?.view.leader())).collect()
+        };
+        loop {
+            let asked = local_leaders();
+            let moved = async {
+                while local_leaders() == asked {
+                    sleep(LEADER_POLL).await;
+                }
+            };
+            let left = deadline.saturating_duration_since(Instant::now());
+            tokio::select! {
+                biased;
+                is_current = self.ask_leaders(table, index, groups, left) => {
+                    if is_current {
+                        return true;
+                    }
+                    // A former leader can refuse before this node has heard of the election.
+                    sleep_until(deadline.min(Instant::now() + LEADER_POLL)).await;
+                }
+                () = moved => {}
+            }
+            let is_moving = asked.contains(&None) || local_leaders() != asked;
+            if !is_moving || Instant::now() >= deadline {
+                return false;
+            }
+        }
+    }
+
+    /// Like [`await_groups`](Self::await_groups), but asks only the current leaders.
+    async fn ask_leaders(
         &self,
         table: &Table,
         index: &str,

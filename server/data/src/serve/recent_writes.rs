@@ -30,6 +30,7 @@ struct TableWrites {
     in_flight: usize,
     /// The number of the last write that has ended.
     last: u64,
+    /// When a write last ended, or a wait last succeeded.
     last_ns: u64,
     /// The number of the last write to each partition.
     partitions: BTreeMap<GroupId, u64>,
@@ -135,18 +136,25 @@ impl RecentWrites {
         Some(Unconfirmed { groups: written.map(|(group, _)| *group).collect(), last: table.last })
     }
 
-    /// Records that a read has waited for the writes up to number `last`, and when it has given up.
+    /// Records that a read has waited for the writes up to number `last`, and whether the
+    /// index has them.
     pub(super) fn record_wait(
         &self,
         table_id: u32,
         index: &str,
         last: u64,
-        failed_ns: Option<u64>,
+        is_current: bool,
+        now_ns: u64,
     ) {
         if let Some(table) = self.0.lock().get_mut(&table_id) {
             let wait = table.waits.entry(index.to_owned()).or_default();
             wait.last = last.max(wait.last);
-            wait.paused_until_ns = failed_ns.map_or(0, |at| at.saturating_add(WINDOW_NS));
+            wait.paused_until_ns = if is_current { 0 } else { now_ns.saturating_add(WINDOW_NS) };
+            if is_current {
+                // Only the index's leader may have the writes yet, however old they are. A read
+                // that meets a split starts again, and must still go to the leader.
+                table.last_ns = now_ns.max(table.last_ns);
+            }
         }
     }
 }

@@ -22,14 +22,26 @@ fn each_index_is_awaited_once_for_a_recent_write() {
     assert_eq!(groups("by-city"), None, "the write has not been answered");
     drop(write);
     assert_eq!(groups("by-city"), Some(vec![CATALOG_GROUP]));
-    writes.record_wait(0, "by-city", 1, None);
+    writes.record_wait(0, "by-city", 1, true, clock.monotonic_ns());
     assert_eq!((groups("by-city"), groups("other")), (Some(vec![]), Some(vec![CATALOG_GROUP])));
     drop(writes.begin(&table, 0, &clock));
     assert_eq!(groups("by-city"), Some(vec![CATALOG_GROUP]));
-    writes.record_wait(0, "other", 2, Some(clock.monotonic_ns()));
+    writes.record_wait(0, "other", 2, false, clock.monotonic_ns());
     assert_eq!(groups("other"), None, "a failed wait is not repeated at once");
     clock.advance_ms(RECENT_NS / 1_000_000);
     assert_eq!(groups("by-city"), None);
+}
+
+#[test]
+fn reads_go_to_the_leader_after_a_long_wait() {
+    let (writes, table, clock) = (RecentWrites::default(), indexed(), TestClock::new(RECENT_NS, 0));
+    let groups = || writes.unconfirmed(0, "by-city", clock.monotonic_ns()).map(|it| it.groups);
+    drop(writes.begin(&table, 0, &clock));
+    clock.advance_ms(RECENT_NS / 1_000_000);
+    writes.record_wait(0, "by-city", 1, true, clock.monotonic_ns());
+    assert_eq!(groups(), Some(vec![]));
+    clock.advance_ms(RECENT_NS / 1_000_000);
+    assert_eq!(groups(), None);
 }
 
 #[test]
