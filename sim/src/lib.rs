@@ -12,7 +12,8 @@
 //!    the seeds, the members of groups change meanwhile, and from seed 100 on, 12% lose a node for
 //!    good. Some seeds also run transactions, see [`has_transactions`], or split partitions, see
 //!    [`has_splits`], or have a trigger, see [`has_triggers`], or lose distant zones, see
-//!    [`has_zones`]. Invariants are checked throughout.
+//!    [`has_zones`], or have an index of 64 partitions, see [`has_large_index`].
+//!    Invariants are checked throughout.
 //! 2. Liveness phase: all faults end. Each partition must serve again within a time limit and have
 //!    its copies, and replicas must converge.
 //! 3. The history of each item is checked for linearizability, and that of the transactions for
@@ -61,8 +62,8 @@ pub use parallel::{all_cores, run_many};
 pub use stator_storage::mutation;
 pub use world::coverage::{Coverage, REQUIRED, REQUIRED_WITH_ZONES};
 pub use world::plan::{
-    FIRST_SPLIT_SEED, FIRST_TRIGGER_SEED, FIRST_ZONE_SEED, has_backups, has_splits,
-    has_transactions, has_triggers, has_vectors, has_zones,
+    FIRST_LARGE_INDEX_SEED, FIRST_SPLIT_SEED, FIRST_TRIGGER_SEED, FIRST_ZONE_SEED, has_backups,
+    has_large_index, has_splits, has_transactions, has_triggers, has_vectors, has_zones,
 };
 pub use world::trace::Sink;
 

@@ -19,6 +19,7 @@
 //! cargo test --workspace --profile sim --test nodes -- mutations
 //! cargo test --workspace --profile sim --test nodes -- losses 0 300
 //! cargo test --workspace --profile sim --test nodes -- routes
+//! cargo test --workspace --profile sim --test nodes -- feeds 0 100
 //! cargo test --workspace --profile sim --test nodes -- vectors 0 100
 //! cargo test --workspace --profile sim --test nodes -- triggers 0 100
 //! cargo test --workspace --profile sim --test nodes -- zones 0 100
@@ -39,15 +40,17 @@
 //! [`jobs`]: backups, exports and other jobs, while nodes crash or the backup store fails.
 //! [`routes`]: the share of forwarded gets on nine nodes.
 //! [`unrecorded_split`]: requests and shards while the catalog cannot record a split.
+//! [`feeds`]: an index and a region with 64 partitions, and reads of the index while it splits.
 //! [`vectors`]: searches after crashes, splits, moves and other events.
 //! [`triggers`]: the delivery of changes through such events.
 //! [`zones`]: distant zones, their loss, and the placement of replicas and leaders.
-//! [`scenario`] runs these seven.
+//! [`scenario`] runs these eight.
 
 #![allow(clippy::print_stdout)]
 
 mod cluster;
 mod coverage;
+mod feeds;
 mod http;
 mod jobs;
 mod losses;
@@ -226,6 +229,7 @@ fn main() -> ExitCode {
                 & jobs::run_schedules(jobs::SEEDS)
                 & routes::run()
                 & unrecorded_split::run()
+                & feeds::run_seeds(feeds::SEEDS)
                 & vectors::run_seeds(vectors::SEEDS)
                 & triggers::run_seeds(triggers::SEEDS)
                 & zones::run_seeds(zones::SEEDS)
@@ -242,6 +246,7 @@ fn main() -> ExitCode {
         }
         ["jobs", from, to] => jobs::run_seeds(number(from)..number(to)),
         ["losses", from, to] => losses::run_seeds(number(from)..number(to)),
+        ["feeds", from, to] => feeds::run_seeds(number(from)..number(to)),
         ["vectors", from, to] => vectors::run_seeds(number(from)..number(to)),
         ["triggers", from, to] => triggers::run_seeds(number(from)..number(to)),
         ["zones", from, to] => zones::run_seeds(number(from)..number(to)),

@@ -314,13 +314,16 @@ async fn compare(
         ("the other region", items(other_region, None).await?),
         ("the consumer", consumed),
     ];
-    for (name, copy) in copies {
-        if copy != table {
-            let (has, has_not) = (differing(&copy, &table), differing(&table, &copy));
-            return Err(format!("{name} has {has:?} instead of {has_not:?}"));
-        }
+    copies.iter().try_for_each(|(name, copy)| compare_copy(name, copy, &table))
+}
+
+/// Checks that a copy has the table's items. Both lists are sorted.
+pub(crate) fn compare_copy(name: &str, copy: &[String], table: &[String]) -> Result<(), String> {
+    if copy == table {
+        return Ok(());
     }
-    Ok(())
+    let (has, has_not) = (differing(copy, table), differing(table, copy));
+    Err(format!("{name} has {has:?} instead of {has_not:?}"))
 }
 
 /// Checks that the catalog and all tables have three copies, and no other replicas.
@@ -336,7 +339,7 @@ pub(crate) async fn count_copies(transport: &GrpcTransport) -> Result<(), String
 }
 
 /// Reads all items of the table, or of its index, as sorted texts.
-async fn items(client: &Client, index: Option<&str>) -> Result<Vec<String>, String> {
+pub(crate) async fn items(client: &Client, index: Option<&str>) -> Result<Vec<String>, String> {
     let mut scan = client.scan().table_name(TABLE);
     if let Some(index) = index {
         scan = scan.index_name(index);

@@ -2,6 +2,7 @@
 //! and at the end of a run it must match the items.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use stator_consensus::GroupId;
 use stator_model::schema::{GlobalIndex, KeyType};
@@ -12,6 +13,7 @@ use stator_storage::key::primary_key;
 use stator_storage::partition::TableIndex;
 
 use crate::invariants::CheckResult;
+use crate::invariants::backups::RESTORED_GROUP;
 use crate::invariants::regions::find_difference;
 use crate::workload::vectors::{DIMENSIONS, VECTOR};
 use crate::world::World;
@@ -19,8 +21,30 @@ use crate::world::layout::{GROUPS, Layout, key_schema};
 
 /// The partition that is indexed.
 pub(crate) const BASE_GROUP: GroupId = GroupId(2);
-/// The partition that stores the index entries.
+/// The first partition of the index.
 pub(crate) const INDEX_GROUP: GroupId = GroupId(GROUPS + 2);
+/// The other 63 partitions of a large index.
+pub(crate) const LATER_INDEX_GROUPS: Range<u64> = RESTORED_GROUP.0 + 1..RESTORED_GROUP.0 + 64;
+
+/// The initial partitions of the index, in the order of their hashes.
+pub(crate) fn index_groups(layout: Layout) -> impl Iterator<Item = GroupId> {
+    let later = LATER_INDEX_GROUPS.filter(move |_| layout.large_index);
+    std::iter::once(INDEX_GROUP).chain(later.map(GroupId))
+}
+
+/// Whether a group is an initial partition of the index.
+pub(crate) fn is_index(group: GroupId) -> bool {
+    group == INDEX_GROUP || LATER_INDEX_GROUPS.contains(&group.0)
+}
+
+/// The first and the last hash of an initial partition of the index.
+pub(crate) fn index_hashes(group: GroupId, layout: Layout) -> (u64, u64) {
+    let at = index_groups(layout).take_while(|it| *it != group).count() as u64;
+    // The count is a power of two, so the last partition ends at the last hash.
+    let span = u64::MAX / index_groups(layout).count() as u64;
+    let first = at * span + at;
+    (first, first + span)
+}
 
 /// The index key is the id of the last write, so each write moves the item's entry. Half of the
 /// vector indexes have no `HASH` attribute, so that their entries change in place.
@@ -61,7 +85,11 @@ impl World {
         if self.current_settings(BASE_GROUP)?.iter().any(|it| it.indexes.is_empty()) {
             return Err("the partition has no index in its settings".to_owned());
         }
-        self.check_sources(INDEX_GROUP)?;
+        let mut stored = Vec::new();
+        for group in index_groups(self.plan.layout) {
+            self.check_sources(group)?;
+            stored.extend(self.stored(group)?);
+        }
         let index = index(self.plan.layout);
         let mut expected = BTreeMap::new();
         for (key, StoredItem { item, .. }) in self.stored(BASE_GROUP)? {
@@ -73,7 +101,7 @@ impl World {
         }
         let mut entries = BTreeMap::new();
         let schema = index.key_schema(&key_schema());
-        for (key, StoredItem { item, .. }) in self.stored(INDEX_GROUP)? {
+        for (key, StoredItem { item, .. }) in stored {
             let key = primary_key(&schema, &key).ok_or("an entry without a key")?;
             entries.insert(key.bytes().clone(), item);
         }

@@ -140,7 +140,7 @@ impl World {
     fn count_split(&mut self, split: &Split) {
         let parent = split.order.parent;
         let settings = self.invariants.changes.settings(parent);
-        let is_index = self.invariants.splits.root(parent) == super::indexes::INDEX_GROUP;
+        let is_index = super::indexes::is_index(self.invariants.splits.root(parent));
         for (counter, applies) in [
             ("splits", true),
             ("splits of children", split.generation > 1),

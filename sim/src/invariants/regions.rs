@@ -16,7 +16,7 @@ use stator_storage::item::{Region, Stamp, StoredItem};
 use stator_storage::partition::{OtherRegion, Regions, Settings, source};
 
 use crate::invariants::CheckResult;
-use crate::invariants::indexes::{BASE_GROUP, INDEX_GROUP};
+use crate::invariants::indexes::{BASE_GROUP, is_index};
 use crate::world::World;
 use crate::world::layout::GROUPS;
 
@@ -36,14 +36,14 @@ pub(crate) fn counterpart(group: GroupId) -> Option<GroupId> {
 
 /// Returns the group whose feed writes to this group.
 fn feed_source(group: GroupId) -> Option<GroupId> {
-    if group == INDEX_GROUP { Some(BASE_GROUP) } else { counterpart(group) }
+    if is_index(group) { Some(BASE_GROUP) } else { counterpart(group) }
 }
 
 fn name(group: GroupId) -> Region {
     let name = match group {
         REMOTE_GROUP => "us",
         BASE_GROUP => stator_catalog::indexes::ITEMS,
-        INDEX_GROUP => stator_catalog::indexes::ENTRIES,
+        _ if is_index(group) => stator_catalog::indexes::ENTRIES,
         _ => "eu",
     };
     Region::new(name).expect("a name")

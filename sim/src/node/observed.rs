@@ -21,7 +21,7 @@ use crate::invariants::CheckResult;
 use crate::invariants::backlog::Backlog;
 use crate::invariants::backups::RESTORED_GROUP;
 use crate::invariants::comparison::{Sample, sample};
-use crate::invariants::indexes::INDEX_GROUP;
+use crate::invariants::indexes::is_index;
 use crate::requests::last_write;
 use crate::world::time::MS;
 use crate::world::{Action, World};
@@ -364,7 +364,7 @@ fn record_committed(
             continue;
         }
         // Skip the stamp and write id checks for index entries and restored items, which are copies.
-        if root == INDEX_GROUP || group == RESTORED_GROUP {
+        if is_index(root) || group == RESTORED_GROUP {
             continue;
         }
         // Skip conflict records, which rewrite the existing version with its old stamp and write

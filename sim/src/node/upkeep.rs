@@ -1,6 +1,7 @@
 //! Connects the background tasks of a process to the simulated world. Deliveries of feeds may
 //! arrive late, twice, or not at all.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use futures::future::{BoxFuture, ready};
@@ -16,11 +17,16 @@ use stator_storage::partition::{
     PartitionSpec,
 };
 
-use crate::invariants::indexes::INDEX_GROUP;
+use crate::invariants::indexes::{INDEX_GROUP, LATER_INDEX_GROUPS};
 use crate::invariants::regions;
 use crate::node::endpoint::{CALL_TIMEOUT, Endpoint, answer_of};
 use crate::world::World;
-use crate::world::time::{MS, SECOND};
+use crate::world::plan::SAFETY_NS;
+use crate::world::time::{MS, Ns, SECOND};
+
+/// In this time, only the first partition of a large index gets deliveries. It outlasts the other
+/// faults, because a crash or an election would restart the feeds that have failed.
+const INDEX_OUTAGE: Range<Ns> = SAFETY_NS - 2 * SECOND..SAFETY_NS + 3 * SECOND;
 
 impl UpkeepService for Endpoint {
     fn outcome_of<'a>(
@@ -140,6 +146,12 @@ impl FeedTransport for Endpoint {
         });
         Box::pin(async move {
             travel.await;
+            if LATER_INDEX_GROUPS.contains(&group.0)
+                && self.world.with(|world| INDEX_OUTAGE.contains(&world.now)).await
+            {
+                self.world.count("deliveries to a large index lost");
+                return Err(Error::uncertain("no answer"));
+            }
             match self.world.submit(group, request).await? {
                 PartitionOutcome::Merged(merged) => {
                     if merged.taken > 0 {

@@ -11,7 +11,7 @@ use stator_model::{AttributeValue, EncodedItem, Item, Number};
 use stator_storage::partition::{PartitionRequest, Settings, TableSettings, TableStream};
 
 use crate::invariants::backups::{ARCHIVE, RESTORED_GROUP};
-use crate::invariants::indexes::{self, BASE_GROUP, INDEX_GROUP};
+use crate::invariants::indexes::{self, BASE_GROUP, is_index};
 use crate::invariants::regions;
 use crate::world::layout::groups;
 use crate::world::time::SECOND;
@@ -56,13 +56,13 @@ impl World {
             // In the liveness phase, stop changing configured groups that send or receive a feed,
             // so that regions and the index can converge.
             let has_feed =
-                regions::counterpart(root).is_some() || [BASE_GROUP, INDEX_GROUP].contains(&root);
+                regions::counterpart(root).is_some() || root == BASE_GROUP || is_index(root);
             let is_converging = self.phase == Phase::Liveness && has_feed;
             let needs_settings = is_converging && !self.has_feed_settings(node, group);
             if is_converging && !needs_settings || !has_feed && self.is_winding_down() {
                 continue;
             }
-            if root == INDEX_GROUP {
+            if is_index(root) {
                 // Configure the index partition once. Its entries come from its feed.
                 if !self.has_feed_settings(node, group) {
                     let regions = regions::regions(root);

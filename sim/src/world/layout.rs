@@ -23,7 +23,7 @@ use stator_storage::partition::{self, PartitionSpec, WriteAnswer, WriteError};
 
 use crate::history::{Input, Output};
 use crate::invariants::backups::{ARCHIVE, RESTORED_GROUP};
-use crate::invariants::indexes::{BASE_GROUP, INDEX_GROUP, index};
+use crate::invariants::indexes::{BASE_GROUP, index, index_groups, index_hashes, is_index};
 use crate::invariants::regions::REMOTE_GROUP;
 use crate::requests::{self, Write};
 use crate::rng::Rng;
@@ -63,6 +63,8 @@ pub(crate) struct Layout {
     pub(crate) vectors: bool,
     /// Whether the callers' table has a trigger.
     pub(crate) triggers: bool,
+    /// Whether the index starts with its limit of partitions, instead of one.
+    pub(crate) large_index: bool,
     /// Set if the nodes are in strict zones.
     pub(crate) zones: Option<Zones>,
 }
@@ -135,7 +137,7 @@ pub(crate) fn group_of(hash: u64) -> GroupId {
 /// The initial groups: the catalog, the callers' table, the remote region's partition, the index,
 /// and the restored partition.
 pub(crate) fn initial_groups(layout: Layout) -> impl Iterator<Item = GroupId> {
-    let others = [REMOTE_GROUP, INDEX_GROUP].into_iter();
+    let others = std::iter::once(REMOTE_GROUP).chain(index_groups(layout));
     let others = others.chain(layout.backups.then_some(RESTORED_GROUP));
     std::iter::once(CATALOG_GROUP).chain(groups()).chain(others)
 }
@@ -168,13 +170,14 @@ pub(crate) fn partition_spec(group: GroupId, node: usize, layout: Layout) -> Par
             ..partition_spec(BASE_GROUP, node, layout)
         };
     }
-    if group == INDEX_GROUP {
+    if is_index(group) {
+        let (hash_start, hash_end) = index_hashes(group, layout);
         let table = partition_spec(BASE_GROUP, node, layout);
         return PartitionSpec {
             group,
             table_id: TABLE_ID + 2,
-            hash_start: 0,
-            hash_end: u64::MAX,
+            hash_start,
+            hash_end,
             key_schema: index(layout).key_schema(&key_schema()),
             members: members_of(group, layout),
             replica: replica_id(group, node).0,
@@ -199,7 +202,7 @@ pub(crate) fn partition_spec(group: GroupId, node: usize, layout: Layout) -> Par
 }
 
 /// The first records of the initial groups, by their first group. With splits, the partitions of
-/// the callers' table share one record.
+/// a table or an index share one record.
 pub(crate) fn initial_tables(layout: Layout) -> BTreeMap<GroupId, TableRecord> {
     let mut tables = BTreeMap::<_, TableRecord>::new();
     for group in initial_groups(layout) {

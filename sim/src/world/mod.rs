@@ -127,6 +127,7 @@ impl World {
         let mut rng = Rng::new(seed);
         let mut scenario_rng = Rng::new(seed ^ 0x6d6f_7265);
         let plan = Plan::draw(&mut rng, &mut scenario_rng)
+            .with_large_index(seed)
             .with_node_loss(seed)
             .with_busy_hosts(seed)
             .with_transactions(seed)

@@ -84,6 +84,15 @@ pub const fn has_zones(seed: u64) -> bool {
     seed / 100_000 == FIRST_ZONE_SEED / 100_000
 }
 
+/// The first seed with a large index.
+pub const FIRST_LARGE_INDEX_SEED: u64 = 3_000_000;
+
+/// Whether a seed's index starts with its limit of 64 partitions: 100,000 of those with splits.
+#[must_use]
+pub const fn has_large_index(seed: u64) -> bool {
+    seed / 100_000 == FIRST_LARGE_INDEX_SEED / 100_000
+}
+
 /// The parameters of a run.
 #[derive(Debug)]
 pub(crate) struct Plan {
@@ -171,6 +180,7 @@ impl Plan {
                 splits: false,
                 vectors: false,
                 triggers: false,
+                large_index: false,
                 zones: None,
             },
             blackout: scenario_rng.pick(&[
@@ -183,6 +193,24 @@ impl Plan {
             late_at: scenario_rng.between(2 * SECOND, 20 * SECOND),
             slowest_clock: scenario_rng.chance(300).then(|| scenario_rng.index(FOUNDERS)),
         }
+    }
+
+    /// Gives the index all its partitions. So many groups and feeds would make a run slow, so idle
+    /// groups sleep, no group moves, and items are small.
+    pub(crate) fn with_large_index(mut self, seed: u64) -> Self {
+        if has_large_index(seed) {
+            let layout = &mut self.layout;
+            (layout.large_index, layout.moves, layout.small) = (true, false, false);
+            (layout.spare_nodes, self.large_per_mille) = (0, 0);
+            self.batches.delivery_bytes = 2_500;
+            self.retention.budget_bytes = 1 << 20;
+            self.log.segment_bytes = 256 << 10;
+            self.log.budget_bytes = 8 * self.log.segment_bytes;
+            self.log.pending_bytes = self.log.segment_bytes / 2;
+            let drawn = config(&mut Rng::new(seed ^ 0x7769_6465));
+            self.config = within_log(Config { sleep_ticks: 20, ..drawn }, &self.log);
+        }
+        self
     }
 
     /// Adds the loss of a node to some of the plans whose groups can move and always have three

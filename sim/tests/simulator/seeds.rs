@@ -1,8 +1,8 @@
 //! Runs many seeds. All must pass, and together they must reach the required coverage.
 
 use stator_sim::{
-    Coverage, FIRST_SPLIT_SEED, FIRST_TRIGGER_SEED, FIRST_ZONE_SEED, REQUIRED_WITH_ZONES,
-    all_cores, has_zones, run_many,
+    Coverage, FIRST_LARGE_INDEX_SEED, FIRST_SPLIT_SEED, FIRST_TRIGGER_SEED, FIRST_ZONE_SEED,
+    REQUIRED_WITH_ZONES, all_cores, has_zones, run_many,
 };
 
 /// The number of seeds with splits, unless `STATOR_SIM_SEEDS` gives one. Half as many have none.
@@ -30,6 +30,15 @@ fn seeds_with_triggers_pass() {
     assert!(coverage.count("splits with a trigger") > 0, "{coverage}");
     for what in ["delivered", "repeated", "abandoned"] {
         assert!(coverage.count(&format!("records of a trigger {what}")) > 0, "{what}\n{coverage}");
+    }
+}
+
+#[test]
+fn a_seed_with_an_index_of_64_partitions_passes() {
+    // The first seed has a vector index, and the second one transactions.
+    let coverage = run_all(std::iter::once(FIRST_LARGE_INDEX_SEED + 2));
+    for what in ["deliveries to an index", "deliveries to a large index lost"] {
+        assert!(coverage.count(what) > 0, "{what}\n{coverage}");
     }
 }
 
