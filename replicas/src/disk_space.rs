@@ -212,10 +212,10 @@ impl DiskSpace {
         self.free().is_none_or(|free| free >= self.min_free / 16)
     }
 
-    /// Whether the engine can store a small write, if need be in the space of the spare file.
+    /// Whether the engine has failed, and applies no write until someone else frees space.
     #[doc(hidden)]
-    pub fn has_room_to_apply(&self) -> bool {
-        self.has_room_to_open() || self.dir.as_ref().is_some_and(|dir| dir.join(SPARE).exists())
+    pub fn is_exhausted(&self) -> bool {
+        self.is_waited_for.load(Ordering::Relaxed) && !self.has_room_to_open()
     }
 
     /// Whether less than half of `min-free` is free, so that followers here refuse entries, too.

@@ -21,7 +21,7 @@ pub(super) struct GraphHistory {
 }
 
 impl GraphHistory {
-    /// A reload advances only beyond the point that the failed caches had reached.
+    /// A reload advances only beyond the point that the failed reloads had reached.
     pub(super) fn record_step(&mut self, step: u64, progress: CacheProgress) {
         self.is_reload &= !progress.has_read_files || progress.backlog > 0;
         if !self.is_reload || progress.built > self.built {
@@ -30,7 +30,7 @@ impl GraphHistory {
     }
 
     pub(super) const fn for_reload(self) -> Self {
-        Self { is_reload: true, ..self }
+        Self { is_reload: true, built: if self.is_reload { self.built } else { 0 }, ..self }
     }
 }
 

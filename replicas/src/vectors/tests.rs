@@ -115,7 +115,8 @@ fn a_reload_advances_only_beyond_its_failed_attempts() {
         assert!(node.build_once(), "it drops the cache");
         all[0].position
     };
-    let first = position_after(3);
+    let (loaded, first) = (position_after(4), position_after(3));
+    assert!(first > loaded, "the first reload is no retry");
     assert_eq!([position_after(1), position_after(3)], [first; 2]);
     assert!(position_after(4) > first);
 }

@@ -137,7 +137,7 @@ impl StoredRestore<'_> {
             }
         }
         let is_protected = self.protect_all(&restored).await;
-        self.note_regions();
+        self.note_regions(has_policies.is_ok());
         result.and(is_complete).and(has_policies).and(is_protected)
     }
 
@@ -163,8 +163,9 @@ impl StoredRestore<'_> {
         Ok(())
     }
 
-    fn note_regions(&self) {
-        if !self.cluster.has_table_settings {
+    /// Unless the restore `is_final`, a repeated one can still bring the triggers back.
+    fn note_regions(&self, is_final: bool) {
+        if is_final && !self.cluster.has_table_settings {
             note(
                 "WARNING: the store does not list triggers, Kinesis destinations or other regions. \
                  If the cluster had any, add them again.",

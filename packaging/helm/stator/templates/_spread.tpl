@@ -7,12 +7,11 @@
 {{- $set := lookup "apps/v1" "StatefulSet" .Release.Namespace $name -}}
 {{- $claim := lookup "v1" "PersistentVolumeClaim" .Release.Namespace (print "data-" $name "-0") -}}
 {{- /* Under `helm template`, each lookup is empty and each release is an install. So look up something that must exist. */ -}}
-{{- $seesCluster := lookup "v1" "ConfigMap" .Release.Namespace "kube-root-ca.crt" -}}
-{{- if not $seesCluster -}}
+{{- $isNew := and .Release.IsInstall (not $set) (not $claim) -}}
+{{- if and $isNew (not (lookup "v1" "ConfigMap" .Release.Namespace "kube-root-ca.crt")) -}}
 {{- /* With --create-namespace, the namespace is still missing. Only this lookup needs a right outside it. */ -}}
-{{- $seesCluster = lookup "v1" "Namespace" "" "kube-system" -}}
+{{- $isNew = not (empty (lookup "v1" "Namespace" "" "kube-system")) -}}
 {{- end -}}
-{{- $isNew := and (not (empty $seesCluster)) .Release.IsInstall (not $set) (not $claim) -}}
 {{ dig "metadata" "annotations" "stator/spread" (ternary "required" "preferred" $isNew) $set }}
 {{- end -}}
 {{- end }}

@@ -153,17 +153,19 @@ impl Backups {
 
     pub fn tasks(self: &Arc<Self>, jobs: &Runner) -> Vec<Task> {
         let config = &self.tables.config;
-        let rounds = |scan_pace| RoundJob { backups: self.clone(), scan_pace, visits: 0.into() };
+        let rounds =
+            |is_scan, pace| RoundJob { backups: self.clone(), is_scan, pace, visits: 0.into() };
+        let damage = DamageJob { backups: self.clone(), pace: self.checks.pace.share() };
         let mut tasks = vec![
             ("the size of the backups", self.clone().measure_store().boxed()),
-            jobs.task("the surveys of backups", rounds(None)),
-            jobs.task("the damage of backups", DamageJob(self.clone())),
+            jobs.task("the surveys of backups", rounds(false, self.checks.pace.share())),
+            jobs.task("the damage of backups", damage),
             jobs.task("the jumps of the clocks", JumpJob(self.clone())),
             jobs.task("the control of backups", BackupJob(self.clone())),
             jobs.task("the schedules of backups", ScheduleJob::new(self.clone())),
         ];
         if config.scrub_rate.bytes() > 0 {
-            let scans = rounds(Some(Pace::new(config.scrub_rate.bytes())));
+            let scans = rounds(true, Pace::new(config.scrub_rate.bytes()));
             tasks.push(jobs.task("the scans of backups", scans));
         }
         #[cfg(feature = "server")]

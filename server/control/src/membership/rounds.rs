@@ -212,11 +212,11 @@ impl Membership {
             self.state.fail(&what);
             return Err(Error::internal(what));
         }
-        // The only replica refuses a write that it cannot apply. A later round stores the new
-        // address or version.
+        // A write that the only replica cannot apply would block all strong reads of the catalog.
+        // A later round stores the new address or version.
         let must_wait = known.is_some()
             && self.is_only_voter()
-            && !self.resources.disk_space.has_room_to_apply();
+            && !self.resources.disk_space.has_room_to_open();
         if known.as_ref() != Some(own) && !must_wait {
             self.service.records(cx).put(&own.to_item()).await?;
         }

@@ -1,7 +1,7 @@
 //! The job that sweeps the table of failures. It deletes the batches of deleted triggers and tables,
 //! and expired ones after it has recorded their loss.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -35,6 +35,8 @@ pub struct FailureCleanupJob(pub TriggerOperations);
 pub struct CleanupMemory {
     /// The sources of all triggers at the last step.
     sources: Vec<String>,
+    /// The sources that have vanished since the last complete sweep.
+    deleted: BTreeSet<String>,
     /// The key of the last checked item.
     after: Option<Item>,
     /// When the last sweep ended.
@@ -77,7 +79,7 @@ impl Owners {
     }
 
     /// Batches from before `expired_ms` are too old. Items of another form are not ours.
-    fn decide(&self, item: &Item, expired_ms: u64) -> Action {
+    fn decide(&self, item: &Item, expired_ms: u64, deleted: &BTreeSet<String>) -> Action {
         let fields = Fields(item);
         let Some((source, created_ms)) = fields.text("source").ok().and_then(owner) else {
             return Action::Keep;
@@ -87,7 +89,7 @@ impl Owners {
         match self.triggers.contains_key(source) {
             true if is_expired => Action::Expire,
             true if failed_ms.is_some() && item.contains_key("expires") => Action::Retain,
-            false if created_ms >= self.restored_ms => Action::Delete,
+            false if created_ms >= self.restored_ms || deleted.contains(source) => Action::Delete,
             // The trigger was restored, has abandoned this batch here, and was deleted.
             false if failed_ms >= Some(self.restored_ms) => Action::Delete,
             false if is_expired => Action::ExpireOrphan,
@@ -117,8 +119,10 @@ impl Job for FailureCleanupJob {
 
     async fn step(&self, (): (), memory: &mut CleanupMemory) -> Result<bool> {
         let Some(owners) = self.owners().await? else { return Ok(true) };
-        if memory.sources.iter().any(|it| !owners.triggers.contains_key(it)) {
-            *memory = CleanupMemory::default();
+        memory.sources.retain(|it| !owners.triggers.contains_key(it));
+        if !memory.sources.is_empty() {
+            memory.deleted.extend(memory.sources.drain(..));
+            (memory.after, memory.ended) = (None, None);
         }
         memory.sources = owners.triggers.into_keys().collect();
         let began = Instant::now();
@@ -126,9 +130,10 @@ impl Job for FailureCleanupJob {
             if began.elapsed() >= STEP_TIME {
                 return Ok(false);
             }
-            memory.after = Box::pin(self.sweep_page(memory.after.clone())).await?;
+            memory.after = Box::pin(self.sweep_page(memory)).await?;
             memory.ended = memory.after.is_none().then(Instant::now);
         }
+        memory.deleted.clear();
         Ok(true)
     }
 
@@ -148,7 +153,7 @@ impl FailureCleanupJob {
     }
 
     /// Returns the start of the next page.
-    async fn sweep_page(&self, after: Option<Item>) -> Result<Option<Item>> {
+    async fn sweep_page(&self, memory: &CleanupMemory) -> Result<Option<Item>> {
         let service = &self.0.tables.service;
         let names = [("#s", "source"), ("#i", "id")].map(|(a, b)| (a.to_owned(), b.to_owned()));
         let scan = Scan {
@@ -156,7 +161,7 @@ impl FailureCleanupJob {
             projection_expression: Some("#s, #i, failed_ms, expires".to_owned()),
             expression_attribute_names: names.into(),
             limit: Some(PAGE_ITEMS),
-            exclusive_start_key: after,
+            exclusive_start_key: memory.after.clone(),
             consistent_read: Some(true),
             ..Scan::default()
         };
@@ -173,7 +178,7 @@ impl FailureCleanupJob {
             else {
                 continue;
             };
-            match owners.decide(&item, expired_ms) {
+            match owners.decide(&item, expired_ms, &memory.deleted) {
                 Action::Keep => continue,
                 Action::Retain => {
                     let update = summary_update(key(source, id), "REMOVE expires");
@@ -235,6 +240,7 @@ mod tests {
     fn only_a_batch_of_a_deleted_trigger_is_deleted_without_a_record() {
         let live = ("songs/a-1/1-2-70".to_owned(), (Arc::new(table("songs", 1, 3)), 0));
         let owners = Owners { triggers: [live].into(), restored_ms: 150 };
+        let deleted = ["songs/deleted/1-1-40".to_owned()].into();
         for (source, failed_ms, expires, expected) in [
             ("songs/a-1/1-2-70", Some(100), false, Action::Keep),
             ("songs/a-1/1-2-70", Some(100), true, Action::Retain),
@@ -246,12 +252,14 @@ mod tests {
             ("songs/restored/1-1-40", Some(99), false, Action::ExpireOrphan),
             ("songs/restored/1-1-40", Some(150), false, Action::Delete),
             ("songs/restored/1-1-40/5-6-7", None, true, Action::Keep),
+            ("songs/deleted/1-1-40", Some(99), false, Action::Delete),
+            ("songs/deleted/1-1-40/5-6-7", None, true, Action::Delete),
             ("my/own/item", Some(99), false, Action::Keep),
         ] {
             let mut item = key(source, "id");
             item.extend(failed_ms.map(|ms| ("failed_ms".to_owned(), number(ms))));
             item.extend(expires.then(|| ("expires".to_owned(), number(1))));
-            assert_eq!(owners.decide(&item, 100), expected, "{item:?}");
+            assert_eq!(owners.decide(&item, 100, &deleted), expected, "{item:?}");
         }
     }
 }

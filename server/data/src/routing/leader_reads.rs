@@ -57,8 +57,18 @@ impl Router {
     /// Until when a read of an index waits for an election, or else 0. After a split or a handover,
     /// the new leader may accept writes before the local replica knows it.
     pub(super) fn election_deadline(&self, here: Option<&Replica>, cx: &CallContext) -> u64 {
-        let is_electing = here.is_some_and(|it| it.view.leader().is_none());
-        if is_electing { self.leader_deadline(cx) } else { 0 }
+        here.and_then(|it| self.end_of_election(it))
+            .map_or(0, |at| at.min(self.leader_deadline(cx)))
+    }
+
+    /// If a local replica has lost its leader just now, until when reads wait for the next one.
+    pub(crate) fn end_of_election(&self, replica: &Replica) -> Option<u64> {
+        if replica.view.leader().is_some() {
+            return None;
+        }
+        let (group, now_ns) = (replica.spec.group, self.clock.monotonic_ns());
+        Some(self.state.elections.deadline(group, replica.view.applied(), now_ns))
+            .filter(|at| *at > now_ns)
     }
 
     /// Until when a read waits for a write that this node has answered. `None` if the local replica

@@ -15,6 +15,7 @@
 
 pub mod attempts;
 pub mod bundles;
+mod elections;
 mod forward;
 mod gather;
 mod leader_reads;
@@ -36,6 +37,7 @@ use stator_replicas::{Replica, Replicas};
 
 pub(crate) use self::attempts::Retries;
 use self::attempts::{Attempts, Candidate};
+use self::elections::Elections;
 pub(crate) use self::forward::Forwarded;
 pub(crate) use self::gather::gather;
 #[cfg(feature = "server")]
@@ -229,6 +231,7 @@ pub struct Router {
 pub struct RoutingState {
     pub leaders: KnownLeaders,
     writes: OwnWrites,
+    elections: Elections,
     corrections: Corrections,
     /// A round-robin counter that picks the relay node when this node cannot reach a leader.
     next_relay: AtomicUsize,

@@ -28,6 +28,8 @@ const SPLIT_REPEATS: usize = 2;
 const SPLIT_SETTLES_MS: u64 = 5000;
 /// How often a waiting read checks whether a partition has another leader.
 const LEADER_POLL: Duration = Duration::from_millis(50);
+/// A former leader can refuse so long before this node hears of the election.
+const ELECTION_NOTICE: Duration = Duration::from_millis(5);
 
 impl Service {
     /// Records a write to the partition at `index`, if this node answers the client. Drop the
@@ -100,9 +102,9 @@ impl Service {
         limit: Duration,
     ) -> bool {
         let deadline = Instant::now() + limit;
-        let local_leaders = || -> Vec<Option<NodeId>> {
-            groups.iter().filter_map(|it| Some(self.replicas.get(*it)?.view.leader())).collect()
-        };
+        let local = || groups.iter().filter_map(|it| self.replicas.get(*it));
+        let local_leaders = || Vec::from_iter(local().map(|it| it.view.leader()));
+        let is_electing = || local().any(|it| self.router.end_of_election(&it).is_some());
         loop {
             let asked = local_leaders();
             let moved = async {
@@ -117,12 +119,12 @@ impl Service {
                     if is_current {
                         return true;
                     }
-                    // A former leader can refuse before this node has heard of the election.
-                    sleep_until(deadline.min(Instant::now() + LEADER_POLL)).await;
+                    let pause = if is_electing() { LEADER_POLL } else { ELECTION_NOTICE };
+                    sleep_until(deadline.min(Instant::now() + pause)).await;
                 }
                 () = moved => {}
             }
-            let is_moving = asked.contains(&None) || local_leaders() != asked;
+            let is_moving = is_electing() || local_leaders() != asked;
             if !is_moving || Instant::now() >= deadline {
                 return false;
             }

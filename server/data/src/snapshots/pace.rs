@@ -1,5 +1,6 @@
 //! Limits the rate of background work, in bytes per second.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use stator_model::sync::Mutex;
@@ -8,25 +9,32 @@ use tokio::time::Instant;
 
 /// A [`Pacer`] with a rate and the runtime's clock. All users share it.
 pub struct Pace {
-    bytes_per_second: AtomicU64,
+    rate: Arc<Rate>,
     reservations: AtomicU64,
+}
+
+struct Rate {
+    bytes_per_second: AtomicU64,
     created: Instant,
     pacer: Mutex<Pacer>,
 }
 
 impl Pace {
     pub fn new(bytes_per_second: u64) -> Self {
-        Self {
-            bytes_per_second: AtomicU64::new(bytes_per_second.max(1)),
-            reservations: AtomicU64::new(0),
-            created: Instant::now(),
-            pacer: Mutex::default(),
-        }
+        let bytes_per_second = AtomicU64::new(bytes_per_second.max(1));
+        let rate = Rate { bytes_per_second, created: Instant::now(), pacer: Mutex::default() };
+        Self { rate: Arc::new(rate), reservations: AtomicU64::new(0) }
+    }
+
+    /// The same limit, for a user that counts its own reservations.
+    #[must_use]
+    pub fn share(&self) -> Self {
+        Self { rate: self.rate.clone(), reservations: AtomicU64::new(0) }
     }
 
     /// Returns the rate limit.
     pub fn bytes_per_second(&self) -> u64 {
-        self.bytes_per_second.load(Relaxed)
+        self.rate.bytes_per_second.load(Relaxed)
     }
 
     /// Counts the reservations so far. It grows while a user advances.
@@ -36,7 +44,7 @@ impl Pace {
 
     /// Changes the rate limit for later reservations.
     pub fn set_bytes_per_second(&self, bytes_per_second: u64) {
-        self.bytes_per_second.store(bytes_per_second.max(1), Relaxed);
+        self.rate.bytes_per_second.store(bytes_per_second.max(1), Relaxed);
     }
 
     /// Waits until the rate limit allows `bytes` more. Idle time earns no credit for later bursts.
@@ -47,9 +55,9 @@ impl Pace {
     /// Makes later users wait for `bytes` more, and returns when these may begin.
     pub fn reserve(&self, bytes: usize) -> Instant {
         self.reservations.fetch_add(1, Relaxed);
-        let mut pacer = self.pacer.lock();
+        let mut pacer = self.rate.pacer.lock();
         let now = Instant::now();
-        now + pacer.reserve(bytes as u64, self.bytes_per_second(), now - self.created)
+        now + pacer.reserve(bytes as u64, self.bytes_per_second(), now - self.rate.created)
     }
 }
 
@@ -83,6 +91,14 @@ mod tests {
             // Timers have a resolution of one millisecond.
             assert!(took >= wanted && took <= wanted + Duration::from_millis(1), "{took:?}");
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_share_has_the_same_limit_and_its_own_count() {
+        let pace = Pace::new(RATE);
+        let (share, begun) = (pace.share(), pace.reserve(RATE as usize));
+        assert_eq!(share.reservations(), 0);
+        assert_eq!(share.reserve(0) - begun, Duration::from_secs(1));
     }
 
     #[tokio::test(start_paused = true)]

@@ -32,8 +32,8 @@ impl Admission {
     /// Catalog writes may use the disk's reserved space, because deleting a table frees space. So
     /// may requests that delete old changes and expired items, the comparison that precedes a copy,
     /// and the cancellation of a split, which frees its node's slot and lets the partition move.
-    /// Full logs block even these writes. So does a disk without any space, if no other replica can
-    /// lead: a write that cannot be applied would block all strong reads, also after a restart.
+    /// Full logs block even these writes. So does an engine that has no space to reopen, if no other
+    /// replica can lead: a write that is not applied blocks all strong reads, also after a restart.
     ///
     /// # Errors
     /// `ThrottlingException`: nothing was written.
@@ -49,7 +49,7 @@ impl Admission {
             )
             || request.makes_room(self.disk_space.is_scarce());
         let may_use_reserve =
-            may_use_reserve && (self.disk_space.has_room_to_apply() || replica.has_other_voters());
+            may_use_reserve && (!self.disk_space.is_exhausted() || replica.has_other_voters());
         // A full disk can also stall the log, so it is checked first.
         if !may_use_reserve && let Some(why) = self.own_refusal(replica) {
             return Err(self.refuse_for_storage(why));

@@ -27,8 +27,8 @@ const RETRY_PAUSE: Duration = Duration::from_secs(2);
 /// Surveys or scans all archives, again and again.
 pub(crate) struct RoundJob {
     pub(crate) backups: Arc<Backups>,
-    /// The rate of scans. Without one, the task surveys.
-    pub(crate) scan_pace: Option<Pace>,
+    pub(crate) is_scan: bool,
+    pub(crate) pace: Pace,
     /// Counts the archives that its rounds have begun.
     pub(crate) visits: AtomicU64,
 }
@@ -45,8 +45,8 @@ impl RoundJob {
                 break;
             }
             self.visits.fetch_add(1, Relaxed);
-            match backups.survey(&archive, Some(listed.remove(&archive).unwrap_or_default())).await
-            {
+            let listed = Some(listed.remove(&archive).unwrap_or_default());
+            match backups.survey(&archive, listed, &self.pace).await {
                 // One record is enough for an outage of the store.
                 Ok(Some(error)) if !std::mem::replace(&mut is_reported, true) => {
                     backups.report_read_error(&archive, &error, &backups.context()).await?;
@@ -82,10 +82,10 @@ impl Job for RoundJob {
         if archives.is_empty() {
             return Ok(true);
         }
-        let pause_max = if let Some(pace) = &self.scan_pace {
+        let pause_max = if self.is_scan {
             for archive in rotated(archives) {
                 self.visits.fetch_add(1, Relaxed);
-                if let Err(error) = backups.scan(&archive, pace).await {
+                if let Err(error) = backups.scan(&archive, &self.pace).await {
                     tracing::debug!(archive, %error, "cannot complete a scan");
                 }
             }
@@ -105,25 +105,27 @@ impl Job for RoundJob {
     }
 
     fn progress(&self) -> u64 {
-        let pace = self.scan_pace.as_ref().unwrap_or(&*self.backups.checks.pace);
-        self.visits.load(Relaxed) + pace.reservations()
+        self.visits.load(Relaxed) + self.pace.reservations()
     }
 }
 
 /// Runs the checks that the records of damage request, and counts the damaged archives.
-pub(crate) struct DamageJob(pub(crate) Arc<Backups>);
+pub(crate) struct DamageJob {
+    pub(crate) backups: Arc<Backups>,
+    pub(crate) pace: Pace,
+}
 
 impl DamageJob {
     async fn check(&self, record: &DamageRecord) -> Result<()> {
-        let (backups, archive) = (&self.0, &record.archive);
-        if let Some(error) = backups.survey(archive, None).await? {
+        let (backups, archive) = (&self.backups, &record.archive);
+        if let Some(error) = backups.survey(archive, None, &self.pace).await? {
             if record.read_error.is_none() {
                 backups.report_read_error(archive, &error, &backups.context()).await?;
             }
         } else if record.needs_scan {
-            backups.scan(archive, &backups.checks.pace).await?;
+            backups.scan(archive, &self.pace).await?;
             backups.request_survey(archive, |it| it.needs_scan = false, &backups.context()).await?;
-            backups.survey(archive, None).await?;
+            backups.survey(archive, None, &self.pace).await?;
         }
         Ok(())
     }
@@ -139,7 +141,7 @@ impl Job for DamageJob {
     const STEP_TIME_MAX: Duration = RoundJob::STEP_TIME_MAX;
 
     async fn list(&self) -> Result<Vec<(String, Self::Record)>> {
-        let backups = &self.0;
+        let backups = &self.backups;
         let mut records = backups.all::<DamageRecord>(&backups.context()).await?;
         let now_ms = backups.clock.wall_ms();
         let damaged =
@@ -165,11 +167,11 @@ impl Job for DamageJob {
     }
 
     fn progress(&self) -> u64 {
-        self.0.checks.pace.reservations()
+        self.pace.reservations()
     }
 
     fn resign(&self) {
-        self.0.metrics.backups.damaged.set(0);
+        self.backups.metrics.backups.damaged.set(0);
     }
 }
 

@@ -15,6 +15,7 @@ use stator_backup::{Error as StoreError, History, Layout, Manifest, Store, docum
 use stator_catalog::records::TableRecord;
 use stator_model::Result;
 use stator_server_data::catalog::table::Table;
+use stator_server_data::snapshots::pace::Pace;
 
 use super::objects::{Depth, ObjectCheck, damage};
 use crate::backups::Backups;
@@ -161,6 +162,7 @@ impl Backups {
         &self,
         archive: &str,
         mut listed: Option<Vec<Stored<BackupRecord>>>,
+        pace: &Pace,
     ) -> Result<Option<StoreError>> {
         let mut is_second_look = false;
         loop {
@@ -171,7 +173,7 @@ impl Backups {
             };
             let new = || Stored(DamageRecord::new(archive, &promises.archive.table.name), 0);
             let Stored(known, revision) = stored.unwrap_or_else(new);
-            let found = match self.look(&promises, &known).await {
+            let found = match self.look(&promises, &known, pace).await {
                 Ok(found) if found.record == known && !found.needs_repair() => return Ok(None),
                 Ok(found) => found,
                 Err(error) => return Ok(Some(error)),
@@ -227,9 +229,10 @@ impl Backups {
         &self,
         promises: &Promises,
         known: &DamageRecord,
+        pace: &Pace,
     ) -> Result<Findings, StoreError> {
         let store = self.store().map_err(|it| StoreError::Unavailable(it.message().to_owned()))?;
-        let mut check = ObjectCheck::new(store, &self.checks.pace, &known.suspects);
+        let mut check = ObjectCheck::new(store, pace, &known.suspects);
         let record = DamageRecord { backups: None, moments: None, ..known.clone() };
         let (mut found, folder) = (Findings { record, ..Findings::default() }, &known.archive);
         found.add_backups(promises, store, &mut check).await?;
