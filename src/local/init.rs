@@ -69,7 +69,7 @@ impl Init {
                 client.wait_until_deleted(name).await.map_err(text)?;
             }
             let place = format!("{}: table {name}", source.display());
-            match database.node().call_json("CreateTable", &table.request).await {
+            match create_table(database, table, &place).await {
                 Ok(()) => {}
                 Err(why) if table.is_optional => {
                     tracing::warn!("{place} is left out: {why}");
@@ -122,6 +122,21 @@ impl Init {
 
 fn text(error: impl std::fmt::Display) -> String {
     format!("{error}")
+}
+
+/// Tries the request, and then its fallbacks.
+async fn create_table(database: &Database, table: &Table, place: &str) -> Result<(), String> {
+    let mut result = database.node().call_json("CreateTable", &table.request).await;
+    let mut omitted = Vec::new();
+    for (settings, request) in &table.fallbacks {
+        let Err(why) = result else { break };
+        omitted.push(settings.as_str());
+        result = database.node().call_json("CreateTable", request).await;
+        if result.is_ok() {
+            tracing::warn!("{place} is created without {}: {why}", omitted.join(", "));
+        }
+    }
+    result
 }
 
 async fn create_trigger(client: &Client, request: &CreateTrigger) -> stator_client::Result<()> {

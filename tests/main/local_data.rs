@@ -212,6 +212,24 @@ fn a_description_creates_its_table_again_and_an_empty_seed_is_named() {
 }
 
 #[test]
+fn an_invalid_setting_of_a_replica_gets_a_warning() {
+    let dir = directory();
+    let template = "Resources:
+  Orders:
+    Type: AWS::DynamoDB::GlobalTable
+    Properties:
+      AttributeDefinitions: [{AttributeName: id, AttributeType: S}]
+      KeySchema: [{AttributeName: id, KeyType: HASH}]
+      Replicas: [{Region: us-east-1, TableClass: ''}]
+";
+    std::fs::write(dir.path().join("template.yaml"), template).expect("written");
+    let server = Running::start(local(dir.path(), &["--init", "."]));
+    server.database().run(&["scan", "Orders"]).ok();
+    let (_, log) = server.terminate();
+    assert!(log.contains("table Orders is created without the settings in Replicas"), "{log}");
+}
+
+#[test]
 fn other_nodes_have_no_reset() {
     let dir = directory();
     let mut command = stator_test_support::process::program(dir.path());

@@ -121,6 +121,14 @@ impl<'a> Resolver<'a> {
                 let found = given.or_else(|| self.stacks.exports.get(&name).cloned());
                 self.resolve(&found.ok_or_else(|| no_value(&name))??)
             }
+            ("Fn::GetStackOutput", [source]) => {
+                let stack = self.text(&source["StackName"])?;
+                let output = self.text(&source["OutputName"])?;
+                let name = format!("{stack}.{output}");
+                let given = self.read_parameter(&name).map(|it| Ok(Value::String(it)));
+                let found = given.or_else(|| self.stacks.output(&stack, &output));
+                self.resolve(&found.ok_or_else(|| no_value(&name))??)
+            }
             (UNRESOLVED, [Value::String(why)]) => Err(why.clone()),
             ("Ref" | "Fn::GetAtt", parts) => {
                 let name = self.join(".", parts)?;

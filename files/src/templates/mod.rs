@@ -75,6 +75,9 @@ pub struct Table {
     pub source: PathBuf,
     /// The body of CreateTable.
     pub request: String,
+    /// The bodies to try in turn if the server refuses `request`. Each lacks the settings that it
+    /// names, and those that the ones before it lack.
+    pub fallbacks: Vec<(String, String)>,
     /// The operations and bodies for settings that CreateTable lacks.
     pub updates: Vec<(&'static str, String)>,
     /// The files of its items.
@@ -168,7 +171,8 @@ impl Definitions {
 /// Reads a text on its own.
 fn parse(text: &str, is_json: bool, parameters: &Parameters) -> Result<Option<Plan>, String> {
     let Some(found) = Definitions::parse(text, is_json, parameters)? else { return Ok(None) };
-    let stacks = Stacks::of(&Vec::from_iter(&found.templates), parameters);
+    let templates: Vec<_> = found.templates.iter().map(|it| ("", it)).collect();
+    let stacks = Stacks::of(&templates, parameters);
     found.evaluate(parameters, &stacks).map(Some)
 }
 

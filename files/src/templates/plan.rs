@@ -15,6 +15,9 @@ const FILES_MAX: usize = 10_000;
 /// A file that ends with `json` can be a definition or data.
 const DEFINITION_ENDINGS: [&str; 3] = ["yaml", "yml", "template"];
 const DATA_ENDINGS: [&str; 7] = ["jsonl", "ndjson", "csv", "tsv", "dump", "gz", "zst"];
+const SERVICE_FILES: [&str; 3] = ["serverless.yml", "serverless.yaml", "serverless.json"];
+/// The file with which CDK marks the folder of an app or a stage.
+const CDK_MARK: &str = "cdk.out";
 
 impl Plan {
     /// Reads the definitions in files, and in the files directly inside folders.
@@ -29,6 +32,8 @@ impl Plan {
                     files.push(file);
                 }
             }
+            let why = "it is a stage of CDK. Pass this folder to --init";
+            plan.notes.extend(omitted_stages(path, paths).iter().map(|it| left_out(it, why)));
         }
         let mut definitions = Vec::new();
         for file in files {
@@ -36,18 +41,24 @@ impl Plan {
                 others.push(file);
                 continue;
             }
-            match read_definitions(&file, parameters).map_err(|why| located(&file, &why))? {
-                Some(found) => {
+            match read_definitions(&file, parameters) {
+                Ok(Some(found)) => {
                     definitions.push((found.is_incidental && !paths.contains(&file), found, file));
                 }
-                None => others.push(file),
+                Ok(None) => others.push(file),
+                Err(why) if SERVICE_FILES.contains(&file_name(&file)) && !paths.contains(&file) => {
+                    plan.notes.push(left_out(&file, &why));
+                }
+                Err(why) => return Err(located(&file, &why)),
             }
         }
         // An optional definition gives way to another one of its table.
         definitions.sort_by_key(|it| it.0);
-        let templates: Vec<_> = definitions.iter().flat_map(|it| &it.1.templates).collect();
-        let file_names = definitions.iter().map(|it| file_name(&it.2).to_owned()).collect();
-        let stacks = Stacks { file_names, ..Stacks::of(&templates, parameters) };
+        let mut templates = Vec::new();
+        for (_, found, file) in &definitions {
+            templates.extend(found.templates.iter().map(|it| (file_name(file), it)));
+        }
+        let stacks = Stacks::of(&templates, parameters);
         plan.known_parameters.clone_from(&stacks.parameters);
         for (is_optional, found, file) in definitions {
             match found.evaluate(parameters, &stacks) {
@@ -57,6 +68,12 @@ impl Plan {
             }
         }
         for file in others {
+            let is_from_cdk = has_ending(&file, &["json"]) && has_sibling(&file, CDK_MARK);
+            // A stack can have the name of its table, but its files have no items.
+            let is_known = is_tool_file(&file) || file_name(&file).ends_with(".template.json");
+            if is_from_cdk && is_known && !paths.contains(&file) {
+                continue;
+            }
             let why = if file_name(&file).starts_with("serverless.") {
                 format!("it defines no table itself: {PACKAGE}")
             } else {
@@ -66,7 +83,7 @@ impl Plan {
             match plan.table_of(&file) {
                 Some(table) => table.data.push(file),
                 None if paths.contains(&file) => return Err(located(&file, &why)),
-                None if is_tool_file(&file) => {}
+                None if is_from_cdk || is_tool_file(&file) => {}
                 None => plan.notes.push(left_out(&file, &why)),
             }
         }
@@ -88,14 +105,21 @@ impl Plan {
         for trigger in found.triggers {
             let (table, name) = (&trigger.request.table_name, &trigger.request.trigger_name);
             let is_same =
-                |it: &&Trigger| it.request.table_name == *table && it.request.trigger_name == *name;
-            if let Some(Trigger { source, .. }) = self.triggers.iter().find(is_same) {
-                let why = format!("the trigger {name} is already defined in {}", source.display());
-                if !trigger.is_optional {
-                    return Err(located(file, &why));
+                |it: &Trigger| it.request.table_name == *table && it.request.trigger_name == *name;
+            if let Some(at) = self.triggers.iter().position(is_same) {
+                let defined_in = |source: &Path| {
+                    format!("the trigger {name} is already defined in {}", source.display())
+                };
+                if trigger.is_optional {
+                    self.notes.push(located(file, &defined_in(&self.triggers[at].source)));
+                    continue;
                 }
-                self.notes.push(located(file, &why));
-                continue;
+                // The trigger of a template gives way to a listed one, in any order of the files.
+                let other = self.triggers.remove(at);
+                if !other.is_optional {
+                    return Err(located(file, &defined_in(&other.source)));
+                }
+                self.notes.push(located(&other.source, &defined_in(file)));
             }
             self.triggers.push(Trigger { source: file.to_owned(), ..trigger });
         }
@@ -142,14 +166,32 @@ fn file_name(file: &Path) -> &str {
 
 /// Whether CDK or the Serverless Framework has written the file beside its templates.
 fn is_tool_file(file: &Path) -> bool {
-    let (name, has) = (file_name(file), |other: &str| file.with_file_name(other).is_file());
+    let (name, has) = (file_name(file), |other: &str| has_sibling(file, other));
     let stack = name.strip_suffix(".assets.json").or_else(|| name.strip_suffix(".metadata.json"));
     match name {
         "serverless-state.json" => true,
-        "manifest.json" | "tree.json" => has("cdk.out") || has("manifest.json") && has("tree.json"),
-        _ if name.starts_with("asset.") => has("cdk.out"),
+        "manifest.json" | "tree.json" => has(CDK_MARK) || has("manifest.json") && has("tree.json"),
+        _ if name.starts_with("asset.") => has(CDK_MARK),
         _ => stack.is_some_and(|it| has(&format!("{it}.template.json"))),
     }
+}
+
+fn has_sibling(file: &Path, name: &str) -> bool {
+    file.with_file_name(name).is_file()
+}
+
+/// The folders of CDK's stages in `path` that are not `given`. They are not read by default, because
+/// stages often define the same tables.
+fn omitted_stages(path: &Path, given: &[PathBuf]) -> Vec<PathBuf> {
+    let entries = fs::read_dir(path).into_iter().flatten().flatten();
+    let mut stages: Vec<_> = entries
+        .map(|it| it.path())
+        .filter(|it| file_name(it).starts_with("assembly-") && it.join(CDK_MARK).is_file())
+        .collect();
+    stages
+        .retain(|stage| given.iter().all(|it| it.canonicalize().ok() != stage.canonicalize().ok()));
+    stages.sort();
+    stages
 }
 
 fn has_ending(file: &Path, endings: &[&str]) -> bool {

@@ -7,6 +7,7 @@ use super::members::unknown;
 use super::{Properties, elements};
 
 const INDEXES: &str = "GlobalSecondaryIndexes";
+const LIMITS: [&str; 2] = ["ReadOnDemandThroughputSettings", "WriteOnDemandThroughputSettings"];
 /// The properties that mean the same as in a table.
 const SETTINGS: [&str; 8] = [
     "ContributorInsightsSpecification",
@@ -72,7 +73,7 @@ fn merge_indexes(path: &str, given: &Value, table: &mut Properties, notes: &mut 
 
 /// Joins the limits for reads and writes of a table or an index into one `OnDemandThroughput`.
 pub(super) fn join_limits(owner: &mut Properties) {
-    for name in ["ReadOnDemandThroughputSettings", "WriteOnDemandThroughputSettings"] {
+    for name in LIMITS {
         if let Some(limit) = owner.get(name).and_then(Value::as_object).cloned()
             && let Value::Object(both) =
                 owner.entry("OnDemandThroughput").or_insert_with(|| json!({}))
@@ -83,5 +84,13 @@ pub(super) fn join_limits(owner: &mut Properties) {
     }
     if let Some(Value::Array(indexes)) = owner.get_mut(INDEXES) {
         indexes.iter_mut().filter_map(Value::as_object_mut).for_each(join_limits);
+    }
+}
+
+/// Removes the limits that [`join_limits`] would join.
+pub(super) fn remove_limits(owner: &mut Properties) {
+    owner.retain(|name, _| !LIMITS.contains(&name.as_str()));
+    if let Some(Value::Array(indexes)) = owner.get_mut(INDEXES) {
+        indexes.iter_mut().filter_map(Value::as_object_mut).for_each(remove_limits);
     }
 }

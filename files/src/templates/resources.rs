@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::functions::Resolver;
 use super::members::{name_misplaced, name_unknown, unknown};
-use super::replicas::{apply_replica, join_limits};
+use super::replicas::{apply_replica, join_limits, remove_limits};
 use super::serverless::UNRESOLVED;
 use super::stacks::Stacks;
 use super::triggers::add_triggers;
@@ -89,15 +89,17 @@ pub(super) fn add_tables(
             Some(Ok(true)) | None => {}
         }
         name_misplaced(&id, resource, notes);
-        let globals =
-            template["Globals"]["SimpleTable"].as_object().filter(|_| kind == SIMPLE_TABLE);
-        let mut properties = Properties::new();
-        for (name, value) in globals.into_iter().chain(resource["Properties"].as_object()).flatten()
-        {
+        let (mut properties, mut computed) = (Properties::new(), Vec::new());
+        for (name, value) in resource["Properties"].as_object().into_iter().flatten() {
             let is_required = REQUIRED.contains(&name.as_str());
             if is_required || OPTIONAL.contains(&name.as_str()) {
                 match resolver.resolve(value) {
-                    Ok(value) => drop(properties.insert(name.clone(), value)),
+                    Ok(resolved) => {
+                        if !is_required && resolved != *value {
+                            computed.push(name.as_str());
+                        }
+                        properties.insert(name.clone(), resolved);
+                    }
                     Err(why) if is_required => errors.push(format!("{id}.{name}: {why}")),
                     Err(why) => notes.push(format!("{id}.{name} is left out: {why}")),
                 }
@@ -107,17 +109,74 @@ pub(super) fn add_tables(
                 notes.push(unknown(&id, name));
             }
         }
+        let own = properties.clone();
+        if kind == SIMPLE_TABLE {
+            apply_globals(
+                &template["Globals"]["SimpleTable"],
+                &mut resolver,
+                &mut properties,
+                notes,
+            );
+        }
         if let Some(replicas) =
             resource["Properties"].get("Replicas").filter(|_| kind == GLOBAL_TABLE)
             && let Err(why) = apply_replica(&id, replicas, &mut resolver, &mut properties, notes)
         {
             notes.push(format!("{id}.Replicas is left out: {why}"));
         }
-        plan.tables.push(table(id, kind, properties, notes)?);
+        let mut whole = table(id.clone(), kind, properties, notes)?;
+        whole.fallbacks = fallbacks(&id, kind, own, &computed, &whole.request)?;
+        plan.tables.push(whole);
     }
     add_triggers(template, &mut resolver, plan);
     plan.known_parameters.extend(parameters.keys().filter(|name| resolver.knows(name)).cloned());
     if errors.is_empty() { Ok(()) } else { Err(format!("cannot resolve {}", errors.join("; "))) }
+}
+
+/// SAM has only one global setting for tables.
+fn apply_globals(
+    globals: &Value,
+    resolver: &mut Resolver<'_>,
+    table: &mut Properties,
+    notes: &mut Vec<String>,
+) {
+    const NAME: &str = "SSESpecification";
+    name_unknown("Globals.SimpleTable", globals, &[NAME], notes);
+    let Some(value) = globals.get(NAME).filter(|_| !table.contains_key(NAME)) else { return };
+    match resolver.resolve(value) {
+        Ok(value) => drop(table.insert(NAME.to_owned(), value)),
+        Err(why) => notes.push(format!("Globals.SimpleTable.{NAME} is left out: {why}")),
+    }
+}
+
+/// Builds [`Table::fallbacks`]. Release 0.1.3 ignored these settings, or could not resolve them, so
+/// an invalid one must not stop the start.
+///
+/// `own` lacks the settings of `Replicas` and `Globals`. `computed` names its optional properties
+/// that have functions.
+fn fallbacks(
+    id: &str,
+    kind: &str,
+    mut own: Properties,
+    computed: &[&str],
+    request: &str,
+) -> Result<Vec<(String, String)>, String> {
+    let mut all: Vec<(String, String)> = Vec::new();
+    let mut add = |omitted: &str, rest: &Properties| {
+        let body = table(id.to_owned(), kind, rest.clone(), &mut Vec::new())?.request;
+        if body != all.last().map_or(request, |it| it.1.as_str()) {
+            all.push((omitted.to_owned(), body));
+        }
+        Ok::<(), String>(())
+    };
+    add(if kind == SIMPLE_TABLE { "Globals" } else { "the settings in Replicas" }, &own)?;
+    remove_limits(&mut own);
+    add("the on-demand limits", &own)?;
+    for &name in computed {
+        own.remove(name);
+        add(name, &own)?;
+    }
+    Ok(all)
 }
 
 /// The note for an entry of `Resources` that is not a table, but may stand for one.

@@ -102,8 +102,8 @@ impl Variables<'_> {
             if variable.len() + "${}".len() == text.len() {
                 return Ok(value);
             }
-            let part = scalar_text(&value);
-            result.push_str(&part.ok_or_else(|| format!("${{{variable:.300}}} is not a string"))?);
+            let why = || format!("${{{variable:.300}}} is not a string ({PACKAGE})");
+            result.push_str(&scalar_text(&value).ok_or_else(why)?);
         }
         Ok(Value::String(result + rest))
     }
@@ -141,6 +141,7 @@ impl Variables<'_> {
             Some(("opt", _)) => return Ok(None),
             Some(("env", variable)) => return Ok(std::env::var(variable).ok().map(Value::from)),
             Some(("self", path)) => match (self.member(path)?, path) {
+                (Some(Value::Object(_)), "service") => return self.member("service.name"),
                 (None, "provider.stage") => "${opt:stage, 'dev'}".to_owned(),
                 (None, "provider.region") => "${opt:region, 'us-east-1'}".to_owned(),
                 (found, _) => return Ok(found),

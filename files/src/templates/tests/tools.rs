@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::{Parameters, Plan, SHOP, names, parse};
+use super::{Parameters, Plan, SHOP, TRIGGERS, names, parse};
 
 pub(super) const DATA_STACK: &str = "
 Resources:
@@ -56,7 +56,9 @@ resources:
 fn read_folder(files: &[(&str, &str)]) -> Result<Plan, String> {
     let folder = tempfile::tempdir().expect("a folder");
     for (name, text) in files {
-        std::fs::write(folder.path().join(name), text).expect(name);
+        let file = folder.path().join(name);
+        std::fs::create_dir_all(file.parent().expect(name)).expect(name);
+        std::fs::write(file, text).expect(name);
     }
     Plan::read(&[folder.path().to_owned()], &Parameters::new())
 }
@@ -116,6 +118,7 @@ Outputs:
             ("Data.yaml", DATA_STACK),
             ("Empty.template.json", r#"{"Resources": {"A": {"Type": "AWS::CDK::Metadata"}}}"#),
             ("Empty.assets.json", "{}"),
+            ("Empty.metadata.json", "{}"),
             ("manifest.json", "{}"),
             ("tree.json", &tree),
         ]);
@@ -126,6 +129,90 @@ Outputs:
             (&*request.table_name, request.options.function.as_deref()),
             ("orders", Some(expected))
         );
+    }
+}
+
+#[test]
+fn a_mapping_finds_its_stream_in_the_outputs_of_another_stack() {
+    let data = DATA_STACK.replace("    Export: {Name: 'Data:Stream'}\n", "");
+    let other = data.replace("TableName: orders", "TableName: other");
+    for (stack, files, expected) in [
+        ("Data", &["Data.yaml", "Data2.yaml"][..], Ok("orders")),
+        ("Prod-Data", &["DevData0123ABCD.yaml", "ProdData90A795AA.yaml"][..], Ok("other")),
+        ("Data", &["template.yaml"][..], Ok("orders")),
+        ("Data", &["a.yaml", "b.yaml"][..], Err("several templates have the output Stream")),
+        ("App", &["Data.yaml"][..], Err("--init-parameter App.Stream=VALUE")),
+    ] {
+        let source = json!({"StackName": stack, "OutputName": "Stream"});
+        let app = json!({"Resources": {"Mapping": {
+            "Type": "AWS::Lambda::EventSourceMapping",
+            "Properties": {"EventSourceArn": {"Fn::GetStackOutput": source}, "FunctionName": "f"},
+        }}});
+        let app = app.to_string();
+        let mut all = vec![("App.template.json", app.as_str())];
+        all.extend(files.iter().copied().zip([data.as_str(), other.as_str()]));
+        let plan = read_folder(&all).expect(stack);
+        match expected {
+            Ok(table) => assert_eq!(plan.triggers[0].request.table_name, table),
+            Err(part) => assert!(plan.notes.concat().contains(part), "{:?}", plan.notes),
+        }
+    }
+}
+
+#[test]
+fn a_listed_trigger_replaces_that_of_a_template() {
+    let listed = "triggers: [{TableName: orders, TriggerName: ShipNew, Url: u}]";
+    for name in ["a.yaml", "z.yaml"] {
+        let plan = read_folder(&[(name, listed), ("m.yaml", TRIGGERS)]).expect(name);
+        let found = plan.triggers.iter().filter(|it| it.request.trigger_name == "ShipNew");
+        assert_eq!(found.map(|it| it.is_optional).collect::<Vec<_>>(), [false]);
+    }
+    assert!(read_folder(&[("a.yaml", listed), ("z.yaml", listed)]).is_err());
+}
+
+#[test]
+fn a_folder_of_cdk_has_notes_only_for_its_stages() {
+    let mut files = vec![
+        ("cdk.out", "{}"),
+        ("validation-report.json", "{}"),
+        ("Empty.template.json", r#"{"Parameters": {"A": {"Type": "AWS::SSM::Parameter::Name"}}}"#),
+        ("assembly-Prod/cdk.out", "{}"),
+    ];
+    let hint = "assembly-Prod is left out: it is a stage of CDK. Pass this folder to --init";
+    assert!(read_folder(&files).expect_err("no table").ends_with(hint));
+    files.extend([("Data.yaml", DATA_STACK), ("orders.json", "{}")]);
+    files.extend([("orders.template.json", "{}"), ("orders.assets.json", "{}")]);
+    let plan = read_folder(&files).expect("valid");
+    assert!(matches!(&plan.notes[..], [note] if note.ends_with(hint)), "{:?}", plan.notes);
+    assert_eq!(plan.tables[0].data.len(), 1);
+
+    let folder = tempfile::tempdir().expect("a folder");
+    let stage = folder.path().join("assembly-Prod");
+    std::fs::create_dir(&stage).expect("created");
+    std::fs::write(stage.join("cdk.out"), "{}").expect("written");
+    std::fs::write(stage.join("Data.yaml"), DATA_STACK).expect("written");
+    let plan = Plan::read(&[folder.path().to_owned(), stage], &Parameters::new()).expect("valid");
+    assert_eq!(plan.notes, [""; 0]);
+}
+
+#[test]
+fn each_fallback_lacks_more_settings() {
+    let tagged = DATA_STACK
+        .replace("Replicas:", "TableClass: !Ref Changes\n      Replicas:")
+        .replace("ALL}}]", "ALL}, WriteOnDemandThroughputSettings: {MaxWriteRequestUnits: 0}}]");
+    let global = "Globals: {SimpleTable: {SSESpecification: {SSEEnabled: ''}, TableName: !Ref No}}
+Resources: {Users: {Type: AWS::Serverless::SimpleTable}}";
+    for (text, parts) in [
+        (tagged.as_str(), &["DeletionProtection", "OnDemandThroughput", "TableClass"][..]),
+        (global, &["SSESpecification"][..]),
+    ] {
+        let plan = parse(text, false, &Parameters::new()).expect("valid").expect("a template");
+        let (mut before, fallbacks) = (&plan.tables[0].request, &plan.tables[0].fallbacks);
+        assert_eq!(fallbacks.len(), parts.len(), "{fallbacks:?}");
+        for ((_, request), &part) in fallbacks.iter().zip(parts) {
+            assert!(before.contains(part) && !request.contains(part), "{part}: {request}");
+            before = request;
+        }
     }
 }
 
@@ -143,6 +230,10 @@ fn a_service_of_the_serverless_framework_has_its_tables() {
     }
     assert_eq!(plan.notes.len(), 3);
     assert_eq!(names(&read(SERVICE, &["prod"]).expect("valid")), ["shop-other-us-east-1"]);
+    let named = SERVICE.replace("service: shop", "service: {name: shop}");
+    assert_eq!(names(&read(&named, &[]).expect("valid")), ["shop-orders-us-east-1"]);
+    let why = read(&SERVICE.replace("service: shop", "service: [shop]"), &[]).expect_err("a list");
+    assert!(why.contains("is not a string (run `serverless package`"), "{why}");
 
     let circular = SERVICE.replace("dev: orders", "dev: '${self:provider.environment.TABLE}'");
     assert!(read(&circular, &[]).expect_err("a loop").contains("refers to itself"));
@@ -151,9 +242,10 @@ fn a_service_of_the_serverless_framework_has_its_tables() {
     // A project's folder may have a service beside the definitions for its tests.
     let repeated =
         SERVICE.replace("!Sub ${self:provider.environment.TABLE}-${AWS::Region}", "Users");
-    for text in [circular, repeated] {
+    for text in [circular, repeated, format!("{SERVICE}a: b: c")] {
         let plan = read_folder(&[("serverless.yml", &text), ("shop.yml", SHOP)]).expect("valid");
         assert_eq!(names(&plan), ["orders-test", "Users"]);
+        assert!(plan.notes.concat().contains("serverless.yml"), "{:?}", plan.notes);
     }
 }
 
