@@ -118,10 +118,7 @@ impl Hints {
     }
 
     fn read_pandas(&mut self, text: &str) -> Option<()> {
-        // Python writes `NaN` into the frame's attributes, and JSON has no such value.
-        let entry: Value = serde_json::from_str(text)
-            .or_else(|_| serde_json::from_str(&text.replace(": NaN", ": null")))
-            .ok()?;
+        let entry: Value = serde_json::from_str(&replace_non_finite(text)).ok()?;
         if let Some(range) = entry["index_columns"].as_array()?.iter().find(|it| it.is_object()) {
             self.index = Some(RangeIndex::parse(range)?);
         }
@@ -163,6 +160,28 @@ impl Hints {
     }
 }
 
+/// Python writes `NaN` and infinities into a frame's attributes, and JSON has no such values.
+/// Outside strings, they become null.
+fn replace_non_finite(text: &str) -> String {
+    let (mut result, mut rest) = (String::with_capacity(text.len()), text);
+    let (mut is_quoted, mut is_escaped) = (false, false);
+    while let Some(letter) = rest.chars().next() {
+        if !is_quoted
+            && let Some(after) =
+                ["NaN", "Infinity", "-Infinity"].into_iter().find_map(|it| rest.strip_prefix(it))
+        {
+            result.push_str("null");
+            rest = after;
+            continue;
+        }
+        is_quoted ^= letter == '"' && !is_escaped;
+        is_escaped = letter == '\\' && !is_escaped;
+        result.push(letter);
+        rest = &rest[letter.len_utf8()..];
+    }
+    result
+}
+
 /// The path of a field, for a note. A long one is cut.
 fn join(parent: &str, name: &str) -> String {
     if parent.is_empty() { format!("{name:.1024}") } else { format!("{parent:.100}.{name:.100}") }
@@ -172,6 +191,15 @@ fn join(parent: &str, name: &str) -> String {
 mod tests {
     use super::*;
     use crate::message::shortened;
+
+    #[test]
+    fn numbers_that_json_lacks_keep_the_index() {
+        let text = r#"{"attributes": {"a\\": [NaN,-Infinity], "é": Infinity}, "columns": [],
+            "index_columns": [{"name": "\": NaN", "start": 1, "stop": 3, "step": 1}]}"#;
+        let mut hints = Hints::default();
+        assert_eq!(hints.read_pandas(text), Some(()));
+        assert_eq!(hints.index.unwrap().name.unwrap(), "\": NaN");
+    }
 
     #[test]
     fn each_column_that_loses_its_type_is_named_or_counted() {
