@@ -81,6 +81,9 @@ fn may_name_key(text: &str, name: &str, compare: fn(&str, &str) -> bool) -> bool
     if let Some((_, session)) = text.split_once("assumed-role/") {
         return compare(session.split('/').next().unwrap_or_default(), name);
     }
+    if may_hide_path(text, name, compare) {
+        return true;
+    }
     if let Some((_, last)) = text.rsplit_once('/') {
         return compare(last, name);
     }
@@ -88,4 +91,15 @@ fn may_name_key(text: &str, name: &str, compare: fn(&str, &str) -> bool) -> bool
     let end = text.rsplit(':').next().unwrap_or_default();
     let end = end.trim_start_matches(|it: char| it.is_ascii_digit());
     ["", "user/", "role/"].iter().any(|kind| compare(end, &format!("{kind}{name}")))
+}
+
+/// Whether a wildcard may cover the slash before the name, as in `role/staff*temp-*`. Wildcards at
+/// the end do not count, or `role/temp-*` would match every key.
+fn may_hide_path(text: &str, name: &str, compare: fn(&str, &str) -> bool) -> bool {
+    let last = text.rsplit(['/', ':']).next().unwrap_or_default();
+    let mut wildcards = last.trim_end_matches(['*', '?']).match_indices(['*', '?']);
+    // A `*` that follows matches at least as much, so a run of them needs one comparison.
+    wildcards.any(|(at, _)| {
+        !last[at + 1..].starts_with('*') && compare(&last[at..], &format!("/{name}"))
+    })
 }

@@ -19,6 +19,10 @@ fn a_principal_an_account_and_an_address_match_in_any_form() {
     for (operator, key, value, expected) in [
         ("ArnLike", "aws:PrincipalArn", iam("role/staff/a*"), IN_DOUBT),
         ("ArnLike", "aws:PrincipalArn", iam("role/staff/b*"), NO),
+        ("StringLike", "aws:PrincipalArn", iam("role/staff*ap*"), IN_DOUBT),
+        ("StringLike", "aws:PrincipalArn", iam("role/staff?app"), IN_DOUBT),
+        ("StringLike", "aws:PrincipalArn", iam("*staff**pp"), IN_DOUBT),
+        ("StringLike", "aws:PrincipalArn", iam("role/staff*b*"), NO),
         ("ArnLike", "aws:PrincipalArn", iam("role/*/app"), IN_DOUBT),
         ("ArnLike", "aws:PrincipalArn", iam("*/app"), IN_DOUBT),
         ("ArnLike", "aws:PrincipalArn", iam("*"), IN_DOUBT),
