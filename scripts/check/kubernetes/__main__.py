@@ -33,6 +33,7 @@ def main(chosen: list[str]) -> None:
     began = time.monotonic()
     control_plane.start()
     chart.check_values()
+    chart.check_zones()
     spread.check()
     print(f"ok spread: after {time.monotonic() - began:.0f} s")
     kubelet = Kubelet()

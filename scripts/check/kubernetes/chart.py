@@ -1,6 +1,7 @@
-"""Checks the values that the scenarios do not install."""
+"""Checks the values that the scenarios do not install, and the zones that they do not have."""
 
 import os
+from pathlib import Path
 
 from .control_plane import run
 
@@ -35,6 +36,24 @@ INVALID = {
 
 def render(values: str, *flags: str) -> str:
     return run("helm", "template", "db", CHART, "--set", values, *flags)
+
+
+def zone_of(machine: str, labels: str = "{}") -> str:
+    """Runs zone.sh with stubs for the API and for the file that it writes."""
+    script = f"api() {{ echo '{labels}'; }}\ntee() {{ cat; }}\n"
+    script += Path(CHART, "scripts/zone.sh").read_text()
+    variables = (f"MACHINE_NAME={machine}", "ZONE_LABEL=zone")
+    output = run("env", *variables, "bash", "-euo", "pipefail", "-c", script)
+    return output.partition('zone = "')[2].partition('"')[0]
+
+
+def check_zones() -> None:
+    longest = "m" * 64
+    assert zone_of(longest, '{"zone":"a"}') == "a", "the label is not the zone"
+    assert zone_of(longest) == longest, "a machine without the label is not a zone of its own"
+    first, second = zone_of(f"{longest}1"), zone_of(f"{longest}2")
+    assert len(first) == 64, f"{first} is not cut at 64 characters"
+    assert first != second, "two machines with long names share a zone"
 
 
 def check_values() -> None:
