@@ -166,15 +166,32 @@ fn stopped_uploads_restores_and_exports_are_named() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_stopped_trigger_is_named() {
     let (faults, endpoint) = (Faults::new(), Endpoint::start().await);
-    let (_node, database) = faults.serve(&["--trigger-hosts=127.0.0.1"]);
-    let url = &endpoint.url;
+    let (url, mut command) = (&endpoint.url, serve(faults.dir(), "data"));
+    faults.add_to(command.args(["--trigger-hosts=127.0.0.1", "--kinesis-endpoint", url]));
+    command.env("AWS_ACCESS_KEY_ID", "any").env("AWS_SECRET_ACCESS_KEY", "any");
+    command.env("AWS_EC2_METADATA_DISABLED", "true").env_remove("AWS_SESSION_TOKEN");
+    let node = Running::start(command);
+    let database = node.database();
+    run(&database, "table create music --key id:S --partitions 1 --wait");
     run(&database, &format!("trigger create music ship --url {url}/ship --call-timeout 1s"));
-    faults.check(
-        &database,
-        "trigger",
-        |number| put(&database, number),
-        "the trigger ship of music",
-    );
+    let arn = "arn:aws:kinesis:us-east-1:123456789012:stream/s";
+    let body = json!({"TableName": "music", "StreamArn": arn});
+    Port::of(&node, "endpoint").call("EnableKinesisStreamingDestination", "", &body);
+    run(&database, "trigger update music kinesis --call-timeout 1s");
+    let show = |name: &str| database.run(&["trigger", "show", "music", name, "-o", "json"]).json();
+    assert!(eventually(|| show("ship")["lag_ms"] == 0 && show("kinesis")["lag_ms"] == 0));
+    faults.stop("trigger");
+    let mut numbers = 0..;
+    for name in ["ship", "kinesis"] {
+        let is_named = eventually(|| {
+            put(&database, numbers.next().expect("endless"));
+            has_alarm(&database, &format!("the trigger {name} of music is stuck"))
+                && show(name)["lag_ms"].as_u64() > Some(1000)
+        });
+        assert!(is_named, "{name}: {:?}", database.run(&["status"]));
+    }
+    faults.stop("");
+    database.wait_until_healthy();
 }
 
 #[test]

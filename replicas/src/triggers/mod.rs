@@ -4,7 +4,7 @@
 //! - `task`: the task of one trigger in one partition. `sending`: its attempts to deliver a batch.
 //! - `queue`: the records that it has read. `retries`: divides failed batches, and counts attempts.
 //! - `transport`: its interfaces to the receiver and to the cluster.
-//! - `observation`: the pending work, for the account.
+//! - `observation`: the pending work, for the account and the status.
 //!
 //! # Invariants
 //! - The stored position passes a change only after it is delivered, filtered out, stored as a
@@ -26,7 +26,7 @@ use std::time::Duration;
 
 use stator_consensus::GroupId;
 use stator_model::sync::Mutex;
-use stator_storage::partition::Settings;
+use stator_storage::partition::{ChangePosition, Settings};
 use tokio::sync::Semaphore;
 
 use self::task::TriggerTask;
@@ -74,7 +74,9 @@ pub struct TriggerStatus {
     pub interval_ms: u64,
     /// When the task last published this, by the monotonic clock.
     pub published_ns: u64,
-    /// The last failure, until the trigger makes progress.
+    /// The task has finished all earlier changes, or has them in memory.
+    pub unread: ChangePosition,
+    /// The last failure, until the trigger makes progress. Skipping trimmed changes is no progress.
     pub problem: Option<String>,
     /// When the trigger last skipped trimmed changes.
     pub missed_ms: Option<u64>,

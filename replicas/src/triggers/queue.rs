@@ -32,6 +32,12 @@ pub(super) struct Page {
     pub(super) has_gap: bool,
 }
 
+/// Whether a log that begins at `oldest` lacks changes from `from` on. The default position means
+/// the oldest change.
+pub(super) fn is_trimmed(from: ChangePosition, oldest: ChangePosition) -> bool {
+    from != ChangePosition::default() && from < oldest
+}
+
 impl Shard {
     pub(super) fn read(
         self,
@@ -53,7 +59,7 @@ impl Shard {
                 records.push((at, record(spec, ids, self.view, None, at, change)?));
             }
         }
-        let has_gap = from != ChangePosition::default() && from < oldest;
+        let has_gap = is_trimmed(from, oldest);
         Ok(Page { records, next: read.next.max(oldest), has_changes, has_gap })
     }
 }

@@ -106,7 +106,8 @@ impl Sender {
             return;
         }
         let Err(problem) = self.call(task, len).await else {
-            (self.window_start, task.status.problem) = (None, None);
+            self.window_start = None;
+            task.clear_problem();
             self.backoff.reset();
             return;
         };

@@ -57,6 +57,8 @@ pub(super) struct TriggerTask {
     /// The trigger's name, once the definition was read.
     name: Option<String>,
     pub(super) status: TriggerStatus,
+    /// Whether changes have expired during the status's problem. An empty queue is then no recovery.
+    is_problem_kept: bool,
 }
 
 impl TriggerTask {
@@ -71,6 +73,7 @@ impl TriggerTask {
             version: None,
             name: None,
             status: TriggerStatus { id: progress.of.id, ..TriggerStatus::default() },
+            is_problem_kept: false,
         }
     }
 
@@ -180,7 +183,7 @@ impl TriggerTask {
             let source =
                 trigger.map(|trigger| TriggerSource { table_name, table_id, group, view, trigger });
             *sender = source.map(|source| Sender::new(&self.duty, source));
-            self.status.problem = None;
+            self.clear_problem();
             self.queue.rewind();
         }
         Some(())
@@ -227,7 +230,9 @@ impl TriggerTask {
             _ => Next::Now,
         };
         if len == 0 {
-            self.status.problem = None;
+            if !self.is_problem_kept {
+                self.clear_problem();
+            }
             return Some(match (shard.is_closed, has_read) {
                 (true, _) => self.end(),
                 (false, true) => rest(),
@@ -334,8 +339,13 @@ impl TriggerTask {
         is_stored
     }
 
+    pub(super) fn clear_problem(&mut self) {
+        (self.status.problem, self.is_problem_kept) = (None, false);
+    }
+
     fn report_gap(&mut self) {
         const WARNING_INTERVAL_MS: u64 = 60_000;
+        self.is_problem_kept = self.status.problem.is_some();
         let (spec, now_ms) = (&self.replica.spec, self.runtime().clock.wall_ms());
         let last_ms = std::mem::replace(&mut self.progress.losses.missed_ms, now_ms);
         if now_ms.abs_diff(last_ms) >= WARNING_INTERVAL_MS {
@@ -354,6 +364,7 @@ impl TriggerTask {
         let Trigger { of, stage, losses, .. } = self.progress;
         let status = TriggerStatus {
             published_ns: self.runtime().clock.monotonic_ns(),
+            unread: self.queue.unread,
             waits_for_parent: stage == TriggerStage::Waiting,
             missed_ms: (losses.missed_ms > 0).then_some(losses.missed_ms),
             ..self.status.clone()

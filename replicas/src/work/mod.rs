@@ -22,6 +22,8 @@ use crate::Replica;
 
 /// The error of a worker that should exist, and has published nothing.
 pub(crate) const NOT_STARTED: &str = "its task has not started";
+/// The error of a trigger whose description has the cause.
+pub const DELIVERIES_FAIL: &str = "its deliveries fail";
 
 /// The kinds of background work.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -172,6 +174,8 @@ pub struct Work {
     pub oldest_ms: Option<u64>,
     /// At 100, the pending changes begin to be deleted.
     pub loss_percent: u64,
+    /// Whether pending changes were deleted, and the worker has not noticed that.
+    pub has_gap: bool,
     /// The last error, until the worker advances.
     pub error: Option<String>,
 }
@@ -190,6 +194,7 @@ impl Work {
             patience: kind.patience(),
             oldest_ms: None,
             loss_percent: 0,
+            has_gap: false,
             error: None,
         }
     }

@@ -217,6 +217,7 @@ async fn every_option_comes_back_in_its_last_state() {
         assert!(restored.err.contains(part), "{restored:?}");
     }
     assert!(!restored.err.contains("out of date") && !restored.err.contains("add them again"));
+    assert!(restored.err.contains("gets only the changes after the restore"), "{restored:?}");
     assert!(restored.ok().contains("restored pay: 1 item"));
     assert!(!new.can_scan(&eve).await);
     let triggers = new.run("trigger list pay -o json").json();

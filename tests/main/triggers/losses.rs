@@ -1,5 +1,6 @@
 //! The losses of a trigger stay visible until the operator resolves them.
 
+use std::fs;
 use std::path::Path;
 
 use serde_json::{Value, json};
@@ -89,6 +90,50 @@ async fn missed_changes_are_reported_until_they_are_dismissed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn the_expiry_of_its_changes_hides_neither_a_stopped_task_nor_a_failing_receiver() {
+    let (endpoint, dir) = (Endpoint::start().await, directory());
+    let (faults, new) = (dir.path().join("faults.toml"), dir.path().join("faults.new"));
+    let stop = |task: &str| {
+        fs::write(&new, format!("stopped_task = '{task}'")).expect("written");
+        fs::rename(&new, &faults).expect("renamed");
+    };
+    stop("");
+    let mut command = serve(dir.path(), "data");
+    command.args(["--trigger-hosts=loopback", "--stream-retention=1s"]);
+    command.env("STATOR_FAULTS", &faults);
+    let server = Running::start(command);
+    let database = server.database();
+    let show = || run(&database, "trigger show orders ship -o json").json();
+    run(&database, "table create orders --key id:S --partitions 1 --wait").ok();
+    run(&database, &format!("trigger create orders ship --url {}/picky", endpoint.url)).ok();
+    await_health(&database, (false, 0, false));
+
+    stop("trigger");
+    assert!(eventually(|| server.has_printed("changed the injected faults")));
+    put(&database, "a");
+    // The lag is unknown when no change remains.
+    assert!(eventually(|| show()["state"] == "failing" && show()["lag_ms"].is_null()));
+    assert!(eventually(|| {
+        let checked = run(&database, "status --check");
+        checked.code == Some(5) && checked.out.contains("ship of orders has lost changes: they")
+    }));
+    stop("");
+    await_health(&database, (false, 0, true));
+
+    let has_error = |shown: &Value| shown["last_error"].to_string().contains("500");
+    assert!(eventually(|| {
+        put(&database, "bad");
+        has_error(&show())
+    }));
+    assert!(eventually(|| show()["lag_ms"] == 0));
+    assert!(has_error(&show()), "{}", show());
+    assert!(eventually(|| {
+        put(&database, "good");
+        show()["state"] == "active"
+    }));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn an_expired_batch_counts_as_missed_and_a_deleted_table_leaves_no_batch() {
     let (endpoint, (_server, database)) = (Endpoint::start().await, orders(&[], ""));
     run(&database, "table create other --key id:S --wait").ok();
@@ -142,5 +187,11 @@ async fn a_destination_needs_a_valid_arn_and_format_8_to_be_unordered() {
             7 => assert!(update().refused(1).contains("version 0.1.4")),
             _ => assert_eq!(update().json()["unordered"], true),
         }
+        // A restore can bring a paused destination to nodes that may not call it.
+        settings.trigger_hosts = None;
+        cluster.node(0).set_trigger_settings(&settings).expect("valid");
+        assert!(!run(&database, "trigger pause orders kinesis").err.contains("--trigger-hosts"));
+        let resumed = run(&database, "trigger resume orders kinesis -o json").json();
+        assert!(resumed["warnings"].to_string().contains("--trigger-hosts"), "{resumed}");
     }
 }

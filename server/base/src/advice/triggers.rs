@@ -72,5 +72,5 @@ pub fn trigger_problems(it: &TriggerHealth) -> Vec<Finding> {
         level.of(format!("the trigger {name} of {table} lags by {} s: {advice}", ms / 1000))
     });
     let stored = Some(trigger_report(it)).filter(is_problem);
-    lag.into_iter().chain(stored.as_ref().map(alarm)).collect()
+    lag.into_iter().chain(stored.map(|report| alarm(&report, Some(it)))).collect()
 }

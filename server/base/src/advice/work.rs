@@ -1,8 +1,8 @@
 //! The alarms about background work that is stuck, nears a loss, or has lost changes.
 
 use stator_consensus::GroupId;
-use stator_proto::v1::{DescribeClusterResponse, WorkReport, WorkState};
-use stator_replicas::work::WorkKind;
+use stator_proto::v1::{DescribeClusterResponse, TriggerHealth, WorkReport, WorkState};
+use stator_replicas::work::{DELIVERIES_FAIL, WorkKind};
 
 use super::{Finding, Level, counted};
 
@@ -61,7 +61,14 @@ fn problems_of(
 
 pub(super) fn findings(cluster: &DescribeClusterResponse) -> Vec<Finding> {
     let mut problems = cluster.work.iter().filter(|it| is_problem(it));
-    let mut all: Vec<_> = problems.by_ref().take(LINES_MAX).map(alarm).collect();
+    let with_trigger = |report: &WorkReport| {
+        let is_subject = |it: &&TriggerHealth| {
+            kind_of(report) == Some(WorkKind::Trigger)
+                && (&it.table_name, &it.trigger_name) == (&report.table_name, &report.name)
+        };
+        alarm(report, cluster.triggers.iter().find(is_subject))
+    };
+    let mut all: Vec<_> = problems.by_ref().take(LINES_MAX).map(with_trigger).collect();
     let others = problems.count();
     if others > 0 {
         all.push(Level::Alarm.of(format!(
@@ -72,26 +79,44 @@ pub(super) fn findings(cluster: &DescribeClusterResponse) -> Vec<Finding> {
     all
 }
 
-pub(super) fn alarm(report: &WorkReport) -> Finding {
+/// `trigger` describes the subject, if that is a trigger and the cluster lists it.
+pub(super) fn alarm(report: &WorkReport, trigger: Option<&TriggerHealth>) -> Finding {
     let (subject, remedy) = subject_and_remedy(report);
     let error = report.error.as_ref().map(|error| format!(" ({error})")).unwrap_or_default();
     let (table, name) = (&report.table_name, &report.name);
     let command = |verb: &str| format!("`stator trigger {verb} {table} {name}`");
     let lag = report.lag_ms / 1000;
+    let repair =
+        format!("update its receiver from a scan of the table, and run {}", command("dismiss"));
     Level::Alarm.of(match report.state() {
-        WorkState::Lost => format!(
-            "{subject} has lost changes{error}: {} sends abandoned batches again. After expired \
-             changes, update its receiver from a scan of the table, and run {}",
-            command("resend"),
-            command("dismiss")
+        // Its worker has not stored this loss, so nobody can dismiss it yet.
+        WorkState::Lost if report.group.is_some() => format!(
+            "{subject} has lost changes: they have expired while it did not advance {}{error}. To \
+             mend it, {remedy}. Then {repair}",
+            place(report)
         ),
+        WorkState::Lost => {
+            let resend = format!("{} sends abandoned batches again", command("resend"));
+            let advice = match trigger.map(|it| (it.stored_failures > 0, it.has_missed_changes)) {
+                Some((true, false)) => resend,
+                Some((false, true)) => repair,
+                _ => format!("{resend}. After expired changes, {repair}"),
+            };
+            format!("{subject} has lost changes{error}: {advice}")
+        }
         WorkState::Ended => format!(
             "{subject} gets no changes, because its stream was disabled: run {}, and create it again",
             command("delete")
         ),
-        WorkState::NearLoss if kind_of(report) == Some(WorkKind::Trigger) => format!(
-            "{subject} lags by {lag} s, and its changes expire soon: resume it, or speed its receiver up"
-        ),
+        WorkState::NearLoss if kind_of(report) == Some(WorkKind::Trigger) => {
+            let advice = match trigger.map(|it| it.is_paused) {
+                Some(true) => format!(": run {}", command("resume")),
+                _ if report.error.is_some() => format!(" {}{error}: {remedy}", place(report)),
+                Some(false) => ": speed its receiver up".to_owned(),
+                None => ": resume it if it is paused, or speed its receiver up".to_owned(),
+            };
+            format!("{subject} lags by {lag} s, and its changes expire soon{advice}")
+        }
         WorkState::NearLoss => {
             format!("{subject} lags by {lag} s, and its changes expire soon{error}: {remedy}")
         }
@@ -114,6 +139,9 @@ fn subject_and_remedy(report: &WorkReport) -> (String, String) {
         "give each partition a quorum: start the stopped nodes, or remove the lost ones";
     let (table, name) = (&report.table_name, &report.name);
     let (subject, remedy) = match kind_of(report) {
+        Some(WorkKind::Trigger) if report.error.as_deref() != Some(DELIVERIES_FAIL) => {
+            (format!("the trigger {name} of {table}"), LOG)
+        }
         Some(WorkKind::Trigger) => {
             let remedy =
                 format!("repair the cause that `stator trigger show {table} {name}` names");
@@ -195,6 +223,43 @@ mod tests {
         let wanted = "ALARM: the index year of music is stuck: no advance for 61 s on node 3, from \
                       partition music/0 to music:year/31, like 1 more (no leader).";
         assert!(alarm.to_string().starts_with(wanted), "{alarm}");
+    }
+
+    #[test]
+    fn the_alarm_of_a_trigger_has_only_the_remedies_that_apply() {
+        use WorkState::{Lost, NearLoss, Stuck};
+        let remedies = ["resume", "speed", "trigger show", "node's log", "resend", "dismiss"];
+        let fails = Some(DELIVERIES_FAIL);
+        for (state, group, error, (is_paused, stored_failures, has_missed_changes), expected) in [
+            (NearLoss, Some(1), None, (true, 0, false), "resume"),
+            (NearLoss, Some(1), None, (false, 0, false), "speed"),
+            (NearLoss, Some(1), fails, (false, 0, false), "trigger show"),
+            (Stuck, Some(1), fails, (false, 0, false), "trigger show"),
+            (Stuck, Some(1), None, (false, 0, false), "node's log"),
+            (Stuck, Some(1), Some("its task has not started"), (false, 0, false), "node's log"),
+            (Lost, Some(1), fails, (false, 0, false), "trigger show, dismiss"),
+            (Lost, None, None, (false, 0, true), "dismiss"),
+            (Lost, None, None, (false, 1, false), "resend"),
+            (Lost, None, None, (false, 1, true), "resend, dismiss"),
+        ] {
+            let mut cluster = healthy();
+            cluster.triggers = vec![TriggerHealth {
+                is_paused,
+                stored_failures,
+                has_missed_changes,
+                ..TriggerHealth::default()
+            }];
+            cluster.work = vec![WorkReport {
+                kind: WorkKind::Trigger.name().into(),
+                state: state.into(),
+                group,
+                error: error.map(str::to_owned),
+                ..WorkReport::default()
+            }];
+            let text = findings(&cluster).remove(0).text;
+            let named = Vec::from_iter(remedies.into_iter().filter(|it| text.contains(*it)));
+            assert_eq!(named.join(", "), expected, "{text}");
+        }
     }
 
     #[test]

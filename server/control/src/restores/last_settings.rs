@@ -78,7 +78,8 @@ pub(super) fn add_paused_triggers(old: &TableRecord, new: &mut TableRecord) {
 fn trigger_notes(old: &TableRecord, name: &str, new: &SettingsRecord) -> Vec<String> {
     let note = |TriggerRecord { name: trigger, .. }: &TriggerRecord| match new.trigger(trigger) {
         Some(_) => format!(
-            "the trigger {trigger} of {name} is paused: `stator trigger resume {name} {trigger}`"
+            "the trigger {trigger} of {name} is paused, and gets only the changes after the \
+             restore, not its earlier backlog: `stator trigger resume {name} {trigger}`"
         ),
         None => format!("WARNING: {name} has no stream or no room for its trigger {trigger}"),
     };

@@ -35,6 +35,7 @@ use stator_proto::v1::{NodeHealth, RegionLag};
 use stator_replicas::archive::Archives;
 use stator_replicas::feeds::{FeedProgress, Receiver, is_seeded};
 use stator_replicas::lifecycle::Lifecycle;
+use stator_replicas::triggers::{TriggerStatus, Triggers};
 use stator_replicas::{Replica, Resources};
 use stator_server_data::disk_pace::DiskPace;
 use stator_server_data::events::Events;
@@ -77,7 +78,7 @@ pub struct StatusReader {
     pub admission: Arc<Admission>,
     pub feeds: Arc<FeedProgress>,
     pub archives: Arc<Archives>,
-    pub triggers: Arc<stator_replicas::triggers::Triggers>,
+    pub triggers: Arc<Triggers>,
     pub store_check: tokio::sync::watch::Sender<wire::StoreCheck>,
     /// Why files of credentials were invalid at the last check.
     pub credential_problems: stator_model::sync::Mutex<Vec<String>>,
@@ -166,7 +167,8 @@ impl StatusReader {
         &self,
         replicas: &[Arc<Replica>],
         permit: Option<OwnedSemaphorePermit>,
-    ) -> Vec<(Counters, Settings)> {
+    ) -> Vec<(Counters, Settings, Vec<TriggerStatus>)> {
+        let triggers = self.triggers.clone();
         let groups: Vec<_> = replicas.iter().map(|replica| replica.spec.group).collect();
         let read = run_on_storage(&self.resources, move |resources| {
             let _permit = permit;
@@ -175,7 +177,8 @@ impl StatusReader {
             let counters = |group| record(group).map(|record| record.counters).unwrap_or_default();
             let settings =
                 |group| Settings::read(resources.engine.as_ref(), group).unwrap_or_default();
-            groups.into_iter().map(|group| (counters(group), settings(group))).collect()
+            let tasks = |group| triggers.status_with_backlog(resources.engine.as_ref(), group);
+            groups.into_iter().map(|it| (counters(it), settings(it), tasks(it))).collect()
         });
         read.await.unwrap_or_else(|_| vec![Default::default(); replicas.len()])
     }
@@ -183,12 +186,12 @@ impl StatusReader {
     fn status_of(
         &self,
         replica: &Replica,
-        (counters, settings): (Counters, Settings),
+        (counters, settings, tasks): (Counters, Settings, Vec<TriggerStatus>),
     ) -> wire::GroupStatus {
         let spec = &replica.spec;
         let leader = replica.view.leader();
         let leads = leader == Some(self.resources.own);
-        let triggers = if leads { self.triggers_here(spec.group, &settings) } else { Vec::new() };
+        let triggers = if leads { self.triggers_here(&tasks, &settings) } else { Vec::new() };
         let restored = settings.restore.and_then(|restore| restore.end);
         let configuration = replica.configuration();
         let of_node = |node: NodeId| configuration.on(node).map(|(member, _)| member.replica.0);

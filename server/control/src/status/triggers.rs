@@ -7,10 +7,10 @@ use std::time::Duration;
 use futures::future::join_all;
 use stator_catalog::records::TableRecord;
 use stator_catalog::triggers::TriggerRecord;
-use stator_consensus::GroupId;
 use stator_model::api::TRIGGER_FAILURES_TABLE;
 use stator_proto::peer::v1::{GroupStatus, ReplicaRole, TriggerDelivery};
 use stator_proto::v1::TriggerHealth;
+use stator_replicas::triggers::TriggerStatus;
 use stator_server_data::advice::{TRIGGER_LAG_MS, trigger_problems};
 use stator_server_data::context::CallContext;
 use stator_server_data::serve::Service;
@@ -31,8 +31,12 @@ pub(crate) type Leaders<'a> = BTreeMap<u64, &'a GroupStatus>;
 
 impl StatusReader {
     /// The triggers of a partition that this node leads. An ended one has only its stored state.
-    pub(super) fn triggers_here(&self, group: GroupId, stored: &Settings) -> Vec<TriggerDelivery> {
-        let (clock, tasks) = (&self.resources.runtime.clock, self.triggers.status(group));
+    pub(super) fn triggers_here(
+        &self,
+        tasks: &[TriggerStatus],
+        stored: &Settings,
+    ) -> Vec<TriggerDelivery> {
+        let clock = &self.resources.runtime.clock;
         let all = stored.triggers.iter().map(|trigger| {
             let (id, has_ended) = (trigger.of.id, trigger.has_ended());
             let missed_ms = Some(trigger.losses.missed_ms).filter(|ms| *ms > 0);
@@ -43,8 +47,7 @@ impl StatusReader {
             let lag_ms = task.oldest_ms.map(|ms| clock.wall_ms().saturating_sub(ms));
             TriggerDelivery {
                 id,
-                // A task with a problem may not have read its changes.
-                lag_ms: lag_ms.or((task.is_lag_known && task.problem.is_none()).then_some(0)),
+                lag_ms: lag_ms.or(task.is_lag_known.then_some(0)),
                 problem: task.problem.clone(),
                 missed_ms: task.missed_ms.max(missed_ms),
                 abandoned_ms: task.abandoned_ms,

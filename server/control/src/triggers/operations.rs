@@ -92,9 +92,15 @@ impl TriggerOperations {
         let has_new_receiver =
             old.is_none_or(|old| old.target != new.target || old.secret != new.secret);
         let has_new_filters = old.is_none_or(|old| old.filters != new.filters);
-        if has_new_receiver {
+        // A restored trigger is paused, and this cluster has never checked its receiver.
+        let is_checked = has_new_receiver || old.is_some_and(|old| old.is_paused && !new.is_paused);
+        let mut own_problem = None;
+        if is_checked {
             let target = target_of(&new);
-            self.outbound.check(&target).await.map_err(Error::validation)?;
+            match self.outbound.check(&target).await {
+                Err(why) if has_new_receiver => return Err(Error::validation(why)),
+                checked => own_problem = checked.err(),
+            }
         }
         self.tables.service.await_trigger_format(cx).await?;
         if new.needs_format_8() {
@@ -107,11 +113,15 @@ impl TriggerOperations {
         }
         let trigger = plan::find(&table, &new.name)?;
         let mut description = self.describe(&table, trigger);
-        if has_new_receiver {
+        if let Some(why) = own_problem {
+            let own = self.tables.status.resources.own.0;
+            description.warnings.push(format!("node {own} cannot deliver its changes: {why}"));
+        }
+        if is_checked {
             description.warnings.extend(Box::pin(self.check_other_nodes(trigger, cx)).await);
         }
         // Neither `--init` nor DynamoDB's API can return a warning.
-        for warning in description.warnings.iter().filter(|_| has_new_receiver || has_new_filters) {
+        for warning in description.warnings.iter().filter(|_| is_checked || has_new_filters) {
             tracing::warn!("the trigger {} of {table_name}: {warning}", new.name);
         }
         Ok(description)

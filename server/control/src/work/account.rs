@@ -44,6 +44,7 @@ impl Entry {
 
     fn state(&self) -> v1::WorkState {
         match self.work.state {
+            _ if self.work.has_gap => v1::WorkState::Lost,
             _ if self.is_stuck() => v1::WorkState::Stuck,
             _ if self.work.loss_percent >= NEAR_LOSS_PERCENT => v1::WorkState::NearLoss,
             WorkState::Running => v1::WorkState::Running,
