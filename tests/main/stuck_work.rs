@@ -291,6 +291,17 @@ fn a_new_leader_continues_the_stall() {
         Some((feed["node"].as_u64()?, feed["stalled_ms"].as_u64()?))
     };
     let (mut numbers, mut old) = (0.., None);
+    assert!(eventually(|| {
+        put(&database, numbers.next().expect("endless"));
+        stall().is_some_and(|(_, ms)| ms > 3000)
+    }));
+    // Meanwhile, each node names the refusal that only the catalog's leader has seen.
+    run(&database, "table split music");
+    for node in &nodes {
+        let splits = || node.database().run(&["table", "splits", "music", "-o", "json"]).json();
+        assert!(eventually(|| splits()["obstacle"] == "a global index lags"), "{}", splits());
+    }
+    run(&database, "table splits music --cancel");
     // The record is written every ten seconds.
     assert!(eventually(|| {
         put(&database, numbers.next().expect("endless"));

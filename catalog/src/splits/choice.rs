@@ -56,6 +56,8 @@ pub struct Chooser {
     /// The hot partitions that a node with capacity may lead.
     relievable: BTreeSet<GroupId>,
     refused: BTreeMap<GroupId, Refusals>,
+    /// The table whose split each waiting table waits for, by the id of the waiting one.
+    awaited: BTreeMap<u32, String>,
     is_cluster_full: bool,
 }
 
@@ -91,6 +93,19 @@ impl Chooser {
     #[doc(hidden)]
     pub fn set_full_disks(&mut self, nodes: BTreeSet<NodeId>) {
         self.full_disks = nodes;
+    }
+
+    /// Records the result of [`super::SplitPass::awaited_tables`].
+    #[doc(hidden)]
+    pub fn set_awaited_tables(&mut self, awaited: BTreeMap<u32, String>) {
+        self.awaited = awaited;
+    }
+
+    /// Describes the split of another table that a table waits for, in the form of a refusal.
+    #[doc(hidden)]
+    pub fn describe_wait(&self, table: &TableRecord) -> Option<String> {
+        let (name, other) = (&table.name, self.awaited.get(&table.id)?);
+        Some(format!("table {name} cannot split yet: its node is splitting the table {other}"))
     }
 
     /// Finds the hot partitions whose load another node may take. Only these split by load. `rule`
@@ -200,7 +215,7 @@ impl Chooser {
         })
     }
 
-    /// Describes the lasting refusal of a split that a table needs.
+    /// Describes the lasting refusal of a split that a table needs. The cause follows the first `: `.
     pub fn refusal(&self, table: &TableRecord, timing: &SplitTiming) -> Option<String> {
         let name = &table.name;
         let reserved = table.lineage.state.reservations.iter().map(|it| (it.parent, it.reason));

@@ -93,6 +93,29 @@ impl<'a, C: Cluster, P: Parents> SplitPass<'a, C, P> {
         Ok(is_done)
     }
 
+    /// Finds the tables that have begun no split, and whose node splits another table. Returns
+    /// that table's name for each of their ids.
+    #[doc(hidden)]
+    pub fn awaited_tables(
+        &self,
+        tables: &[TableRecord],
+        choose: &dyn Fn(&TableRecord) -> Vec<Choice>,
+    ) -> BTreeMap<u32, String> {
+        let mut busy = BTreeMap::<NodeId, &TableRecord>::new();
+        for table in tables {
+            for reservation in &table.lineage.state.reservations {
+                busy.extend(self.leader(table, reservation.parent).map(|node| (node, table)));
+            }
+        }
+        let awaited = |table: &TableRecord| {
+            let choices = choose(table);
+            let other = choices.iter().find_map(|it| busy.get(&self.leader(table, it.parent)?))?;
+            Some((table.id, other.name.clone()))
+        };
+        let idle = tables.iter().filter(|table| table.lineage.state.reservations.is_empty());
+        idle.filter_map(awaited).collect()
+    }
+
     /// Takes the next steps for a table of any status, and updates `table`. Returns whether a
     /// record has changed.
     pub async fn advance(&self, table: &mut TableRecord) -> Result<bool> {

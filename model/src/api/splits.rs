@@ -78,7 +78,8 @@ pub struct SplitsDescription {
     pub is_automatic: bool,
     /// Whether a stream prevents splits, because one of its readers may not follow them.
     pub has_fixed_stream: bool,
-    /// Why no further split can begin at the moment, even on request.
+    /// Why no further split can begin at the moment, even on request. DescribeSplits also names a
+    /// lasting refusal of a needed split, or the other table that it waits for.
     pub obstacle: Option<String>,
     /// Whether an operator has disabled automatic splits. A database that never splits has neither
     /// this nor `is_automatic`.

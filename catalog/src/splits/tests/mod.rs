@@ -259,3 +259,21 @@ fn the_ids_of_a_lost_split_are_not_used_again() {
     assert!(run(reserve(&world.catalog.client(), &mut table, place, SplitReason::Size, &timing)));
     assert!(table.lineage.state.reservations[0].children[0] > lost.children[1]);
 }
+
+#[test]
+fn a_table_names_the_split_that_occupies_its_node() {
+    let (world, order) = reserved();
+    let (music, reports) = (world.catalog.table(), run(world.all_reports()));
+    // The copy has the same leader.
+    let mut other = TableRecord { name: "other".to_owned(), id: 8, ..music.clone() };
+    other.lineage.state.reservations.clear();
+    let pass = SplitPass { cluster: &world, parents: &world, reports: &reports, timing: at(0) };
+    let choice = Choice { parent: order.parent, hash: 1, reason: SplitReason::Command };
+    let (tables, mut chooser) = ([music, other], Chooser::default());
+    assert!(pass.awaited_tables(&tables, &|_| Vec::new()).is_empty());
+    assert!(pass.awaited_tables(&tables[1..], &|_| vec![choice]).is_empty());
+    chooser.set_awaited_tables(pass.awaited_tables(&tables, &|_| vec![choice]));
+    assert_eq!(chooser.describe_wait(&tables[0]), None);
+    let wait = chooser.describe_wait(&tables[1]).expect("it waits");
+    assert!(wait.ends_with(": its node is splitting the table music"), "{wait}");
+}

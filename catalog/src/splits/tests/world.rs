@@ -122,11 +122,17 @@ impl World {
         table: &mut TableRecord,
         timing: SplitTiming,
     ) -> Result<bool> {
+        let reports = self.all_reports().await?;
+        SplitPass { cluster: self, parents: self, reports: &reports, timing }.advance(table).await
+    }
+
+    /// Returns a `Result`, as `testing::run` needs.
+    pub(super) async fn all_reports(&self) -> Result<BTreeMap<NodeId, NodeReport>> {
         let mut reports = BTreeMap::new();
         for node in (1..=NODES).map(NodeId) {
             reports.extend(self.report(node).await.map(|report| (node, report)));
         }
-        SplitPass { cluster: self, parents: self, reports: &reports, timing }.advance(table).await
+        Ok(reports)
     }
 }
 

@@ -149,7 +149,7 @@ impl StatusReader {
             store_check: Some(self.last_store_check()),
             refuses_entries: self.resources.disk_space.full().is_some(),
             health: self.health.get().filter(|_| wanted.is_empty()).and_then(|report| report()),
-            work: if wanted.is_empty() { self.work_here() } else { Vec::new() },
+            work: self.work_here(wanted),
             is_rebuilding: self.lifecycle.is_rebuilding(),
             transactions: Some(self.metrics.transactions.counts()),
             security: self.security.as_ref().map(|security| security.report(&self.metrics)),

@@ -1,12 +1,12 @@
-//! SplitTable, UpdateSplits and DescribeSplits. They use only the table's record; a job splits the
-//! partitions.
+//! SplitTable, UpdateSplits and DescribeSplits. They change only the table's record. A job splits the
+//! partitions, and knows why it cannot.
 
 use std::collections::BTreeSet;
 
 use stator_catalog::indexes::entries_of;
 use stator_catalog::mirror::TableMirror;
 use stator_catalog::options::index_splits;
-use stator_catalog::records::TableRecord;
+use stator_catalog::records::{CATALOG_GROUP, TableRecord};
 use stator_catalog::splits::{
     SplitState, SplitTiming, change_state, describe, disk_obstacle, partitions_max,
 };
@@ -72,6 +72,12 @@ impl TableOperations {
         let is_pending = described.wanted_partitions.is_some() || described.splitting > 0;
         if is_pending && described.obstacle.is_none() {
             described.obstacle = disk_obstacle(&table, &self.full_disks());
+        }
+        // The record does not show that an automatic split is due, so ask without a request, too.
+        if described.obstacle.is_none()
+            && let Some(leader) = self.service.router.leader_of(CATALOG_GROUP)
+        {
+            described.obstacle = self.status.split_obstacle(leader, &table.name).await;
         }
         Ok(described)
     }

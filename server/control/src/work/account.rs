@@ -142,6 +142,12 @@ impl Account {
         stalled.map(|(_, entry)| (&entry.work, entry.still, entry.is_stuck()))
     }
 
+    /// The splits that are refused, or wait for another table. Only the catalog's leader has any.
+    pub(crate) fn blocked_splits(&self, node_id: u64, now_ms: u64) -> Vec<WorkReport> {
+        let splits = self.entries.values().filter(|it| it.work.id.kind == WorkKind::Split);
+        combine(splits.filter(|it| it.work.error.is_some()).map(|it| it.report(node_id, now_ms)))
+    }
+
     /// Omits the jobs and rounds that merely run.
     pub(crate) fn reports(&self, node_id: u64, now: Duration, now_ms: u64) -> Vec<WorkReport> {
         let shown = self.entries.values().filter(|it| {

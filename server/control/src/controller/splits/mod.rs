@@ -107,6 +107,7 @@ impl Job for SplitJob {
             let has_begun = problem.is_some() || !table.lineage.state.reservations.is_empty();
             let is_filling = indexes.iter().any(|it| it.status == IndexStatus::Creating);
             let work = Work::new(WorkKind::Split, &table.name, "", table.partitions.len() as u64);
+            let problem = problem.or_else(|| chooser.describe_wait(table));
             work.with_error(problem).queued_if(!has_begun || is_filling)
         };
         tables.all().filter(|table| chooser.is_due(table, &timing)).map(work).collect()
@@ -142,6 +143,7 @@ impl SplitJob {
         };
         let mut tables = service.read_tables(&cx, select).await?;
         if tables.is_empty() {
+            self.chooser.lock().set_awaited_tables(BTreeMap::new());
             return Ok(true);
         }
         self.replicas.retry_skipped().await;
@@ -150,11 +152,15 @@ impl SplitJob {
         let full = reports.iter().filter(|(_, report)| report.free_bytes == Some(0));
         self.chooser.lock().set_full_disks(full.map(|(node, _)| *node).collect());
         let waiting = self.chooser.lock().take_turns(&mut tables, &timing, self.now());
+        let choices = |table: &TableRecord| self.chooser.lock().choose(table, &timing, self.now());
         let choose = |table: &TableRecord| match waiting.contains(&table.id) {
             true => Vec::new(),
-            false => self.chooser.lock().choose(table, &timing, self.now()),
+            false => choices(table),
         };
-        pass.run(&mut tables, &choose).await
+        let is_done = pass.run(&mut tables, &choose).await?;
+        let awaited = pass.awaited_tables(&tables, &choices);
+        self.chooser.lock().set_awaited_tables(awaited);
+        Ok(is_done)
     }
 
     /// Returns the tables that have work, and records the problems of all.
