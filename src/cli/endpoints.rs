@@ -95,6 +95,7 @@ impl Destination {
 }
 
 /// A client, with context for error messages.
+#[derive(Clone)]
 pub(crate) struct Connection {
     pub(crate) client: Client,
     /// The client's transport, for requests about the cluster.
@@ -289,8 +290,10 @@ impl Connection {
         if error.is_resource_not_found() {
             return missing_table(&error, self.table.as_deref());
         }
-        if error.code() == Some(ErrorCode::RecoveryNotEnabled) {
-            let table = self.table.as_deref().unwrap_or("TABLE");
+        // A table in another cluster's folder cannot be updated, and its commands set no name.
+        if error.code() == Some(ErrorCode::RecoveryNotEnabled)
+            && let Some(table) = &self.table
+        {
             return Failure::refused(format!(
                 "{error}\nTo enable it for later moments: `stator table update {table} --recovery DAYS`."
             ));

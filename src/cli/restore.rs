@@ -98,6 +98,7 @@ pub(crate) async fn run(restore: Restore) -> Result<(), Failure> {
             let request = client.restore_table_from_backup().backup_arn(backup.backup_arn);
             request.allows_partial(partial).target_table_name(target).send().await
         };
+        let started = started.map_err(|error| connection.backup_failure(error))?;
         return follow(connection, started, bars).await;
     }
     let targets = targets(&tables, names)?;
@@ -111,7 +112,8 @@ pub(crate) async fn run(restore: Restore) -> Result<(), Failure> {
             request = request.moment_ms(moment_ms);
         }
         let request = request.allows_partial(partial).target_table_name(target);
-        follow(connection, request.send().await, bars).await
+        let failed = |error| connection.clone().about(source).backup_failure(error);
+        follow(connection, request.send().await.map_err(failed)?, bars).await
     });
     for_each_table(bars, restores).await
 }
@@ -194,10 +196,9 @@ async fn common_moment(
 /// Shows the progress of a restore until its table and indexes can be used.
 async fn follow(
     connection: &Connection,
-    started: stator_client::Result<RestoreDescription>,
+    started: RestoreDescription,
     bars: &MultiProgress,
 ) -> Result<(), Failure> {
-    let started = started.map_err(|error| connection.backup_failure(error))?;
     let name = &started.table_name;
     if let Some(warning) = &started.warning {
         bars.suspend(|| note(format_args!("WARNING: {name}: {warning}")));

@@ -128,7 +128,7 @@ impl<'a> StoredRestore<'a> {
             self.note(format_args!("skipping {name}, which exists already"));
             return Ok(());
         }
-        follow(self.connection, Ok(started), self.bars).await
+        follow(self.connection, started, self.bars).await
     }
 
     /// Warns that a table with expiry will not keep all items of the requested moment.

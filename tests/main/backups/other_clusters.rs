@@ -255,6 +255,7 @@ fn a_restore_of_all_tables_succeeds_if_nothing_is_missing() {
     let start = |name| Cluster::start(dir.path(), name, "--backup-store=store");
     let old = start("old");
     old.table("notes");
+    has(&old.run("restore notes --to now").refused(1), &["table update notes --recovery"]);
     old.run("backup create notes").ok();
     assert_eq!(old.run_from("restore --all", &old.folder_in(store)).ok(), "");
     drop(old);
