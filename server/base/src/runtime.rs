@@ -16,8 +16,13 @@ use tokio::time::Instant;
 
 use crate::state::NodeState;
 
-/// A background task of a node, with its name.
+/// A background task of a node, with its name. If it ends while the node runs, the node fails.
 pub type Task = (&'static str, BoxFuture<'static, ()>);
+
+/// Makes a [`Task`] of work that is meant to end.
+pub fn finite_task(name: &'static str, work: impl Future<Output = ()> + Send + 'static) -> Task {
+    (name, work.then(|()| std::future::pending::<()>()).boxed())
+}
 
 /// The most data in memory that a thread of the runtime reads in one step.
 const SMALL_BYTES_MAX: u64 = 64 << 10;

@@ -35,7 +35,7 @@ pub(super) async fn run(
 ) {
     loop {
         damage_found.notified().await;
-        let Some(dir) = &node.dir else { return };
+        let Some(dir) = &node.dir else { continue };
         while let Some(DamagedFile { what, file }) = find(&node, inspector.clone()).await {
             tracing::error!(what, "the engine is damaged");
             // A node with the only copy of a partition keeps the data that it can still read.

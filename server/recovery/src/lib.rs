@@ -25,6 +25,7 @@ use futures::FutureExt as _;
 use stator_replicas::damage::Inspector;
 use stator_server_control::jobs::Task;
 use stator_server_control::membership::Membership;
+use stator_server_data::runtime::finite_task;
 use tokio::sync::Notify;
 
 /// The tasks that finish a recovery, and find out when the engine must be rebuilt.
@@ -36,7 +37,7 @@ pub fn tasks(
 ) -> [Task; 3] {
     [
         ("the division of old replicas", skipped_splits::run(node.clone()).boxed()),
-        ("the rebuild", rebuild::run(node.clone(), old_engine).boxed()),
+        finite_task("the rebuild", rebuild::run(node.clone(), old_engine)),
         ("the search for damage", damage::run(node.clone(), damage_found, inspector).boxed()),
     ]
 }

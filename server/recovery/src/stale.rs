@@ -96,7 +96,7 @@ pub async fn ask_peers(node: &Membership) -> Result<(), StartError> {
 
 /// Stores the runs regularly, and stops the node when it is refused.
 pub async fn watch(node: Arc<Membership>) {
-    let Some(peers) = &node.peers else { return };
+    let Some(peers) = &node.peers else { return std::future::pending().await };
     loop {
         let refusal = peers.runs.wait_for(|phase| match phase {
             Phase::Refused(refusal) => Some(*refusal),

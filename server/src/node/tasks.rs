@@ -31,7 +31,11 @@ impl Node {
         let applier = loops.applier.clone();
         let snapshots =
             outgoing::run(resources.clone(), applier, Arc::new(sender), snapshot_orders);
-        let mut tasks: Vec<Task> = vec![("the sending of snapshots", snapshots.boxed())];
+        let mut tasks: Vec<Task> = Vec::new();
+        // Only the peers keep the channel of orders open.
+        if peers.is_some() {
+            tasks.push(("the sending of snapshots", snapshots.boxed()));
+        }
         let lifecycle = node.lifecycle.clone();
         let children = async move { lifecycle.start_children().await };
         tasks.push(("the start of split partitions", children.boxed()));
@@ -75,16 +79,17 @@ impl Node {
         }
     }
 
-    /// Starts a task that is cancelled when the node stops. If it panics, the node fails.
+    /// Starts a task that is cancelled when the node stops. If it panics or ends earlier, the node
+    /// fails.
     pub(super) fn until_stopped(
         &mut self,
         what: &'static str,
         task: impl Future<Output = ()> + Send + 'static,
     ) {
         let inner = self.inner.clone();
-        self.tasks.push(tokio::spawn(fatal_on_panic(inner.state.fatal(), what, async move {
+        self.while_serving(what, async move {
             until(inner.state.stopping(), task).await;
-        })));
+        });
     }
 
     /// Starts a task that ends by itself when the node stops. If it ends earlier, the node fails.

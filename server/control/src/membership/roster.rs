@@ -46,7 +46,7 @@ impl Membership {
     /// The exchange also repairs addresses, so it runs in every format. A node that knows no
     /// rosters answers with a harmless error.
     pub(super) async fn exchange_rosters(self: Arc<Self>) {
-        let Some(peers) = &self.peers else { return };
+        let Some(peers) = &self.peers else { return std::future::pending().await };
         for round in 0_usize.. {
             tokio::time::sleep(EXCHANGE_INTERVAL).await;
             let nodes = peers.nodes();

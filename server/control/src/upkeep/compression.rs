@@ -3,11 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::FutureExt as _;
 use stator_replicas::Resources;
 use stator_replicas::applier::{ApplyEvent, ApplyMailbox};
 use stator_server_data::dir::DataDir;
-use stator_server_data::runtime::run_on_storage;
+use stator_server_data::runtime::{finite_task, run_on_storage};
 use stator_storage::engine::CompressionState;
 use tokio::time::sleep;
 
@@ -21,7 +20,7 @@ const INTERVAL_AFTER_FAILURE: Duration = Duration::from_secs(30);
 pub fn task(node: &Membership, applier: ApplyMailbox) -> Option<Task> {
     let is_off = node.resources.engine.compression() == CompressionState::Off;
     let dir = node.dir.clone().filter(|_| is_off)?;
-    Some(("the switch to compression", run(dir, node.resources.clone(), applier).boxed()))
+    Some(finite_task("the switch to compression", run(dir, node.resources.clone(), applier)))
 }
 
 /// Runs until the engine compresses, or needs a restart for that.

@@ -57,10 +57,14 @@ async fn run(node: Arc<Membership>, damage_found: Arc<Notify>) {
             resources.disk_space.expect_merges(resources.engine.bytes_to_merge());
             resources.engine.reclaim(is_short)
         });
-        let Ok(step) = step.await else { return };
-        if matches!(step, Err(Error::Corruption { .. })) {
+        let step = step.await;
+        if matches!(step, Ok(Err(Error::Corruption { .. }))) {
             damage_found.notify_one();
         }
+        let step = match step {
+            Ok(step) => step.map_err(|error| error.to_string()),
+            Err(failed) => Err(failed.to_string()),
+        };
         // Only the first of several failures is logged.
         if let (false, Err(error)) = (std::mem::replace(&mut is_failing, step.is_err()), &step) {
             tracing::warn!(%error, "cannot free the disk space of deleted data");

@@ -1,6 +1,7 @@
 use std::time::Duration;
 
 use stator_server_data::config::ByteSize;
+use stator_server_data::runtime::finite_task;
 
 use super::*;
 
@@ -17,13 +18,22 @@ async fn end_of(node: &Node) -> String {
 #[tokio::test]
 async fn a_task_that_panics_stops_the_node() {
     let mut node = node().await;
-    node.until_stopped("nothing", async {});
     let asleep = async {
         tokio::task::yield_now().await;
         panic!("a test");
     };
     node.until_stopped("the test", asleep);
     assert_eq!(end_of(&node).await, "the test panicked");
+}
+
+#[tokio::test]
+async fn a_task_that_ends_stops_the_node_unless_it_is_finite() {
+    let mut node = node().await;
+    let (done, is_done) = tokio::sync::oneshot::channel();
+    let (name, finite) = finite_task("the first", async move { _ = done.send(()) });
+    node.until_stopped(name, finite);
+    node.until_stopped("the second", async move { _ = is_done.await });
+    assert_eq!(end_of(&node).await, "the second ended");
 }
 
 #[tokio::test]
