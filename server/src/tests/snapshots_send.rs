@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use stator_consensus::{Event, GroupId, NodeId, ReplicaId};
+use stator_consensus::{Class, Event, GroupId, NodeId, PeerMessage, ReplicaId};
 use stator_model::api::PutItem;
 use stator_model::{AttributeValue, EncodedItem, Item};
 use stator_proto::peer::v1 as wire;
@@ -136,7 +136,7 @@ async fn only_new_frames_are_reported_as_progress() {
 }
 
 #[tokio::test]
-async fn a_slow_receiver_lets_others_have_a_turn() {
+async fn a_slow_or_failing_receiver_lets_others_have_a_turn() {
     let (node, group) = node(4).await;
     let (sender, snapshot, mut source) = begin(&node, group).await;
     let stream = SnapshotStream { sender: &sender, snapshot: &snapshot };
@@ -175,6 +175,14 @@ async fn a_slow_receiver_lets_others_have_a_turn() {
     drop(other);
     turn.take(NEXT_TURN_TIMEOUT).await.expect("its next turn");
     assert_eq!((turn.frames, turn.stalled), (0, Duration::ZERO));
+
+    // The sender has no peers, so each attempt fails.
+    let (class, payload) = (Class::Snapshot, Vec::<u8>::new().into());
+    let message = PeerMessage { group, from: ReplicaId(1), to: TO, class, payload };
+    let mut other = turns.turn();
+    let failing = stream.stream_until_whole(&mut source, &mut turn, NodeId(2), &message);
+    let (taken, sent) = tokio::join!(other.take(Duration::from_secs(20)), failing);
+    assert!(taken.is_ok() && sent.is_err(), "{taken:?}, {sent:?}");
 }
 
 #[tokio::test]

@@ -88,7 +88,7 @@ pub struct SnapshotStream<'a> {
 
 impl SnapshotStream<'_> {
     /// Sends the snapshot, and resumes broken streams while there is progress.
-    async fn stream_until_whole(
+    pub async fn stream_until_whole(
         &self,
         source: &mut Source,
         turn: &mut Turn<'_>,
@@ -99,6 +99,7 @@ impl SnapshotStream<'_> {
         let (mut next, mut attempts) = (0, 0);
         loop {
             turn.take(NEXT_TURN_TIMEOUT).await?;
+            let begun = Instant::now();
             let why = match self.stream(source, turn, to_node, &header, next).await {
                 Ok(receipt) if receipt.complete => return Ok(()),
                 Ok(receipt) => format!("the receiver stopped at frame {}", receipt.next_chunk),
@@ -117,7 +118,11 @@ impl SnapshotStream<'_> {
                 }
             }
             attempts = if next > before { 0 } else { attempts + 1 };
-            if attempts >= ATTEMPTS_MAX {
+            // A long attempt may have sent many frames that the receiver could not confirm.
+            let wasted = begun.elapsed().min(STALL_TIMEOUT + RECEIPT_TIMEOUT);
+            let has_yielded = attempts > 0 && turn.record_failure(wasted);
+            // With nothing to resume, it starts again and waits no longer than any new snapshot.
+            if attempts >= ATTEMPTS_MAX || has_yielded && next == 0 {
                 return Err(why);
             }
         }

@@ -2,7 +2,7 @@
 //!
 //! A snapshot needs a permit, called a turn. A slow receiver could block others for hours, so a
 //! slow snapshot gives up its turn and queues again if others are waiting. Fast snapshots keep
-//! their turn to the end.
+//! their turn to the end. Attempts that fail count as slowness.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -61,6 +61,12 @@ impl Turn<'_> {
     pub(super) fn taken(&mut self, stalled: Duration) {
         self.frames = self.frames.saturating_add(1);
         self.stalled += stalled;
+    }
+
+    /// Records the duration of an attempt without progress. Returns whether that ends the turn.
+    pub(super) fn record_failure(&mut self, took: Duration) -> bool {
+        self.stalled += took;
+        self.held.is_some() && self.is_given_up()
     }
 
     /// Gives up the turn if the receiver is slow and others wait. Returns whether it did.
