@@ -5,6 +5,7 @@ use std::path::Path;
 use std::process::Command;
 
 use serde_json::{Value, json};
+use stator::{AttributeValue, Client};
 use stator_test_support::cluster::cluster;
 use stator_test_support::process::{Database, Running, directory, eventually, serve, texts};
 use tempfile::TempDir;
@@ -142,6 +143,38 @@ fn a_stopped_graph_is_named() {
     faults.check(&database, "the building of graphs", write, "the graph of music:near");
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn vectors_beyond_their_memory_are_an_alarm() {
+    let faults = Faults::new();
+    let (_node, database) = faults.serve(&["--vector-memory=1MiB"]);
+    run(&database, "table update music --add-vector-index near=v:1024,EUCLIDEAN --wait");
+    let client = Client::connect([database.endpoints()]).expect("valid");
+    for first in (0..400_u64).step_by(50) {
+        let mut transaction = client.transact_write_items();
+        for id in first..first + 50 {
+            let put = client.put_item().table_name("music").item("id", id.to_string());
+            transaction = transaction.put(put.item("v", AttributeValue::L(vec![id.into(); 1024])));
+        }
+        transaction.send().await.expect("written");
+    }
+    assert!(eventually(|| has_alarm(&database, "(its vectors exceed --vector-memory)")));
+}
+
+#[test]
+fn an_import_that_never_starts_is_named() {
+    let (faults, job) = (Faults::new(), "the control of exports and imports");
+    let (_node, database) = faults.serve(&["--backup-store=store"]);
+    let lake = faults.dir().join("store/lake");
+    fs::create_dir_all(&lake).expect("created");
+    fs::write(lake.join("items.json"), r#"{"Item": {"id": {"S": "a"}}}"#).expect("written");
+    faults.stop(job);
+    assert!(eventually(|| has_alarm(&database, job)));
+    run(&database, "import copy --from lake --key id:S");
+    assert!(eventually(|| has_alarm(&database, "ALARM: the import ")));
+    faults.stop("");
+    database.wait_until_healthy();
+}
+
 #[test]
 fn stopped_uploads_restores_and_exports_are_named() {
     let faults = Faults::new();
@@ -225,6 +258,7 @@ fn a_paused_trigger_is_an_alarm_only_near_a_loss() {
     put(&database, 0);
     assert!(eventually(|| report(&database, "near_loss").is_some()));
     assert!(report(&database, "near_loss").is_some_and(|it| it["lag_ms"].as_u64() >= Some(6000)));
+    assert!(eventually(|| has_alarm(&database, "the trimming of changes is stuck")));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]

@@ -3,8 +3,9 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use stator_test_support::cluster::cluster;
 use stator_test_support::process::{
-    CommandResult, Database, Running, directory, eventually, serve,
+    CommandResult, Database, Running, directory, eventually, serve, texts,
 };
 
 use super::bucket::Bucket;
@@ -246,6 +247,27 @@ fn a_second_loss_omits_no_table_in_silence() {
     }
     has(&third.run_from("restore --all", older).ok(), &["restored notes: 1 item"]);
     assert_eq!(third.run("status -o json").json()["enforces_throughput"], true);
+}
+
+#[test]
+fn a_restore_of_all_tables_lists_the_other_regions() {
+    let dir = directory();
+    let store = &dir.path().join("store");
+    let mut command = cluster(dir.path(), &["--base-port=0", "--nodes=1", "--regions=eu,us"]);
+    command.arg("--backup-store").arg(store);
+    let running = Running::start(command);
+    let [eu, us] =
+        [0_usize, 1].map(|at| texts(&running.ready["regions"][at]["endpoints"]).join(","));
+    let old = Cluster(Database::at(eu), running);
+    old.table("notes");
+    old.run("backup create notes").ok();
+    let (folder, port) = (old.folder_in(store), &us[us.rfind(':').expect("a port")..]);
+    let settings = || fs::read_to_string(folder.join("settings.json")).unwrap_or_default();
+    assert!(eventually(|| settings().contains(port)), "{}", settings());
+    drop(old);
+
+    let new = Cluster::start(dir.path(), "new", "--backup-store=store");
+    has(&new.run_from("restore --all", &folder).err, &["stator region add us ", port]);
 }
 
 #[test]

@@ -1,3 +1,5 @@
+use stator_model::schema::StreamView;
+
 use super::*;
 use crate::partitions::{SplitRecord, StoredPartition};
 use crate::rules::LabelledNode;
@@ -125,6 +127,20 @@ fn a_refused_partition_pauses_and_is_reported() {
     table.lineage.state.is_manual = true;
     assert_eq!(chooser.choose(&table, &TIMING, at(40)), []);
     assert_eq!(chooser.problem(&table, &TIMING), None);
+}
+
+#[test]
+fn a_fixed_stream_keeps_a_needed_split_due_and_is_its_refusal() {
+    let (mut table, mut chooser) = (table(1), Chooser::default());
+    table.settings = table.settings.with_stream(StreamView::KeysOnly, 1, 1000);
+    assert!(!chooser.is_due(&table, &TIMING) && chooser.refusal(&table, &TIMING).is_none());
+    let survey = NodeSurvey { large: vec![table.partitions[0].group], ..NodeSurvey::default() };
+    chooser.set_surveys(&[(NodeId(1), survey)].into(), Duration::ZERO);
+    assert_eq!(chooser.choose(&table, &TIMING, Duration::ZERO), []);
+    // Work that is due and refused becomes an alarm.
+    assert!(chooser.is_due(&table, &TIMING));
+    let wanted = format!("table music cannot split by size: {}", Obstacle::FixedStream);
+    assert_eq!(chooser.refusal(&table, &TIMING), Some(wanted));
 }
 
 #[test]

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
+use stator_model::schema::TableStatus;
 use stator_model::sync::Mutex;
 use stator_model::{Error, Result};
 use stator_replicas::archive::ArchiveEvent;
@@ -60,14 +61,18 @@ impl BulkJob {
     fn record_listed(&self, unfinished: &[Stored<BulkRecord>]) {
         let mut listed = self.listed.lock();
         let work = |Stored(it, revision): &Stored<BulkRecord>| {
-            let name = format!("{} {}", it.work.name(), it.id);
-            // Each saved progress is a new revision.
-            let work = jobs::Work::new(jobs::WorkKind::Transfer, &it.table_name, &name, *revision);
+            let work = work_of(it, *revision);
             let is_queued = listed.get(&it.id).is_some_and(|it| it.state == WorkState::Queued);
             (it.id.clone(), work.queued_if(is_queued))
         };
         *listed = unfinished.iter().map(work).collect();
     }
+}
+
+/// Each saved progress is a new revision.
+fn work_of(job: &BulkRecord, revision: u64) -> jobs::Work {
+    let name = format!("{} {}", job.work.name(), job.id);
+    jobs::Work::new(jobs::WorkKind::Transfer, &job.table_name, &name, revision)
 }
 
 impl Job for BulkJob {
@@ -123,8 +128,15 @@ impl Job for BulkJob {
         attempt.finish(result).await.map(|()| true)
     }
 
-    fn pending(&self, _: &jobs::TableMirror) -> Vec<jobs::Work> {
-        self.listed.lock().values().cloned().collect()
+    fn pending(&self, tables: &jobs::TableMirror) -> Vec<jobs::Work> {
+        let mut all = self.listed.lock().clone();
+        // The table of an import shows it even if no pass has listed it.
+        for table in tables.all().filter(|it| it.status != TableStatus::Deleting) {
+            if let Some(FillingJob::Import(import)) = FillingJob::of(table) {
+                all.entry(import.id.clone()).or_insert_with(|| work_of(&import, 0));
+            }
+        }
+        all.into_values().collect()
     }
 
     fn resign(&self) {
