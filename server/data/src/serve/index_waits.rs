@@ -66,8 +66,8 @@ impl Service {
             let has_timed_out = begun.elapsed() + Duration::from_millis(1) >= limit;
             if !has_timed_out
                 || repeats == SPLIT_REPEATS
-                // The read itself keeps half of the time.
-                || cx.left(self.clock.monotonic_ns()) < 3 * limit
+                // The read itself keeps as much time as one wait.
+                || cx.left(self.clock.monotonic_ns()) < 2 * limit
                 || !Box::pin(self.is_splitting(table, index, limit / 4)).await
             {
                 break false;
