@@ -58,6 +58,9 @@ const URGENT_BYTES_MIN: u64 = 64 << 10;
 /// scarce. Without it, a steady flow of deletes would fill the disk.
 const URGENT_BUDGET_BYTES: u64 = 4 << 20;
 
+/// The free space that the engine needs to store a small write.
+const SMALL_WRITE_BYTES: u64 = 256 << 10;
+
 /// The name of the preallocated file that is deleted to free space when the disk is full.
 const SPARE: &str = "spare";
 /// The name of the temporary file that tests whether `min_free` bytes can be allocated.
@@ -212,10 +215,18 @@ impl DiskSpace {
         self.free().is_none_or(|free| free >= self.min_free / 16)
     }
 
-    /// Whether the engine has failed, and applies no write until someone else frees space.
+    /// Whether the engine applies no write until someone else frees space: it has failed and cannot
+    /// reopen, or the next write would have that effect.
     #[doc(hidden)]
     pub fn is_exhausted(&self) -> bool {
-        self.is_waited_for.load(Ordering::Relaxed) && !self.has_room_to_open()
+        // This measures again, because `free` reports 0 for a quota that still has some space.
+        let has_no_space = |dir: &PathBuf| {
+            (self.free_bytes)(dir).is_ok_and(|free| free < SMALL_WRITE_BYTES)
+                && !dir.join(SPARE).exists()
+        };
+        !self.has_room_to_open()
+            && (self.is_waited_for.load(Ordering::Relaxed)
+                || self.dir.as_ref().is_some_and(has_no_space))
     }
 
     /// Whether less than half of `min-free` is free, so that followers here refuse entries, too.

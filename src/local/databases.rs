@@ -86,8 +86,8 @@ impl LocalServer {
 pub(super) struct Registry {
     options: LocalOptions,
     running: Mutex<BTreeMap<DatabaseName, Running>>,
-    /// The databases that run or have a folder. `running` lacks the idle ones during their check.
-    known: Mutex<BTreeSet<DatabaseName>>,
+    /// The databases that have a folder.
+    stored: Mutex<BTreeSet<DatabaseName>>,
     /// Answers for databases that have not started. Each start and stop holds this lock.
     empty: tokio::sync::Mutex<Option<Running>>,
     running_max: usize,
@@ -119,11 +119,11 @@ impl Registry {
     pub(super) fn new(mut options: LocalOptions, address: &str) -> Self {
         options.config.advertise = Some(address.to_owned());
         let folder = options.config.data_dir.parent().filter(|_| !options.in_memory);
-        let known = Mutex::new(folder.map(stored_names).unwrap_or_default());
+        let stored = Mutex::new(folder.map(stored_names).unwrap_or_default());
         Self {
             options,
             running: Mutex::default(),
-            known,
+            stored,
             empty: tokio::sync::Mutex::default(),
             running_max: RUNNING_MAX,
             idle_time: IDLE_TIME,
@@ -166,7 +166,7 @@ impl Registry {
             tracing::error!("cannot start the database {name}: {why}");
             Error::internal(format!("The database {name} cannot start: {why}"))
         };
-        let is_stored = self.known.lock().contains(&name);
+        let is_stored = self.stored.lock().contains(&name);
         if !(changes || is_stored || self.options.creates_tables()) {
             let node = match empty.take() {
                 Some(node) => node,
@@ -187,14 +187,13 @@ impl Registry {
         }
         let node = self.start(Some(&name)).await.map_err(failed)?;
         if !self.options.in_memory {
-            self.known.lock().insert(name.clone());
+            self.stored.lock().insert(name.clone());
         }
         if let Err(why) = self.options.prepare(&node.database).await {
             node.close().await;
             return Err(failed(why));
         }
         let found = part(&node);
-        self.known.lock().insert(name.clone());
         self.running.lock().insert(name, node);
         Ok(found)
     }
@@ -221,9 +220,6 @@ impl Registry {
         let mut unused = Vec::new();
         for (name, node) in self.take_idle() {
             if node.is_empty().await {
-                if self.options.in_memory {
-                    self.known.lock().remove(&name);
-                }
                 unused.push(node.close());
             } else {
                 self.running.lock().insert(name, Running { last_used: Instant::now(), ..node });
@@ -264,7 +260,9 @@ impl Databases for Registry {
     }
 
     fn names(&self) -> Vec<DatabaseName> {
-        self.known.lock().iter().cloned().collect()
+        let mut names = self.stored.lock().clone();
+        names.extend(self.running.lock().keys().cloned());
+        names.into_iter().collect()
     }
 }
 

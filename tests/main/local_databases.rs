@@ -111,10 +111,6 @@ fn each_database_has_its_own_seeds_resets_and_faults() {
     let answer: Value = reset(ann).body.parse().expect("JSON");
     assert_eq!(answer, json!({"database": "ann_us-east-1", "tables": ["songs"]}));
     assert_eq!(counts(), json!([0, 1]));
-    for is_new in [true, false] {
-        let answer = reset("?database=nosuch_x").body;
-        assert_eq!(answer.contains("created the database nosuch_x"), is_new, "{answer}");
-    }
 }
 
 #[test]

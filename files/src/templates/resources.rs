@@ -172,7 +172,10 @@ fn fallbacks(
     add(if kind == SIMPLE_TABLE { "Globals" } else { "the settings in Replicas" }, &own)?;
     remove_limits(&mut own);
     add("the on-demand limits", &own)?;
-    for &name in computed {
+    // An invalid tag must not cost a table its protections.
+    let mut computed = computed.to_vec();
+    computed.sort_by_key(|name| (*name == "ResourcePolicy", *name == "DeletionProtectionEnabled"));
+    for name in computed {
         own.remove(name);
         add(name, &own)?;
     }

@@ -32,6 +32,20 @@ fn the_spare_file_is_there_until_it_is_needed() {
 }
 
 #[test]
+fn a_disk_is_exhausted_only_if_no_write_can_be_applied() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let is_exhausted = |free: u64, has_failed| {
+        let room = DiskSpace::new(Some(dir.path().to_owned()), 256 << 20, Arc::new(RealClock));
+        room.note_waited_for(has_failed);
+        room.with_free_bytes(move |_| Ok(free)).is_exhausted()
+    };
+    assert!(is_exhausted(0, false) && is_exhausted(1 << 20, true));
+    assert!(!is_exhausted(1 << 20, false) && !is_exhausted(16 << 20, true));
+    fs::write(dir.path().join(SPARE), "").expect("a spare file");
+    assert!(!is_exhausted(0, false));
+}
+
+#[test]
 fn large_merges_make_a_disk_tight_earlier() {
     let room = DiskSpace::new(None, 1 << 20, Arc::new(RealClock));
     room.free.store(20 << 30, Ordering::Relaxed);

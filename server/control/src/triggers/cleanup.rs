@@ -33,7 +33,7 @@ pub struct FailureCleanupJob(pub TriggerOperations);
 /// The progress of the sweep.
 #[derive(Default)]
 pub struct CleanupMemory {
-    /// The sources of all triggers at the last step.
+    /// The [`Owners::settled_sources`] at the last step.
     sources: Vec<String>,
     /// The sources that have vanished since the last complete sweep.
     deleted: BTreeSet<String>,
@@ -76,6 +76,14 @@ impl Owners {
         }
         let restored_ms = if own.settings.restored.is_some() { own.created_ms } else { 0 };
         Some(Self { triggers, restored_ms })
+    }
+
+    /// The sources whose batches are deleted with them. A restore can fail and be repeated, so its
+    /// triggers do not count before it ends.
+    fn settled_sources(self) -> Vec<String> {
+        let settled =
+            self.triggers.into_iter().filter(|(_, (it, _))| it.settings.filling.is_none());
+        settled.map(|(source, _)| source).collect()
     }
 
     /// Batches from before `expired_ms` are too old. Items of another form are not ours.
@@ -124,7 +132,7 @@ impl Job for FailureCleanupJob {
             memory.deleted.extend(memory.sources.drain(..));
             (memory.after, memory.ended) = (None, None);
         }
-        memory.sources = owners.triggers.into_keys().collect();
+        memory.sources = owners.settled_sources();
         let began = Instant::now();
         while memory.ended.is_none_or(|ended| ended.elapsed() >= SWEEP_PAUSE) {
             if began.elapsed() >= STEP_TIME {
@@ -231,10 +239,20 @@ impl FailureCleanupJob {
 
 #[cfg(test)]
 mod tests {
+    use stator_catalog::archives::Filling;
     use stator_catalog::records::number;
 
     use super::*;
     use crate::status::testing::table;
+
+    #[test]
+    fn a_failed_restore_deletes_no_batch() {
+        let mut restoring = table("songs", 1, 3);
+        restoring.settings.filling = Some(Filling { job: String::new(), manifest: None });
+        let tables = [("restoring", restoring), ("restored", table("notes", 2, 3))];
+        let triggers = tables.map(|(source, it)| (source.to_owned(), (Arc::new(it), 0))).into();
+        assert_eq!(Owners { triggers, restored_ms: 150 }.settled_sources(), ["restored"]);
+    }
 
     #[test]
     fn only_a_batch_of_a_deleted_trigger_is_deleted_without_a_record() {

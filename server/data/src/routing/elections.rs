@@ -25,11 +25,13 @@ impl Elections {
     /// Until when reads wait for the leader of a replica that has none.
     pub(super) fn deadline(&self, group: GroupId, applied: u64, now_ns: u64) -> u64 {
         let mut all = self.0.lock();
-        if let Some(known) = all.get_mut(&group).filter(|it| it.applied == applied) {
+        let is_recent = |it: &Election| now_ns < it.last_ns + FORGET_NS;
+        if let Some(known) = all.get_mut(&group).filter(|it| it.applied == applied && is_recent(it))
+        {
             known.last_ns = now_ns;
             return known.first_ns + ELECTION_NS;
         }
-        all.retain(|_, it| now_ns < it.last_ns + FORGET_NS);
+        all.retain(|_, it| is_recent(it));
         all.insert(group, Election { applied, first_ns: now_ns, last_ns: now_ns });
         now_ns + ELECTION_NS
     }
@@ -49,5 +51,6 @@ mod tests {
         assert_eq!(wait(7, 300), ELECTION_NS - 200);
         assert_eq!(wait(7, 2 * ELECTION_NS), 0);
         assert_eq!(wait(8, 3 * ELECTION_NS), ELECTION_NS, "it has had a leader meanwhile");
+        assert_eq!(wait(8, 3 * ELECTION_NS + FORGET_NS), ELECTION_NS);
     }
 }

@@ -32,7 +32,7 @@ impl Admission {
     /// Catalog writes may use the disk's reserved space, because deleting a table frees space. So
     /// may requests that delete old changes and expired items, the comparison that precedes a copy,
     /// and the cancellation of a split, which frees its node's slot and lets the partition move.
-    /// Full logs block even these writes. So does an engine that has no space to reopen, if no other
+    /// Full logs block even these writes. So does a disk that is exhausted, if no other
     /// replica can lead: a write that is not applied blocks all strong reads, also after a restart.
     ///
     /// # Errors

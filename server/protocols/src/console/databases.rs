@@ -24,15 +24,9 @@ pub(crate) struct DatabaseChoice {
     pub(crate) name: DatabaseName,
     /// All databases but the default one, in a request for their list.
     pub(crate) listed: Vec<DatabaseName>,
-    /// Whether this request changes a database that did not exist.
-    pub(crate) is_new: bool,
 }
 
 impl DatabaseChoice {
-    const fn of(name: DatabaseName) -> Self {
-        Self { name, listed: Vec::new(), is_new: false }
-    }
-
     /// Reads the choice, and returns the cookie to set for it.
     ///
     /// # Errors
@@ -48,7 +42,7 @@ impl DatabaseChoice {
                 headers.filter_map(|it| it.to_str().ok()).flat_map(|it| it.split(';'));
             let name =
                 cookies.find_map(|it| DatabaseName::decode(it.trim().strip_prefix(&prefix)?));
-            return Ok((Self::of(name.unwrap_or_default()), None));
+            return Ok((Self { name: name.unwrap_or_default(), listed: Vec::new() }, None));
         };
         if ["origin", "sec-fetch-site"].into_iter().any(|it| head.headers.contains_key(it))
             && let Some(remote) = head.extensions.get::<Remote>()
@@ -60,7 +54,7 @@ impl DatabaseChoice {
         let is_browser = accepted.is_some_and(|it| it.as_bytes().starts_with(b"text/html"));
         let cookie = format!("{prefix}{}; Path=/; HttpOnly; SameSite=Lax", name.encoded());
         let cookie = HeaderValue::try_from(cookie).ok().filter(|_| is_browser);
-        Ok((Self::of(name), cookie))
+        Ok((Self { name, listed: Vec::new() }, cookie))
     }
 
     /// The page that lists the databases.

@@ -134,9 +134,7 @@ impl Dispatcher {
         } else if choice.name.is_default() {
             None
         } else {
-            let changes = !head.method.is_safe();
-            choice.is_new = changes && !self.databases.names().contains(&choice.name);
-            Some(self.databases.find(choice.name.clone(), changes).await?)
+            Some(self.databases.find(choice.name.clone(), !head.method.is_safe()).await?)
         };
         head.extensions.insert(choice);
         let router = database.as_ref().map_or(self.default, |it| it.admin.clone());

@@ -119,10 +119,6 @@ async fn respond(State(entry): State<Arc<Entry>>, request: axum::extract::Reques
             let mut body = json!({"database": name.to_string(), "tables": tables});
             if choice.is_some() && parameters(&head.uri).next().is_none() {
                 body["warnings"] = json!(["SDKs use other databases: add ?database=KEY_REGION"]);
-            } else if choice.is_some_and(|it| it.is_new) {
-                body["warnings"] = json!([format!(
-                    "This reset created the database {name}: check that your SDK uses this access key and region"
-                )]);
             }
             body
         }
