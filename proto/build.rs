@@ -22,6 +22,7 @@ const ITEM: &str = ".stator.v1.Item";
 const HASHABLE: &[&str] = &[
     ".stator.peer.v1.ForwardResponse",
     ".stator.peer.v1.Hello",
+    ".stator.peer.v1.SurveySplitsResponse",
     ".stator.peer.v1.Usage",
     ".stator.v1.DeleteItemResponse",
     ".stator.v1.ErrorDetail",
