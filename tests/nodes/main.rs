@@ -40,11 +40,12 @@
 //! [`jobs`]: backups, exports and other jobs, while nodes crash or the backup store fails.
 //! [`routes`]: the share of forwarded gets on nine nodes.
 //! [`unrecorded_split`]: requests and shards while the catalog cannot record a split.
+//! [`outdated_record`]: refusals by a node that does not reach the catalog.
 //! [`feeds`]: an index and a region with 64 partitions, and reads of the index while it splits.
 //! [`vectors`]: searches after crashes, splits, moves and other events.
 //! [`triggers`]: the delivery of changes through such events.
 //! [`zones`]: distant zones, their loss, and the placement of replicas and leaders.
-//! [`scenario`] runs these eight.
+//! [`scenario`] runs these nine.
 
 #![allow(clippy::print_stdout)]
 
@@ -57,6 +58,7 @@ mod losses;
 mod machine;
 mod mutations;
 mod network;
+mod outdated_record;
 mod process;
 mod round;
 mod routes;
@@ -229,12 +231,14 @@ fn main() -> ExitCode {
                 & jobs::run_schedules(jobs::SEEDS)
                 & routes::run()
                 & unrecorded_split::run()
+                & outdated_record::run()
                 & feeds::run_seeds(feeds::SEEDS)
                 & vectors::run_seeds(vectors::SEEDS)
                 & triggers::run_seeds(triggers::SEEDS)
                 & zones::run_seeds(zones::SEEDS)
         }
         ["routes"] => routes::run(),
+        ["outdated_record"] => outdated_record::run(),
         ["jobs"] => jobs::run_seeds(jobs::SEEDS),
         ["jobs", "splits"] => jobs::run_split_archive(),
         ["jobs", "schedules", from, to] => jobs::run_schedules(number(from)..number(to)),

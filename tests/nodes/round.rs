@@ -129,6 +129,9 @@ async fn clients(seed: u64, world: &World, progress: &Shared) -> Result<usize, S
     progress.lock().coverage.add("strong reads of the index", strong_reads);
     let caller = Caller::new(0, &endpoints, Duration::from_secs(5), &calls);
     caller.finish(&key_per_partition(PARTITIONS)).await?;
+    if consuming.is_finished() {
+        return Err(format!("the consumer has ended with {:?}", consuming.await));
+    }
     within("copies are equal and items expire", || compare(&client, &other_region, &seen)).await?;
     within("every partition has three copies", || count_copies(&transport)).await?;
     world.end_trace();

@@ -20,7 +20,7 @@ use crate::context::{CallContext, Freshness};
 use crate::errors::unavailable;
 use crate::routing::Retries;
 use crate::serve::Service;
-use crate::serve::records::lookup::no_table;
+use crate::serve::records::lookup::{IfSilent, no_table};
 
 impl Service {
     /// Returns the table from which a read takes its items: the table that it names, or the entries
@@ -70,7 +70,7 @@ impl Service {
             Ok(readable_index(table, index_name, needs_opt_in)?.is_some())
         };
         if !matches!(is_readable(&table), Ok(true)) {
-            table = self.current_indexes(table, cx).await?;
+            table = self.current_indexes(table, IfSilent::Fail, cx).await?;
             // An unknown index is read from its table: preparing the read then reports the error.
             if !is_readable(&table)? {
                 return Ok(of_table());
@@ -92,9 +92,10 @@ impl Service {
     pub(super) async fn current_indexes(
         &self,
         known: Arc<Table>,
+        if_silent: IfSilent,
         cx: &CallContext,
     ) -> Result<Arc<Table>> {
-        let table = self.current_table(known, cx).await?;
+        let table = self.current_table(known, if_silent, cx).await?;
         if !table.record.is_truncating() {
             return Ok(table);
         }
@@ -111,7 +112,7 @@ impl Service {
     ) -> Result<Option<(Arc<Table>, IndexOf)>> {
         // During the initial sync from another region, an active index has only some of the items.
         if !table.record.is_open() {
-            table = self.current_table(table, cx).await?;
+            table = self.current_table(table, IfSilent::Fail, cx).await?;
             if !table.record.is_open() {
                 return Err(no_table());
             }
@@ -127,7 +128,7 @@ impl Service {
                 self.metrics.strong_index_read(true);
                 return Ok(Some((table, of)));
             }
-            table = self.current_indexes(table, cx).await?;
+            table = self.current_indexes(table, IfSilent::UseKnown, cx).await?;
         }
         self.metrics.strong_index_read(false);
         Err(unavailable(&format!(

@@ -25,7 +25,7 @@ use crate::serve::Service;
 use crate::serve::index_reads::global_index;
 use crate::serve::local::Items;
 use crate::serve::page_reads::SMALL_READ_BYTES;
-use crate::serve::records::lookup::no_table;
+use crate::serve::records::lookup::{IfSilent, no_table};
 use crate::throttling::Permit;
 
 /// How many partitions one request searches at the same time.
@@ -59,7 +59,7 @@ impl Service {
         let is_own = cx.target.is_none();
         let known = self.table(table_name, cx).await?;
         if is_own && global_index(&known, name).is_none_or(|it| it.status != IndexStatus::Active) {
-            self.current_indexes(known, cx).await?;
+            self.current_indexes(known, IfSilent::Fail, cx).await?;
         }
         let prepare = |table: &Table| {
             let record = global_index(table, name).ok_or_else(|| no_such_index(name))?;

@@ -23,6 +23,7 @@ use crate::catalog::table::Table;
 use crate::context::{CallContext, Freshness};
 use crate::routing::{Attempt, PartitionCall, Retries, answer_of, other_answer};
 use crate::serve::local::write_outcome;
+use crate::serve::records::lookup::IfSilent;
 use crate::serve::{Service, in_one_turn};
 
 /// The result of writing one partition's part of a batch.
@@ -129,7 +130,7 @@ impl Service {
             let (table, prepared) = self.prepare_for_schema(name, cx, prepare).await?;
             if cx.target.is_none() && self.check_indexes(name, &table, &prepared, cx).await.is_err()
             {
-                let current = self.current_table(table.clone(), cx).await?;
+                let current = self.current_table(table.clone(), IfSilent::UseKnown, cx).await?;
                 self.check_indexes(name, &current, &prepared, cx).await?;
             }
             let writes = prepared.into_iter().map(|it| (it.key.hash(), it));

@@ -22,6 +22,7 @@ use crate::catalog::table::Table;
 use crate::catalog::table_cache::CachedTable;
 use crate::context::CallContext;
 use crate::context::Caller;
+use crate::errors::unavailable;
 use crate::serve::Service;
 
 /// How long the catalog may take to refresh a cached record.
@@ -29,6 +30,16 @@ const REFRESH_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// How long the catalog may take to confirm a record before a request is refused because of it.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// What a lookup does if the catalog does not answer.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum IfSilent {
+    /// Uses a record that may be outdated.
+    UseKnown,
+    /// Fails with `Unavailable`. Clients do not retry the answer that a shard or an index is
+    /// missing, so it must not come from a record that may be older than they are.
+    Fail,
+}
 
 /// The error for a table that does not exist or does not accept requests.
 pub(in crate::serve) fn no_table() -> Error {
@@ -94,18 +105,19 @@ impl Service {
                 && (cx.target.is_some() || matches!(cx.caller, Caller::Background));
             if table.record.is_open() || is_import { prepare(table) } else { Err(no_table()) }
         };
-        self.prepare_with(self.table_for(name, cx).await?, cx, if_open).await
+        let known = self.table_for(name, cx).await?;
+        self.prepare_with(known, IfSilent::UseKnown, cx, if_open).await
     }
 
     /// Like `prepare_for_table`, but also accepts a table that is closed to clients' reads and
-    /// writes.
+    /// writes. Returns an error of `prepare` only if the catalog has confirmed the record.
     pub async fn prepare_for_any_table<T>(
         &self,
         name: &str,
         cx: &CallContext,
         prepare: impl Fn(&Table) -> Result<T>,
     ) -> Result<(Arc<Table>, T)> {
-        self.prepare_with(self.table(name, cx).await?, cx, prepare).await
+        self.prepare_with(self.table(name, cx).await?, IfSilent::Fail, cx, prepare).await
     }
 
     /// Calls `prepare` on a table. If it fails, calls it again on the current record, because the
@@ -113,32 +125,37 @@ impl Service {
     async fn prepare_with<T>(
         &self,
         known: Arc<Table>,
+        if_silent: IfSilent,
         cx: &CallContext,
         prepare: impl Fn(&Table) -> Result<T>,
     ) -> Result<(Arc<Table>, T)> {
         if let Ok(prepared) = prepare(&known) {
             return Ok((known, prepared));
         }
-        let table = self.current_table(known, cx).await?;
+        let table = self.current_table(known, if_silent, cx).await?;
         let prepared = prepare(&table)?;
         Ok((table, prepared))
     }
 
     /// Fetches a table's record again. Call this before a request is refused because of `known`.
-    /// Returns `known` if the catalog does not answer.
     ///
     /// # Errors
-    /// `ResourceNotFoundException`.
+    /// `ResourceNotFoundException`, or `Unavailable` with [`IfSilent::Fail`].
     pub(crate) async fn current_table(
         &self,
         known: Arc<Table>,
+        if_silent: IfSilent,
         cx: &CallContext,
     ) -> Result<Arc<Table>> {
         if known.record.id == CATALOG_TABLE {
             return Ok(known);
         }
-        let timeout = CONFIRM_TIMEOUT.min(cx.left(self.clock.monotonic_ns()) / 4);
-        self.fetch_table(&known.record.name, Some(&known), timeout, cx).await
+        let left = cx.left(self.clock.monotonic_ns());
+        let timeout = match if_silent {
+            IfSilent::UseKnown => CONFIRM_TIMEOUT.min(left / 4),
+            IfSilent::Fail => (CONFIRM_TIMEOUT + self.router.read_allowance()).min(left / 2),
+        };
+        self.fetch_table(&known.record.name, Some(&known), if_silent, timeout, cx).await
     }
 
     /// Returns a table that accepts requests.
@@ -162,7 +179,7 @@ impl Service {
             }
             CachedTable::Missing => (left / 2, None),
         };
-        self.fetch_table(name, cached.as_ref(), timeout, cx).await
+        self.fetch_table(name, cached.as_ref(), IfSilent::UseKnown, timeout, cx).await
     }
 
     /// Refreshes a record in the background just before it is stale, so that the requests of a busy
@@ -179,7 +196,8 @@ impl Service {
         {
             let (table, cx) = (table.clone(), self.background_context(timeout));
             self.executor.spawn(Box::pin(async move {
-                drop(service.fetch_table(&table.record.name, Some(&table), timeout, &cx).await);
+                let name = &table.record.name;
+                drop(service.fetch_table(name, Some(&table), IfSilent::Fail, timeout, &cx).await);
             }));
         }
     }
@@ -193,14 +211,14 @@ impl Service {
             && !self.router.read_allowance().is_zero()
     }
 
-    /// Reads a table from the catalog, and caches it. Returns `cached` if that takes more than
-    /// `timeout`. The future is boxed here, so that requests which find their table cached do not
-    /// pay for it.
+    /// Reads a table from the catalog within `timeout`, and caches it. The future is boxed here, so
+    /// that requests which find their table cached do not pay for it.
     #[inline(never)]
     fn fetch_table<'a>(
         &'a self,
         name: &'a str,
         cached: Option<&'a Arc<Table>>,
+        if_silent: IfSilent,
         timeout: Duration,
         cx: &'a CallContext,
     ) -> BoxFuture<'a, Result<Arc<Table>>> {
@@ -209,6 +227,11 @@ impl Service {
             let lookup = cx.for_at_most(timeout, self.clock.monotonic_ns());
             let mut record = match self.refreshed_record(name, cached, &lookup).await {
                 Ok(record) => record,
+                Err(_) if if_silent == IfSilent::Fail => {
+                    return Err(unavailable(
+                        "The table may have changed, and the catalog does not answer: try again",
+                    ));
+                }
                 Err(error) => match cached {
                     Some(table) => return Ok(self.with_splits(table.clone(), cx)),
                     None => Some(self.table_record_here(name).ok_or(error)?),
