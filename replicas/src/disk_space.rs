@@ -65,6 +65,8 @@ const SMALL_WRITE_BYTES: u64 = 256 << 10;
 const SPARE: &str = "spare";
 /// The name of the temporary file that tests whether `min_free` bytes can be allocated.
 const TRIAL: &str = "trial";
+/// The same for [`SMALL_WRITE_BYTES`].
+const SMALL_TRIAL: &str = "trial-small";
 
 /// The resource that is full on a node, ordered by severity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -223,6 +225,8 @@ impl DiskSpace {
         let has_no_space = |dir: &PathBuf| {
             (self.free_bytes)(dir).is_ok_and(|free| free < SMALL_WRITE_BYTES)
                 && !dir.join(SPARE).exists()
+                // The file system may reserve space for root, which does not count as free.
+                && !self.can_allocate(&dir.join(SMALL_TRIAL), SMALL_WRITE_BYTES)
         };
         !self.has_room_to_open()
             && (self.is_waited_for.load(Ordering::Relaxed)
@@ -336,16 +340,20 @@ impl DiskSpace {
 
     /// Tests whether a file of `min_free` bytes can be allocated.
     fn can_allocate_min_free(&self, dir: &Path) -> bool {
-        let path = dir.join(TRIAL);
-        let allocated = (self.allocate)(&path, self.min_free);
-        let _ = fs::remove_file(&path);
+        let is_possible = self.can_allocate(&dir.join(TRIAL), self.min_free);
+        self.needs_quota_check.store(!is_possible, Ordering::Relaxed);
+        is_possible
+    }
+
+    /// Allocates a temporary file.
+    fn can_allocate(&self, path: &Path, bytes: u64) -> bool {
+        let allocated = (self.allocate)(path, bytes);
+        let _ = fs::remove_file(path);
         // Only "disk full" and "quota exceeded" count as full. Other errors mean that the file
         // system cannot preallocate.
-        let is_full = allocated.is_err_and(|error| {
+        !allocated.is_err_and(|error| {
             matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded)
-        });
-        self.needs_quota_check.store(is_full, Ordering::Relaxed);
-        !is_full
+        })
     }
 
     /// The free bytes at the last measurement, or `None` if nothing is stored on disk.

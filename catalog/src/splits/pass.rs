@@ -112,8 +112,9 @@ impl<'a, C: Cluster, P: Parents> SplitPass<'a, C, P> {
             let other = choices.iter().find_map(|it| busy.get(&self.leader(table, it.parent)?))?;
             Some((table.id, other.name.clone()))
         };
-        let idle = tables.iter().filter(|table| table.lineage.state.reservations.is_empty());
-        idle.filter_map(awaited).collect()
+        let may_wait =
+            |it: &&TableRecord| !busy.is_empty() && it.lineage.state.reservations.is_empty();
+        tables.iter().filter(may_wait).filter_map(awaited).collect()
     }
 
     /// Takes the next steps for a table of any status, and updates `table`. Returns whether a

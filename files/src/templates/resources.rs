@@ -172,7 +172,7 @@ fn fallbacks(
     add(if kind == SIMPLE_TABLE { "Globals" } else { "the settings in Replicas" }, &own)?;
     remove_limits(&mut own);
     add("the on-demand limits", &own)?;
-    // An invalid tag must not cost a table its protections.
+    // Of the computed properties, the protections go last.
     let mut computed = computed.to_vec();
     computed.sort_by_key(|name| (*name == "ResourcePolicy", *name == "DeletionProtectionEnabled"));
     for name in computed {

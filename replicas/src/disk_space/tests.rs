@@ -34,8 +34,10 @@ fn the_spare_file_is_there_until_it_is_needed() {
 #[test]
 fn a_disk_is_exhausted_only_if_no_write_can_be_applied() {
     let dir = tempfile::tempdir().expect("a directory");
+    let room = || DiskSpace::new(Some(dir.path().to_owned()), 256 << 20, Arc::new(RealClock));
+    assert!(!room().with_free_bytes(|_| Ok(0)).is_exhausted(), "root has reserved space");
     let is_exhausted = |free: u64, has_failed| {
-        let room = DiskSpace::new(Some(dir.path().to_owned()), 256 << 20, Arc::new(RealClock));
+        let room = DiskSpace { allocate: |_, _| Err(ErrorKind::StorageFull.into()), ..room() };
         room.note_waited_for(has_failed);
         room.with_free_bytes(move |_| Ok(free)).is_exhausted()
     };

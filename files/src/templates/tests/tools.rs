@@ -202,9 +202,14 @@ fn each_fallback_lacks_more_settings() {
         .replace("ALL}}]", "ALL}, WriteOnDemandThroughputSettings: {MaxWriteRequestUnits: 0}}]");
     let global = "Globals: {SimpleTable: {SSESpecification: {SSEEnabled: ''}, TableName: !Ref No}}
 Resources: {Users: {Type: AWS::Serverless::SimpleTable}}";
+    let computed = "Resources: {Users: {Type: AWS::DynamoDB::Table, Properties: {
+  KeySchema: [{AttributeName: id, KeyType: HASH}],
+  AttributeDefinitions: [{AttributeName: id, AttributeType: S}],
+  DeletionProtectionEnabled: !Sub 'true', TableClass: !Sub STANDARD}}}";
     for (text, parts) in [
         (tagged.as_str(), &["DeletionProtection", "OnDemandThroughput", "TableClass"][..]),
         (global, &["SSESpecification"][..]),
+        (computed, &["TableClass", "DeletionProtection"][..]),
     ] {
         let plan = parse(text, false, &Parameters::new()).expect("valid").expect("a template");
         let (mut before, fallbacks) = (&plan.tables[0].request, &plan.tables[0].fallbacks);

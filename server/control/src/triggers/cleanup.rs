@@ -43,6 +43,18 @@ pub struct CleanupMemory {
     ended: Option<Instant>,
 }
 
+impl CleanupMemory {
+    /// Starts the sweep again if a source has vanished.
+    fn update_sources(&mut self, owners: Owners) {
+        self.sources.retain(|it| !owners.triggers.contains_key(it));
+        if !self.sources.is_empty() {
+            self.deleted.extend(self.sources.drain(..));
+            (self.after, self.ended) = (None, None);
+        }
+        self.sources = owners.settled_sources();
+    }
+}
+
 /// The owners of the items in the table of failures.
 struct Owners {
     /// Each trigger by its source, with its table.
@@ -127,12 +139,7 @@ impl Job for FailureCleanupJob {
 
     async fn step(&self, (): (), memory: &mut CleanupMemory) -> Result<bool> {
         let Some(owners) = self.owners().await? else { return Ok(true) };
-        memory.sources.retain(|it| !owners.triggers.contains_key(it));
-        if !memory.sources.is_empty() {
-            memory.deleted.extend(memory.sources.drain(..));
-            (memory.after, memory.ended) = (None, None);
-        }
-        memory.sources = owners.settled_sources();
+        memory.update_sources(owners);
         let began = Instant::now();
         while memory.ended.is_none_or(|ended| ended.elapsed() >= SWEEP_PAUSE) {
             if began.elapsed() >= STEP_TIME {
@@ -251,7 +258,10 @@ mod tests {
         restoring.settings.filling = Some(Filling { job: String::new(), manifest: None });
         let tables = [("restoring", restoring), ("restored", table("notes", 2, 3))];
         let triggers = tables.map(|(source, it)| (source.to_owned(), (Arc::new(it), 0))).into();
-        assert_eq!(Owners { triggers, restored_ms: 150 }.settled_sources(), ["restored"]);
+        let mut memory = CleanupMemory::default();
+        memory.update_sources(Owners { triggers, restored_ms: 150 });
+        memory.update_sources(Owners { triggers: BTreeMap::new(), restored_ms: 150 });
+        assert_eq!(Vec::from_iter(memory.deleted), ["restored"]);
     }
 
     #[test]
