@@ -34,15 +34,12 @@
 //! # }
 //! ```
 
-pub mod blocking;
-mod embedded;
-#[cfg(feature = "server")]
-mod local;
-
-pub use embedded::{Database, OpenError, OpenOptions, in_memory, open};
-#[cfg(feature = "server")]
-pub use local::{LocalOptions, LocalServer, local};
 pub use stator_client::*;
+#[doc(inline)]
+pub use stator_embed::{Database, OpenError, OpenOptions, blocking, in_memory, open};
+#[cfg(feature = "server")]
+#[doc(inline)]
+pub use stator_embed::{LocalOptions, LocalServer, local};
 #[cfg(feature = "server")]
 pub use stator_server::config::TriggerSettings;
 #[cfg(feature = "server")]

@@ -1,9 +1,6 @@
 //! The program `stator`, which runs nodes and clusters, and has commands that use them.
 //! `stator --help` lists the commands.
 
-mod bench;
-mod cli;
-
 use std::process::ExitCode;
 
 use mimalloc::MiMalloc;
@@ -14,5 +11,6 @@ use mimalloc::MiMalloc;
 static ALLOCATOR: MiMalloc = MiMalloc;
 
 fn main() -> ExitCode {
-    cli::main()
+    // Each commit changes this text, and so rebuilds only this package.
+    stator_cli::main(env!("VERSION_AND_COMMIT"))
 }

@@ -2,7 +2,7 @@
 //! compares its counters with the results.
 
 #[expect(dead_code, reason = "only the benchmark sends some of the messages")]
-#[path = "../../src/bench/target/etcd/messages.rs"]
+#[path = "../../cli/bench/src/target/etcd/messages.rs"]
 mod messages;
 
 use std::collections::BTreeMap;

@@ -22,7 +22,7 @@ mod log;
 mod memory;
 mod one_writer;
 #[allow(dead_code, unused_imports)]
-#[path = "../../../src/bench/plot/mod.rs"]
+#[path = "../../../cli/bench/src/plot/mod.rs"]
 mod plot;
 mod query;
 mod report;

@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 from ..bench import Load, Sample
 from ..postgres import Postgres
 
-# The same orders as in src/bench/shop/order.rs.
+# The same orders as in cli/bench/src/shop/order.rs.
 ORDER_IDS = range(100, 150)
 SKUS = 20_000
 WORDS = (

@@ -20,7 +20,7 @@ const INTERNAL: [&str; 6] = [
 const OTHERS: [(&str, &str, &str); 16] = [
     ("Partitions in a cluster", "catalog/src/partitions", "CLUSTER_PARTITIONS_MAX"),
     ("Nodes in a cluster", "server/control/src/membership", "NODES_MAX"),
-    ("Nodes of `stator cluster`", "src/cli/cluster", "NODES_MAX"),
+    ("Nodes of `stator cluster`", "cli/src/cluster", "NODES_MAX"),
     ("Addresses in `--initial-nodes` or `--join`", "server/base/src/config", "NODES_MAX"),
     ("Origins in `--cors`", "server/base/src/config", "ORIGINS_MAX"),
     ("Size of a file of settings or access keys", "server/base/src/config", "FILE_BYTES_MAX"),
@@ -33,7 +33,7 @@ const OTHERS: [(&str, &str, &str); 16] = [
     ("Size of a request over HTTP", "model/src", "BATCH_BYTES_MAX"),
     ("Size of an item in Stator's encoding", "model/src", "LOGGED_WRITE_BYTES_MAX"),
     ("Size of the text of one item in a file for `stator load`", "files/src", "RECORD_BYTES_MAX"),
-    ("Columns of a CSV dump", "src/cli", "COLUMNS_MAX"),
+    ("Columns of a CSV dump", "cli/src", "COLUMNS_MAX"),
 ];
 
 /// Concatenates the Rust files in a directory and below it.

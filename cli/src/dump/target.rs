@@ -1,0 +1,202 @@
+//! The table that a load writes to.
+
+use std::collections::BTreeMap;
+
+use stator_client::{ErrorKind, GlobalIndex, TableDescription, TableStatus};
+use stator_files::dump::TableLayout;
+use stator_files::{Columns, Definition};
+use stator_model::error::ErrorCode;
+use stator_model::schema::{GlobalIndexDescription, KeyAttribute, KeySchema};
+use stator_model::value::AttributeType;
+
+use super::layout::{disable_splits, split_indexes};
+use crate::endpoints::Connection;
+use crate::output::{Failure, note};
+use crate::table::{describe, wait_until_deleted};
+
+/// Finds the table to load into, or creates it if `check` accepts its primary key. Also returns
+/// whether it is new.
+pub(super) async fn table_for(
+    connection: &Connection,
+    name: &str,
+    plan: &Plan,
+    check: impl Fn(&KeySchema) -> Result<(), Failure>,
+) -> Result<(TableDescription, bool), Failure> {
+    let client = &connection.client;
+    match client.describe_table().table_name(name).send().await {
+        // Do not load into a table that is being deleted. Wait until it is deleted, then create a
+        // new one.
+        Ok(found) if found.table.status == TableStatus::Deleting => {
+            note(format_args!("waiting until the old table {name} is deleted"));
+            wait_until_deleted(connection, name).await?;
+        }
+        Ok(found) => {
+            // Compare only the primary keys: the existing table may have different indexes.
+            let has_key = |schema: &KeySchema| {
+                schema.ordered_by(None) == found.table.key_schema.ordered_by(None)
+            };
+            if plan.schema.as_ref().is_none_or(has_key) {
+                let table = client.with_stored_indexes(found.table).await;
+                return Ok((table.map_err(|error| connection.failure(error))?, false));
+            }
+            return Err(Failure::refused(format!(
+                "the table {name} has another primary key than --key or the file. `stator table describe {name}` shows it; load into a \
+                 table with another name"
+            )));
+        }
+        Err(error) if error.is_resource_not_found() => {}
+        Err(error) => return Err(connection.failure(error)),
+    }
+    let Some(schema) = plan.schema.clone() else {
+        return Err(Failure::usage(format!(
+            "there is no table {name}. To create it, give its primary key, as in --key artist:S,song:S"
+        )));
+    };
+    // Check `--key` against the first item before creating the table, or a table with a misspelt
+    // key would block the next attempt.
+    if !plan.is_from_file {
+        check(&schema)?;
+    }
+    let mut request = client
+        .create_table()
+        .table_name(name)
+        .partition_key(schema.partition.name, schema.partition.key_type);
+    if let Some(partitions) = plan.partitions {
+        request = request.partitions(partitions);
+    }
+    if let Some(sort) = schema.sort {
+        request = request.sort_key(sort.name, sort.key_type);
+    }
+    for index in schema.local_indexes {
+        let (sort, projection) = (index.sort, index.projection);
+        request = request.local_index(index.name, sort.name, sort.key_type, projection);
+    }
+    let created = match &plan.layout.label {
+        None => request.send().await,
+        Some(label) => match request.clone().label(label).send().await {
+            Err(error) if lacks_label(&error) => {
+                note(format_args!(
+                    "WARNING: any node may store {name}, because it cannot get the dump's label \
+                     {label}: {}",
+                    error.message()
+                ));
+                request.send().await
+            }
+            created => created,
+        },
+    };
+    created.map_err(|error| connection.table_failure(error, name))?;
+    client.wait_until_active(name).await.map_err(|error| connection.failure(error))?;
+    if plan.layout.manual_splits {
+        disable_splits(connection, name, None).await;
+    }
+    Ok((describe(connection, name).await?, true))
+}
+
+/// Whether the cluster or the caller may still be able to create the table without its label.
+fn lacks_label(error: &stator_client::Error) -> bool {
+    error.code() == Some(ErrorCode::TooFewNodes)
+        || error.is_access_denied()
+        || matches!(error.kind(), ErrorKind::UnknownOperation | ErrorKind::Validation)
+}
+
+/// Fails if the name of a table has passed to a table with another id.
+pub(super) fn check_same(table: &TableDescription, id: u32) -> Result<(), Failure> {
+    match table.table_id == id {
+        true => Ok(()),
+        false => Err(Failure::refused(format!(
+            "the table {} was deleted and created again meanwhile, so items are missing",
+            table.table_name
+        ))),
+    }
+}
+
+/// The definition of the table to load into, from the files or from `--key`.
+#[derive(Default)]
+pub(super) struct Plan {
+    /// The primary key and the local indexes, if they are known.
+    schema: Option<KeySchema>,
+    /// The global indexes, and the stored forms of the vector indexes.
+    indexes: Vec<GlobalIndex>,
+    partitions: Option<u32>,
+    layout: TableLayout,
+    is_from_file: bool,
+}
+
+impl Plan {
+    /// `found` is the definition in the input, with the name of its file or folder.
+    pub(super) fn of(
+        found: Option<(String, Definition)>,
+        key: Option<&KeySchema>,
+    ) -> Result<Self, Failure> {
+        let Some((name, definition)) = found else {
+            return Ok(Self { schema: key.cloned(), ..Self::default() });
+        };
+        let Definition { schema, mut global_indexes, vector_indexes, partitions, layout, .. } =
+            definition;
+        if key.is_some_and(|key| *key != schema.ordered_by(None)) {
+            return Err(Failure::usage(format!(
+                "--key differs from the primary key in {name}. Leave out --key"
+            )));
+        }
+        for index in vector_indexes {
+            index
+                .validate()
+                .map_err(|why| Failure::refused(format!("{name}: {}", why.message())))?;
+            global_indexes.push(index.to_global(&schema));
+        }
+        let (schema, indexes) = (Some(schema), global_indexes);
+        Ok(Self { schema, indexes, partitions, layout, is_from_file: true })
+    }
+}
+
+/// The types of the keys, and those that the user has given.
+pub(super) fn columns(
+    table: &str,
+    schema: &KeySchema,
+    indexes: &[GlobalIndexDescription],
+    types: &BTreeMap<String, AttributeType>,
+) -> Result<Columns, Failure> {
+    let columns = Columns::of_table(schema, indexes);
+    let differs = |key: &&KeyAttribute| {
+        types.get(&key.name).is_some_and(|kind| *kind != key.key_type.attribute_type())
+    };
+    if let Some(key) = columns.index_keys.iter().find(differs) {
+        let kind = key.key_type.attribute_type().name();
+        return Err(Failure::usage(format!(
+            "--types: {} is a key of the table {table} or of an index, with type {kind}",
+            key.name
+        )));
+    }
+    Ok(Columns { types: types.clone(), ..columns })
+}
+
+/// Creates the file's indexes, one at a time. Call this after loading: an existing index
+/// would reject items whose index keys are invalid.
+pub(super) async fn add_indexes(
+    connection: &Connection,
+    table: &str,
+    Plan { indexes, layout, .. }: Plan,
+) -> Result<(), Failure> {
+    let client = &connection.client;
+    for index in indexes {
+        let known = client.with_stored_indexes(describe(connection, table).await?).await;
+        let known = known.map_err(|error| connection.failure(error))?.global_indexes;
+        let name = index.name.clone();
+        if !known.iter().any(|known| known.index.name == name) {
+            note(format_args!("creating the index {name}"));
+            let add = match index.to_vector() {
+                Some(index) => client.add_vector_index(table, index).send().await.map(drop),
+                None => {
+                    let update = client.update_table().table_name(table).add_global_index(index);
+                    update.send().await.map(drop)
+                }
+            };
+            add.map_err(|error| connection.failure(error))?;
+        }
+        let indexed = client.wait_until_indexed(table, &name).await;
+        indexed.map_err(|error| connection.failure(error))?;
+    }
+    split_indexes(connection, table, &layout).await;
+    Ok(())
+}

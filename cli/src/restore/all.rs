@@ -1,0 +1,258 @@
+//! `stator restore --all`: gives a new cluster the settings, keys and tables of a lost one, and backs
+//! the tables up again. A part that fails stops no other one, and a repeated run does what is left.
+
+use stator_client::api::{RecordedTable, RestoreStoredSettingsAnswer, StoredTable};
+use stator_model::sync::Mutex;
+
+use super::for_each_table;
+use super::stored::StoredRestore;
+use crate::backup;
+use crate::output::{Failure, counted, note, print_error, time};
+
+/// Why the settings are not all restored.
+enum SettingsFailure {
+    /// Only the strict zones are missing.
+    Zones(Failure),
+    /// Revocations may be missing, too.
+    Other(Failure),
+}
+
+impl StoredRestore<'_> {
+    pub(super) async fn all(&self) -> Result<(), Failure> {
+        // Revoked certificates must be out before the first item is in.
+        let settings = self.settings().await.map_err(|failure| match failure {
+            SettingsFailure::Zones(failure) => {
+                failure.and("Once the nodes allow it, run `stator admin zones strict`.")
+            }
+            SettingsFailure::Other(failure) => {
+                failure.report();
+                Failure::refused(
+                    "the settings, revocations and keys are not all restored, so revoked \
+                     certificates may be valid. --no-settings leaves them out",
+                )
+            }
+        });
+        match (self.all_tables().await, settings) {
+            (Err(tables), Err(settings)) => Err(settings.and(&tables.to_string())),
+            (tables, settings) => settings.and(tables),
+        }
+    }
+
+    async fn settings(&self) -> Result<(), SettingsFailure> {
+        let Self { connection, options, cluster, .. } = self;
+        let warn = |why: &str| {
+            note(format_args!(
+                "WARNING: {why}. Revoke certificates, create access keys, and set copies and \
+                 throughput again."
+            ));
+        };
+        if options.no_settings {
+            return Ok(());
+        } else if self.has_older_nodes() {
+            warn("an older node restores no settings");
+            return Ok(());
+        }
+        let are_absent = cluster.settings_ms.is_none() && cluster.problem.is_none();
+        if are_absent {
+            warn("the folder has no settings");
+        }
+        let request = connection.client.restore_stored_settings().store_url(&cluster.url);
+        let restored = match request.trusts_store(options.trust_store).send().await {
+            // A folder of version 0.1.2 needs only the permission to restore tables.
+            Err(error)
+                if are_absent && (error.is_access_denied() || error.is_unrecognized_client()) =>
+            {
+                note(format_args!("WARNING: cannot apply other folders' revocations: {error}"));
+                return Ok(());
+            }
+            Err(error) => return Err(SettingsFailure::Other(connection.backup_failure(error))),
+            Ok(restored) => restored,
+        };
+        if let Some(saved_ms) = cluster.settings_ms {
+            self.note_settings(&restored, saved_ms);
+        } else if restored.revocations > 0 {
+            let revocations = counted(restored.revocations, "revocation");
+            note(format_args!("restored {revocations} from other folders"));
+        }
+        let failure = Failure::refused(restored.problems.join("\n"));
+        match restored.problems.len() {
+            0 => Ok(()),
+            1 if restored.lacks_strict_zones => Err(SettingsFailure::Zones(failure)),
+            _ => Err(SettingsFailure::Other(failure)),
+        }
+    }
+
+    fn note_settings(&self, restored: &RestoreStoredSettingsAnswer, saved_ms: u64) {
+        let keys = counted(restored.keys, "access key");
+        let revocations = counted(restored.revocations, "revocation");
+        let is_trusted = restored.keeps_secrets || self.options.trust_store;
+        let settings =
+            if is_trusted && restored.problems.is_empty() { "the settings, " } else { "" };
+        note(format_args!("restored {settings}{keys} and {revocations} as of {}", time(saved_ms)));
+        if self.cluster.has_other_secret {
+            note(
+                "WARNING: this cluster does not have the other one's cluster.secret, so no access \
+                 key keeps its secret. `stator key rotate` gives a restored key a new one.",
+            );
+            note(
+                "WARNING: the stored revocations are not authenticated. Nodes with certificates \
+                 apply them anyway, but a writer of the store may have added or removed some.",
+            );
+        }
+    }
+
+    async fn all_tables(&self) -> Result<(), Failure> {
+        let mut tables = self.tables().await?;
+        tables.retain(|StoredTable { table_name, is_deleted, latest_ms, problem, .. }| {
+            // With a problem, the last moment may be before the deletion.
+            let is_later = |wanted_ms| wanted_ms >= *latest_ms && problem.is_none();
+            let is_gone = *is_deleted && self.options.to.is_none_or(is_later);
+            if is_gone {
+                let deleted = time(*latest_ms);
+                note(format_args!("skipping {table_name}, which was deleted at {deleted}"));
+            }
+            !is_gone
+        });
+        let is_complete = self.check_missing(&tables).await;
+        if tables.is_empty() {
+            return Err(Failure::refused("the store has no table to restore"));
+        }
+        let common_ms = self.choose_moment(&tables).await?;
+        tables.iter().for_each(|table| self.note_expiry(table));
+        // All tables are usable before the first one is copied again.
+        let restored = &Mutex::new(Vec::new());
+        let lock = || restored.lock();
+        let restores = tables.iter().map(|table| async move {
+            self.restore(table, &table.table_name, common_ms).await.map(|()| lock().push(table))
+        });
+        let result = for_each_table(self.bars, restores).await;
+        let restored = std::mem::take(&mut *lock());
+        let mut has_policies = Ok(());
+        for table in &restored {
+            if let Err(why) = self.add_withheld(&table.table_name).await {
+                print_error(&why.to_string());
+                has_policies = Err(Failure::refused(
+                    "not all policies and triggers are restored. --no-settings accepts that",
+                ));
+            }
+        }
+        let is_protected = self.protect_all(&restored).await;
+        self.note_regions(has_policies.is_ok());
+        result.and(is_complete).and(has_policies).and(is_protected)
+    }
+
+    /// Adds the policies and triggers that the restore of a table could not authenticate.
+    async fn add_withheld(&self, name: &str) -> Result<(), Failure> {
+        let described = self.connection.client.describe_restore().table_name(name).send().await;
+        if described.map_err(|error| self.connection.backup_failure(error))?.withheld.is_none() {
+            return Ok(());
+        }
+        let request = (self.connection.client.restore_stored_table())
+            .store_url(&self.cluster.url)
+            .allows_partial(self.options.partial)
+            .trusts_store(self.options.trust_store);
+        let answer = request.source_table_name(name).target_table_name(name).send().await;
+        let answer = answer.map_err(|error| self.connection.backup_failure(error))?;
+        answer.notes.iter().for_each(note);
+        let Some(why) = answer.withheld else { return Ok(()) };
+        let text = format!("{name} lacks its triggers, and its policies allow nothing: {why}");
+        if !self.options.no_settings {
+            return Err(Failure::refused(text));
+        }
+        note(format_args!("WARNING: {text}"));
+        Ok(())
+    }
+
+    /// Unless the restore `is_final`, a repeated one can still bring the triggers back.
+    fn note_regions(&self, is_final: bool) {
+        if is_final && !self.cluster.has_table_settings {
+            note(
+                "WARNING: the store does not list triggers, Kinesis destinations or other regions. \
+                 If the cluster had any, add them again.",
+            );
+        }
+        for region in &self.cluster.regions {
+            note(format_args!("To connect another region again: stator region add {region}"));
+        }
+    }
+
+    /// Names the tables of the lost cluster that the folder lacks. Fails if an older folder has one.
+    async fn check_missing(&self, stored: &[StoredTable]) -> Result<(), Failure> {
+        let mut result = Ok(());
+        for RecordedTable { table_name: name, restored_from, .. } in &self.cluster.tables {
+            if stored.iter().any(|table| table.table_name == *name)
+                || self.existing(name).await.is_some_and(|it| it.source.is_some())
+            {
+                continue;
+            }
+            let Some(older) = restored_from else {
+                note(format_args!("WARNING: {name} is lost: it had neither recovery nor a backup"));
+                continue;
+            };
+            print_error(&format!(
+                "{name} has no backup in this folder. For its state before the last restore, run \
+                 `stator restore {name} --as {name} --from {older}`"
+            ));
+            result = Err(Failure::refused("not all tables are restored"));
+        }
+        result
+    }
+
+    fn note_expiry(&self, table: &StoredTable) {
+        let (name, Some(by)) = (&table.table_name, &table.expires_by) else { return };
+        if self.options.no_expiry {
+            let hide = if table.hides_expired { " --hide" } else { "" };
+            note(format_args!(
+                "To turn expiry on again: stator table ttl {name} --by {by:?}{hide}"
+            ));
+        } else if !self.cluster.has_table_settings {
+            // Otherwise the nodes know the expiry of the restored moment.
+            self.warn_of_expiry(name);
+        }
+    }
+
+    /// Gives each table its recovery, or a first backup, in the new cluster's own folder.
+    async fn protect_all(&self, tables: &[&StoredTable]) -> Result<(), Failure> {
+        let mut result = Ok(());
+        if self.options.no_backups || self.has_older_nodes() {
+            note("WARNING: restored tables without recovery have no backup in this cluster.");
+            return result;
+        }
+        for table in tables {
+            let name = &table.table_name;
+            let Some(days) = table.recovery_days else {
+                // The table is whole without a new backup, so read access is enough to succeed.
+                if let Err(why) = backup::create_unless_present(self.connection, name).await {
+                    note(format_args!("WARNING: {name} has no backup in this cluster: {why}"));
+                }
+                continue;
+            };
+            if let Err(why) = self.ensure_recovery(name, days).await {
+                print_error(&format!("cannot turn on the recovery of {name}: {why}"));
+                result = Err(Failure::under_replicated(
+                    "the tables are restored, but not backed up again: give the nodes a \
+                     --backup-store that they can write, and repeat the command. --no-backups \
+                     leaves this step out",
+                ));
+            }
+        }
+        result
+    }
+
+    /// The nodes turn recovery on by themselves, unless their store fails at that time.
+    async fn ensure_recovery(&self, name: &str, days: u32) -> Result<(), Failure> {
+        let client = &self.connection.client;
+        let result = match client.describe_continuous_backups().table_name(name).send().await {
+            Ok(recovery) if recovery.recovery_days.is_none() => {
+                let request = client.update_continuous_backups().table_name(name).enabled(true);
+                request.recovery_days(days).send().await.map(drop)
+            }
+            Err(error) if error.is_access_denied() => {
+                note(format_args!("WARNING: cannot check the recovery of {name}: {error}"));
+                Ok(())
+            }
+            described => described.map(drop),
+        };
+        result.map_err(|error| self.connection.backup_failure(error))
+    }
+}

@@ -1,0 +1,63 @@
+//! `stator table truncate`.
+
+use stator_client::TableStatus;
+
+use super::{POLL_EVERY, describe, names};
+use crate::endpoints::{Connection, Endpoints};
+use crate::output::{Failure, Question, counted, note};
+
+/// Delete all items of tables, and keep their definitions
+///
+/// Requests for a table wait while it is truncated. A cluster refuses a table with deletion
+/// protection, other regions, a stream or point-in-time recovery.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Truncate {
+    /// Names of the tables
+    #[arg(value_name = "TABLE", required_unless_present = "all")]
+    tables: Vec<String>,
+
+    /// Truncate all tables
+    #[arg(long, conflicts_with = "tables")]
+    all: bool,
+
+    /// Truncate without asking
+    #[arg(long)]
+    yes: bool,
+
+    #[command(flatten)]
+    endpoints: Endpoints,
+}
+
+impl Truncate {
+    pub(super) async fn run(self) -> Result<(), Failure> {
+        let connection = self.endpoints.connect()?;
+        let tables = if self.all { names(&connection).await? } else { self.tables };
+        if !self.yes && !tables.is_empty() {
+            let mut items = 0;
+            for table in &tables {
+                items += describe(&connection, table).await?.item_count;
+            }
+            let text = format!("Delete the {} of {}?", counted(items, "item"), tables.join(", "));
+            Question { text, what: "to delete the items", declined: "nothing was deleted" }
+                .ask()?;
+        }
+        for table in &tables {
+            truncate(&connection, table).await?;
+            note(format_args!("truncated {table}"));
+        }
+        Ok(())
+    }
+}
+
+async fn truncate(connection: &Connection, table: &str) -> Result<(), Failure> {
+    let answer = connection.client.truncate_table().table_name(table).send().await;
+    if !answer.map_err(|error| connection.table_failure(error, table))?.is_complete {
+        note(format_args!(
+            "Waiting until the table {table} is empty. `stator status` shows whether all nodes are running."
+        ));
+        while describe(connection, table).await?.status == TableStatus::Creating {
+            tokio::time::sleep(POLL_EVERY).await;
+        }
+    }
+    Ok(())
+}
