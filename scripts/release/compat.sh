@@ -2,7 +2,7 @@
 # Compares the public Rust interfaces with those of released versions: scripts/release/compat.sh [COMMIT...]
 #
 # Checks each commit in tests/released, unless commits are given. From 0.1.3 on, it compares every library crate except the internal ones, which Cargo.toml pins with `=`.
-# Of those, it compares the modules that stator-server re-exports. For older versions, it compares stator-model, stator-proto, stator-client and stator-db. Hidden items do not count.
+# Of those, it compares stator-embed, and the modules that stator-server re-exports. For older versions, it compares stator-model, stator-proto, stator-client and stator-db. Hidden items do not count.
 # Installs cargo-semver-checks below target/tools the first time. Ends with 0 if programs written for the released versions still compile.
 set -euo pipefail
 if [[ ${1-} == --help ]]; then exec sed -n '2,/^set/s/^# \{0,1\}//p' "$0"; fi
@@ -33,11 +33,23 @@ only_internal_failures() {
     END { exit !(lints && !others) }' "$log" && echo "accepted: stator-server re-exports none of these"
 }
 
+# For the same reason, it would miss the items that stator-db re-exports from stator-embed, and that older versions define themselves.
+# So it gets a copy of the checkout, in which stator-db compiles the sources of stator-embed.
+merged=$PWD/target/semver-merged
+rm -rf "$merged"
+mkdir -p "$merged"
+git ls-files -z --cached --others --exclude-standard | tar --create --null --ignore-failed-read --files-from - | tar --extract --directory "$merged"
+awk '$0 == "path = \"src/lib.rs\"" { $0 = "path = \"embed/src/lib.rs\"" }
+  { print }
+  $0 == "[dependencies]" { for (n = split("stator-files stator-model futures tokio tracing", names); n; n--) print names[n] ".workspace = true" }' \
+  Cargo.toml >"$merged/Cargo.toml"
+
 # Prints the crates whose interface a commit has promised. Its own Cargo.toml decides, so a later pin exempts no crate.
 promised() {
   local manifest
   manifest=$(git show "$1:Cargo.toml") || return
   echo stator-db
+  if grep -q '^stator-embed = ' <<<"$manifest"; then echo stator-embed; fi
   if grep -q '^version = "0\.1\.[012]"$' <<<"$manifest"; then
     echo stator-model stator-proto stator-client
   else
@@ -50,7 +62,10 @@ failed=0
 for commit in "${@#tests/released/}"; do
   packages=$(promised "$commit")
   for package in $packages; do
-    CARGO_TERM_COLOR=never "$tools/bin/cargo-semver-checks" semver-checks --package "$package" --baseline-rev "$commit" --release-type minor 2>&1 |
+    root=$PWD
+    if [[ $package == stator-db ]]; then root=$merged; fi
+    CARGO_TERM_COLOR=never "$tools/bin/cargo-semver-checks" semver-checks --manifest-path "$root/Cargo.toml" \
+      --package "$package" --baseline-rev "$commit" --release-type minor 2>&1 |
       tee "$log" || only_known_failures || only_internal_failures "$package" || failed=1
   done
 done
