@@ -39,6 +39,17 @@ pub use self::triggers::{TRIGGER_LAG_MS, trigger_problems, trigger_report};
 #[doc(hidden)]
 pub use self::work::{SCHEDULED_BACKUP, work_state_name};
 
+/// Whether this program was built for a short build time instead of speed, as without `--release`.
+pub const IS_UNOPTIMIZED: bool = cfg!(unoptimized);
+
+/// The warning that `subject`, such as `this node`, is an unoptimized build.
+#[must_use]
+pub fn unoptimized(subject: &str) -> String {
+    format!(
+        "{subject} is an unoptimized build, and much slower: for measurements and production, build with `cargo build --release`"
+    )
+}
+
 /// How urgent a finding is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]

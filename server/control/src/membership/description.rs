@@ -158,6 +158,7 @@ pub async fn describe_state(
         removed_nodes,
         partitions,
         partition_count: u32::try_from(partition_count).unwrap_or(u32::MAX),
+        is_unoptimized: stator_server_data::advice::IS_UNOPTIMIZED,
         clocks_disagree: !clocks.is_agreed,
         copies: Some(count_copies(cluster)),
         strict_zones: cluster.records.as_ref().is_ok_and(|it| it.strict_zones),
