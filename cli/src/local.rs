@@ -12,7 +12,7 @@ use stator_server::config::{ByteSize, LogFormat, TriggerSettings};
 use stator_server::telemetry;
 
 pub(super) use self::dynamodb_local::translate_arguments;
-use super::output::{Failure, note, print_status};
+use super::output::{Failure, note, note_own_build, print_status};
 use super::serve::{ReadyLine, STOP_TIMEOUT, raise_open_files};
 use super::stop::Stop;
 use super::{aws, number};
@@ -223,6 +223,7 @@ pub(crate) async fn run(local: Local) -> Result<(), Failure> {
     let server = local.options().start().await.map_err(Failure::refused)?;
     let (endpoint, admin) = (server.endpoint(), server.admin_endpoint());
     local.differences(endpoint).iter().for_each(note);
+    note_own_build();
     if local.json {
         let (endpoint, admin) = (endpoint.to_owned(), admin.map(str::to_owned));
         let line = ReadyLine {

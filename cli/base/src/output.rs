@@ -10,6 +10,7 @@ use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 use serde_json::Value;
 use stator_client::Item;
 use stator_files::grid;
+use stator_server_base::advice::{IS_UNOPTIMIZED, unoptimized};
 pub use stator_server_base::advice::{counted, time};
 
 use super::stop::StopSource;
@@ -193,6 +194,18 @@ pub fn print_error(text: &str) {
 /// Prints a note on standard error, so that it does not mix with the answer.
 pub fn note(text: impl fmt::Display) {
     let _ = writeln!(io::stderr().lock(), "{text}");
+}
+
+/// Warns that `subject`, such as `the node`, is an unoptimized build.
+pub fn note_unoptimized(subject: &str) {
+    note(format_args!("WARNING: {}", unoptimized(subject)));
+}
+
+/// Warns if this program is an unoptimized build.
+pub fn note_own_build() {
+    if IS_UNOPTIMIZED {
+        note_unoptimized("this program");
+    }
 }
 
 /// Waits for `work`. If that takes longer than `delay`, takes the `text` and prints it as a note,

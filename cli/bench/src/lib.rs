@@ -44,7 +44,7 @@ use std::time::Duration;
 
 use futures::future::LocalBoxFuture;
 use indicatif::ProgressBar;
-use stator_cli_base::output::{Failure, note, print};
+use stator_cli_base::output::{Failure, note, note_own_build, note_unoptimized, print};
 
 pub use self::options::Bench;
 use self::options::Settings;
@@ -72,6 +72,10 @@ pub fn echo(echo: Echo) -> LocalBoxFuture<'static, Result<(), Failure>> {
 
 async fn measure(settings: &Settings, bench_version: &'static str) -> Result<(), Failure> {
     let target = Target::open(settings).await?;
+    note_own_build();
+    if target.is_unoptimized {
+        note_unoptimized("the measured node");
+    }
     // It is drawn only on a terminal.
     let progress = ProgressBar::new_spinner();
     progress.enable_steady_tick(Duration::from_millis(200));

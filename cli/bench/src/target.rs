@@ -61,13 +61,15 @@ pub(super) struct Target {
     callers: Vec<Caller>,
     /// The version of the database, and other information about it.
     pub(super) version: String,
+    /// Whether a node has reported that it is an unoptimized build.
+    pub(super) is_unoptimized: bool,
     echo: Option<EchoProcess>,
     embedded: Option<Embedded>,
 }
 
 impl Target {
     const fn new(callers: Vec<Caller>, version: String) -> Self {
-        Self { callers, version, echo: None, embedded: None }
+        Self { callers, version, is_unoptimized: false, echo: None, embedded: None }
     }
 
     /// Connects to the database or opens it, and creates the table if it does not exist.

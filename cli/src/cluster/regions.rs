@@ -22,7 +22,7 @@ use super::child::{SINGLE_NODE_VARIABLES, remove_variables};
 use super::plan::BASE_PORT_DEFAULT;
 use super::record::{Record, replace};
 use super::{Cluster, local, secure, zones};
-use crate::output::{Failure, print_error, print_status};
+use crate::output::{Failure, note_own_build, print_error, print_status};
 use crate::stop::Stop;
 
 /// The distance between the base ports of two regions. It fits the maximum of 15 nodes, whose ports
@@ -152,6 +152,7 @@ pub(super) async fn run(dir: &Path, options: Cluster, mut stop: Stop) -> Result<
     };
     let mut result = started.map(drop);
     if result.is_ok() && regions.len() == options.regions.len() {
+        note_own_build();
         announce(dir, &regions, options.json);
         let ended = regions.iter_mut().map(|region| Box::pin(region.process.wait()));
         result = tokio::select! {

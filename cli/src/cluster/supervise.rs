@@ -17,7 +17,7 @@ use super::restart::{Event, keep_running};
 use super::start::{Start, advice};
 use super::{Cluster, local, ports, secure, zones};
 use crate::endpoints::CLUSTER_DIR;
-use crate::output::{Failure, note, print_status};
+use crate::output::{Failure, note, note_own_build, print_status};
 use crate::stop::Stop;
 use crate::{aws, serve};
 
@@ -100,6 +100,10 @@ pub(super) async fn run(plan: Plan, options: &Cluster, mut stop: Stop) -> Result
     if let Ok(Some(running)) = &result {
         supervisor.running.retain(|number| running.contains(number));
         begin.send_replace(true);
+        // The supervisor of all regions warns once for them.
+        if !options.parent_pipe {
+            note_own_build();
+        }
         shared.announce();
         result = loop {
             tokio::select! {

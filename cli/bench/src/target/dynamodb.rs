@@ -57,9 +57,14 @@ struct Shared {
 /// Creates the table, or uses an existing one.
 pub(super) async fn connect(settings: &Settings) -> Result<Target, Failure> {
     let callers = callers(&settings.endpoints, settings)?;
-    create_table(callers[0].clone(), settings).await?;
+    let mut first = callers[0].clone();
+    create_table(&mut first, settings).await?;
+    // Send no gRPC to other databases.
+    let is_stator = first.connection.is_some_and(|connection| connection.is_stator());
+    let is_unoptimized = is_stator && records::reports_unoptimized(settings).await;
     let version = format!("DynamoDB API, endpoints: {}", callers.len());
-    Ok(Target::new(callers.into_iter().map(Caller::Dynamodb).collect(), version))
+    let callers = callers.into_iter().map(Caller::Dynamodb).collect();
+    Ok(Target { is_unoptimized, ..Target::new(callers, version) })
 }
 
 /// Creates a handle for each endpoint, and sends no request.
@@ -81,7 +86,7 @@ pub(super) fn callers(
     Ok(hosts.into_iter().map(|host| DynamodbCaller::new(shared.clone(), host)).collect())
 }
 
-async fn create_table(mut caller: DynamodbCaller, settings: &Settings) -> Result<(), Failure> {
+async fn create_table(caller: &mut DynamodbCaller, settings: &Settings) -> Result<(), Failure> {
     let table = &settings.table;
     let create = table_definition(settings);
     let describe = json!({"TableName": table});

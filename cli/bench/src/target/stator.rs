@@ -54,7 +54,9 @@ pub(super) async fn connect(settings: &Settings) -> Result<Target, Failure> {
         .lanes(!settings.grpc_only)
         .build()
         .map_err(Failure::usage)?;
-    let version = match transport.describe_cluster().await.map_err(stator_client::Error::from) {
+    let described = transport.describe_cluster().await.map_err(stator_client::Error::from);
+    let is_unoptimized = described.as_ref().is_ok_and(|cluster| cluster.is_unoptimized);
+    let version = match described {
         Ok(cluster) => {
             // List all distinct versions, because nodes can differ during a rolling upgrade.
             let versions = BTreeSet::from_iter(cluster.nodes.iter().map(|it| it.version.as_str()));
@@ -65,7 +67,16 @@ pub(super) async fn connect(settings: &Settings) -> Result<Target, Failure> {
         Err(error) if error.is_unrecognized_client() => return Err(Failure::refused(error)),
         Err(error) => return Err(Failure::unavailable(error)),
     };
-    with_table(Client::builder(transport).timeout(TIMEOUT).build(), settings, &version).await
+    let client = Client::builder(transport).timeout(TIMEOUT).build();
+    Ok(Target { is_unoptimized, ..with_table(client, settings, &version).await? })
+}
+
+/// Whether a node reports over gRPC that it is an unoptimized build. False without an answer.
+pub(super) async fn reports_unoptimized(settings: &Settings) -> bool {
+    let Ok(builder) = settings.credentials.transport() else { return false };
+    let endpoints = settings.endpoints.iter().cloned();
+    let Ok(transport) = builder.endpoints(endpoints).lanes(false).build() else { return false };
+    transport.describe_cluster().await.is_ok_and(|cluster| cluster.is_unoptimized)
 }
 
 /// Opens an embedded database, in a temporary directory unless one is given.

@@ -23,6 +23,7 @@ pub(super) struct Connection<S> {
     received: BytesMut,
     /// Whether the last answer was complete, and the server keeps the connection open.
     is_reusable: bool,
+    is_stator: bool,
 }
 
 /// The status line and the headers of an answer.
@@ -33,11 +34,17 @@ struct Head {
     content_length: Option<usize>,
     is_chunked: bool,
     closes: bool,
+    is_stator: bool,
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     pub(super) fn new(socket: S) -> Self {
-        Self { socket, received: BytesMut::new(), is_reusable: true }
+        Self { socket, received: BytesMut::new(), is_reusable: true, is_stator: false }
+    }
+
+    /// Whether the last answer named Stator as its server.
+    pub(super) const fn is_stator(&self) -> bool {
+        self.is_stator
     }
 
     /// Whether the next request needs a new connection. A server may close an idle one at any time.
@@ -57,6 +64,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             }
         };
         self.received.advance(head.bytes);
+        self.is_stator = head.is_stator;
         let body = match head.content_length {
             _ if head.is_chunked => self.take_chunks().await?,
             Some(length) => self.take(length).await?,
@@ -139,6 +147,8 @@ fn parse_head(received: &[u8]) -> io::Result<Option<Head>> {
             head.is_chunked = value.eq_ignore_ascii_case(b"chunked");
         } else if name.eq_ignore_ascii_case("connection") {
             head.closes |= value.eq_ignore_ascii_case(b"close");
+        } else if name.eq_ignore_ascii_case("server") {
+            head.is_stator = value == b"Stator";
         }
     }
     Ok(Some(head))

@@ -25,6 +25,17 @@ async fn an_answer_may_arrive_in_any_parts() {
 }
 
 #[tokio::test]
+async fn only_a_node_is_taken_for_stator() {
+    for (header, is_stator) in [("server: Stator", true), ("Server: Jetty", false), ("a: b", false)]
+    {
+        let answer = format!("HTTP/1.1 200 OK\r\n{header}\r\n\r\n");
+        let mut connection = Connection::new(tokio::io::join(answer.as_bytes(), tokio::io::sink()));
+        connection.exchange(b"request").await.expect("an answer");
+        assert_eq!(connection.is_stator(), is_stator, "{header}");
+    }
+}
+
+#[tokio::test]
 async fn a_truncated_answer_fails_and_a_damaged_one_does_not_panic() {
     let mut rng = Rng::new(1, 0);
     for answer in [PLAIN, CHUNKED].map(str::as_bytes) {
