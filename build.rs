@@ -13,6 +13,8 @@ fn main() {
     };
     // Not `STATOR_...`: `cargo run` hands it on to the program, for which those are settings.
     println!("cargo::rustc-env=VERSION_AND_COMMIT={version}");
+    // The tests compare it with what the program reports.
+    println!("cargo::rustc-env=BUILD_OPT_LEVEL={}", env::var("OPT_LEVEL").unwrap_or_default());
 }
 
 fn commit() -> Option<String> {

@@ -48,7 +48,8 @@ fn it_takes_the_command_line_of_dynamodb_local_and_writes_no_file() {
     assert_eq!(std::fs::read_dir(dir.path()).expect("a directory").count(), 0);
     let (code, stderr) = server.terminate();
     assert_eq!(code, Some(0));
-    assert!(stderr.contains("ignoring -jar") && stderr.lines().count() == 2, "{stderr}");
+    let notes = stderr.lines().filter(|line| !line.contains("unoptimized build")).count();
+    assert!(stderr.contains("ignoring -jar") && notes == 2, "{stderr}");
     assert!(stderr.contains("add `--host 0.0.0.0`"), "{stderr}");
 }
 

@@ -85,4 +85,6 @@ mod traces;
 #[cfg(feature = "cli")]
 mod triggers;
 #[cfg(feature = "cli")]
+mod unoptimized;
+#[cfg(feature = "cli")]
 mod vector_settings;
