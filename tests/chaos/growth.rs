@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures::TryStreamExt as _;
 use stator::{Client, Item};
 use stator_test_support::wait::Wait;
-use stator_test_support::workload::callers::TABLE;
+use stator_test_workload::callers::TABLE;
 use tokio::task::JoinHandle;
 
 use crate::bank::{connect, persist};

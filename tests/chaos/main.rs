@@ -47,9 +47,9 @@ use std::time::{Duration, Instant};
 
 use clap::Parser as _;
 use stator_test_support::keys;
-use stator_test_support::workload::call_log::CallLog;
-use stator_test_support::workload::callers::{self, Caller, Callers};
-use stator_test_support::workload::record;
+use stator_test_workload::call_log::CallLog;
+use stator_test_workload::callers::{self, Caller, Callers};
+use stator_test_workload::record;
 
 use crate::bank::Bank;
 use crate::cluster::Cluster;

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use rustix::process::Signal;
 use serde::Serialize;
-use stator_test_support::workload::call_log::CallLog;
+use stator_test_workload::call_log::CallLog;
 use tokio::time::{Instant, sleep_until};
 
 use crate::cluster::Cluster;

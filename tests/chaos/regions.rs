@@ -17,7 +17,7 @@ use stator_sim::rng::Rng;
 use stator_test_support::process::{PATIENCE, finish, program};
 use stator_test_support::relay::Way;
 use stator_test_support::wait::Wait;
-use stator_test_support::workload::call_log::CallLog;
+use stator_test_workload::call_log::CallLog;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, sleep_until};
 

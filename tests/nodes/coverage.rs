@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use stator_server::metrics::Metrics;
 use stator_sim::history::{Input, Output};
-use stator_test_support::workload::record::Record;
+use stator_test_workload::record::Record;
 
 use crate::http::FIRST_CALLER;
 

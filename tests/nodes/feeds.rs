@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use stator::{Client, GlobalIndex, KeyType};
-use stator_test_support::workload::callers::TABLE;
+use stator_test_workload::callers::TABLE;
 use tokio::time::sleep;
 
 use crate::cluster::{NODE_OF_OTHER_REGION, NODES, address};

@@ -29,9 +29,9 @@ use crate::http::HttpCallers;
 use crate::machine::World;
 use crate::splits;
 use stator_test_support::keys::key_per_partition;
-use stator_test_support::workload::call_log::CallLog;
-use stator_test_support::workload::callers::{Caller, Callers, TABLE};
-use stator_test_support::workload::record;
+use stator_test_workload::call_log::CallLog;
+use stator_test_workload::callers::{Caller, Callers, TABLE};
+use stator_test_workload::record;
 
 pub(crate) const INDEX: &str = "by_last";
 pub(crate) const PARTITIONS: u32 = 3;

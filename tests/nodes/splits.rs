@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use stator::Client;
 use stator_sim::rng::Rng;
-use stator_test_support::workload::callers::TABLE;
+use stator_test_workload::callers::TABLE;
 use tokio::time::sleep;
 
 use crate::FAULTS_MS;

@@ -22,7 +22,7 @@ use stator::{Client, GrpcTransport, Item};
 use stator_model::sync::Mutex;
 use stator_sim::rng::Rng;
 use stator_test_support::wait::Wait;
-use stator_test_support::workload::callers::TABLE;
+use stator_test_workload::callers::TABLE;
 use tokio::task::JoinHandle;
 
 use self::ledger::{ACCOUNTS, Account, Ledger, OPENING_BALANCE};

@@ -7,7 +7,7 @@ use std::time::Duration;
 use stator::request::transaction::TransactWriteItemsBuilder;
 use stator::{CancellationCode, Client, Error, ErrorKind, Item};
 use stator_sim::rng::Rng;
-use stator_test_support::workload::callers::TABLE;
+use stator_test_workload::callers::TABLE;
 
 use super::Shared;
 use super::ledger::{ACCOUNTS, Account, OPENING_BALANCE, Outcome, check_audit};

@@ -17,7 +17,7 @@ use std::time::Duration;
 use stator::Item;
 use stator_sim::rng::Rng;
 use stator_test_support::process::PATIENCE;
-use stator_test_support::workload::call_log::{CallLog, ITEMS, PartResult};
+use stator_test_workload::call_log::{CallLog, ITEMS, PartResult};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 

@@ -5,8 +5,8 @@ use stator::Item;
 use stator_proto::json::{item_to_dynamodb_json, value_to_dynamodb_json};
 use stator_sim::history::Input;
 use stator_sim::requests::{self, Write, id_of};
-use stator_test_support::workload::call_log::{Call, Part};
-use stator_test_support::workload::callers::TABLE;
+use stator_test_workload::call_log::{Call, Part};
+use stator_test_workload::callers::TABLE;
 
 /// Returns the operation and the body of a call. `keys` has the key of each part, and a put gets
 /// `pad` bytes of padding.

@@ -7,8 +7,8 @@ use stator::{EncodedItem, Item};
 use stator_proto::json::{item_from_dynamodb_json, value_to_dynamodb_json};
 use stator_sim::history::{Content, Input, Output};
 use stator_sim::requests::{content_of, output_of};
-use stator_test_support::workload::call_log::{Call, PartResult};
-use stator_test_support::workload::callers::TABLE;
+use stator_test_workload::call_log::{Call, PartResult};
+use stator_test_workload::callers::TABLE;
 
 /// The exceptions with which an overloaded node refuses a request.
 const THROTTLING: [&str; 3] =

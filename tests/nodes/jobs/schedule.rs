@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use stator_model::sync::Mutex;
-use stator_test_support::workload::callers::TABLE;
+use stator_test_workload::callers::TABLE;
 use tokio::time::sleep;
 
 use super::api::text_at;

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use stator::{Client, GlobalIndex, GrpcTransport, KeyType};
 use stator_model::api::ExportFormat;
 use stator_model::sync::Mutex;
-use stator_test_support::workload::callers::TABLE;
+use stator_test_workload::callers::TABLE;
 use tokio::time::sleep;
 
 use super::Faults;

@@ -8,8 +8,6 @@
 //! - [`secure`]: certificates, and signed requests.
 //! - [`small_disk`]: a file system that a test can fill.
 //! - [`keys`]: a key for each partition of a table.
-//! - `workload`: clients whose answers are checked. It is a feature, so that the tests of lower
-//!   crates need not build the client and the simulator.
 
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 
@@ -21,8 +19,6 @@ pub mod relay;
 pub mod secure;
 pub mod small_disk;
 pub mod wait;
-#[cfg(feature = "workload")]
-pub mod workload;
 
 /// A fixed text that the engine cannot compress, for tests that depend on the size of its files.
 #[must_use]

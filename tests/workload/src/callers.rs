@@ -18,10 +18,10 @@ use stator_client::{AttributeValue, Client, EncodedItem, Error, GrpcTransport, I
 use stator_sim::history::{Input, Output};
 use stator_sim::requests::{self, Write, content_of, id_of, output_of};
 use stator_sim::rng::Rng;
+use stator_test_support::wait::PATIENCE;
 use tokio::time::Instant;
 
-use super::call_log::{Call, CallLog, ITEMS, Part, PartResult};
-use crate::process::PATIENCE;
+use crate::call_log::{Call, CallLog, ITEMS, Part, PartResult};
 
 pub const TABLE: &str = "chaos";
 const CALLERS: usize = 8;

@@ -13,7 +13,7 @@ use stator_sim::requests::{self, last_after};
 use stator_sim::rng::Rng;
 use tokio::time::Instant;
 
-use super::record::Record;
+use crate::record::Record;
 
 pub const ITEMS: [&str; 3] = ["a", "b", "c"];
 /// The number of hot collections, which together receive half of all calls.

@@ -1,5 +1,8 @@
 //! Real clients that load a cluster under faults, and the check of their histories. The chaos tests
 //! and the simulation of whole nodes use them.
+//!
+//! This crate depends on the client and the simulator. It is apart from `stator-test-support`, so
+//! that a change in those does not rebuild the tests of lower crates.
 
 #![allow(missing_docs, reason = "only tests use these names")]
 
