@@ -92,18 +92,18 @@ impl Cluster {
         Self::start_in(None, dir, count).await
     }
 
-    /// The same with a small disk for each node. `None` if file systems cannot be mounted.
+    /// The same with a small disk for each node.
     ///
     /// # Errors
-    /// Which node is not ready.
+    /// File systems cannot be mounted, or a node is not ready.
     pub(crate) async fn start_on_small_disks(
         dir: &Path,
         count: usize,
         mib: u64,
-    ) -> Result<Option<Self>, String> {
+    ) -> Result<Self, String> {
         let disks: Option<Vec<_>> = (0..count).map(|_| SmallDisk::mount(mib)).collect();
-        let Some(disks) = disks else { return Ok(None) };
-        Self::start_with(None, dir, count, disks).await.map(Some)
+        let disks = disks.ok_or("cannot mount the disks of the nodes: run this as root")?;
+        Self::start_with(None, dir, count, disks).await
     }
 
     /// The same in a region.

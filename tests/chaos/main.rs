@@ -5,9 +5,9 @@
 //!           callers ──▶ history ──▶ at the end: all partitions serve, replicas are equal, all items are linearizable
 //! ```
 //!
-//! `cargo test` runs a fixed plan in half a minute. `scripts/check/chaos.sh` runs for an hour, with
-//! one random plan after another. It prints the seed of each plan, which reproduces it. See
-//! [`options::Long`].
+//! `cargo test` runs short scenarios as named tests: see `-- --list`. `scripts/check/chaos.sh` runs
+//! for an hour, with one random plan after another. It prints the seed of each plan, which reproduces
+//! it. See [`options::Long`].
 //!
 //! Each round has a directory, which is kept if the round fails. It contains `plan.jsonl`,
 //! `faults.jsonl` (what was actually done), `history.jsonl` (see [`record`]), and the logs and data
@@ -47,9 +47,11 @@ use std::time::{Duration, Instant};
 
 use clap::Parser as _;
 use stator_test_support::keys;
+use stator_test_support::small_disk::SmallDisk;
 use stator_test_workload::call_log::CallLog;
 use stator_test_workload::callers::{self, Caller, Callers};
 use stator_test_workload::record;
+use stator_test_workload::runner::{Completion, Runner, Trial, verdict};
 
 use crate::bank::Bank;
 use crate::cluster::Cluster;
@@ -89,35 +91,39 @@ async fn close_bank(bank: Option<Bank>, dir: &Path) -> Result<(), String> {
 type Running<'a> = Pin<Box<dyn Future<Output = Result<(), String>> + Send + 'a>>;
 type Scenario = for<'a> fn(&'a Path) -> Running<'a>;
 
+/// The only scenario that mounts file systems.
+const SERVING: &str = "every_node_serves_again";
 /// The scenarios of `cargo test`. The last one is a round with a fixed plan.
 const SCENARIOS: [(&str, Scenario); 9] = [
-    ("a follower without its leader", |dir| Box::pin(gray::a_follower_without_its_leader(dir))),
-    ("a leader without its followers", |dir| Box::pin(gray::a_leader_without_its_followers(dir))),
-    ("a paused leader", |dir| Box::pin(gray::a_paused_leader(dir))),
-    ("a leader with a slow disk", |dir| Box::pin(gray::a_leader_with_a_slow_disk(dir))),
-    ("every node serves again", |dir| Box::pin(serving::run(serving::Run::SHORT, dir))),
-    ("two regions", |dir| Box::pin(regions::round(0, regions::short(), dir))),
-    ("all founders are replaced", |dir| {
+    ("a_follower_without_its_leader", |dir| Box::pin(gray::a_follower_without_its_leader(dir))),
+    ("a_leader_without_its_followers", |dir| Box::pin(gray::a_leader_without_its_followers(dir))),
+    ("a_paused_leader", |dir| Box::pin(gray::a_paused_leader(dir))),
+    ("a_leader_with_a_slow_disk", |dir| Box::pin(gray::a_leader_with_a_slow_disk(dir))),
+    (SERVING, |dir| Box::pin(serving::run(serving::Run::SHORT, dir))),
+    ("two_regions", |dir| Box::pin(regions::round(0, regions::short(), dir))),
+    ("all_founders_are_replaced", |dir| {
         Box::pin(members::run(0, members::SHORT.to_vec(), Load::Bank, dir))
     }),
-    ("coordinators crash in a bank", |dir| Box::pin(crash_at_each_step(dir))),
-    ("a short round", |dir| Box::pin(round(3, 0, plan::short(), Load::Bank, dir))),
+    ("coordinators_crash_in_a_bank", |dir| Box::pin(crash_at_each_step(dir))),
+    ("a_short_round", |dir| Box::pin(round(3, 0, plan::short(), Load::Bank, dir))),
 ];
 
 fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
-    let is_sound = if arguments.first().is_some_and(|first| first == options::LONG) {
-        play_long(&Long::parse_from(arguments))
-    } else {
-        // `cargo test` passes options to all test programs. Only the names of tests matter here.
-        let names: Vec<_> = arguments.iter().filter(|name| !name.starts_with('-')).collect();
-        let is_wanted =
-            |name: &str| names.is_empty() || names.iter().any(|part| name.contains(*part));
-        let wanted = SCENARIOS.iter().filter(|(name, _)| is_wanted(name));
-        // Run all of them, even if one fails.
-        wanted.filter(|(name, scenario)| !play(name, None, scenario)).count() == 0
-    };
-    if is_sound { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    if arguments.first().is_none_or(|first| first != options::LONG) {
+        let tests = SCENARIOS.into_iter().map(|(name, scenario)| test(name, scenario));
+        return Runner::from_args().run(tests.collect());
+    }
+    if play_long(&Long::parse_from(arguments)) { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+}
+
+fn test(name: &'static str, scenario: Scenario) -> Trial {
+    Trial::ignorable_test(name, move || {
+        if name == SERVING && SmallDisk::mount(1).is_none() {
+            return Ok(Completion::ignored_with("it needs root to mount file systems"));
+        }
+        verdict(play(name, None, scenario)).map(|()| Completion::Completed)
+    })
 }
 
 /// Runs rounds until one fails or the time is over.

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Parser;
+use clap::builder::RangedU64ValueParser;
 use stator_sim::rng::Rng;
 
 use crate::members::{self, Departure};
@@ -32,7 +33,7 @@ pub(crate) struct Long {
     pub(crate) nodes: Option<u64>,
 
     /// Cause faults for this many seconds in each round
-    #[arg(long, default_value_t = 90)]
+    #[arg(long, default_value_t = 90, value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) seconds: u64,
 
     /// Cause only these kinds of faults [default: all]
@@ -60,7 +61,7 @@ pub(crate) struct Long {
     pub(crate) splits: bool,
 
     /// Replace this many nodes one after another in each round
-    #[arg(long, value_name = "COUNT", conflicts_with_all = ["nodes", "plan", "check", "regions", "serving", "seconds", "faults"])]
+    #[arg(long, value_name = "COUNT", value_parser = RangedU64ValueParser::<usize>::new().range(1..), conflicts_with_all = ["nodes", "plan", "check", "regions", "serving", "seconds", "faults"])]
     pub(crate) replace: Option<usize>,
 
     /// Let nodes leave only in these ways, with --replace [default: all in turn]

@@ -6,7 +6,8 @@
 //! partition within [`AGAIN`], and its replicas must be complete and current. The writers slow down
 //! after half of that time.
 //!
-//! The test is skipped if it cannot mount file systems in memory, which needs root.
+//! It mounts file systems in memory, which needs root. Otherwise `cargo test` ignores it, and a long
+//! run fails.
 
 use std::fmt;
 use std::path::Path;
@@ -103,9 +104,7 @@ impl Run {
 /// # Errors
 /// Which node does not serve in time, and after which fault.
 pub(crate) async fn run(run: Run, dir: &Path) -> Result<(), String> {
-    let Some(mut cluster) = Cluster::start_on_small_disks(dir, NODES, run.disk_mib).await? else {
-        return Ok(());
-    };
+    let mut cluster = Cluster::start_on_small_disks(dir, NODES, run.disk_mib).await?;
     let client = Client::connect(cluster.endpoints()).expect("endpoints");
     let create = client.create_table().table_name(TABLE).partition_key("id", KeyType::S);
     create.partitions(PARTITIONS).timeout(PATIENCE).send().await.map_err(|it| it.to_string())?;

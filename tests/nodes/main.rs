@@ -11,26 +11,13 @@
 //! operations on the disk. This one also runs the server around them: listeners, admission,
 //! routing, forwarding, membership, gRPC, lanes and DynamoDB's API over HTTP.
 //!
-//! `cargo test --workspace --test nodes` runs a few seeds. To run many, to see what one does, or to
-//! find [planted bugs](mutations):
+//! Each scenario is a named test with a few seeds: see `-- --list`. Numbers after a scenario select
+//! other seeds. [`commands`] lists these forms.
 //! ```text
-//! cargo test --workspace --profile sim --test nodes -- seeds 100 1100
-//! cargo test --workspace --profile sim --test nodes -- trace 7 FILE
-//! cargo test --workspace --profile sim --test nodes -- mutations
-//! cargo test --workspace --profile sim --test nodes -- losses 0 300
-//! cargo test --workspace --profile sim --test nodes -- routes
-//! cargo test --workspace --profile sim --test nodes -- feeds 0 100
-//! cargo test --workspace --profile sim --test nodes -- vectors 0 100
-//! cargo test --workspace --profile sim --test nodes -- triggers 0 100
+//! cargo test --workspace --test nodes -- zones
 //! cargo test --workspace --profile sim --test nodes -- zones 0 100
-//! cargo test --workspace --profile sim --test nodes -- jobs [FROM TO]
-//! cargo test --workspace --profile sim --test nodes -- jobs calls [NUMBER]   # each store call fails in a run of its own
-//! cargo test --workspace --profile sim --test nodes -- jobs mutations
-//! cargo test --workspace --profile sim --test nodes -- jobs splits
-//! cargo test --workspace --profile sim --test nodes -- jobs schedules 0 20
 //! ```
-//! The profile `sim` optimizes the code, and keeps its assertions. `jobs` and `losses` split their
-//! table from seed 1000000 on.
+//! The profile `sim` optimizes the code, and keeps its assertions.
 //!
 //! # Map
 //! [`machine`]: hosts and their time. [`network`]: sockets. [`storage`]: disks and engines. [`cluster`]: nodes and faults. [`process`]: one node. [`round`]: the clients, and what is
@@ -45,14 +32,18 @@
 //! [`vectors`]: searches after crashes, splits, moves and other events.
 //! [`triggers`]: the delivery of changes through such events.
 //! [`zones`]: distant zones, their loss, and the placement of replicas and leaders.
-//! [`scenario`] runs these nine.
+//! [`isolation`]: writes on a node that reaches no other one.
+//! [`mutations`]: the bugs planted in routing.
+//! [`scenario`] runs these ten.
 
 #![allow(clippy::print_stdout)]
 
 mod cluster;
+mod commands;
 mod coverage;
 mod feeds;
 mod http;
+mod isolation;
 mod jobs;
 mod losses;
 mod machine;
@@ -142,8 +133,11 @@ fn run(seed: u64, keeps_trace: bool) -> Outcome {
     Outcome { result, hash, trace, ms, coverage }
 }
 
-/// Calls `run` for each value in parallel, with one thread per processor.
+/// Calls `run` for each value in parallel, with one thread per processor. Panics if there is no
+/// value.
 fn on_all_processors<T: Send>(values: impl Iterator<Item = T> + Send, run: impl Fn(T) + Sync) {
+    let mut values = values.peekable();
+    assert!(values.peek().is_some(), "the arguments select nothing to run");
     let values = Mutex::new(values);
     let next = || values.lock().next();
     let threads = std::thread::available_parallelism().map_or(1, usize::from);
@@ -210,61 +204,19 @@ fn replay(seed: u64) -> bool {
     false
 }
 
+/// Runs a seed, and writes its trace to a file. Returns whether it passed.
+fn write_trace(seed: u64, file: &str) -> bool {
+    let outcome = run(seed, true);
+    std::fs::write(file, outcome.trace.join("\n")).expect("the file is written");
+    println!("{:?}", outcome.result);
+    outcome.result.is_ok()
+}
+
 fn main() -> ExitCode {
     let print = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
         PANIC.set(Some(panic.to_string()));
         print(panic);
     }));
-    // Ignore flags such as `--nocapture`, which `cargo test` passes to all test programs.
-    let arguments: Vec<String> =
-        std::env::args().skip(1).filter(|word| !word.starts_with('-')).collect();
-    let words: Vec<&str> = arguments.iter().map(String::as_str).collect();
-    let number = |text: &str| text.parse().expect("a seed is a number");
-    let is_good = match words[..] {
-        [] => {
-            run_seeds(SEEDS)
-                & replay(SEEDS.end)
-                & losses::run_seeds(losses::SEEDS.chain([losses::SEED_WITH_SPLITS]))
-                & jobs::run_seeds(jobs::SEEDS)
-                & jobs::run_split_archive()
-                & jobs::run_schedules(jobs::SEEDS)
-                & routes::run()
-                & unrecorded_split::run()
-                & outdated_record::run()
-                & feeds::run_seeds(feeds::SEEDS)
-                & vectors::run_seeds(vectors::SEEDS)
-                & triggers::run_seeds(triggers::SEEDS)
-                & zones::run_seeds(zones::SEEDS)
-        }
-        ["routes"] => routes::run(),
-        ["outdated_record"] => outdated_record::run(),
-        ["jobs"] => jobs::run_seeds(jobs::SEEDS),
-        ["jobs", "splits"] => jobs::run_split_archive(),
-        ["jobs", "schedules", from, to] => jobs::run_schedules(number(from)..number(to)),
-        ["jobs", "mutations"] => jobs::find_bugs(),
-        ["jobs", "calls"] => jobs::fail_each_call(0..usize::MAX),
-        ["jobs", "calls", call] => {
-            let call: usize = call.parse().expect("the number of a call");
-            jobs::fail_each_call(call..call + 1)
-        }
-        ["jobs", from, to] => jobs::run_seeds(number(from)..number(to)),
-        ["losses", from, to] => losses::run_seeds(number(from)..number(to)),
-        ["feeds", from, to] => feeds::run_seeds(number(from)..number(to)),
-        ["vectors", from, to] => vectors::run_seeds(number(from)..number(to)),
-        ["triggers", from, to] => triggers::run_seeds(number(from)..number(to)),
-        ["zones", from, to] => zones::run_seeds(number(from)..number(to)),
-        ["seeds", from, to] => run_seeds(number(from)..number(to)),
-        ["replay", seed] => replay(number(seed)),
-        ["trace", seed, file] => {
-            let outcome = run(number(seed), true);
-            std::fs::write(file, outcome.trace.join("\n")).expect("the file is written");
-            println!("{:?}", outcome.result);
-            outcome.result.is_ok()
-        }
-        ["mutations"] => mutations::find_all() & unrecorded_split::run() & jobs::find_bugs(),
-        // Treat other arguments as a name filter for another test program, and run nothing.
-        _ => true,
-    };
-    if is_good { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    commands::run()
 }

@@ -19,7 +19,7 @@ use crate::machine::World;
 use crate::round::{connect, within};
 use crate::scenario;
 
-const TABLE: &str = "counters";
+pub(crate) const TABLE: &str = "counters";
 /// Long enough to commit a write, and shorter than any timeout.
 const COMMIT_TIME: Duration = Duration::from_millis(150);
 
@@ -99,7 +99,7 @@ async fn increment(bug: PlantedBug, world: &World) -> Result<Increment, String> 
 }
 
 /// Creates a table with one partition, and returns the node that leads it.
-async fn create_table() -> Result<u8, String> {
+pub(crate) async fn create_table() -> Result<u8, String> {
     let text = |error: stator::Error| error.to_string();
     let (transport, client) = connect(&(1..=NODES).map(address).collect::<Vec<_>>())?;
     within("the table is created", async || {

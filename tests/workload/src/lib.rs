@@ -1,5 +1,5 @@
 //! Real clients that load a cluster under faults, and the check of their histories. The chaos tests
-//! and the simulation of whole nodes use them.
+//! and the simulation of whole nodes use them, and the [`runner`] of their tests.
 //!
 //! This crate depends on the client and the simulator. It is apart from `stator-test-support`, so
 //! that a change in those does not rebuild the tests of lower crates.
@@ -9,3 +9,4 @@
 pub mod call_log;
 pub mod callers;
 pub mod record;
+pub mod runner;

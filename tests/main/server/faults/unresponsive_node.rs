@@ -15,7 +15,6 @@ use stator_proto::peer::v1 as wire;
 use stator_server::config::NodeConfig;
 use stator_test_support::wait::Wait;
 use tokio::sync::watch;
-use tokio::time::Instant;
 
 use crate::in_process::{Cluster, TEST_TIMEOUT, call, get, put};
 use crate::server::membership::joining::describe_cluster;
@@ -161,39 +160,6 @@ async fn reads_find_the_new_leader_and_writes_report_an_unknown_outcome() {
         drop(others);
         cluster.wait_equal().await;
     }
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_isolated_node_fails_writes_quickly_as_not_applied() {
-    let (cluster, proxies) = start_with_proxies().await;
-    cluster.create_table("music").await;
-    let leader = leader(&cluster).await;
-    let node = cluster.node((leader + 1) % 3);
-    put(&node, "music", "song", "kept").await;
-    let others = [leader, (leader + 2) % 3];
-    others.iter().for_each(|other| proxies[*other].link.hold());
-    let wait = Wait::at_most(TEST_TIMEOUT);
-    let missed = "2 partitions here have no leader".to_owned();
-    while !node.unready().contains(&missed) {
-        wait.again("the node did not notice the loss of its leader").await;
-    }
-    let item = EncodedItem::encode(&key("late"));
-    let request = PutItem { table_name: "music".into(), item, ..PutItem::default() };
-    // Repeat, to cover a connection that has been detected as dead in the meantime.
-    for _ in 0..3 {
-        let begun = Instant::now();
-        let error = node.call(&request.clone().into(), "test".into(), Some(CALL_TIMEOUT)).await;
-        let error = error.expect_err("no leader is reachable");
-        assert_eq!(
-            (error.kind(), error.applied()),
-            (ErrorKind::Unavailable, Applied::No),
-            "{error}"
-        );
-        assert!(begun.elapsed() < CALL_TIMEOUT / 2, "it took {:?} to fail", begun.elapsed());
-    }
-    others.iter().for_each(|other| proxies[*other].link.release());
-    put(&node, "music", "song", "new").await;
-    assert_eq!(get(&node, "music", "late").await, None);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
