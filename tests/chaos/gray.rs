@@ -268,6 +268,18 @@ pub(crate) async fn a_leader_with_a_slow_disk(dir: &Path) -> Result<(), String> 
     let delay_ms = u64::try_from(SLOW.as_millis()).expect("small");
     register.cluster.set_faults(leader, |faults| faults.sync_delay_ms = delay_ms);
     register.write_until(leader, false).await?;
+    // A busy machine can delay writes too, but only the slow disk delays them every time.
+    let wait = Wait::start();
+    while let Err(why) = check_only_slow_node(&mut register, leader).await {
+        wait.try_again(why)?.await;
+    }
+    register.cluster.set_faults(leader, |faults| faults.sync_delay_ms = 0);
+    register.write_until(leader, true).await?;
+    Ok(())
+}
+
+/// Checks that most writes do not wait for the disk of `node`, and that only it is reported as slow.
+async fn check_only_slow_node(register: &mut Register, node: usize) -> Result<(), String> {
     let mut took = Vec::new();
     for _ in 0..9 {
         took.push(register.timed().await?);
@@ -279,10 +291,8 @@ pub(crate) async fn a_leader_with_a_slow_disk(dir: &Path) -> Result<(), String> 
     let report = register.transport.describe_cluster().await.map_err(|error| error.to_string())?;
     let slow = (0..).zip(&report.nodes).filter(|(_, node)| node.slow_disk);
     let slow: Vec<usize> = slow.map(|(place, _)| place).collect();
-    if slow != [leader] {
-        return Err(format!("the nodes {slow:?} are reported as slow, expected {leader}"));
+    if slow != [node] {
+        return Err(format!("the nodes {slow:?} are reported as slow, expected {node}"));
     }
-    register.cluster.set_faults(leader, |faults| faults.sync_delay_ms = 0);
-    register.write_until(leader, true).await?;
     Ok(())
 }

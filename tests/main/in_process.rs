@@ -13,6 +13,7 @@ use stator_server::{Node, ReplicaChecksum, Sockets};
 use stator_test_support::wait::{PATIENCE, Wait};
 use tempfile::TempDir;
 use tokio::time::timeout;
+use tracing::instrument::WithSubscriber as _;
 
 /// How long a call or the start of a node may take before a test fails.
 pub(crate) const TEST_TIMEOUT: Duration = Duration::from_secs(30);
@@ -25,16 +26,15 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
-    /// Starts `count` small nodes with a fast tick, configured by `set_up`. Waits until all are
-    /// ready.
+    /// Starts `count` small nodes with the product's timing, configured by `set_up`. Waits until
+    /// all are ready.
     pub(crate) async fn start(count: usize, set_up: impl Fn(&mut NodeConfig)) -> Self {
-        let mut common = NodeConfig {
+        let common = NodeConfig {
             admin_listen: Some(([127, 0, 0, 1], 0).into()),
             log_segment: ByteSize::mib(8),
             table_partitions: 1,
             ..small_node()
         };
-        common.timing.tick = Duration::from_millis(20);
         let directory = tempfile::tempdir().expect("a directory");
         Self::start_in(directory, &common, count, |_, config| set_up(config)).await
     }
@@ -161,6 +161,17 @@ impl Cluster {
     /// Shuts a node down gracefully. The test must hold no other `Arc` of it.
     pub(crate) async fn stop(&mut self, number: usize) {
         self.begin_shutdown(number).await.expect("without a panic");
+    }
+
+    /// Like [`Self::stop`], and fails if the node warns, as it does when it must cancel a task.
+    pub(crate) async fn stop_without_warnings(&mut self, number: usize) {
+        let node = self.nodes[number].take().expect("the node runs");
+        let node = Arc::into_inner(node).expect("no other reference to the node");
+        let log = tempfile::NamedTempFile::new().expect("a file");
+        let warnings = tracing_subscriber::fmt().with_max_level(tracing::Level::WARN);
+        let warnings = warnings.with_writer(log.reopen().expect("opened")).finish();
+        node.shutdown().with_subscriber(warnings).await;
+        assert_eq!(std::fs::read_to_string(log.path()).expect("read"), "");
     }
 
     /// Like [`Self::stop`], but hands over no leadership.

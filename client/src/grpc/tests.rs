@@ -13,9 +13,10 @@ use stator_model::api::*;
 use stator_model::key::{HASH_NAME, hash64, partition_prefix};
 use stator_model::{AttributeValue, EncodedItem, Item};
 use stator_proto::metadata::{DETAIL_BYTES_MAX, EXCEPTION, REQUEST_ID};
-use stator_test_support::wait::Wait;
+use stator_test_support::wait::{PATIENCE, Wait};
 use tokio::io::AsyncReadExt as _;
 use tokio::net::TcpListener;
+use tokio::time;
 use tonic::Status;
 
 use self::fake::{Fake, Reply, answers, table};
@@ -116,9 +117,9 @@ async fn two_nodes() -> (Arc<Fake>, Arc<Fake>, GrpcTransport) {
     (one, two, transport)
 }
 
-/// Polls until `what` returns true. Panics after 5 s.
+/// Polls until `what` returns true. Panics after [`PATIENCE`].
 async fn until(mut what: impl FnMut() -> bool) {
-    let wait = Wait::at_most(Duration::from_secs(5)).every_ms(2);
+    let wait = Wait::start().every_ms(2);
     while !what() {
         wait.again("the condition never became true").await;
     }
@@ -218,17 +219,27 @@ async fn a_connection_that_breaks_sends_a_read_to_another_node() {
 
 #[tokio::test]
 async fn a_call_to_a_silent_node_ends_at_the_deadline() {
-    let node = Fake::start().await;
-    let transport = transport(&[&node.endpoint]);
     for (request, kind, applied) in [
         (Request::from(put("a")), ErrorKind::Uncertain, Applied::Unknown),
         (get("a", true).into(), ErrorKind::DeadlineExceeded, Applied::No),
     ] {
+        let node = Fake::start().await;
+        let transport = transport(&[&node.endpoint]);
         node.then(Reply::Silence);
-        let started = StdInstant::now();
-        let error = transport.call(&request, options(Duration::from_millis(60))).await.unwrap_err();
+        let deadline = time::Instant::now() + PATIENCE;
+        let options = CallOptions { deadline: deadline.into_std(), request_id: "the-id".into() };
+        let call =
+            time::timeout_at(deadline + Duration::from_secs(1), transport.call(&request, options));
+        // The request needs real time to arrive. From then on, the time is virtual.
+        let reach_deadline = async {
+            until(|| !node.take_calls().is_empty()).await;
+            time::pause();
+            time::advance(deadline - time::Instant::now()).await;
+        };
+        let (ended, ()) = tokio::join!(call, reach_deadline);
+        time::resume();
+        let error = ended.expect("the call ends at its deadline").unwrap_err();
         assert_eq!((error.kind(), error.applied()), (kind, applied));
-        assert!(started.elapsed() < Duration::from_secs(2));
     }
 }
 

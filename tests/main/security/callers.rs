@@ -11,6 +11,7 @@ use stator_proto::access::{Access, Token};
 use stator_proto::lane::{self, caller::Lane};
 use stator_test_support::relay::{Relay, Way};
 use stator_test_support::secure::{Signed, certificates, client_folder, dialer, exchange};
+use stator_test_support::wait::PATIENCE;
 use stator_tls::Role;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
@@ -166,8 +167,7 @@ async fn calls_in_one_record_of_tls_are_all_answered_however_slowly_they_are_rea
         match lane::next(&mut input) {
             lane::Next::Frame(frame) => frames += u32::from(frame.len() > 60_000),
             _ => {
-                let read =
-                    tokio::time::timeout(Duration::from_secs(15), socket.read_buf(&mut input));
+                let read = tokio::time::timeout(PATIENCE, socket.read_buf(&mut input));
                 assert!(matches!(read.await, Ok(Ok(1..))), "after {frames} answers");
             }
         }

@@ -221,7 +221,6 @@ fn no_expression_needs_a_deep_stack() {
 }
 
 #[test]
-#[expect(clippy::disallowed_methods, reason = "a test of how long something takes reads the clock")]
 fn contains_takes_linear_time() {
     // A naive search would take 4 * 10^10 steps, which is seconds even with 32 bytes per step.
     let bytes = vec![0u8; ITEM_BYTES_MAX];
@@ -229,9 +228,11 @@ fn contains_takes_linear_time() {
     *part.last_mut().expect("it is not empty") = 1;
     let given = Given::default().value(":part", bytes::Bytes::from(part));
     let item = Item::from([("a".to_owned(), AttributeValue::B(bytes.into()))]);
-    let started = std::time::Instant::now();
+    // Unlike real time, the CPU time of this thread does not grow while others run.
+    let cpu_time = || rustix::time::clock_gettime(rustix::time::ClockId::ThreadCPUTime);
+    let started = cpu_time();
     assert!(!given.filter("contains(a, :part)").unwrap().holds(&item));
-    assert!(started.elapsed().as_millis() < 1000);
+    assert_eq!((cpu_time() - started).tv_sec, 0);
 }
 
 #[test]

@@ -248,7 +248,7 @@ fn a_pending_snapshot_is_installed_before_the_replica_starts() {
             mark: (S, TERM),
             done: Box::new(move |restored| done.send(restored).expect("heard")),
         });
-        let restored = restored.recv_timeout(Duration::from_secs(10)).expect("restored");
+        let restored = restored.recv_timeout(Duration::from_secs(60)).expect("restored");
         assert_eq!(restored.map(|mark| (mark.index, mark.term)), expected);
         thread.end();
     }

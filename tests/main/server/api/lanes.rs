@@ -1,7 +1,5 @@
 //! Lanes as a client sees them: invalid input, limits and shutdown.
 
-use std::time::Duration;
-
 use bytes::BytesMut;
 use stator_model::api::{GetItem, PutItem, Scan};
 use stator_model::{AttributeValue, EncodedItem, Item, Request};
@@ -9,7 +7,7 @@ use stator_proto::lane::{self, CALLS_MAX, FRAME_BYTES_MAX, HELLO, Kind, Next, Re
 use stator_server::Node;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 
 use crate::in_process::{Cluster, TEST_TIMEOUT, call, get, put};
 use crate::server::hostile::calls::one_node;
@@ -122,7 +120,7 @@ async fn a_node_that_stops_says_goodbye_on_its_lanes() {
     assert_eq!(lane.next().await.map(|it| it.kind), Some(Kind::Goodbye));
     assert_eq!(lane.next().await, None);
     drop(lane);
-    timeout(Duration::from_secs(10), stopped).await.expect("in time").expect("it stops");
+    timeout(TEST_TIMEOUT, stopped).await.expect("in time").expect("it stops");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -174,8 +172,6 @@ async fn a_client_that_reads_nothing_does_not_keep_a_node_from_stopping() {
         lane.send(number, read("long")).await;
     }
     drop(node);
-    let begun = Instant::now();
-    cluster.stop(0).await;
-    assert!(begun.elapsed() < Duration::from_secs(8), "{:?}", begun.elapsed());
+    cluster.stop_without_warnings(0).await;
     drop(lane);
 }

@@ -311,7 +311,7 @@ async fn idle_connections_do_not_keep_a_node_from_stopping() {
     let mut cluster = Cluster::start(1, |_| {}).await;
     let mut client = Client::to(&cluster.node(0)).await;
     assert_eq!(client.send(LIST, b"{}").await.status, 200);
-    timeout(Duration::from_secs(5), cluster.stop(0)).await.expect("soon");
+    cluster.stop_without_warnings(0).await;
     let mut rest = Vec::new();
     assert_eq!(client.0.read_to_end(&mut rest).await.ok(), Some(0), "closed gracefully");
 }

@@ -35,7 +35,6 @@ impl Links {
 async fn start_with_links() -> (Cluster, Links) {
     let links: Mutex<Links> = Mutex::default();
     let set_up = |config: &mut NodeConfig| {
-        config.timing.tick = Duration::from_millis(50);
         let mut links = links.lock();
         let own = config.listen.to_string();
         let own = config.initial_nodes.iter().position(|node| *node == own).expect("a founder");

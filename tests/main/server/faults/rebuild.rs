@@ -376,7 +376,12 @@ async fn a_rebuilding_replica_serves_no_reads_and_delays_other_rebuilds() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_rebuilding_replica_votes_but_never_leads() {
-    let mut cluster = Cluster::start(3, slow_snapshots).await;
+    // The election must end before the snapshot has arrived.
+    let set_up = |config: &mut NodeConfig| {
+        slow_snapshots(config);
+        config.timing.tick = Duration::from_millis(20);
+    };
+    let mut cluster = Cluster::start(3, set_up).await;
     fill(&cluster, LARGE).await;
     crash_and_rebuild(&mut cluster).await;
     cluster.set_up(2, |config| config.rebuild_engine = false);

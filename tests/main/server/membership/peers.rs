@@ -1,7 +1,5 @@
 //! Calls between nodes: identification of the sender, and validation of forwarded requests.
 
-use std::time::Duration;
-
 use bytes::Bytes;
 use stator_model::api::{
     BatchWriteItem, CreateTable, GetItem, PutItem, Query, Scan, Segment, WriteRequest,
@@ -344,7 +342,7 @@ async fn founder(
     list: &[String],
 ) -> Node {
     let address = sockets.address().expect("an address");
-    let mut config = NodeConfig {
+    let config = NodeConfig {
         data_dir: directory.join(address.port().to_string()),
         listen: address,
         admin_listen: None,
@@ -353,7 +351,6 @@ async fn founder(
         memory: stator_server::config::ByteSize::mib(128),
         ..NodeConfig::default()
     };
-    config.timing.tick = Duration::from_millis(20);
     Node::serve(config, sockets).await.expect("starts")
 }
 

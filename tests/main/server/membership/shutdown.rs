@@ -79,7 +79,7 @@ async fn a_graceful_shutdown_transfers_all_leaderships() {
     // timeout.
     let mut cluster = Cluster::start(3, |config| {
         config.table_partitions = 8;
-        config.timing.election_ticks = 50;
+        config.timing.election_ticks = 20;
     })
     .await;
     cluster.create_table(TABLE).await;

@@ -43,13 +43,8 @@ fn in_oslo() -> Value {
     })
 }
 
-/// Three nodes with the timing of a real cluster, so that a busy machine causes no elections.
 async fn three_nodes() -> (Cluster, [Client; 3]) {
-    let cluster = Cluster::start(3, |config| {
-        config.table_partitions = 3;
-        config.timing = Default::default();
-    })
-    .await;
+    let cluster = Cluster::start(3, |config| config.table_partitions = 3).await;
     let to = async |number| Client::to(&cluster.node(number)).await;
     let clients = [to(0).await, to(1).await, to(2).await];
     (cluster, clients)
@@ -122,7 +117,7 @@ async fn callers_that_create_the_same_table_can_all_use_it() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_index_shows_the_writes_from_before_a_restart() {
-    let mut cluster = Cluster::start(1, |config| config.timing = Default::default()).await;
+    let mut cluster = Cluster::start(1, |_| {}).await;
     once(&mut Client::to(&cluster.node(0)).await, "CreateTable", table("orders", "id")).await;
     for count in 1..=3 {
         let item = json!({"id": {"S": count.to_string()}, "city": {"S": "Oslo"}});
