@@ -3,10 +3,13 @@
 //!
 //! `mutations.seeds` stores the seed that found each bug, and its test runs that one first. A
 //! change to the simulated code changes the run of a seed. The test then searches for another seed
-//! and prints it. With `STATOR_SIM_STORE_SEEDS=1` it also stores it.
+//! and prints it. All searches share one budget of CPU time, and fail when it is spent. With
+//! `STATOR_SIM_STORE_SEEDS=1` they have no budget, and store their seeds.
 
 use std::fs;
+use std::time::Duration;
 
+use rustix::time::{ClockId, clock_gettime};
 use stator_model::sync::Mutex;
 use stator_sim::mutation::{Mutation, plant};
 use stator_sim::{
@@ -15,6 +18,10 @@ use stator_sim::{
 
 /// The number of seeds to search for each bug.
 const SEEDS: usize = 400;
+/// The CPU time for all searches together. The runs of stored seeds do not count.
+const SEARCH_BUDGET: Duration = Duration::from_secs(120);
+const STORE_COMMAND: &str =
+    "STATOR_SIM_STORE_SEEDS=1 cargo test --workspace --test simulator -- --ignored mutations";
 
 const STORED: &str = include_str!("mutations.seeds");
 const FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/simulator/mutations.seeds");
@@ -47,24 +54,45 @@ fn violation(mutation: Mutation, seed: u64) -> Option<Violation> {
     failure
 }
 
+/// Whether the searches store the seeds that they find.
+fn stores_seeds() -> bool {
+    std::env::var_os("STATOR_SIM_STORE_SEEDS").is_some()
+}
+
+/// Like [`violation`], for a seed of a search. Panics if the searches have spent their budget.
+fn violation_within_budget(mutation: Mutation, seed: u64) -> Option<Violation> {
+    static SPENT: Mutex<Duration> = Mutex::new(Duration::ZERO);
+    let cpu_time = || Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).expect("positive");
+    let spent = *SPENT.lock();
+    assert!(
+        spent < SEARCH_BUDGET || stores_seeds(),
+        "no stored seed finds {mutation:?}, and the searches have spent their {SEARCH_BUDGET:?} of \
+         CPU time; store new seeds:\n  {STORE_COMMAND}"
+    );
+    let begun = cpu_time();
+    let found = violation(mutation, seed);
+    *SPENT.lock() += cpu_time() - begun;
+    found
+}
+
 /// Checks that a seed finds the bug: the stored one, or else one of the first [`SEEDS`] that
 /// `may_find` it.
 fn find(mutation: Mutation, rule: &str, may_find: fn(u64) -> bool) {
     let name = format!("{mutation:?}");
     let stored = stored_seed(&name);
-    let others = (0..).filter(|seed| may_find(*seed) && Some(*seed) != stored).take(SEEDS);
-    let mut seeds = stored.into_iter().chain(others);
-    let found = seeds.find_map(|seed| Some((seed, violation(mutation, seed)?.invariant)));
-    let Some((seed, invariant)) = found else {
+    let mut others = (0..).filter(|seed| may_find(*seed) && Some(*seed) != stored).take(SEEDS);
+    let found = stored
+        .and_then(|seed| Some((seed, violation(mutation, seed)?)))
+        .or_else(|| others.find_map(|seed| Some((seed, violation_within_budget(mutation, seed)?))));
+    let Some((seed, Violation { invariant, .. })) = found else {
         panic!("none of {SEEDS} seeds finds the planted bug {name}");
     };
     println!("{name:24} found by seed {seed:3}, {invariant:12} {rule}");
     if stored != Some(seed) {
-        println!(
-            "{name}: the stored seed {stored:?} does not find it; STATOR_SIM_STORE_SEEDS=1 stores {seed}"
-        );
-        if std::env::var_os("STATOR_SIM_STORE_SEEDS").is_some() {
+        if stores_seeds() {
             store_seed(&name, seed);
+        } else {
+            println!("{name}: the stored seed {stored:?} does not find it; run {STORE_COMMAND}");
         }
     }
 }
@@ -94,7 +122,7 @@ macro_rules! mutations {
     ($($name:ident => $mutation:ident if $may_find:expr,)*) => {
         $(
             #[test]
-            #[ignore = "takes many minutes if the stored seed is outdated; CI runs it"]
+            #[ignore = "takes minutes if the stored seed is outdated; CI runs it"]
             fn $name() {
                 find(Mutation::$mutation, stringify!($name), $may_find);
             }

@@ -1,11 +1,14 @@
 //! Runs many seeds. All must pass, and together they must reach the required coverage.
 
+use std::ops::Range;
+
 use stator_sim::{
     Coverage, FIRST_LARGE_INDEX_SEED, FIRST_SPLIT_SEED, FIRST_TRIGGER_SEED, FIRST_ZONE_SEED,
     REQUIRED_WITH_ZONES, all_cores, has_zones, run_many,
 };
 
 /// The number of seeds with splits, unless `STATOR_SIM_SEEDS` gives one. Half as many have none.
+/// `cargo test` runs a tenth of those with splits, CI a fifth, and the long tier the others.
 const SEEDS: u64 = 300;
 
 #[test]
@@ -16,11 +19,21 @@ fn seeds_pass_and_reach_everything() {
     println!("coverage:\n{coverage}");
 }
 
-/// Runs the other seeds with splits. Half have transactions.
 #[test]
-#[ignore = "takes minutes; CI runs it"]
+#[ignore = "takes a minute or more; CI runs it"]
 fn more_seeds_with_splits_pass() {
-    let coverage = run_all(FIRST_SPLIT_SEED + count() / 10..FIRST_SPLIT_SEED + count());
+    run_with_splits(count() / 10..count() / 5);
+}
+
+#[test]
+#[ignore = "takes many minutes; it is one of the long checks"]
+fn long_tier_of_seeds_with_splits_passes() {
+    run_with_splits(count() / 5..count());
+}
+
+/// Runs seeds with splits. Half have transactions.
+fn run_with_splits(offsets: Range<u64>) {
+    let coverage = run_all(offsets.map(|offset| FIRST_SPLIT_SEED + offset));
     assert!(coverage.count("transactions committed") > 0);
 }
 
@@ -64,8 +77,8 @@ fn a_long_last_cleanup_may_finish() {
 }
 
 fn count() -> u64 {
-    let count = std::env::var("STATOR_SIM_SEEDS").ok().and_then(|count| count.parse().ok());
-    count.unwrap_or(SEEDS)
+    let count = std::env::var("STATOR_SIM_SEEDS");
+    count.map_or(SEEDS, |count| count.parse().expect("STATOR_SIM_SEEDS is a number"))
 }
 
 /// Checks that all seeds pass. Returns their coverage.
