@@ -10,7 +10,7 @@ mkdir -p "$1"
 out=$(cd "$1" && pwd)
 cd "$(dirname "$0")/../.."
 
-STATOR_RECORD=$out/surface cargo test --workspace --test main -- released::surface released::embedded
+STATOR_RECORD=$out/surface scripts/check/must-run.sh cargo test --workspace --test main -- released::surface released::embedded
 program=$PWD/target/debug/stator
 stator() { "$program" "$@"; }
 export STATOR_LOG_SEGMENT=8MiB STATOR_LOG_BUDGET=32MiB STATOR_MIN_FREE=16MiB

@@ -9,7 +9,7 @@
 set -euo pipefail
 if [[ ${1-} == --help ]]; then exec sed -n '2,/^set/s/^# \{0,1\}//p' "$0"; fi
 cd "$(dirname "$0")/../.."
-tests=(cargo test --workspace --test main -- --include-ignored --nocapture released::upgrade released::switch released::splits)
+tests=(scripts/check/must-run.sh cargo test --workspace --test main -- --include-ignored --nocapture released::upgrade released::switch released::splits)
 if [ -n "${STATOR_RELEASED-}" ]; then exec "${tests[@]}"; fi
 if (($# == 0)); then set -- tests/released/*; fi
 failed=0

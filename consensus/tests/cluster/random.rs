@@ -234,9 +234,10 @@ fn run_many(seeds: std::ops::Range<u64>) {
 fn random_runs_are_linearizable() {
     // `STATOR_SEEDS=1000..3000` runs other seeds.
     let seeds = std::env::var("STATOR_SEEDS").ok();
-    let bounds = seeds.as_deref().and_then(|seeds| seeds.split_once(".."));
+    let bounds = seeds.as_deref().map(|it| it.split_once("..").expect("STATOR_SEEDS is FROM..TO"));
     let number = |text: &str| text.parse::<u64>().expect("STATOR_SEEDS is two numbers");
     let (from, to) = bounds.map_or((0, 500), |(from, to)| (number(from), number(to)));
+    assert!(from < to, "STATOR_SEEDS selects no seed");
     let middle = u64::midpoint(from, to);
     std::thread::scope(|scope| {
         scope.spawn(|| run_many(from..middle));

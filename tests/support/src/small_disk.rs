@@ -1,7 +1,7 @@
 //! A small file system for tests that fill a disk.
 
 use std::fs::File;
-use std::io::ErrorKind;
+use std::io::{ErrorKind, Write as _};
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -23,7 +23,6 @@ impl SmallDisk {
     /// # Panics
     /// If mounting fails and `STATOR_TEST_MUST_MOUNT` is set, because nobody would notice that the
     /// test was skipped.
-    #[expect(clippy::print_stderr, reason = "a test that is skipped says so")]
     pub fn mount(mib: u64) -> Option<Self> {
         let dir = tempfile::Builder::new().prefix("stator-disk-").tempdir().expect("a directory");
         let mounted = Command::new("mount")
@@ -40,7 +39,9 @@ impl SmallDisk {
         };
         let must = std::env::var_os("STATOR_TEST_MUST_MOUNT").is_some();
         assert!(!must, "a file system in memory cannot be mounted here: {why}");
-        eprintln!("SKIPPED: a file system in memory cannot be mounted here: {why}");
+        // The test runner would hide the output of `eprintln!`, because the test passes.
+        let test = std::thread::current().name().unwrap_or_default().to_owned();
+        let _ = writeln!(std::io::stderr(), "SKIPPED {test}: cannot mount a file system: {why}");
         None
     }
 
