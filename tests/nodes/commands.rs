@@ -94,7 +94,8 @@ fn parse(words: &[&str]) -> Result<Option<Scenario>, String> {
             let (seed, file) = (number(seed)?, file.to_owned());
             Box::new(move || write_trace(seed, &file))
         }
-        ["trace", _, ..] | ["jobs", "schedules", ..] => return Err(USAGE.to_owned()),
+        ["jobs", from, to] => with_seeds(jobs::run_seeds, from, to)?,
+        ["trace" | "jobs", _, ..] => return Err(USAGE.to_owned()),
         // Any other command has a number.
         _ if !words.iter().skip(1).any(|word| word.starts_with(|it: char| it.is_ascii_digit())) => {
             return Ok(None);
@@ -105,7 +106,6 @@ fn parse(words: &[&str]) -> Result<Option<Scenario>, String> {
         }
         ["seeds", from, to] => with_seeds(run_seeds, from, to)?,
         ["losses", from, to] => with_seeds(losses::run_seeds, from, to)?,
-        ["jobs", from, to] => with_seeds(jobs::run_seeds, from, to)?,
         ["feeds", from, to] => with_seeds(feeds::run_seeds, from, to)?,
         ["vectors", from, to] => with_seeds(vectors::run_seeds, from, to)?,
         ["triggers", from, to] => with_seeds(triggers::run_seeds, from, to)?,
