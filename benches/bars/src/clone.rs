@@ -23,8 +23,6 @@ pub(crate) const CLAIM: &str = "A fresh clone: the README's first command, as it
 
 const README: &str = include_str!("../../../README.md");
 const CI: &str = include_str!("../../../.ci/run");
-/// The start of the README's first command. The rest are arguments of the program.
-const RUN: &str = "cargo run --release -- ";
 /// How long a build may take on a very slow machine.
 const BUILD_PATIENCE: Duration = Duration::from_secs(60 * 60);
 const PARTITIONS: u32 = 4;
@@ -103,9 +101,9 @@ fn in_a_clone(dir: &Path, command: &str) -> Command {
 
 /// Runs the program with the arguments of the command.
 fn given(dir: &Path, command: &str) -> Command {
-    let arguments = command.strip_prefix(RUN).expect("the README's way to run the program");
+    let arguments = command.split(' ').skip_while(|word| *word != "cluster");
     let mut command = stator(dir, Scale::Small);
-    command.args(arguments.split(' ')).args(["--base-port", "0"]);
+    command.args(arguments).args(["--base-port", "0"]);
     command
 }
 

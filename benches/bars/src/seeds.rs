@@ -6,8 +6,7 @@ use std::time::Instant;
 use crate::report::{Outcome, seconds};
 use crate::{Scale, root};
 
-pub(crate) const CLAIM: &str = "5,000 seeds of the simulator without a violation, and a seed that is replayed gives the same trace hash. (300 seeds \
-    and all planted bugs run in `cargo test` and CI.)";
+pub(crate) const CLAIM: &str = "5,000 seeds of the simulator without a violation, and a seed that is replayed gives the same trace hash.";
 
 pub(crate) async fn run(scale: Scale) -> Outcome {
     let mut outcome = Outcome::default();

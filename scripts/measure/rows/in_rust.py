@@ -19,7 +19,7 @@ IN_TURNS = {
     "building": "Puts during the backfill of a global index.",
 }
 OTHERS = {
-    "log": "The log, beside a bare write and the crate raft-engine.",
+    "log": "The log, beside a bare write.",
     "soak": "Whether memory, log and engine stop growing in an hour of use.",
 }
 FIXED_SIZE = {

@@ -11,6 +11,8 @@ use stator_model::expr::{
 };
 use stator_model::schema::{KeyAttribute, KeySchema, KeyType};
 
+use crate::Measure as _;
+
 const CONDITION: &str =
     "attribute_exists(pk) AND #v < :v AND (begins_with(title, :t) OR size(title) > :v)";
 const UPDATE: &str =
@@ -47,8 +49,7 @@ fn schema() -> KeySchema {
     )
 }
 
-fn main() {
-    let mut criterion = Criterion::default().configure_from_args();
+pub(crate) fn run(criterion: &mut Criterion) {
     let (names, values, item, schema) = (names(), values(), item(), schema());
     let placeholders = || Substitutions::new(&names, &values).expect("the placeholders are valid");
     let condition =
@@ -67,16 +68,15 @@ fn main() {
     let parsed_projection = projection().expect("the projection is valid");
 
     let mut group = criterion.benchmark_group("expression/parse");
-    group.bench_function("condition", |b| b.iter(condition));
-    group.bench_function("update", |b| b.iter(update));
-    group.bench_function("projection", |b| b.iter(projection));
-    group.bench_function("key_condition", |b| b.iter(key_condition));
+    group.measure("condition", |b| b.iter(condition));
+    group.measure("update", |b| b.iter(update));
+    group.measure("projection", |b| b.iter(projection));
+    group.measure("key_condition", |b| b.iter(key_condition));
     group.finish();
 
     let mut group = criterion.benchmark_group("expression/evaluate");
-    group.bench_function("condition", |b| b.iter(|| parsed_condition.holds(black_box(&item))));
-    group.bench_function("update", |b| b.iter(|| parsed_update.apply(black_box(&item))));
-    group.bench_function("projection", |b| b.iter(|| parsed_projection.project(black_box(&item))));
+    group.measure("condition", |b| b.iter(|| parsed_condition.holds(black_box(&item))));
+    group.measure("update", |b| b.iter(|| parsed_update.apply(black_box(&item))));
+    group.measure("projection", |b| b.iter(|| parsed_projection.project(black_box(&item))));
     group.finish();
-    criterion.final_summary();
 }

@@ -12,7 +12,9 @@ use stator_storage::disk::{Disk, RealDisk};
 use stator_storage::log::{HardState, Log, LogEntry, LogOptions, Mark, Record};
 use stator_storage::machine::GroupId;
 
-pub(crate) const GROUPS: u64 = 4;
+use crate::Measure as _;
+
+const GROUPS: u64 = 4;
 
 /// Opens a disk in a temporary directory.
 fn disk() -> (RealDisk, tempfile::TempDir) {
@@ -20,7 +22,7 @@ fn disk() -> (RealDisk, tempfile::TempDir) {
     (RealDisk::open(dir.path()).expect("a disk"), dir)
 }
 
-pub(crate) fn bare(group: &mut BenchmarkGroup<'_, WallTime>, data: &Bytes) {
+fn bare(group: &mut BenchmarkGroup<'_, WallTime>, data: &Bytes) {
     const LEN: u64 = 8 << 20;
     let (disk, _dir) = disk();
     let file = disk.create("bare", LEN).expect("a file");
@@ -30,7 +32,7 @@ pub(crate) fn bare(group: &mut BenchmarkGroup<'_, WallTime>, data: &Bytes) {
     }
     file.sync_data().expect("synced");
     let mut offset = 0;
-    group.bench_function("bare", |b| {
+    group.measure("bare", |b| {
         b.iter(|| {
             let mut buffer = Vec::with_capacity(GROUPS as usize * (data.len() + 4));
             for _ in 0..GROUPS {
@@ -63,7 +65,7 @@ fn batch(index: u64, data: &Bytes) -> Vec<Record> {
     records
 }
 
-pub(crate) fn through_log(
+fn through_log(
     group: &mut BenchmarkGroup<'_, WallTime>,
     name: &str,
     data: &Bytes,
@@ -78,7 +80,7 @@ pub(crate) fn through_log(
     };
     let (log, _) = Log::open(Arc::new(disk), &options).expect("a log");
     let mut index = 0;
-    group.bench_function(name, |b| {
+    group.measure(name, |b| {
         b.iter(|| {
             index += 1;
             let (done, wait) = sync_channel(1);
@@ -90,8 +92,7 @@ pub(crate) fn through_log(
     log.close().expect("closed");
 }
 
-fn main() {
-    let mut criterion = Criterion::default().configure_from_args();
+pub(crate) fn run(criterion: &mut Criterion) {
     for bytes in [6 << 10, 26 << 10] {
         let data = Bytes::from(vec![7; bytes / GROUPS as usize]);
         let mut group = criterion.benchmark_group(format!("log/{bytes}"));
@@ -101,5 +102,4 @@ fn main() {
         through_log(&mut group, "segments_of_2_mib", &data, 2 << 20);
         group.finish();
     }
-    criterion.final_summary();
 }

@@ -18,6 +18,8 @@ use stator_storage::partition::entry::{EntryHeader, push, seal};
 use stator_storage::partition::spec::Member;
 use stator_storage::partition::{PartitionApplier, PartitionSpec, initialise};
 
+use crate::Measure as _;
+
 const TERM: u64 = 5;
 const ITEMS: usize = 10_000;
 
@@ -93,7 +95,7 @@ fn measure(criterion: &mut Criterion, kind: EngineKind) {
     for (name, puts, together) in [("put", 1, 1), ("32_puts", 32, 1), ("32_entries", 1, 32)] {
         let entries = entries(&spec, puts);
         group.throughput(Throughput::Elements((puts * together) as u64));
-        group.bench_function(name, |b| {
+        group.measure(name, |b| {
             b.iter(|| {
                 let next = |index: u64| {
                     let data = entries[index as usize % entries.len()].clone();
@@ -109,10 +111,8 @@ fn measure(criterion: &mut Criterion, kind: EngineKind) {
     group.finish();
 }
 
-fn main() {
-    let mut criterion = Criterion::default().configure_from_args();
+pub(crate) fn run(criterion: &mut Criterion) {
     for kind in EngineKind::BUILT {
-        measure(&mut criterion, *kind);
+        measure(criterion, *kind);
     }
-    criterion.final_summary();
 }

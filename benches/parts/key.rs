@@ -8,6 +8,8 @@ use stator::{AttributeValue, Item, KeyType};
 use stator_model::key::Key;
 use stator_model::schema::{KeyAttribute, KeySchema};
 
+use crate::Measure as _;
+
 fn schema(sort: Option<KeyType>) -> KeySchema {
     let attribute = |name: &str, key_type| KeyAttribute { name: name.to_owned(), key_type };
     KeySchema::new(attribute("pk", KeyType::S), sort.map(|key_type| attribute("sk", key_type)))
@@ -19,10 +21,10 @@ fn keys(criterion: &mut Criterion, name: &str, schema: &KeySchema, sort: Option<
     let attributes: Item = [partition].into_iter().chain(sort).collect();
     let key = Key::of_key_attributes(schema, &attributes).expect("the key is valid");
     let mut group = criterion.benchmark_group(format!("key/{name}"));
-    group.bench_function("encode", |b| {
+    group.measure("encode", |b| {
         b.iter(|| Key::of_key_attributes(schema, black_box(&attributes)));
     });
-    group.bench_function("decode", |b| {
+    group.measure("decode", |b| {
         b.iter(|| {
             let key = Key::from_encoded(schema, black_box(key.bytes()).clone());
             key.map(|key| key.to_attributes(schema))
@@ -31,12 +33,10 @@ fn keys(criterion: &mut Criterion, name: &str, schema: &KeySchema, sort: Option<
     group.finish();
 }
 
-fn main() {
-    let mut criterion = Criterion::default().configure_from_args();
-    keys(&mut criterion, "s", &schema(None), None);
+pub(crate) fn run(criterion: &mut Criterion) {
+    keys(criterion, "s", &schema(None), None);
     let number = AttributeValue::from(-1_234_567);
-    keys(&mut criterion, "s_and_n", &schema(Some(KeyType::N)), Some(number));
+    keys(criterion, "s_and_n", &schema(Some(KeyType::N)), Some(number));
     let text = AttributeValue::from("2026-11-22T10:00:00Z");
-    keys(&mut criterion, "s_and_s", &schema(Some(KeyType::S)), Some(text));
-    criterion.final_summary();
+    keys(criterion, "s_and_s", &schema(Some(KeyType::S)), Some(text));
 }

@@ -9,6 +9,8 @@ use futures::future::join_all;
 use stator::{AttributeValue, Client, Database, KeyType};
 use tokio::runtime::Runtime;
 
+use crate::Measure as _;
+
 const TABLE: &str = "bench";
 const ITEMS: u64 = 1000;
 /// The number of concurrent callers.
@@ -46,10 +48,10 @@ async fn prepare(client: &Client) {
 pub(crate) fn measure(criterion: &mut Criterion, runtime: &Runtime, name: &str, client: &Client) {
     runtime.block_on(prepare(client));
     let mut group = criterion.benchmark_group(name);
-    group.bench_function("get", |b| b.iter(|| runtime.block_on(get(client))));
-    group.bench_function("put", |b| b.iter(|| runtime.block_on(put(client))));
+    group.measure("get", |b| b.iter(|| runtime.block_on(get(client))));
+    group.measure("put", |b| b.iter(|| runtime.block_on(put(client))));
     group.throughput(Throughput::Elements(CALLERS));
-    group.bench_function(format!("put_by_{CALLERS}"), |b| {
+    group.measure(&format!("put_by_{CALLERS}"), |b| {
         b.iter(|| runtime.block_on(join_all((0..CALLERS).map(|_| put(client)))));
     });
     group.finish();
@@ -60,15 +62,13 @@ fn measure_and_close(criterion: &mut Criterion, runtime: &Runtime, name: &str, d
     runtime.block_on(database.close());
 }
 
-fn main() {
-    let mut criterion = Criterion::default().configure_from_args();
+pub(crate) fn run(criterion: &mut Criterion) {
     let runtime = Runtime::new().expect("a runtime");
     let in_memory = runtime.block_on(stator::in_memory()).expect("a database in memory");
-    measure_and_close(&mut criterion, &runtime, "embedded/memory", in_memory);
+    measure_and_close(criterion, &runtime, "embedded/memory", in_memory);
     if cfg!(feature = "engine-fjall") {
         let dir = tempfile::tempdir().expect("a directory");
         let database = runtime.block_on(stator::open(dir.path())).expect("a database");
-        measure_and_close(&mut criterion, &runtime, "embedded/fjall", database);
+        measure_and_close(criterion, &runtime, "embedded/fjall", database);
     }
-    criterion.final_summary();
 }

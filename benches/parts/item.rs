@@ -7,6 +7,8 @@ use std::hint::black_box;
 use criterion::{Criterion, Throughput};
 use stator::{AttributeValue, EncodedItem, Item};
 
+use crate::Measure as _;
+
 /// An item as in benchmarks: a key and a long text.
 fn plain() -> Item {
     Item::from([
@@ -38,16 +40,14 @@ fn codec(criterion: &mut Criterion, name: &str, item: &Item) {
     let encoded = EncodedItem::encode(item);
     let mut group = criterion.benchmark_group(format!("item/{name}"));
     group.throughput(Throughput::Bytes(encoded.as_bytes().len() as u64));
-    group.bench_function("encode", |b| b.iter(|| EncodedItem::encode(black_box(item))));
-    group.bench_function("check", |b| b.iter(|| black_box(&encoded).check()));
-    group.bench_function("attribute", |b| b.iter(|| black_box(&encoded).attribute("pk")));
-    group.bench_function("decode", |b| b.iter(|| black_box(&encoded).decode()));
+    group.measure("encode", |b| b.iter(|| EncodedItem::encode(black_box(item))));
+    group.measure("check", |b| b.iter(|| black_box(&encoded).check()));
+    group.measure("attribute", |b| b.iter(|| black_box(&encoded).attribute("pk")));
+    group.measure("decode", |b| b.iter(|| black_box(&encoded).decode()));
     group.finish();
 }
 
-fn main() {
-    let mut criterion = Criterion::default().configure_from_args();
-    codec(&mut criterion, "plain", &plain());
-    codec(&mut criterion, "rich", &rich());
-    criterion.final_summary();
+pub(crate) fn run(criterion: &mut Criterion) {
+    codec(criterion, "plain", &plain());
+    codec(criterion, "rich", &rich());
 }

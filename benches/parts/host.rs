@@ -25,9 +25,7 @@ use stator_storage::partition::{
     KnownItems, PartitionApplier, PartitionEvaluator, PartitionRequest,
 };
 
-#[allow(dead_code)]
-#[path = "apply.rs"]
-mod apply;
+use crate::{Measure as _, apply};
 
 /// A log that keeps nothing, because the followers never lag.
 struct EmptyLog;
@@ -152,8 +150,7 @@ fn put(number: u64) -> PreparedWrite {
     PutItem { item, ..PutItem::default() }.prepare(&apply::schema()).expect("it is valid")
 }
 
-fn main() {
-    let mut criterion = Criterion::default().configure_from_args();
+pub(crate) fn run(criterion: &mut Criterion) {
     let mut group = criterion.benchmark_group("host");
     for (name, requests, groups) in [
         ("1_put", 1, 1),
@@ -164,7 +161,7 @@ fn main() {
         let mut cluster = Cluster::new(groups);
         let mut next = 0;
         group.throughput(Throughput::Elements(requests));
-        group.bench_function(name, |b| {
+        group.measure(name, |b| {
             b.iter_custom(|rounds| {
                 let mut took = Duration::ZERO;
                 for round in 0..rounds {
@@ -189,5 +186,4 @@ fn main() {
         });
     }
     group.finish();
-    criterion.final_summary();
 }

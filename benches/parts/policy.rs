@@ -10,7 +10,9 @@ use stator_model::policy::{CallFacts, Facts, TableFacts, Verdict};
 use stator_model::schema::{KeyAttribute, KeySchema, KeyType};
 use stator_proto::policy::{Role, iam, policy_of_roles};
 
-fn main() {
+use crate::Measure as _;
+
+pub(crate) fn run(criterion: &mut Criterion) {
     let key = Item::from([("id".to_owned(), "acme#1".into())]);
     let get = Request::from(GetItem { table_name: "music-19".into(), key, ..GetItem::default() });
     let tables: Vec<_> = (0..20).map(|number| format!("music-{number}")).collect();
@@ -27,7 +29,7 @@ fn main() {
         operation: None,
         capacity: ReturnConsumedCapacity::None,
     };
-    let mut criterion = Criterion::default().configure_from_args();
+    let mut group = criterion.benchmark_group("policy");
     for (name, text) in [
         ("role", policy_of_roles(&[Role::ReadWrite], &["music*".to_owned()])),
         ("twenty_tables", policy_of_roles(&[Role::ReadWrite, Role::Stream], &tables)),
@@ -42,8 +44,7 @@ fn main() {
             })
         };
         assert!(is_allowed(&get));
-        criterion
-            .bench_function(&format!("policy/{name}"), |b| b.iter(|| is_allowed(black_box(&get))));
+        group.measure(name, |b| b.iter(|| is_allowed(black_box(&get))));
     }
-    criterion.final_summary();
+    group.finish();
 }

@@ -5,13 +5,10 @@ use std::time::{Duration, Instant};
 
 use criterion::Criterion;
 use stator::{Client, GrpcTransport, ItemCache, KeyType, StreamView};
+use stator_test_support::cluster::Cluster;
 use tokio::runtime::Runtime;
 
-#[allow(dead_code)]
-#[path = "embedded.rs"]
-mod embedded;
-
-use stator_test_support::process::{Running, directory, program, texts};
+use crate::{Measure as _, embedded};
 
 /// Measures a hit, and the time from the start of another client's put until the cache shows it.
 /// Each put directly follows a poll, which is the worst case.
@@ -30,7 +27,7 @@ fn measure_cache(criterion: &mut Criterion, runtime: &Runtime, client: &Client) 
         get.send().await.expect("the get succeeds").item.expect("the item exists")
     };
     let mut group = criterion.benchmark_group("cache");
-    group.bench_function("hit", |b| {
+    group.measure("hit", |b| {
         b.iter_custom(|count| {
             runtime.block_on(async {
                 let begun = Instant::now();
@@ -42,7 +39,7 @@ fn measure_cache(criterion: &mut Criterion, runtime: &Runtime, client: &Client) 
         });
     });
     let mut number = 0_u64;
-    group.bench_function("freshness", |b| {
+    group.measure("freshness", |b| {
         b.iter(|| {
             number += 1;
             let text = format!("{number:0400}");
@@ -57,19 +54,20 @@ fn measure_cache(criterion: &mut Criterion, runtime: &Runtime, client: &Client) 
     group.finish();
 }
 
-fn main() {
-    let mut criterion = Criterion::default().configure_from_args();
-    let dir = directory();
-    let mut command = program(dir.path());
-    command.args(["cluster", "--json", "--base-port", "0", "--dir", "data"]);
-    let cluster = Running::start(command);
+fn with_cluster(measure: impl FnOnce(&Runtime, &Client)) {
+    let cluster = Cluster::start(&["--dir", "data"]);
     let runtime = Runtime::new().expect("a runtime");
-    let transport = GrpcTransport::builder().endpoints(texts(&cluster.ready["endpoints"]));
+    let transport = GrpcTransport::builder().endpoints(cluster.supervisor.endpoints());
     let transport = runtime.block_on(async { transport.build() }).expect("endpoints");
     let client = Client::new(transport);
-    embedded::measure(&mut criterion, &runtime, "cluster", &client);
-    measure_cache(&mut criterion, &runtime, &client);
-    let (code, stderr) = cluster.terminate();
-    assert_eq!(code, Some(0), "{stderr}");
-    criterion.final_summary();
+    measure(&runtime, &client);
+    cluster.end();
+}
+
+pub(crate) fn run(criterion: &mut Criterion) {
+    with_cluster(|runtime, client| embedded::measure(criterion, runtime, "cluster", client));
+}
+
+pub(crate) fn run_cache(criterion: &mut Criterion) {
+    with_cluster(|runtime, client| measure_cache(criterion, runtime, client));
 }
