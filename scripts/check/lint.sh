@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
 # Lints the scripts with ruff, mypy, shellcheck, biome and tsc: scripts/check/lint.sh
 #
-# It checks every script except those in scripts/check/unlinted.txt. The first run installs the linters into target/sdks. Needs python3 with the module venv, and npm.
+# It checks every script except those in scripts/check/unlinted.txt, and tests all.py.
+# The first run installs the linters into target/sdks. Needs python3 with the module venv, and npm.
 set -euo pipefail
 if [[ ${1-} == --help ]]; then exec sed -n '2,/^set/s/^# \{0,1\}//p' "$0"; fi
 cd "$(dirname "$0")/../.."
@@ -23,3 +24,4 @@ scripts '*.py' ':!*_test.py' | xargs mypy --strict --follow-imports silent --ign
 scripts '*.js' '*.css' | xargs biome check --indent-style=space
 scripts '*.js' ':!*_test.js' ':!packaging' | xargs tsc --noEmit --allowJs --checkJs --strict --target es2023 --lib es2023,dom,dom.iterable
 tsc --project packaging/npm --typeRoots "$SDKS/biome/node_modules/@types" --noEmit
+python3 -B scripts/check/all_test.py
