@@ -73,10 +73,7 @@ impl Channel {
     /// The endpoint cannot be reached.
     pub async fn connect_with(endpoint: Endpoint, access: &Access) -> Result<Self, Error> {
         let endpoint = with_limits(endpoint);
-        let channel = match Connector::new(&access.dialer) {
-            None => endpoint.connect().await?,
-            Some(connector) => endpoint.connect_with_connector(connector).await?,
-        };
+        let channel = connect(endpoint.clone(), Connector::new(&access.dialer)).await?;
         Ok(Self::new(endpoint, access, channel))
     }
 
@@ -125,6 +122,25 @@ fn with_limits(endpoint: Endpoint) -> Endpoint {
         // clock, which is not deterministic.
         Some(_) => endpoint.http2_max_concurrent_reset_streams(0),
     }
+}
+
+/// Opens a connection. Without the box, each crate that connects would compile HTTP/2's client.
+fn connect(
+    endpoint: Endpoint,
+    connector: Option<Connector>,
+) -> MachineFuture<Result<transport::Channel, Error>> {
+    Box::pin(async move {
+        match connector {
+            None => endpoint.connect().await,
+            Some(connector) => endpoint.connect_with_connector(connector).await,
+        }
+    })
+}
+
+/// Like [`Endpoint::connect`], but the caller does not compile HTTP/2's client.
+#[doc(hidden)]
+pub fn connect_plain(endpoint: Endpoint) -> MachineFuture<Result<transport::Channel, Error>> {
+    connect(endpoint, None)
 }
 
 fn connect_lazy(endpoint: &Endpoint, dialer: &Dialer) -> transport::Channel {

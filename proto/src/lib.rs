@@ -37,6 +37,9 @@ pub mod metadata;
 pub mod operation;
 pub mod policy;
 #[cfg(feature = "grpc")]
+#[doc(hidden)]
+pub mod rpc;
+#[cfg(feature = "grpc")]
 pub mod status;
 
 /// The encoded descriptors of all `.proto` files, for server reflection. Item fields have the type

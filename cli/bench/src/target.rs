@@ -159,7 +159,8 @@ async fn connect(endpoints: &[String], per_endpoint: usize) -> Result<Vec<Channe
     for _ in 0..per_endpoint {
         for (address, name) in addresses.iter().zip(endpoints) {
             let unreachable = |error| Failure::unavailable(format!("cannot reach {name}: {error}"));
-            channels.push(address.connect().await.map_err(unreachable)?);
+            let connected = stator_proto::channel::connect_plain(address.clone()).await;
+            channels.push(connected.map_err(unreachable)?);
         }
     }
     Ok(channels)

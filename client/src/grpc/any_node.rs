@@ -6,6 +6,7 @@ use bytes::Bytes;
 use futures::future::{BoxFuture, FutureExt as _};
 use stator_model::error::{Applied, ErrorKind, Result};
 use stator_proto::operation::Effect;
+use stator_proto::rpc;
 use stator_proto::status::{from_status, is_unanswered, never_served};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -48,7 +49,7 @@ impl Rpc<'_> {
     /// that may have been applied.
     pub(super) async fn send<R: MethodRequest>(self, request: R) -> Result<R::Response> {
         let response = self.boxed_response(R::METHOD, request.encode_to_vec().into()).await?;
-        method::decode(response).map_err(|status| from_status(&status, self.effect).error)
+        rpc::decode(response).map_err(|status| from_status(&status, self.effect).error)
     }
 
     /// Without the box, each crate that sends a call would compile the future again.

@@ -16,7 +16,7 @@ use stator_proto::lane::{self, Kind};
 use stator_proto::metadata;
 use stator_proto::operation::Effect;
 use stator_proto::status::{Received, from_detail_bytes, from_status, never_served};
-use stator_proto::v1;
+use stator_proto::{rpc, v1};
 use tokio::time::{Instant, timeout_at};
 use tonic::Status;
 use tonic::metadata::MetadataValue;
@@ -142,7 +142,7 @@ fn decode_answer<T: Message + Default + CapacityResponse>(
     bytes: Bytes,
     convert: fn(T) -> Result<Answer>,
 ) -> Decoded {
-    let mut message: T = method::decode(bytes)?;
+    let mut message: T = rpc::decode(bytes)?;
     let details = AnswerDetails::new().with_consumed_capacity(message.take_consumed_capacity());
     Ok(convert(message).map(|answer| (answer, details)).map_err(undecodable_answer))
 }

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioIo;
+use stator_machine::MachineFuture;
 use stator_machine::net::TcpStream;
 use stator_machine::socket::{Dialer, Socket};
 use stator_model::sync::Mutex;
@@ -34,6 +35,23 @@ impl Channel {
     /// The endpoint cannot be reached.
     #[doc(hidden)]
     pub async fn connect_once(
+        endpoint: Endpoint,
+        access: &Access,
+        tcp_timeout: Duration,
+    ) -> io::Result<Self> {
+        Self::boxed_connection(endpoint, access.clone(), tcp_timeout).await
+    }
+
+    /// Without the box, each crate that connects would compile HTTP/2's client.
+    fn boxed_connection(
+        endpoint: Endpoint,
+        access: Access,
+        tcp_timeout: Duration,
+    ) -> MachineFuture<io::Result<Self>> {
+        Box::pin(async move { Self::connection_once(endpoint, &access, tcp_timeout).await })
+    }
+
+    async fn connection_once(
         endpoint: Endpoint,
         access: &Access,
         tcp_timeout: Duration,
