@@ -17,15 +17,15 @@ use stator_proto::access::Access;
 use stator_proto::channel::Channel;
 use stator_proto::metadata::FORWARDED_TO;
 use stator_proto::operation::Effect;
+use stator_proto::rpc::{self, MessageOptions};
 use stator_proto::status::{from_status, is_unanswered};
 use stator_proto::v1;
-use stator_proto::v1::region_client::RegionClient;
-use stator_proto::v1::stator_client::StatorClient;
+use stator_proto::v1::region_server::SERVICE_NAME as REGION;
+use stator_proto::v1::stator_server::SERVICE_NAME as STATOR;
 use stator_server_data::events::Events;
 use stator_server_data::identity::Security;
 use stator_server_data::peers::grpc::PEER_MESSAGE_BYTES_MAX;
 use tokio::time::Instant;
-use tonic::codec::CompressionEncoding;
 use tonic::transport::Endpoint;
 use tonic::{Response, Status};
 
@@ -42,6 +42,7 @@ pub const REGION_MESSAGE_BYTES_MAX: usize = 8 << 20;
 /// Deliveries of this size or more are compressed, because long-distance traffic is slow and is
 /// paid for.
 const COMPRESSED_FROM: usize = 4 << 10;
+const LARGE_MESSAGES: MessageOptions = MessageOptions::up_to(PEER_MESSAGE_BYTES_MAX);
 
 pub struct Links {
     security: Option<Arc<Security>>,
@@ -66,71 +67,67 @@ pub struct RemoteNode {
 }
 
 impl RemoteNode {
-    fn request<T>(&self, message: T) -> tonic::Request<T> {
+    async fn call<Q: prost::Message + 'static, A: prost::Message + Default>(
+        self,
+        path: String,
+        options: MessageOptions,
+        message: Q,
+    ) -> Result<Response<A>, Status> {
         let mut request = tonic::Request::new(message);
         request.set_timeout(self.timeout);
-        request
-    }
-
-    fn client(&self) -> RegionClient<Channel> {
-        RegionClient::new(self.channel.clone())
-            .max_decoding_message_size(PEER_MESSAGE_BYTES_MAX)
-            .max_encoding_message_size(PEER_MESSAGE_BYTES_MAX)
+        rpc::call(self.channel, path, options, request).await
     }
 
     pub(crate) async fn meet(
         self,
         message: v1::MeetRequest,
     ) -> Result<Response<v1::MeetResponse>, Status> {
-        self.client().meet(self.request(message)).await
+        self.call(rpc::path(REGION, "meet"), LARGE_MESSAGES, message).await
     }
 
     pub async fn share_table(
         self,
         message: v1::ShareTableRequest,
     ) -> Result<Response<v1::ShareTableResponse>, Status> {
-        self.client().share_table(self.request(message)).await
+        self.call(rpc::path(REGION, "share_table"), LARGE_MESSAGES, message).await
     }
 
     pub(crate) async fn merge_items(
         self,
         message: v1::MergeItemsRequest,
     ) -> Result<Response<v1::MergeItemsResponse>, Status> {
-        let mut client = self.client();
-        if message.encoded_len() >= COMPRESSED_FROM {
-            client = client.send_compressed(CompressionEncoding::Gzip);
-        }
-        client.merge_items(self.request(message)).await
+        let uses_gzip = message.encoded_len() >= COMPRESSED_FROM;
+        let options = MessageOptions { uses_gzip, ..LARGE_MESSAGES };
+        self.call(rpc::path(REGION, "merge_items"), options, message).await
     }
 
     pub(crate) async fn describe_routes(
         self,
         message: v1::DescribeRoutesRequest,
     ) -> Result<Response<v1::DescribeRoutesResponse>, Status> {
-        let client = StatorClient::new(self.channel.clone());
-        let mut client = client.max_decoding_message_size(PEER_MESSAGE_BYTES_MAX);
-        client.describe_routes(self.request(message)).await
+        self.call(rpc::path(STATOR, "describe_routes"), LARGE_MESSAGES, message).await
     }
 
     pub async fn list_regions(
         self,
         message: v1::ListRegionsRequest,
     ) -> Result<Response<v1::ListRegionsResponse>, Status> {
-        StatorClient::new(self.channel.clone()).list_regions(self.request(message)).await
+        self.call(rpc::path(STATOR, "list_regions"), MessageOptions::DEFAULT, message).await
     }
 
     pub(crate) async fn describe_vector_indexes(
         self,
         message: v1::DescribeVectorIndexesRequest,
     ) -> Result<Response<v1::VectorIndexesResponse>, Status> {
-        StatorClient::new(self.channel.clone()).describe_vector_indexes(self.request(message)).await
+        self.call(rpc::path(STATOR, "describe_vector_indexes"), MessageOptions::DEFAULT, message)
+            .await
     }
 
     pub(crate) async fn describe_table(
         self,
         message: v1::DescribeTableRequest,
     ) -> Result<Response<v1::DescribeTableResponse>, Status> {
-        StatorClient::new(self.channel.clone()).describe_table(self.request(message)).await
+        self.call(rpc::path(STATOR, "describe_table"), MessageOptions::DEFAULT, message).await
     }
 }
 

@@ -14,13 +14,15 @@ use stator_proto::metadata::{
 use stator_proto::operation::Effect;
 use stator_proto::peer::v1 as wire;
 use stator_proto::peer::v1::peer_client::PeerClient;
+use stator_proto::peer::v1::peer_server;
+use stator_proto::rpc::{self, MessageOptions};
 use stator_proto::status::{from_status, never_served};
 use stator_proto::v1;
-use stator_proto::v1::stator_client::StatorClient;
+use stator_proto::v1::stator_server;
 use tokio_stream::Stream;
 use tonic::codegen::http::HeaderMap;
 use tonic::codegen::http::header::DATE;
-use tonic::metadata::{Ascii, MetadataValue};
+use tonic::metadata::{Ascii, MetadataMap, MetadataValue};
 use tonic::service::Interceptor;
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Endpoint;
@@ -37,6 +39,7 @@ const PEER_KNOWN_RUN: &str = "stator-peer-known-run";
 
 /// The largest message between nodes: a forwarded request, or a batch of entries.
 pub const PEER_MESSAGE_BYTES_MAX: usize = MESSAGE_BYTES_MAX + (4 << 20);
+const PEER_MESSAGES: MessageOptions = MessageOptions::up_to(PEER_MESSAGE_BYTES_MAX);
 
 pub async fn connect(address: &str, dialer: &Dialer) -> Result<Channel, String> {
     let endpoint = Endpoint::from_shared(format!("http://{address}"))
@@ -62,57 +65,77 @@ pub async fn join(
     channel: Channel,
     request: wire::JoinRequest,
 ) -> Result<wire::JoinResponse, Failed> {
-    into_result(PeerClient::new(channel).join(request).await)
+    let path = rpc::path(peer_server::SERVICE_NAME, "join");
+    into_result(rpc::call(channel, path, MessageOptions::DEFAULT, Request::new(request)).await)
 }
 
 /// Asks for the state of the cluster, as clients do.
 pub async fn describe_cluster(channel: Channel) -> Result<v1::DescribeClusterResponse, Failed> {
-    let client = StatorClient::new(channel);
-    let mut client = client.max_decoding_message_size(PEER_MESSAGE_BYTES_MAX);
-    into_result(client.describe_cluster(v1::DescribeClusterRequest {}).await)
+    let path = rpc::path(stator_server::SERVICE_NAME, "describe_cluster");
+    let request = Request::new(v1::DescribeClusterRequest {});
+    into_result(rpc::call(channel, path, PEER_MESSAGES, request).await)
 }
 
 /// A client for the calls between nodes. Each call names its sender and the node that it is for.
-pub(crate) struct Client(pub(super) PeerClient<InterceptedService<Channel, Credentials>>);
+pub(crate) struct Client {
+    channel: Channel,
+    credentials: Credentials,
+}
 
 impl Client {
     pub(super) fn new(channel: Channel, credentials: Credentials) -> Self {
-        let client = PeerClient::with_interceptor(channel, credentials);
-        let client = client.max_decoding_message_size(PEER_MESSAGE_BYTES_MAX);
-        Self(client.max_encoding_message_size(PEER_MESSAGE_BYTES_MAX))
+        Self { channel, credentials }
+    }
+
+    /// Calls a unary method by its name in the generated client.
+    pub(super) async fn unary<Q: prost::Message + 'static, A: prost::Message + Default>(
+        self,
+        method: &'static str,
+        message: Q,
+    ) -> Result<Response<A>, Status> {
+        let mut request = Request::new(message);
+        self.credentials.add_to(request.metadata_mut());
+        let path = rpc::path(peer_server::SERVICE_NAME, method);
+        rpc::call(self.channel, path, PEER_MESSAGES, request).await
+    }
+
+    /// The generated client, for streams. Each of its methods compiles a copy of tonic's code.
+    pub(super) fn generated(self) -> PeerClient<InterceptedService<Channel, Credentials>> {
+        PeerClient::with_interceptor(self.channel, self.credentials)
+            .max_decoding_message_size(PEER_MESSAGE_BYTES_MAX)
+            .max_encoding_message_size(PEER_MESSAGE_BYTES_MAX)
     }
 
     pub(super) async fn forward(
-        mut self,
+        self,
         request: wire::ForwardRequest,
     ) -> Result<wire::ForwardResponse, Failed> {
-        into_result(self.0.forward(request).await)
+        into_result(self.unary("forward", request).await)
     }
 
-    pub(super) async fn describe_activity(mut self) -> Result<wire::NodeActivity, Failed> {
-        into_result(self.0.describe_activity(wire::DescribeActivityRequest {}).await)
+    pub(super) async fn describe_activity(self) -> Result<wire::NodeActivity, Failed> {
+        into_result(self.unary("describe_activity", wire::DescribeActivityRequest {}).await)
     }
 
     /// Reads the node's wall clock, in milliseconds since the Unix epoch; 0 if the answer has no
     /// date.
-    pub(super) async fn wall_ms(
-        mut self,
-        request: wire::ReplicaStatusRequest,
-    ) -> Result<u64, Failed> {
-        Ok(date_ms(self.0.replica_status(request).await?.metadata().as_ref()))
+    pub(super) async fn wall_ms(self, request: wire::ReplicaStatusRequest) -> Result<u64, Failed> {
+        let answer: Response<wire::ReplicaStatusResponse> =
+            self.unary("replica_status", request).await?;
+        Ok(date_ms(answer.metadata().as_ref()))
     }
 
     /// Streams the frames of a snapshot, or of a part of it, and returns the receiver's receipt.
     pub(crate) async fn send_snapshot(
-        mut self,
+        self,
         frames: impl Stream<Item = wire::SnapshotFrame> + Send + 'static,
     ) -> Result<wire::SnapshotReceipt, Failed> {
-        into_result(self.0.send_snapshot(frames).await)
+        into_result(self.generated().send_snapshot(frames).await)
     }
 
     /// Opens a stream of messages. `known_run` is the receiver's last run that this node knows.
     pub(super) async fn messages(
-        mut self,
+        self,
         frames: impl Stream<Item = wire::PeerFrame> + Send + 'static,
         known_run: Option<PeerRun>,
     ) -> Result<Incoming, Failed> {
@@ -122,7 +145,7 @@ impl Client {
         {
             request.metadata_mut().insert(PEER_TO_RUN, value);
         }
-        let answer = self.0.messages(request).await?;
+        let answer = self.generated().messages(request).await?;
         let from = signature(answer.metadata().as_ref());
         let ticket = number(answer.metadata().as_ref(), PEER_LANE, 16);
         let forward_ticket = number(answer.metadata().as_ref(), PEER_FORWARD_LANE, 16);
@@ -269,13 +292,17 @@ impl Credentials {
         }
         self
     }
+
+    fn add_to(&self, metadata: &mut MetadataMap) {
+        for (name, value) in &self.0 {
+            metadata.insert(*name, value.clone());
+        }
+    }
 }
 
 impl Interceptor for Credentials {
     fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
-        for (name, value) in &self.0 {
-            request.metadata_mut().insert(*name, value.clone());
-        }
+        self.add_to(request.metadata_mut());
         Ok(request)
     }
 }

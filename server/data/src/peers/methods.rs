@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use stator_consensus::NodeId;
 use stator_proto::peer::v1 as wire;
 
@@ -9,6 +10,7 @@ use super::grpc::Client;
 use super::{CallFailure, Failed, Peers};
 
 /// Defines methods of `peer.proto`: on `Peers` to call a node, and on `Client` for one connection.
+/// The box keeps other crates from compiling a call again.
 macro_rules! methods {
     ($($(#[$doc:meta])* $vis:vis fn $name:ident($request:ident) -> $answer:ident;)*) => {$(
         impl Peers {
@@ -16,23 +18,25 @@ macro_rules! methods {
             ///
             /// # Errors
             /// The call failed. The error says whether the request was sent.
-            $vis async fn $name(
+            $vis fn $name(
                 &self,
                 node: NodeId,
                 request: wire::$request,
                 timeout: Duration,
-            ) -> Result<wire::$answer, CallFailure> {
-                self.call(node, timeout, |client| client.$name(request)).await
+            ) -> BoxFuture<'_, Result<wire::$answer, CallFailure>> {
+                Box::pin(async move {
+                    self.call(node, timeout, |client| client.$name(request)).await
+                })
             }
         }
 
         impl Client {
             #[cfg(feature = "server")]
             pub(super) async fn $name(
-                mut self,
+                self,
                 request: wire::$request,
             ) -> Result<wire::$answer, Failed> {
-                super::grpc::into_result(self.0.$name(request).await)
+                super::grpc::into_result(self.unary(stringify!($name), request).await)
             }
 
             #[cfg(not(feature = "server"))]
@@ -40,6 +44,14 @@ macro_rules! methods {
                 self.never()
             }
         }
+
+        // Makes the compiler check the row against the generated client.
+        #[cfg(all(test, feature = "server"))]
+        const _: () = {
+            async fn _check(client: Client, request: wire::$request) -> Result<wire::$answer, Failed> {
+                super::grpc::into_result(client.generated().$name(request).await)
+            }
+        };
     )*};
 }
 
