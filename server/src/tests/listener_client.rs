@@ -10,15 +10,18 @@ use stator_model::schema::{KeyAttribute, KeySchema, KeyType};
 use stator_model::{AttributeValue, EncodedItem, ErrorKind, Item, Request, Result, api};
 use stator_proto::metadata::REQUEST_ID;
 use stator_proto::operation::Effect;
+use stator_proto::rpc::Outbound;
 use stator_proto::status::from_status;
 use stator_proto::v1;
-use stator_proto::v1::stator_server::Stator as _;
 use stator_server_data::config::NodeConfig;
 use stator_server_data::context::Caller;
 use stator_server_data::metrics::Metrics;
 use stator_server_protocols::listener::client::pages::{PAGE_READS_PER_THREAD, PAGE_SPACE};
-use stator_server_protocols::listener::client::{ClientService, DESCRIPTIONS_MAX, ERROR_TIME};
+use stator_server_protocols::listener::client::{
+    ClientService, DESCRIPTIONS_MAX, ERROR_TIME, METHODS,
+};
 use stator_server_protocols::listener::connections::{ConnectionLimits, ConnectionState};
+use stator_server_protocols::listener::grpc::Method;
 use stator_server_protocols::listener::{answers, budget};
 use tonic::metadata::MetadataMap;
 
@@ -41,6 +44,18 @@ fn of_client<T>(message: T) -> tonic::Request<T> {
     request
 }
 
+/// Calls a unary method.
+async fn unary(
+    service: &Arc<ClientService>,
+    method: &str,
+    request: tonic::Request<impl prost::Message>,
+) -> Result<tonic::Response<Outbound>, tonic::Status> {
+    let Some((_, Method::Unary(answer))) = METHODS.iter().find(|(name, _)| *name == method) else {
+        panic!("{method} is not a unary method");
+    };
+    answer(Arc::clone(service), request.map(|message| message.encode_to_vec().into()))?.await
+}
+
 fn connection_limits(metrics: &Arc<Metrics>) -> Arc<ConnectionLimits> {
     let requests = budget::RequestBudget::new(0, metrics.clone());
     ConnectionLimits::new(9, requests, answers::AnswerBudget::new(0, metrics.clone()))
@@ -49,7 +64,7 @@ fn connection_limits(metrics: &Arc<Metrics>) -> Arc<ConnectionLimits> {
 #[tokio::test]
 async fn a_call_ends_shortly_before_its_timeout() {
     let node = Node::embedded(NodeConfig::default(), true).await.expect("a node in memory");
-    let service = ClientService::new(node.entry.clone());
+    let service = Arc::new(ClientService::new(node.entry.clone()));
     let left = |text: Option<&str>| {
         let mut metadata = MetadataMap::new();
         if let Some(text) = text {
@@ -92,8 +107,8 @@ async fn the_request_timeout_setting_can_exceed_a_minute() {
 async fn concurrent_cluster_descriptions_are_limited() {
     let node = Node::embedded(NodeConfig::default(), true).await.expect("a node in memory");
     let inbox = replace_host(&node, CATALOG_GROUP, Arc::default());
-    let service = ClientService::new(node.entry.clone());
-    let describe = || service.describe_cluster(of_client(v1::DescribeClusterRequest {}));
+    let service = Arc::new(ClientService::new(node.entry.clone()));
+    let describe = || unary(&service, "describe_cluster", of_client(v1::DescribeClusterRequest {}));
     // The catalog does not answer, so all admitted calls are in flight at the same time.
     let received = futures::future::join_all((0..20).map(|_| describe())).await;
     let refused: Vec<_> = received.into_iter().filter_map(Result::err).collect();
@@ -135,11 +150,11 @@ async fn a_call_to_a_silent_leader_gets_a_deadline_error() {
     let config = NodeConfig { request_timeout: LONG, ..NodeConfig::default() };
     let node = Node::embedded(config, true).await.expect("a node in memory");
     let _inbox = replace_host(&node, CATALOG_GROUP, Arc::default());
-    let service = ClientService::new(node.entry.clone());
+    let service = Arc::new(ClientService::new(node.entry.clone()));
     let mut request = of_client(v1::ListTablesRequest::default());
     request.metadata_mut().insert("grpc-timeout", "100m".parse().expect("text"));
     request.metadata_mut().insert(REQUEST_ID, "mine".parse().expect("text"));
-    let answer = tokio::time::timeout(LONG / 10, service.list_tables(request)).await;
+    let answer = tokio::time::timeout(LONG / 10, unary(&service, "list_tables", request)).await;
     let status = answer.expect("the client's shorter timeout applies").expect_err("no answer");
     assert_eq!(status.code(), tonic::Code::DeadlineExceeded, "{status}");
     assert_eq!(status.metadata().get(REQUEST_ID).and_then(|id| id.to_str().ok()), Some("mine"));
@@ -216,7 +231,7 @@ fn count(node: &Node, name: &str) -> u64 {
 #[tokio::test]
 async fn streams_leave_space_for_other_answers_and_all_progress() {
     let node = songs().await;
-    let service = ClientService::new(node.entry.clone());
+    let service = Arc::new(ClientService::new(node.entry.clone()));
     let limits = connection_limits(&node.inner.metrics);
     let conns: Vec<_> = (0..3).map(|_| limits.enter([127, 0, 0, 1].into())).collect();
 
@@ -226,7 +241,7 @@ async fn streams_leave_space_for_other_answers_and_all_progress() {
     let threads = node.inner.admission.block_long_reads(threads).await;
     let mut streams = Vec::new();
     for n in 0..24 {
-        let stream = service.query_pages(query(Some(&conns[n % 2]))).await.expect("begun");
+        let stream = service.query_pages(query(Some(&conns[n % 2]))).expect("begun");
         streams.push(stream.into_inner());
     }
     let mut pages: Vec<_> = streams.iter_mut().map(StreamExt::next).collect();
@@ -247,9 +262,9 @@ async fn streams_leave_space_for_other_answers_and_all_progress() {
             api::GetItem { table_name: "songs".into(), key: artist_a(), ..Default::default() };
         let mut request = of_client(v1::GetItemRequest::from(get));
         request.extensions_mut().insert(conns[2].clone());
-        unread.push(service.get_item(request).await.expect("there is enough space"));
+        unread.push(unary(&service, "get_item", request).await.expect("there is enough space"));
     }
-    assert!(unread.iter().all(|answer| answer.get_ref().item.is_some()));
+    assert!(unread.iter().all(|answer| answer.get_ref().bytes() > VALUE_BYTES));
 
     drop(threads);
     for page in futures::future::join_all(pages).await {
@@ -260,7 +275,7 @@ async fn streams_leave_space_for_other_answers_and_all_progress() {
 #[tokio::test]
 async fn a_refused_page_is_retried_with_growing_pauses() {
     let node = songs().await;
-    let service = ClientService::new(node.entry.clone());
+    let service = Arc::new(ClientService::new(node.entry.clone()));
     let refused = || count(&node, "stator_throttled_total");
     let all = Request::from(Query::default());
     let mut permits: Vec<_> =
@@ -268,14 +283,14 @@ async fn a_refused_page_is_retried_with_growing_pauses() {
     let before = refused();
     let mut request = query(None);
     request.metadata_mut().insert("grpc-timeout", "1S".parse().expect("text"));
-    let mut stream = service.query_pages(request).await.expect("begun").into_inner();
+    let mut stream = service.query_pages(request).expect("begun").into_inner();
     let status = stream.next().await.expect("an answer").expect_err("the node refuses requests");
     assert_eq!(from_status(&status, Effect::Read).error.kind(), ErrorKind::Throttling);
     // The pauses are 20, 40, 80 ms and so on, so there are about six attempts in a second. The
     // final failure adds one more to the counter.
     assert!((2..=8).contains(&(refused() - before)), "{} times", refused() - before);
 
-    let mut stream = service.query_pages(query(None)).await.expect("begun").into_inner();
+    let mut stream = service.query_pages(query(None)).expect("begun").into_inner();
     let mut page = stream.next();
     assert!((&mut page).now_or_never().is_none(), "it waits");
     permits.clear();
@@ -288,7 +303,7 @@ async fn a_refused_page_is_retried_with_growing_pauses() {
 #[tokio::test]
 async fn pages_that_wait_for_a_leader_do_not_block_others() {
     let node = songs().await;
-    let service = ClientService::new(node.entry.clone());
+    let service = Arc::new(ClientService::new(node.entry.clone()));
     fill(&node, "silent").await;
     let replicas = node.inner.resources.replicas.all();
     let replica = replicas.iter().find(|replica| replica.spec.table_name == "silent");
@@ -297,13 +312,13 @@ async fn pages_that_wait_for_a_leader_do_not_block_others() {
     for _ in 0..PAGE_READS_PER_THREAD * node.inner.config.query_threads {
         let mut request = query_of("silent", None);
         request.metadata_mut().insert("grpc-timeout", "1H".parse().expect("text"));
-        streams.push(service.query_pages(request).await.expect("begun").into_inner());
+        streams.push(service.query_pages(request).expect("begun").into_inner());
     }
     let mut silent = futures::future::select_all(streams.iter_mut().map(StreamExt::next));
     assert!((&mut silent).now_or_never().is_none(), "they have all permits");
     let mut request = query(None);
     request.metadata_mut().insert("grpc-timeout", "1H".parse().expect("text"));
-    let mut stream = service.query_pages(request).await.expect("begun").into_inner();
+    let mut stream = service.query_pages(request).expect("begun").into_inner();
     let page = tokio::select! {
         biased;
         _ = silent => panic!("the blocked streams should still wait"),

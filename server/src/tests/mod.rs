@@ -15,6 +15,7 @@ mod entry_samples;
 mod faults;
 mod health;
 mod listener_client;
+mod listener_grpc;
 mod listener_http_health;
 mod listener_http_plain;
 mod listener_peer;

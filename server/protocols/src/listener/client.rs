@@ -5,14 +5,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use stator_model::api::OperationKind;
-use stator_model::{Error, Request, Result};
+use futures::{FutureExt as _, TryFutureExt as _};
+use stator_model::api::{ConsumedCapacity, OperationKind, ReturnConsumedCapacity};
+use stator_model::{Answer, Error, Request, Result};
 use stator_proto::capacity::{CapacityRequest as _, CapacityResponse as _};
 use stator_proto::metadata::{
     FORWARDED_TO, REQUEST_ID, answer_bytes_max, detail_bytes_max, lists_shards_once,
     request_id_value,
 };
 use stator_proto::operation::{Effect, WireOperation};
+use stator_proto::rpc::Outbound;
 use stator_proto::status::to_status;
 use stator_proto::v1::StatementResponse;
 use stator_server_control::entry::{Action, Entry, Scope};
@@ -25,9 +27,11 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 use tonic::metadata::MetadataMap;
 use tonic::{Extensions, Response, Status};
 
+pub use self::methods::METHODS;
 use self::pages::PAGE_READS_PER_THREAD;
 use super::answers::{Outgoing, Reservation};
 use super::connections::ConnectionState;
+use super::grpc::Answering;
 
 mod methods;
 mod other_requests;
@@ -43,7 +47,7 @@ const PAGE_STREAMS_MAX: usize = 256;
 pub const DESCRIPTIONS_MAX: usize = 8;
 
 /// The message of an operation that has no typed request.
-pub(super) trait OtherRequest: prost::Message {
+pub(super) trait OtherRequest: prost::Message + 'static {
     const KIND: OperationKind;
     /// How long the operation may take, if that is longer than for other requests.
     const TIME_MAX: Option<Duration> = None;
@@ -64,6 +68,49 @@ pub(super) trait OtherRequest: prost::Message {
     }
 }
 
+/// A typed request of any operation. Its errors are reported once the call has a context.
+struct TypedCall {
+    level: Result<ReturnConsumedCapacity>,
+    request: Result<Request>,
+    /// The size of the request's message.
+    bytes: usize,
+    to_message: ToMessage,
+}
+
+type ToMessage = fn(Answer, Vec<ConsumedCapacity>) -> Result<Outbound>;
+
+impl TypedCall {
+    fn new<O: WireOperation>(message: O::RequestMessage) -> Self {
+        Self {
+            level: message.capacity_level(),
+            bytes: O::request_bytes(&message),
+            request: O::try_from(message).map(Into::into),
+            to_message: |answer, consumed| {
+                let mut message: O::ResponseMessage = answer_of::<O>(answer)?.into();
+                message.set_consumed_capacity(consumed);
+                Ok(Outbound::new(message))
+            },
+        }
+    }
+}
+
+/// An [`OtherRequest`] of any operation, and the work that answers it.
+struct OtherCall {
+    kind: OperationKind,
+    time_max: Option<Duration>,
+    table: Option<String>,
+    sender: Option<String>,
+    detail: String,
+    /// The size of the request's message.
+    bytes: usize,
+    work: Work,
+}
+
+type Work = Box<
+    dyn for<'a> FnOnce(&'a NodeParts, &'a CallContext) -> BoxFuture<'a, Result<Outbound>> + Send,
+>;
+type OtherHandler<Q, A> = for<'a> fn(&'a NodeParts, Q, &'a CallContext) -> BoxFuture<'a, Result<A>>;
+
 pub struct ClientService {
     pub entry: Arc<Entry>,
     /// Permits for streams of pages on all connections.
@@ -83,26 +130,32 @@ impl ClientService {
     }
 
     /// Processes a typed request.
-    pub async fn answer<O: WireOperation>(
-        &self,
+    pub(super) fn answer<O: WireOperation>(
+        self: Arc<Self>,
         request: tonic::Request<O::RequestMessage>,
-    ) -> Result<Response<O::ResponseMessage>, Status> {
-        let (metadata, extensions, message) = request.into_parts();
+    ) -> Answering<Outbound> {
+        self.answer_typed(request.map(TypedCall::new::<O>)).boxed()
+    }
+
+    /// This function is not generic, so all operations share its code.
+    async fn answer_typed(
+        self: Arc<Self>,
+        request: tonic::Request<TypedCall>,
+    ) -> Result<Response<Outbound>, Status> {
+        let (metadata, extensions, call) = request.into_parts();
+        let TypedCall { level, request, bytes, to_message } = call;
         let cx = self.traced(self.context(&extensions, &metadata)?, &metadata);
-        let mut cx = match message.capacity_level() {
+        let mut cx = match level {
             Ok(level) => cx.with_capacity(level),
             Err(error) => return Err(refusal(&error, &cx, &metadata)),
         };
         let conn = ConnectionState::of_call(&extensions)?;
         let answer = async {
-            let bytes = O::request_bytes(&message);
-            let request: Request = O::try_from(message)?.into();
+            let request = request?;
             cx.lists_shards_once = lists_shards_once(&request, &metadata);
-            let mut answer: O::ResponseMessage =
-                answer_of::<O>(self.entry.answer(&request, bytes, &cx).await?)?.into();
-            answer.set_consumed_capacity(cx.consumed_capacity());
-            let held =
-                reserve_answer(&self.entry, conn, Effect::of(&request), O::answer_bytes(&answer))?;
+            let answer = self.entry.answer(&request, bytes, &cx).await?;
+            let answer = to_message(answer, cx.consumed_capacity())?;
+            let held = reserve_answer(&self.entry, conn, Effect::of(&request), answer.bytes())?;
             Ok::<_, Error>(response(answer, held))
         };
         let mut response = answer.await.map_err(|error| refusal(&error, &cx, &metadata))?;
@@ -112,29 +165,47 @@ impl ClientService {
     }
 
     /// Processes a request that has no typed form, such as `DescribeCluster`.
-    pub(super) async fn answer_other<Q: OtherRequest, A: prost::Message>(
-        &self,
+    pub(super) fn answer_other<Q: OtherRequest, A: prost::Message + 'static>(
+        self: Arc<Self>,
         request: tonic::Request<Q>,
-        work: impl for<'a> FnOnce(&'a NodeParts, Q, &'a CallContext) -> BoxFuture<'a, Result<A>>,
-    ) -> Result<Response<A>, Status> {
-        let (metadata, extensions, message) = request.into_parts();
+        handler: OtherHandler<Q, A>,
+    ) -> Answering<Outbound> {
+        let request = request.map(|message| OtherCall {
+            kind: Q::KIND,
+            time_max: Q::TIME_MAX,
+            table: message.table_name().map(str::to_owned),
+            sender: message.sender().map(str::to_owned),
+            detail: message.detail(),
+            bytes: message.encoded_len(),
+            work: Box::new(move |node, cx| {
+                handler(node, message, cx).map_ok(Outbound::new).boxed()
+            }),
+        });
+        self.answer_untyped(request).boxed()
+    }
+
+    /// This function is not generic, so all operations share its code.
+    async fn answer_untyped(
+        self: Arc<Self>,
+        request: tonic::Request<OtherCall>,
+    ) -> Result<Response<Outbound>, Status> {
+        let (metadata, extensions, call) = request.into_parts();
+        let OtherCall { kind, time_max, table, sender, detail, bytes, work } = call;
         let mut cx = self.context(&extensions, &metadata)?;
-        if let Some(max) = Q::TIME_MAX {
+        if let Some(max) = time_max {
             let time = time(&metadata).unwrap_or(max).min(max);
             cx = self.entry.long_context(cx.caller, cx.request_id, time);
         }
         let (cx, conn) = (&self.traced(cx, &metadata), ConnectionState::of_call(&extensions)?);
-        let [table, sender] =
-            [message.table_name(), message.sender()].map(|it| it.map(str::to_owned));
-        let detail = &message.detail();
         let scope = Scope::Other { table: table.as_deref(), sender: sender.as_deref() };
-        let action = Action { detail, ..Action::new(Q::KIND, scope, message.encoded_len()) };
+        let action = Action { detail: &detail, ..Action::new(kind, scope, bytes) };
+        let service = &*self;
         let entered = self.entry.enter(action, cx, |node| async move {
-            let _permit = self.description_permit(Q::KIND)?;
-            work(node, message, cx).await
+            let _permit = service.description_permit(kind)?;
+            work(node, cx).await
         });
         let result = entered.await.and_then(|answer| {
-            let (effect, bytes) = (Effect::of_access(Q::KIND.access()), answer.encoded_len());
+            let (effect, bytes) = (Effect::of_access(kind.access()), answer.bytes());
             Ok(response(answer, reserve_answer(&self.entry, conn, effect, bytes)?))
         });
         result.map_err(|error| refusal(&error, cx, &metadata))

@@ -13,6 +13,7 @@ mod fault_targets;
 mod faults;
 mod fuzz;
 mod gauges;
+pub mod grpc;
 mod health;
 pub mod http;
 mod incoming;
@@ -20,7 +21,7 @@ mod lane;
 mod may_stop;
 mod messages;
 pub mod peer;
-mod region;
+pub mod region;
 pub mod reset;
 
 use std::sync::Arc;
@@ -31,13 +32,13 @@ use stator_machine::net::TcpListener;
 use stator_proto::FILE_DESCRIPTOR_SET;
 use stator_proto::metadata::MESSAGE_BYTES_MAX;
 use stator_proto::peer::v1::peer_server::PeerServer;
+use stator_proto::rpc::MessageOptions;
 use stator_proto::v1::region_server::RegionServer;
 use stator_proto::v1::stator_server::StatorServer;
 use stator_server_control::entry::Entry;
 use stator_server_control::parts::NodeParts;
 use stator_server_control::regions::links::REGION_MESSAGE_BYTES_MAX;
 use stator_server_data::peers::grpc::PEER_MESSAGE_BYTES_MAX;
-use tonic::codec::CompressionEncoding;
 use tonic::service::Routes;
 use tonic::transport::Server;
 use tonic_health::server::HealthReporter;
@@ -48,6 +49,7 @@ use self::budget::RequestBudget;
 use self::connections::ConnectionLimits;
 pub use self::databases::{DatabaseServices, Databases};
 pub use self::fuzz::FuzzConnection;
+use self::grpc::TableServer;
 
 /// The maximum number of concurrent requests on a connection.
 const STREAMS_PER_CONNECTION: u32 = 512;
@@ -160,15 +162,17 @@ async fn routes(
     let service = Arc::new(client::ClientService::new(entry.clone()));
     // Requests from other regions may be compressed. Limit their decompressed size here; admission
     // control limits the compressed size.
-    let region = RegionServer::from_arc(service.clone())
-        .accept_compressed(CompressionEncoding::Gzip)
-        .max_decoding_message_size(REGION_MESSAGE_BYTES_MAX);
-    let client = StatorServer::from_arc(service)
-        .max_decoding_message_size(MESSAGE_BYTES_MAX)
-        .max_encoding_message_size(MESSAGE_BYTES_MAX);
-    let peer = PeerServer::new(peer::PeerService::new(node.clone(), entry.clone()))
-        .max_decoding_message_size(PEER_MESSAGE_BYTES_MAX)
-        .max_encoding_message_size(PEER_MESSAGE_BYTES_MAX);
+    let messages = MessageOptions {
+        received_max: REGION_MESSAGE_BYTES_MAX,
+        uses_gzip: true,
+        ..MessageOptions::DEFAULT
+    };
+    let region = TableServer::<RegionServer<()>>::new(&service, region::METHODS, messages);
+    let messages = MessageOptions::up_to(MESSAGE_BYTES_MAX);
+    let client = TableServer::<StatorServer<()>>::new(&service, client::METHODS, messages);
+    let service = Arc::new(peer::PeerService::new(node.clone(), entry.clone()));
+    let messages = MessageOptions::up_to(PEER_MESSAGE_BYTES_MAX);
+    let peer = TableServer::<PeerServer<()>>::new(&service, peer::METHODS, messages);
     let of_peers = RequestBudget::new(0, node.metrics.clone());
     let clients = ClientAdmission { entry: entry.clone() };
     let routes = Routes::new(clients.clone().guard(client))

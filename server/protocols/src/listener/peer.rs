@@ -3,6 +3,7 @@
 
 mod bundles;
 mod forwarded;
+mod methods;
 mod replicas;
 mod stream;
 
@@ -16,7 +17,6 @@ use stator_proto::error::to_detail;
 use stator_proto::operation::Effect;
 use stator_proto::peer::v1 as wire;
 use stator_proto::peer::v1::forward_response::Result as Answered;
-use stator_proto::peer::v1::peer_server::Peer;
 use stator_server_control::entry::Entry;
 use stator_server_control::parts::NodeParts;
 use stator_server_control::verify::{Comparison, VERIFY_TIME_MAX, sum_to_wire};
@@ -28,10 +28,10 @@ use stator_server_data::wire::{
 };
 use stator_server_recovery::data_loss;
 use stator_server_recovery::lost_quorum::raise_format;
-use tonic::{Response, Status, Streaming};
+use tonic::{Response, Status};
 
+pub use self::methods::METHODS;
 use self::replicas::check_replica_count;
-use self::stream::FrameStream;
 use super::budget::refusal;
 use super::client::{reserve_answer, response};
 use super::connections::ConnectionState;
@@ -49,19 +49,6 @@ pub struct PeerService {
 impl PeerService {
     pub const fn new(node: Arc<NodeParts>, entry: Arc<Entry>) -> Self {
         Self { node, entry }
-    }
-}
-
-#[tonic::async_trait]
-#[deny(clippy::missing_trait_methods)]
-impl Peer for PeerService {
-    type MessagesStream = FrameStream;
-
-    async fn messages(
-        &self,
-        request: tonic::Request<Streaming<wire::PeerFrame>>,
-    ) -> Result<Response<Self::MessagesStream>, Status> {
-        self.accept_messages(request).await
     }
 
     async fn forward(
@@ -344,12 +331,5 @@ impl Peer for PeerService {
             }
         }
         Ok(Response::new(report))
-    }
-
-    async fn send_snapshot(
-        &self,
-        request: tonic::Request<Streaming<wire::SnapshotFrame>>,
-    ) -> Result<Response<wire::SnapshotReceipt>, Status> {
-        self.node.snapshots.receive(request.into_inner()).await.map(Response::new)
     }
 }

@@ -3,46 +3,49 @@
 use stator_catalog::indexes::kind_of;
 use stator_model::api;
 use stator_proto::v1;
-use stator_proto::v1::region_server::Region;
 use stator_server_control::parts::NodeParts;
 use stator_server_data::audit::{Event, Line};
 use stator_server_data::context::{CallContext, Caller};
-use tonic::{Response, Status};
+use tonic::Status;
 
 use super::client::ClientService;
+use super::grpc::{Method, Methods, decode};
 
-#[tonic::async_trait]
-impl Region for ClientService {
-    async fn meet(
-        &self,
-        request: tonic::Request<v1::MeetRequest>,
-    ) -> Result<Response<v1::MeetResponse>, Status> {
-        self.answer_other(request, |node, message, cx| {
-            Box::pin(node.regions.accept_region(message, cx))
-        })
-        .await
-    }
+type Row = Method<ClientService>;
 
-    async fn share_table(
-        &self,
-        request: tonic::Request<v1::ShareTableRequest>,
-    ) -> Result<Response<v1::ShareTableResponse>, Status> {
-        self.answer_other(request, |node, message, cx| Box::pin(share_table(node, message, cx)))
-            .await
-    }
-
-    async fn merge_items(
-        &self,
-        request: tonic::Request<v1::MergeItemsRequest>,
-    ) -> Result<Response<v1::MergeItemsResponse>, Status> {
-        // Refuse writes to an index: only partitions of this cluster may write to it, not other
-        // regions.
-        if kind_of(&request.get_ref().table_name) != "table" {
-            return Err(Status::not_found("there is no table of that name"));
-        }
-        self.answer::<api::MergeItems>(request).await
-    }
-}
+/// The methods of `stator.v1.Region`.
+pub const METHODS: Methods<ClientService> = &[
+    (
+        "meet",
+        Row::Unary(|service, request| {
+            Ok(service.answer_other::<v1::MeetRequest, v1::MeetResponse>(
+                decode(request)?,
+                |node, message, cx| Box::pin(node.regions.accept_region(message, cx)),
+            ))
+        }),
+    ),
+    (
+        "share_table",
+        Row::Unary(|service, request| {
+            Ok(service.answer_other::<v1::ShareTableRequest, v1::ShareTableResponse>(
+                decode(request)?,
+                |node, message, cx| Box::pin(share_table(node, message, cx)),
+            ))
+        }),
+    ),
+    (
+        "merge_items",
+        Row::Unary(|service, request| {
+            let request = decode::<v1::MergeItemsRequest>(request)?;
+            // Refuse writes to an index: only partitions of this cluster may write to it, not
+            // other regions.
+            if kind_of(&request.get_ref().table_name) != "table" {
+                return Err(Status::not_found("there is no table of that name"));
+            }
+            Ok(service.answer::<api::MergeItems>(request))
+        }),
+    ),
+];
 
 /// Serves ShareTable, and writes a line to the audit log if the table's regions have changed.
 async fn share_table(

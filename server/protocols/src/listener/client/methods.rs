@@ -1,9 +1,10 @@
 //! Connects each gRPC method with the code that answers it.
 
+use futures::{StreamExt as _, TryStreamExt as _};
 use stator_consensus::GroupId;
 use stator_model::api;
+use stator_proto::rpc::Outbound;
 use stator_proto::v1;
-use stator_proto::v1::stator_server::Stator;
 use stator_server_control::membership::description::{describe_cluster, describe_routes};
 use stator_server_control::membership::operations::set_node_state;
 use stator_server_data::statements::{ExecuteStatement, ExecuteTransaction};
@@ -12,6 +13,9 @@ use tonic::{Response, Status};
 
 use super::ClientService;
 use super::pages::{Next, Pages};
+use crate::listener::grpc::{Messages, Method, Methods, decode, unary};
+
+type Row = Method<ClientService>;
 
 macro_rules! methods {
     (
@@ -27,81 +31,36 @@ macro_rules! methods {
             $untyped:ident: $message:ident -> $reply:ident, |$($argument:pat_param),*| $work:expr;
         )* }
     ) => {
-        #[tonic::async_trait]
-        #[deny(clippy::missing_trait_methods)]
-        impl Stator for ClientService {
+        /// The methods of `stator.v1.Stator`.
+        pub const METHODS: Methods<ClientService> = &[
+            $($((stringify!($method), Row::Unary(|service, request| {
+                Ok(service.answer::<api::$operation>(decode(request)?))
+            })),)?)*
+            $((stringify!($untyped), Row::Unary(|service, request| {
+                Ok(service.answer_other::<v1::$message, v1::$reply>(
+                    decode(request)?,
+                    |$($argument),*| Box::pin($work),
+                ))
+            })),)*
+            ("execute_statement", unary!(ClientService, ClientService::execute_statement)),
+            ("execute_transaction", unary!(ClientService, ClientService::execute_transaction)),
+            ("query_pages", Row::ServerStream(|it, call| it.query_pages(decode(call)?).map(messages))),
+            ("scan_pages", Row::ServerStream(|it, call| it.scan_pages(decode(call)?).map(messages))),
+            ("watch", Row::ServerStream(|it, call| it.watch(decode(call)?).map(messages))),
+        ];
+
+        /// Makes the compiler check the messages of the rows against the generated trait.
+        #[cfg(test)]
+        async fn _check(generated: &impl v1::stator_server::Stator) -> Result<(), Status> {
             $($(
-                async fn $method(
-                    &self,
-                    request: tonic::Request<v1::$request>,
-                ) -> Result<Response<v1::$response>, Status> {
-                    self.answer::<api::$operation>(request).await
-                }
+                let request = tonic::Request::new(v1::$request::default());
+                let _: Response<v1::$response> = generated.$method(request).await?;
             )?)*
-
             $(
-                async fn $untyped(
-                    &self,
-                    request: tonic::Request<v1::$message>,
-                ) -> Result<Response<v1::$reply>, Status> {
-                    self.answer_other(request, |$($argument),*| Box::pin($work)).await
-                }
+                let request = tonic::Request::new(v1::$message::default());
+                let _: Response<v1::$reply> = generated.$untyped(request).await?;
             )*
-
-            type QueryPagesStream = Pages<v1::QueryResponse>;
-
-            async fn query_pages(
-                &self,
-                request: tonic::Request<v1::QueryRequest>,
-            ) -> Result<Response<Self::QueryPagesStream>, Status> {
-                self.pages::<api::Query>(request, |request, answer| {
-                    request.exclusive_start_key = answer.last_evaluated_key.clone();
-                    if request.exclusive_start_key.is_some() { Next::Page } else { Next::End }
-                })
-            }
-
-            type ScanPagesStream = Pages<v1::ScanResponse>;
-
-            async fn scan_pages(
-                &self,
-                request: tonic::Request<v1::ScanRequest>,
-            ) -> Result<Response<Self::ScanPagesStream>, Status> {
-                self.pages::<api::Scan>(request, |request, answer| {
-                    request.exclusive_start_key = answer.last_evaluated_key.clone();
-                    if request.exclusive_start_key.is_some() { Next::Page } else { Next::End }
-                })
-            }
-
-            type WatchStream = Pages<v1::WatchResponse>;
-
-            async fn watch(
-                &self,
-                request: tonic::Request<v1::WatchRequest>,
-            ) -> Result<Response<Self::WatchStream>, Status> {
-                self.pages::<api::Watch>(request, |request, answer| {
-                    let is_first = request.place.is_none();
-                    request.place = answer.place.clone();
-                    match answer.is_all && answer.items.is_empty() && answer.records.is_empty() {
-                        _ if answer.place.is_none() => Next::End,
-                        true if !is_first => Next::Later,
-                        _ => Next::Page,
-                    }
-                })
-            }
-
-            async fn execute_statement(
-                &self,
-                request: tonic::Request<v1::ExecuteStatementRequest>,
-            ) -> Result<Response<v1::StatementResponse>, Status> {
-                self.answer_statements::<ExecuteStatement>(request).await
-            }
-
-            async fn execute_transaction(
-                &self,
-                request: tonic::Request<v1::ExecuteTransactionRequest>,
-            ) -> Result<Response<v1::StatementResponse>, Status> {
-                self.answer_statements::<ExecuteTransaction>(request).await
-            }
+            Ok(())
         }
     };
 }
@@ -149,3 +108,58 @@ macro_rules! all_methods {
 }
 
 stator_model::with_operations!(all_methods);
+
+impl ClientService {
+    pub fn query_pages(
+        &self,
+        request: tonic::Request<v1::QueryRequest>,
+    ) -> Result<Response<Pages<v1::QueryResponse>>, Status> {
+        self.pages::<api::Query>(request, |request, answer| {
+            request.exclusive_start_key = answer.last_evaluated_key.clone();
+            if request.exclusive_start_key.is_some() { Next::Page } else { Next::End }
+        })
+    }
+
+    fn scan_pages(
+        &self,
+        request: tonic::Request<v1::ScanRequest>,
+    ) -> Result<Response<Pages<v1::ScanResponse>>, Status> {
+        self.pages::<api::Scan>(request, |request, answer| {
+            request.exclusive_start_key = answer.last_evaluated_key.clone();
+            if request.exclusive_start_key.is_some() { Next::Page } else { Next::End }
+        })
+    }
+
+    fn watch(
+        &self,
+        request: tonic::Request<v1::WatchRequest>,
+    ) -> Result<Response<Pages<v1::WatchResponse>>, Status> {
+        self.pages::<api::Watch>(request, |request, answer| {
+            let is_first = request.place.is_none();
+            request.place = answer.place.clone();
+            match answer.is_all && answer.items.is_empty() && answer.records.is_empty() {
+                _ if answer.place.is_none() => Next::End,
+                true if !is_first => Next::Later,
+                _ => Next::Page,
+            }
+        })
+    }
+
+    async fn execute_statement(
+        &self,
+        request: tonic::Request<v1::ExecuteStatementRequest>,
+    ) -> Result<Response<v1::StatementResponse>, Status> {
+        self.answer_statements::<ExecuteStatement>(request).await
+    }
+
+    async fn execute_transaction(
+        &self,
+        request: tonic::Request<v1::ExecuteTransactionRequest>,
+    ) -> Result<Response<v1::StatementResponse>, Status> {
+        self.answer_statements::<ExecuteTransaction>(request).await
+    }
+}
+
+fn messages<T: prost::Message + 'static>(response: Response<Pages<T>>) -> Response<Messages> {
+    response.map(|pages| pages.map_ok(Outbound::new).boxed())
+}

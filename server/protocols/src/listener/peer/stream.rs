@@ -1,22 +1,23 @@
 //! Admits the stream of Raft messages from another node.
 
-use std::pin::Pin;
 use std::time::Duration;
 
+use bytes::Bytes;
 use stator_proto::metadata::{PEER_FORWARD_LANE, PEER_LANE};
 use stator_proto::peer::v1 as wire;
+use stator_proto::rpc;
 use stator_server_data::context::Identity;
 use stator_server_data::dir::runs::RUNS_MAX;
 use stator_server_data::identity::Transport;
 use stator_server_data::peers::PEER_FORMAT;
 use stator_server_data::peers::grpc::sign;
 use stator_server_data::peers::introduction::{CallerIdentity, Rejection};
-use tokio_stream::Stream;
 use tonic::metadata::AsciiMetadataValue;
 use tonic::{Response, Status, Streaming};
 
 use super::PeerService;
 use crate::listener::connections::ConnectionState;
+use crate::listener::grpc::Messages;
 use crate::listener::messages::MessageReceiver;
 
 /// How long the first frame of a stream may take to arrive. It is sent with the call.
@@ -24,20 +25,18 @@ const HELLO_TIMEOUT: Duration = Duration::from_secs(10);
 /// The most listeners that are read from a hello.
 const LISTENERS_MAX: usize = 16;
 
-pub(super) type FrameStream = Pin<Box<dyn Stream<Item = Result<wire::PeerFrame, Status>> + Send>>;
-
 impl PeerService {
     /// Checks the caller's hello, and starts the task that receives its messages.
     pub(super) async fn accept_messages(
         &self,
-        request: tonic::Request<Streaming<wire::PeerFrame>>,
-    ) -> Result<Response<FrameStream>, Status> {
+        request: tonic::Request<Streaming<Bytes>>,
+    ) -> Result<Response<Messages>, Status> {
         let transport = ConnectionState::of_call(request.extensions())?.transport.get().cloned();
         let mut frames = request.into_inner();
         let Some(peers) = &self.node.peers else {
             return Err(Status::failed_precondition("this node has no peers"));
         };
-        let first = tokio::time::timeout(HELLO_TIMEOUT, frames.message()).await;
+        let first = tokio::time::timeout(HELLO_TIMEOUT, next_frame(&mut frames)).await;
         let first = first.map_err(|_| {
             Status::deadline_exceeded("the node did not introduce itself in time")
         })??;
@@ -76,7 +75,7 @@ impl PeerService {
                     biased;
                     () = ticket.stream.over.notified() => break,
                     () = node.state.stopping() => break,
-                    frame = frames.message() => frame,
+                    frame = next_frame(&mut frames) => frame,
                 };
                 let Ok(Some(frame)) = frame else { break };
                 let Some(wire::peer_frame::Frame::Batch(batch)) = frame.frame else { break };
@@ -89,7 +88,7 @@ impl PeerService {
             drop(end);
         });
         let nothing = tokio_stream::wrappers::ReceiverStream::new(ended);
-        let mut answer: Response<FrameStream> = Response::new(Box::pin(nothing));
+        let mut answer: Response<Messages> = Response::new(Box::pin(nothing));
         sign(&mut answer, own);
         if let Ok(lane) = lane.parse::<AsciiMetadataValue>() {
             answer.metadata_mut().insert(PEER_FORWARD_LANE, lane.clone());
@@ -97,4 +96,8 @@ impl PeerService {
         }
         Ok(answer)
     }
+}
+
+async fn next_frame(frames: &mut Streaming<Bytes>) -> Result<Option<wire::PeerFrame>, Status> {
+    frames.message().await?.map(rpc::decode).transpose()
 }
